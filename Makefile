@@ -382,6 +382,10 @@ parity-traefik: deps ## Compare Traefik with the routes that init writes (JACO_T
 soak-sim: ## Simulate clusters under faults (SEEDS=20000, FAULT=partitions, or REPLAY=<seed>)
 	@$(SIMULATE) $(if $(REPLAY),--replay $(REPLAY),--seeds $(SEEDS) $(if $(FAULT),--fault $(FAULT)))
 
+.PHONY: soak-judge
+soak-judge: ## Count the good and bad versions that are rolled back under traffic (RATE=10)
+	@$(SIMULATE) --seeds 2000 --requests $(or $(RATE),10)
+
 .PHONY: soak-planted-bugs
 soak-planted-bugs: ## Count the planted bugs that the simulation finds (BUG=<name> for one)
 	@packaging/planted-bugs.sh 2000 $(BUG)

@@ -163,9 +163,13 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Delete { deployment, yes } => {
             commands::revisions::delete(context, deployment, yes).await
         }
-        CliCommand::Rollback { deployment, to } => {
-            commands::revisions::rollback(context, deployment, to).await
+        CliCommand::Rollback(args) if args.data => {
+            commands::rollout::rollback_data(context, args).await
         }
+        CliCommand::Rollback(args) => {
+            commands::revisions::rollback(context, args.deployment, args.to).await
+        }
+        CliCommand::Rollout(command) => commands::rollout::run(context, command).await,
         CliCommand::History(args) => commands::history::run(context, args).await,
         CliCommand::Scale { target, yes } => commands::revisions::scale(context, target, yes).await,
         CliCommand::Plan(args) => commands::plan::run(context, &args).await,

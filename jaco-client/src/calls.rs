@@ -47,6 +47,14 @@ calls! {
         delete = DeployClient::delete(NameRequest) -> view::receipt::DeploymentDeleting;
         /// Restores an older revision.
         rollback = DeployClient::rollback(RollbackRequest) -> view::changes::AppliedRevision;
+        /// Restores an older revision with the data that was saved when it was replaced.
+        rollback_data = DeployClient::rollback_data(RollbackRequest)
+            -> view::changes::AppliedRevision;
+        /// Lets the canaries of a deployment replace its old replicas.
+        promote_rollout = DeployClient::promote_rollout(NameRequest)
+            -> view::changes::AppliedRevision;
+        /// Stops the update in progress, and returns to the last healthy revision.
+        abort_rollout = DeployClient::abort_rollout(NameRequest) -> view::changes::AppliedRevision;
         /// Orders a certificate now.
         renew_certificate = DeployClient::renew_certificate(RenewCertificateRequest)
             -> view::receipt::CertificateOrdering;
@@ -122,6 +130,8 @@ calls! {
         images = ClusterClient::images(Empty) -> view::image::ImageList;
         /// Predicts the effect of an apply, or of losing a node.
         plan = DeployClient::plan(PlanRequest) -> scheduler::forecast::Forecast;
+        /// Describes the latest update of a deployment.
+        rollout = DeployClient::rollout(NameRequest) -> view::rollout::RolloutReport;
         /// Returns deployments, replicas, routes and certificates.
         status = DeployClient::status(StatusRequest) -> view::status::Status;
         /// Lists the retained revisions of a deployment.

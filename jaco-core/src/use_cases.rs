@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use crate::access::{Caller, Role};
 use crate::cluster::apply::{admits, rollback_target};
 use crate::cluster::deployment::Maintenance;
+use crate::cluster::update_action::UpdateAction;
 use crate::cluster::{ClusterState, Command, Outcome, precheck};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ServiceName};
@@ -17,9 +18,9 @@ use crate::scheduler::forecast::{self, Forecast, Scenario};
 use crate::view;
 use crate::view::changes::AppliedRevision;
 use crate::view::deployment::DeploymentDetail;
-use crate::view::receipt::MaintenanceSet;
-use crate::view::receipt::RunStarted;
+use crate::view::receipt::{MaintenanceSet, RunStarted};
 use crate::view::revision_diff::{self, RevisionDiff, RevisionRange};
+use crate::volumes::undo;
 
 /// An executor for long computations, which would otherwise delay consensus.
 #[async_trait]
@@ -115,6 +116,34 @@ pub trait UseCases: StateCalls + DeploymentCalls {
             to: Some(to),
         };
         commit_revision(self, caller, deployment, command).await
+    }
+
+    /// Restores revision `to` with its data, or else the latest revision whose data was saved.
+    async fn rollback_data(
+        &self,
+        caller: &Caller,
+        deployment: &DeploymentName,
+        to: Option<u64>,
+    ) -> Result<AppliedRevision, Error> {
+        let state = self.state(true).await?;
+        caller.require(&state, Role::Deploy, Some(deployment))?;
+
+        let to = match to {
+            Some(to) => to,
+            None => undo::target(state.deployment(deployment)?, None)?.base,
+        };
+        self.steer_update(caller, deployment, UpdateAction::RollBackData(to))
+            .await
+    }
+
+    /// Performs an action on the latest update, and returns the revision that is current then.
+    async fn steer_update(
+        &self,
+        caller: &Caller,
+        deployment: &DeploymentName,
+        action: UpdateAction,
+    ) -> Result<AppliedRevision, Error> {
+        commit_revision(self, caller, deployment, action.command(deployment)).await
     }
 
     /// Replaces the replicas of one service, or of all, in a new revision.

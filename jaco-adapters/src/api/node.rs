@@ -14,6 +14,7 @@ use jaco_core::id::{Domain, ReplicaId};
 use jaco_core::manifest::bounds::MAX_CONTENTS;
 use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::node::ingress::rate_limit::RateUsage;
+use jaco_core::node::ingress::response_samples::ResponseSamples;
 use jaco_core::node::ingress::slow_requests::SlowRequest;
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::ports::container_runtime::Archive;
@@ -128,6 +129,10 @@ impl Node for NodeService {
             .map_err(to_status)?;
         let lines = lines.into_iter().map(Into::into).collect();
         Ok(Response::new(proto::ArchivedLines { lines }))
+    }
+
+    async fn take_response_samples(&self, _: Request<Empty>) -> Reply<proto::Frame> {
+        frame(&self.node.take_response_samples().await.map_err(to_status)?)
     }
 
     async fn slow_requests(&self, _: Request<Empty>) -> Reply<proto::Frame> {
@@ -279,6 +284,16 @@ impl NodeApi for RemoteNode {
         };
         let answer = within(READ_TIMEOUT, self.log_client().segment_lines(request)).await?;
         Ok(answer.lines.into_iter().map(Into::into).collect())
+    }
+
+    async fn take_response_samples(&self) -> Result<ResponseSamples, NodeError> {
+        parse(
+            &within(
+                READ_TIMEOUT,
+                self.log_client().take_response_samples(Empty {}),
+            )
+            .await?,
+        )
     }
 
     async fn slow_requests(&self) -> Result<Vec<SlowRequest>, NodeError> {

@@ -45,23 +45,24 @@ use jaco_core::id::{Domain, ReplicaId};
 use jaco_core::manifest::spec::Protocol;
 use jaco_core::node::ingress::listeners::ConnectionLimits;
 use jaco_core::node::ingress::rate_limit::RateUsage;
+use jaco_core::node::ingress::response_samples::ResponseSamples;
 use jaco_core::node::ingress::slow_requests::SlowRequest;
 use jaco_core::node::ingress::trust::TrustedPeers;
 use jaco_core::node::ingress::{InFlight, RouteTable};
 use jaco_core::ports::{IngressProxy, Sealer};
-use parking_lot::Mutex;
-use prometheus_client::collector::Collector;
-use tokio::sync::{mpsc, watch};
-
-use crate::transport::listeners::{self, Listeners, Listening, Serving};
 use listen::kind::ListenerKind;
 use listen::{OpenedListener, socket, tls};
+use parking_lot::Mutex;
+use prometheus_client::collector::Collector;
 use shared::SharedState;
 use shutdown::{GracefulShutdown, ShutdownStage};
 use table::Table;
 use telemetry::access_log;
 use telemetry::counts::IngressCounts;
+use tokio::sync::{mpsc, watch};
 use worker::{WorkerShared, WorkerStats};
+
+use crate::transport::listeners::{self, Listeners, Listening, Serving};
 
 pub use limits::IngressLimits;
 pub use listen::FdStore;
@@ -242,6 +243,10 @@ impl IngressProxy for HyperIngress {
 
     fn slow_requests(&self) -> Vec<SlowRequest> {
         self.control.counts.slow.lock().list()
+    }
+
+    fn take_response_samples(&self) -> ResponseSamples {
+        std::mem::take(&mut self.control.shared.samples.lock())
     }
 
     fn take_rate_usage(&self) -> Vec<RateUsage> {

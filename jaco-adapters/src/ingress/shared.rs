@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::route_rules::RateLimit;
 use jaco_core::node::ingress::rate_limit::{RateLimiter, RateUsage};
+use jaco_core::node::ingress::response_samples::ResponseSamples;
 use jaco_core::node::ingress::route_rules::MAX_HELD_REQUESTS;
 use jaco_core::node::ingress::trust::{ProxyHeaderPolicy, TrustedPeers};
 use parking_lot::Mutex;
@@ -23,6 +24,8 @@ pub(crate) struct SharedState {
     pub(crate) rate_limits: RateLimits,
     pub(crate) logins: PasswordChecks,
     pub(crate) held: HeldRequests,
+    /// The responses of deployments that are being updated.
+    pub(crate) samples: Mutex<ResponseSamples>,
     pub(crate) handshakes: WaitingHandshakes,
     /// Notified after each new table.
     pub(crate) published: Notify,
@@ -48,6 +51,7 @@ impl SharedState {
             },
             logins: PasswordChecks::default(),
             held: HeldRequests::default(),
+            samples: Mutex::default(),
             handshakes: WaitingHandshakes::new(),
             published: Notify::new(),
         }

@@ -124,7 +124,11 @@ fn request(rpc: &Rpc) -> Vec<u8> {
             hashes: Vec::new(),
         }
         .encode_to_vec(),
-        "Deploy/Delete" | "Deploy/History" => proto::NameRequest {
+        "Deploy/Delete"
+        | "Deploy/History"
+        | "Deploy/Rollout"
+        | "Deploy/PromoteRollout"
+        | "Deploy/AbortRollout" => proto::NameRequest {
             name: name(),
             consistent: false,
         }
@@ -135,7 +139,7 @@ fn request(rpc: &Rpc) -> Vec<u8> {
             ..proto::DiffRequest::default()
         }
         .encode_to_vec(),
-        "Deploy/Rollback" => proto::RollbackRequest {
+        "Deploy/Rollback" | "Deploy/RollbackData" => proto::RollbackRequest {
             deployment: name(),
             to: None,
         }

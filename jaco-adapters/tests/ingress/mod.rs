@@ -24,3 +24,4 @@ mod telemetry;
 mod tls;
 mod udp;
 mod upgrades;
+mod versions;

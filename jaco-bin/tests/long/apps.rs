@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use jaco_testkit::bed::Host;
+use jaco_testkit::project::Project;
 
 use crate::support::bed;
 use crate::support::stack::{Stack, Step};
@@ -106,6 +107,51 @@ fn nginx_with_php_fpm() {
 #[ignore = "needs a Debian root: make test-apps"]
 fn django_with_celery_behind_nginx() {
     go_through_life("django");
+}
+
+#[test]
+#[ignore = "needs a Debian root: make test-apps"]
+fn django_survives_bad_updates() {
+    let bed = bed("djangobad", 3);
+    bed.form_cluster().unwrap();
+    let store = Project::new("djangostore").unwrap();
+    let mut stack = Stack::new(&bed, "django");
+    stack
+        .jaco(&["volume", "store", &store.path("backups")])
+        .unwrap();
+    stack.add_files("updates/guarded");
+    stack.deploy().unwrap();
+    stack.prepare();
+
+    stack.add_files("updates/errors");
+    stack.under_load(Step::Update, |stack| {
+        let error = stack.deploy().unwrap_err().to_string();
+        assert!(error.contains("failed with status 500"), "{error}");
+        stack.wait_for_rollback();
+    });
+
+    for folder in [".", "updates/guarded", "updates/failing"] {
+        stack.add_files(folder);
+    }
+    stack.under_load(Step::BadUpdate, |stack| {
+        let error = stack.deploy().unwrap_err().to_string();
+        assert!(
+            error.contains("column \"missing\" does not exist"),
+            "{error}"
+        );
+        stack.wait_for_rollback();
+    });
+
+    stack.add_files("updates/destructive");
+    stack.under_load(Step::Update, |stack| {
+        stack.losing_writes(|| {
+            stack.deploy().unwrap();
+            stack.verify().expect_err("the migration deletes all rows");
+            stack.jaco(&["rollback", "--data"]).unwrap();
+        });
+    });
+
+    stack.finish();
 }
 
 #[test]

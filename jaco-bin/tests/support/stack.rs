@@ -111,12 +111,34 @@ impl<'a> Stack<'a> {
         let variables = format!("REGISTRY={registry}\nRELEASE={}\n", self.release);
         self.project.write(".env", &variables).unwrap();
 
-        let additions = self.project.path(&format!("releases/{}/.", self.release));
+        self.add_files(&format!("releases/{}", self.release));
+    }
+
+    /// Copies the files of one of the stack's folders over the project, if that folder exists.
+    pub fn add_files(&self, folder: &str) {
+        let additions = format!("{APPS}/stacks/{}/{folder}/.", self.name);
         if Path::new(&additions).exists() {
             let mut copy = Command::new("cp");
             copy.arg("-r").arg(additions).arg(self.project.dir());
             checked(&copy.output().unwrap()).unwrap();
         }
+    }
+
+    /// Runs `work`, which undoes the writes that are made meanwhile.
+    pub fn losing_writes(&self, work: impl FnOnce()) {
+        let kept = self.acknowledged.lock().unwrap().len();
+        work();
+
+        self.acknowledged.lock().unwrap().truncate(kept);
+    }
+
+    /// Checks that the application has every acknowledged write.
+    pub fn verify(&self) -> Result<()> {
+        let keys = self.acknowledged.lock().unwrap().clone();
+        let mut words = vec!["verify"];
+        words.extend(keys.iter().map(String::as_str));
+
+        self.client(&words)
     }
 
     /// Runs `jaco deploy` in the project's folder.
@@ -186,10 +208,7 @@ impl<'a> Stack<'a> {
                 self.write()?;
             }
 
-            let keys = self.acknowledged.lock().unwrap().clone();
-            let mut words = vec!["verify"];
-            words.extend(keys.iter().map(String::as_str));
-            self.client(&words)
+            self.verify()
         });
 
         usable.unwrap_or_else(|error| panic!("{error:#}\n{}", self.diagnosis()));

@@ -5,6 +5,7 @@ mod cluster;
 mod exec;
 mod global;
 mod past;
+mod rollout;
 mod up;
 mod upgrade;
 mod values;
@@ -14,6 +15,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
+use values::{scaling, seconds};
 
 pub(crate) use backup::BucketArgs;
 pub(crate) use backup::{
@@ -23,10 +25,10 @@ pub(crate) use cluster::{ClusterCommand, NodeCommand, StateCommand};
 pub(crate) use exec::{CopyArgs, Exec, Forward, RunArgs};
 pub(crate) use global::{Format, Global};
 pub(crate) use past::{Audit, HistoryArgs, Logs};
+pub(crate) use rollout::{RollbackArgs, RolloutCommand};
 pub(crate) use up::{Down, Up};
 pub(crate) use upgrade::{ClusterUpgrade, SelfUpgrade};
 pub(crate) use values::{LabelChange, Scaling, domain};
-use values::{scaling, seconds};
 pub(crate) use volume::{NoWait, VolumeCommand, VolumeName, VolumeStoreArgs};
 
 /// JACO runs compose files on a cluster of Docker hosts.
@@ -133,13 +135,10 @@ pub(crate) enum CliCommand {
         yes: bool,
     },
     /// Roll back to an earlier revision
-    Rollback {
-        /// Deployment name (default: the deployment of ./jaco.yaml)
-        deployment: Option<String>,
-        /// Revision to restore (default: the previous healthy revision)
-        #[arg(long)]
-        to: Option<u64>,
-    },
+    Rollback(RollbackArgs),
+    /// Show, promote or abort an update
+    #[command(subcommand)]
+    Rollout(RolloutCommand),
     /// List the revisions of a deployment, or compare two
     History(HistoryArgs),
     /// Set the number of replicas of a service

@@ -16,6 +16,7 @@ use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::status::{Status, first_failure_reason};
 
 use super::build::{self, ImageReuse};
+use super::follow::{awaits_promotion, converge};
 use super::logs;
 use crate::args::Apply;
 use crate::connection::{client, print_retry, with_retries};
@@ -96,7 +97,11 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
     }
 
     if !context.printer.is_table() {
-        applied.converged = converged.as_ref().map(Result::is_ok);
+        applied.converged = converged.as_ref().map(|result| {
+            result
+                .as_ref()
+                .is_ok_and(|status| !awaits_promotion(status))
+        });
         context.printer.document(&applied, |_| String::new())?;
     }
     match converged {
@@ -160,47 +165,6 @@ pub(super) fn describe(change: &Change) -> String {
     format!("{sign} {} {}{keys}", change.kind, change.name)
 }
 
-/// The reason why a revision did not converge.
-#[derive(Debug, thiserror::Error)]
-enum NotConverged {
-    #[error("timed out after {timeout} s")]
-    TimedOut { timeout: u64 },
-    #[error("timed out after {timeout} s: {obstacle}")]
-    Blocked { timeout: u64, obstacle: String },
-    #[error(transparent)]
-    Ended(RolloutError),
-}
-
-/// Watches the deployment until it converges, gets stuck or times out. The inner error is the
-/// reason why it did not converge.
-async fn converge(
-    context: &Context,
-    applied: &AppliedRevision,
-    timeout: u64,
-) -> Result<Result<Status, NotConverged>, Failure> {
-    let mut last = Status::default();
-    let mut display = ProgressDisplay::new(context.printer);
-
-    let client = client(&context.global)?.on_retry(print_retry);
-    let follow = client.follow_rollout(applied, |status| {
-        display.update(status);
-        last.clone_from(status);
-    });
-
-    match tokio::time::timeout(Duration::from_secs(timeout), follow).await {
-        Ok(Ok(status)) => {
-            print_replica_notices(context.printer, &status);
-            Ok(Ok(status))
-        }
-        Ok(Err(RolloutError::Call(error))) => Err(error.into()),
-        Ok(Err(reason)) => Ok(Err(NotConverged::Ended(reason))),
-        Err(_) => Ok(Err(match first_failure_reason(&last) {
-            Some(obstacle) => NotConverged::Blocked { timeout, obstacle },
-            None => NotConverged::TimedOut { timeout },
-        })),
-    }
-}
-
 /// Prints the URL of each route that leads to a service.
 fn print_urls(printer: Printer, status: &Status) {
     for route in status
@@ -219,15 +183,6 @@ fn print_urls(printer: Printer, status: &Status) {
             ""
         };
         printer.note(&format!("{} is at {url}{later}", route.service));
-    }
-}
-
-/// Prints warnings about running replicas.
-fn print_replica_notices(printer: Printer, status: &Status) {
-    for row in &status.replicas {
-        if let Some((code, message)) = row.code.as_ref().zip(row.message.as_ref()) {
-            printer.note(&format!("notice: {}: {code}: {}", row.id, brief(message)));
-        }
     }
 }
 
@@ -251,50 +206,5 @@ fn print_implicit_volumes(context: &Context, changes: &[Change], status: &Status
                 ));
             }
         }
-    }
-}
-
-/// A display with one line per service. A terminal redraws the lines in place; other output gets a
-/// line for each milestone.
-struct ProgressDisplay {
-    printer: Printer,
-    started: Instant,
-    progress: RolloutProgress,
-    /// The lines that are on the terminal.
-    drawn: Vec<String>,
-}
-
-impl ProgressDisplay {
-    fn new(printer: Printer) -> Self {
-        Self {
-            printer,
-            started: Instant::now(),
-            progress: RolloutProgress::default(),
-            drawn: Vec::new(),
-        }
-    }
-
-    fn update(&mut self, status: &Status) {
-        let milestones = self.progress.update(status, self.started.elapsed());
-        if !self.printer.is_live() {
-            for line in milestones {
-                self.printer.note(&line);
-            }
-            return;
-        }
-
-        let lines = self.progress.lines();
-        if lines == self.drawn {
-            return;
-        }
-
-        // `Printer::note` removes control characters, so it cannot move the cursor.
-        if !self.drawn.is_empty() {
-            eprint!("\x1b[{}A\x1b[J", self.drawn.len());
-        }
-        for line in &lines {
-            self.printer.note(line);
-        }
-        self.drawn = lines;
     }
 }

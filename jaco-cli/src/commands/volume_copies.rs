@@ -34,7 +34,7 @@ pub(super) fn size(bytes: u64) -> String {
     archive::size(usize::try_from(bytes).unwrap_or(usize::MAX))
 }
 
-fn age(at: Timestamp) -> String {
+pub(super) fn age(at: Timestamp) -> String {
     format_duration(Duration::from_secs(now().since(at).as_secs()))
 }
 
@@ -299,6 +299,15 @@ async fn transferred(
         }
     }
     Ok(status)
+}
+
+/// Waits for the transfers of a deployment that another command has begun.
+pub(super) async fn await_transfers(context: &Context, deployment: &str) -> Result<(), Failure> {
+    let status = read(context, deployment, true).await?;
+
+    transferred(context, status, NoWait { is_set: false })
+        .await
+        .map(drop)
 }
 
 /// Waits for the services of a deployment to run. Returns the reason if they will not.

@@ -37,6 +37,8 @@ pub(crate) mod stranded;
 pub mod succession;
 pub mod token;
 pub mod traffic;
+pub(crate) mod update;
+pub mod update_action;
 pub mod usage;
 pub mod version_skew;
 pub mod volume_copies;

@@ -174,6 +174,17 @@ pub struct Cause {
     pub details: BTreeMap<String, String>,
 }
 
+impl Cause {
+    /// Creates a cause without a code or details.
+    pub(crate) fn plain(message: impl Into<String>) -> Self {
+        Self {
+            code: None,
+            message: message.into(),
+            details: BTreeMap::new(),
+        }
+    }
+}
+
 /// The observed state of a replica. See `docs/reference/states.md`.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,

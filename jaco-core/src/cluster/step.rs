@@ -63,7 +63,8 @@ pub enum Step {
         deployment: DeploymentName,
         replica: ReplicaId,
     },
-    /// End or pause the service's rollout that started at `started_at`.
+    /// End or pause the service's rollout that started at `started_at`. The status `InProgress`
+    /// ends only its canary.
     EndRollout {
         deployment: DeploymentName,
         service: ServiceName,

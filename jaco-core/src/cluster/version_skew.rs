@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::command::Command;
 use super::format::FORMAT_2_SINCE;
 use super::state::ClusterState;
+use super::update_action::UpdateAction;
 use super::voter_label::VOTER_LABEL;
 use crate::access::{Author, entry};
 use crate::error::{Error, ErrorCode};
@@ -45,6 +46,7 @@ pub(crate) fn check_members(state: &ClusterState, command: &Command) -> Result<(
 /// Returns the feature of a command that earlier versions lack, and the first version that has it.
 fn required_version(state: &ClusterState, command: &Command) -> Option<(&'static str, Version)> {
     let feature = match command.plain() {
+        _ if UpdateAction::of(command).is_some() => "this command",
         Command::Apply { spec, .. } => newer_key(spec)?,
         Command::TokenIssue { rights, .. } => rights.domains().next().map(|_| "`--domain`")?,
         Command::Restart {
@@ -65,11 +67,18 @@ fn required_version(state: &ClusterState, command: &Command) -> Option<(&'static
 fn newer_key(spec: &DeploymentSpec) -> Option<&'static str> {
     let of_services = spec.services.values().filter_map(|service| {
         let extras = service.extras();
-        let group = extras.group.map(|_| "`group`");
-        let timeout = (!extras.backup_timeouts.is_empty()).then_some("`backup.timeout`");
-        group
-            .or(extras.shares_volumes.then_some("`volumes: shared`"))
-            .or(timeout)
+        let keys = [
+            ("`group`", extras.group.is_some()),
+            ("`volumes: shared`", extras.shares_volumes),
+            ("`backup.timeout`", !extras.backup_timeouts.is_empty()),
+            ("`pre_start`", !extras.pre_start.is_empty()),
+            ("`verify`", !extras.verify.is_empty()),
+            ("`rollout.canary`", extras.rollout.canary.is_some()),
+            ("`backup.on_update`", extras.backup_on_update),
+        ];
+
+        keys.into_iter()
+            .find_map(|(key, is_set)| is_set.then_some(key))
     });
     let of_routes = spec.routes.iter().filter_map(|route| {
         let address = is_address(route.domain.as_str()).then_some("a route for an IP address");

@@ -51,6 +51,13 @@ pub fn images_to_look_up(
             *asked = source.max(*asked);
         }
     }
+
+    for image in step_images(new) {
+        if pull || step_digest(old, &image).is_none() {
+            questions.insert(image, DigestSource::Registry);
+        }
+    }
+
     questions
 }
 
@@ -94,7 +101,57 @@ pub fn pin(
             service.pin_image(digest);
         }
     }
+
+    pin_steps(old, new, answers);
     notices
+}
+
+/// Returns the tags that only steps of `pre_start` use.
+fn step_images(spec: &DeploymentSpec) -> BTreeSet<String> {
+    spec.services
+        .values()
+        .flat_map(|service| service.extras().pre_start)
+        .filter_map(|step| step.image)
+        .filter(|image| !image.contains('@') && spec.service_with_image(image).is_none())
+        .collect()
+}
+
+/// Returns the digest that the image of a step was pinned to.
+fn step_digest(old: Option<&Deployment>, image: &str) -> Option<Digest> {
+    let services = old?.spec().services.values();
+
+    services
+        .flat_map(|service| service.extras().pre_start)
+        .find(|step| step.image.as_deref() == Some(image))?
+        .digest
+}
+
+/// Pins the [`step_images`]. A new digest changes the service's hash, so that the step runs again.
+fn pin_steps(
+    old: Option<&Deployment>,
+    new: &mut DeploymentSpec,
+    answers: &BTreeMap<String, DigestLookup>,
+) {
+    let images = step_images(new);
+
+    for service in new.services.values_mut() {
+        let mut extras = service.extras();
+        for step in &mut extras.pre_start {
+            let Some(image) = step.image.as_ref().filter(|image| images.contains(*image)) else {
+                continue;
+            };
+
+            let before = step_digest(old, image);
+            step.digest = match answers.get(image) {
+                Some(answer) => choose_digest(image, answer, before).0,
+                None => before,
+            };
+            if let Some(digest) = &step.digest {
+                service.hash_digest(digest);
+            }
+        }
+        service.set_extras(&extras);
+    }
 }
 
 /// Returns an error for the first image of `new` that neither its registry nor any node has.
@@ -104,21 +161,31 @@ pub fn missing(
     pull: bool,
     answers: &BTreeMap<String, DigestLookup>,
 ) -> Option<Error> {
-    let mut services = new.services.iter();
-    services.find_map(|(name, service)| {
+    let own = new.services.iter().filter_map(|(name, service)| {
         let image = &service.container.image;
-        let answer = answers.get(image)?;
-        let reason = answer.registry.as_ref().err()?;
         let is_needed = service.replicas > 0
             && choose(old, name, service, pull) == Choice::Ask
             && before(old, name, image).is_none();
-        let is_unknown = UNKNOWN_IMAGE.iter().any(|words| reason.contains(words));
-        (is_needed && is_unknown && answer.nodes.is_empty()).then(|| {
-            let message =
-                format!("image \"{image}\" of service \"{name}\" does not exist: {reason}");
-            Error::new(ErrorCode::ImagePullFailed, message).with("field", "image")
+        is_needed.then(|| (name, image.clone()))
+    });
+    let mut unpinned = step_images(new);
+    unpinned.retain(|image| step_digest(old, image).is_none());
+    let of_steps = new.services.iter().flat_map(|(name, service)| {
+        let steps = service.extras().pre_start.into_iter();
+        steps.filter_map(move |step| Some((name, step.image?)))
+    });
+
+    own.chain(of_steps.filter(|(_, image)| unpinned.contains(image)))
+        .find_map(|(name, image)| {
+            let answer = answers.get(&image)?;
+            let reason = answer.registry.as_ref().err()?;
+            let is_unknown = UNKNOWN_IMAGE.iter().any(|words| reason.contains(words));
+            (is_unknown && answer.nodes.is_empty()).then(|| {
+                let message =
+                    format!("image \"{image}\" of service \"{name}\" does not exist: {reason}");
+                Error::new(ErrorCode::ImagePullFailed, message).with("field", "image")
+            })
         })
-    })
 }
 
 /// Error texts that registries use for an unknown tag or repository.

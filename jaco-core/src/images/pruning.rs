@@ -125,6 +125,11 @@ pub fn wanted(state: &ClusterState, node: &NodeName) -> BTreeSet<String> {
             if is_here || is_loaded {
                 wanted.insert(service.container.reference());
             }
+
+            for step in service.extras().pre_start {
+                let pinned = step.digest.zip(step.image);
+                wanted.extend(pinned.map(|(digest, image)| digest.reference(&image)));
+            }
         }
     }
     wanted

@@ -63,11 +63,14 @@ pub(crate) fn assemble(
     let start = document?.at;
     let volumes = std::mem::take(&mut jaco.volumes);
     let sharing = volume_sharing(&jaco);
+    let update_keys = validate::updates::keys(&jaco, &compose);
     let mut spec = deployment(jaco, compose, contents, |size| {
         findings.charge_budget(size, start)
     })?;
     spec.policies = volumes.policies(&spec);
     volumes.store_timeouts(&mut spec);
+    volumes.store_on_update(&mut spec);
+    validate::updates::check(&update_keys, &spec, findings);
     validate::volumes::check(&volumes, &spec, findings);
     validate::volumes::check_sharing(&sharing, &spec, findings);
     if findings.has_violations() {
@@ -442,6 +445,14 @@ fn extras(service: &ComposeService, entry: Option<&Override>) -> ServiceExtras {
 
     ServiceExtras {
         backup_timeouts: BTreeMap::new(),
+        backup_on_update: false,
+        pre_start: service.pre_start.clone(),
+        verify: entry
+            .and_then(|entry| Some(entry.verify.clone()?.value))
+            .unwrap_or_default(),
+        rollout: entry
+            .and_then(|entry| Some(entry.rollout.as_ref()?.value))
+            .unwrap_or_default(),
         group: entry.and_then(|entry| entry.group.clone()),
         shares_volumes: sharing.is_some_and(|sharing| sharing.value),
         restarts_with: dependencies

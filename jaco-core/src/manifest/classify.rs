@@ -60,6 +60,7 @@ pub const HONOURED_SERVICE_KEYS: &Notes = &[
     ("profiles", "enabled with --profile or COMPOSE_PROFILES"),
     ("extends", "merged by the client"),
     ("post_start", ""), ("pre_stop", ""),
+    ("pre_start", "runs once in the cluster for each change of the service"),
     ("scale", "the same as deploy.replicas"), ("label_file", "read by the client"),
     ("blkio_config", ""), ("cpu_period", ""), ("cpu_quota", ""), ("memswap_limit", ""),
     ("mem_swappiness", "Docker ignores it with cgroup v2"),
@@ -105,10 +106,6 @@ pub const LEGACY_SERVICE_KEYS: &Notes = &[
 
 /// Valid compose service keys that JACO rejects, each with an alternative.
 pub const REFUSED_SERVICE_KEYS: &Notes = &[
-    (
-        "pre_start",
-        "make it a service, and depend on it with service_completed_successfully",
-    ),
     (
         "volumes_from",
         "use a named volume that both services mount",

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::spec::ServiceSpec;
+use super::spec::{ContainerSpec, Hook, ServiceSpec};
 use crate::id::ServiceName;
+use crate::images::reference::Digest;
 
 /// The key in `container.labels` that holds the settings.
 pub(crate) const EXTRAS_LABEL: &str = "jaco.extras";
@@ -33,25 +34,79 @@ pub struct ServiceExtras {
     /// The `backup.timeout` of the volumes that this service mounts, by key.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub backup_timeouts: BTreeMap<String, Duration>,
+    /// The steps that run before the first container of each version. Unlike the other settings,
+    /// they are part of the spec hash.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pre_start: Vec<PreStartStep>,
+    /// The command that must succeed before a rollout completes, or empty for none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub verify: Vec<String>,
+    /// The canary of rollouts, and whether their responses are judged.
+    #[serde(skip_serializing_if = "RolloutSettings::is_default")]
+    pub rollout: RolloutSettings,
+    /// True if the volumes of this service are backed up before an update that may change them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub backup_on_update: bool,
+}
+
+/// An entry of `pre_start`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PreStartStep {
+    /// The process to run. An empty command stands for that of the image.
+    pub process: Hook,
+    /// The image, or `None` for that of the service.
+    pub image: Option<String>,
+    /// The digest that `image` resolved to at apply time.
+    pub digest: Option<Digest>,
+}
+
+/// The `rollout` key of a service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RolloutSettings {
+    /// The percentage of clients that get a new version until it is promoted.
+    pub canary: Option<u8>,
+    /// The time after which a canary is promoted, or `None` to wait for an operator.
+    pub promote_after: Option<Duration>,
+    /// True if errors in responses never fail a rollout.
+    pub ignores_responses: bool,
+}
+
+impl RolloutSettings {
+    pub(crate) fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+impl ServiceExtras {
+    pub(super) fn of(container: &ContainerSpec) -> Self {
+        let stored = container.labels.get(EXTRAS_LABEL);
+        let decoded = stored.and_then(|json| serde_json::from_str(json).ok());
+
+        decoded.unwrap_or_default()
+    }
+
+    pub(super) fn store(&self, container: &mut ContainerSpec) {
+        if *self == Self::default() {
+            container.labels.remove(EXTRAS_LABEL);
+            return;
+        }
+
+        let json = serde_json::to_string(self).expect("plain data can be serialized");
+        container.labels.insert(EXTRAS_LABEL.to_owned(), json);
+    }
 }
 
 impl ServiceSpec {
     /// Returns the settings that have no field of their own.
     pub fn extras(&self) -> ServiceExtras {
-        let stored = self.container.labels.get(EXTRAS_LABEL);
-        let decoded = stored.and_then(|json| serde_json::from_str(json).ok());
-        decoded.unwrap_or_default()
+        ServiceExtras::of(&self.container)
     }
 
     /// Replaces the settings that have no field of their own. The spec hash does not change.
     pub fn set_extras(&mut self, extras: &ServiceExtras) {
-        let labels = &mut self.container.labels;
-        if *extras == ServiceExtras::default() {
-            labels.remove(EXTRAS_LABEL);
-            return;
-        }
-
-        let json = serde_json::to_string(extras).expect("plain data can be serialized");
-        labels.insert(EXTRAS_LABEL.to_owned(), json);
+        extras.store(&mut self.container);
     }
 }

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::extras::ServiceExtras;
 use super::spec::{
     ContainerSpec, DeploymentSpec, Hook, MountSource, NetworkMode, ServiceSpec, VolumeSpec,
 };
@@ -298,6 +299,10 @@ pub fn of_container(
         if hooks.iter().any(|hook: &Hook| hook.privileged) {
             demand(Class::Privileged, key, "privileged");
         }
+    }
+    let steps = ServiceExtras::of(spec).pre_start;
+    if steps.iter().any(|step| step.process.privileged) {
+        demand(Class::Privileged, "pre_start", "privileged");
     }
     for mount in &spec.mounts {
         if let MountSource::Bind(bind) = &mount.source {

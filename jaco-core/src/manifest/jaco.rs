@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use super::blob_source::{BindKind, ContentSource};
 use super::bounds::{MAX_REPLICAS, MAX_ROUTES, MAX_SERVICES, is_name};
+use super::extras::RolloutSettings;
 use super::paths::without_slash;
 use super::read::schedule::schedule;
 use super::read::{
-    Fields, View, boolean, choice, count, list, located, map, non_empty, port, string,
+    Fields, View, boolean, choice, count, integer, list, located, map, non_empty, port, string,
 };
 use super::route_keys;
 use super::route_rules::{OnDemand, RouteRules};
 use super::schedule::Schedule;
-use super::volume_keys::VolumeSettings;
+use super::volume_keys::{VolumeSettings, at_least, command};
 use super::yaml::scalar::parse_bool;
 use super::yaml::{At, YamlNode};
 use crate::id::{ANY_DOMAIN, is_address, is_dns_label, is_domain};
@@ -67,6 +68,8 @@ pub(crate) struct Override {
     pub(crate) group: Option<String>,
     /// True for `volumes: shared`, false for `volumes: per-node`.
     pub(crate) shares_volumes: Option<Located<bool>>,
+    pub(crate) verify: Option<Located<Vec<String>>>,
+    pub(crate) rollout: Option<Located<RolloutSettings>>,
 }
 
 /// The values of `placement`.
@@ -367,6 +370,8 @@ fn service(view: View<'_>) -> Option<Override> {
             .into_iter()
             .collect(),
         group: fields.take("group", group_name),
+        verify: fields.take("verify", located(command)),
+        rollout: fields.take("rollout", located(rollout)),
         shares_volumes: fields.take("volumes", located(choice(VOLUME_SHARING))),
         service: service?,
     };
@@ -376,6 +381,22 @@ fn service(view: View<'_>) -> Option<Override> {
     fields.take("binds", map(choice(BINDS)));
     fields.close_without_extensions();
     Some(entry)
+}
+
+fn rollout(view: View<'_>) -> Option<RolloutSettings> {
+    let mut fields = view.fields()?;
+    let percent = fields.take("canary", integer(1, 99));
+    let settings = RolloutSettings {
+        canary: percent.and_then(|percent| u8::try_from(percent).ok()),
+        promote_after: fields.take("for", |time| match view.node.get("canary") {
+            Some(_) => at_least(Duration::from_secs(1))(time),
+            None => time.invalid("`for` requires a share, such as `canary: 10`"),
+        }),
+        ignores_responses: fields.take("judge", boolean) == Some(false),
+    };
+    fields.close_without_extensions();
+
+    Some(settings)
 }
 
 fn group_name(view: View<'_>) -> Option<String> {

@@ -18,6 +18,7 @@ pub mod dotenv;
 mod encoding;
 pub mod extras;
 mod findings;
+mod hooks;
 pub mod host_access;
 pub mod interpolate;
 mod jaco;

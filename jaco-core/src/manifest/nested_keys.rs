@@ -79,6 +79,10 @@ pub const SECTIONS: &[Section] = &[
         &["services.*.post_start", "services.*.pre_stop"],
         "command user privileged working_dir environment",
     ),
+    honoured(
+        &["services.*.pre_start"],
+        "command image user privileged working_dir environment per_replica",
+    ),
     honoured(&["services.*.ulimits.*"], "soft hard"),
     honoured(&["services.*.volumes.tmpfs"], "size mode"),
     honoured(

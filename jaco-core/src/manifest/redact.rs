@@ -27,7 +27,7 @@ const PLAIN: [&str; 6] = [
     "enabled",
 ];
 /// Service keys whose entries have their own `environment`.
-const HOOKS: [&str; 2] = ["post_start", "pre_stop"];
+const HOOKS: [&str; 3] = ["pre_start", "post_start", "pre_stop"];
 
 /// Returns the resolved compose document unredacted, for callers that are allowed to see secrets.
 pub fn unredacted(bundle: &Bundle) -> Value {

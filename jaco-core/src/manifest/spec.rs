@@ -189,9 +189,14 @@ impl ServiceSpec {
 
     /// Pins the service's image to `digest`. Must be called only once, on a freshly parsed spec.
     pub fn pin_image(&mut self, digest: Digest) {
+        self.hash_digest(&digest);
+        self.container.digest = Some(digest);
+    }
+
+    /// Extends the spec hash by the digest of an image.
+    pub(crate) fn hash_digest(&mut self, digest: &Digest) {
         let pinned = format!("{} {}", self.spec_hash, digest.as_str());
         self.spec_hash = SpecHash::new(sha256_hex(pinned.as_bytes()));
-        self.container.digest = Some(digest);
     }
 
     /// Returns true if a container that exits with code 0 counts as completed.

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use super::paths::is_same_path;
 use super::read::schedule::schedule;
-use super::read::{Fields, Located, View, bytes, duration, integer, list, located, map, non_empty};
+use super::read::{
+    Fields, Located, View, boolean, bytes, duration, integer, list, located, map, non_empty,
+};
 use super::schedule::Schedule;
 use super::spec::DeploymentSpec;
 use super::volume_policy::{BackupPolicy, DEFAULT_PAUSE, MAX_COPIED_VOLUMES, VolumePolicy};
@@ -32,6 +34,8 @@ pub(crate) struct VolumeSettings {
     pub(crate) entries: BTreeMap<String, Located<VolumePolicy>>,
     /// The `backup.timeout` of the entries that set one.
     timeouts: BTreeMap<String, Duration>,
+    /// The value of `backup.on_update`.
+    on_update: bool,
 }
 
 impl VolumeSettings {
@@ -42,8 +46,14 @@ impl VolumeSettings {
             map(located(|it| entry(it, inherited)))(it.at_most(MAX_COPIED_VOLUMES)?)
         });
 
+        let on_update = fields
+            .view
+            .node
+            .get("backup")
+            .and_then(|backup| backup.get("on_update"));
         let mut settings = Self {
             backup,
+            on_update: on_update.and_then(|node| parse_bool(node.as_text()?)) == Some(true),
             ..Self::default()
         };
         for (name, Located { value, at, path }) in decoded {
@@ -66,6 +76,23 @@ impl VolumeSettings {
                     extras.backup_timeouts.insert(key, *timeout);
                     service.set_extras(&extras);
                 }
+            }
+        }
+    }
+
+    /// Stores `on_update` with the services that mount a volume with backups.
+    pub(crate) fn store_on_update(&self, spec: &mut DeploymentSpec) {
+        let has_backup = |key: &str| {
+            spec.policies
+                .get(key)
+                .is_some_and(|policy| policy.backup.is_some())
+        };
+
+        for service in spec.services.values_mut() {
+            if self.on_update && service.volume_keys().any(has_backup) {
+                let mut extras = service.extras();
+                extras.backup_on_update = true;
+                service.set_extras(&extras);
             }
         }
     }
@@ -146,6 +173,12 @@ fn backup(
     let keep = fields.take("keep", integer(1, MAX_KEEP));
     let test_every = fields.take("test_every", at_least(Duration::from_secs(60)));
     let rate_limit = fields.take("rate_limit", rate);
+    fields.take("on_update", |view| {
+        if allows_commands {
+            return view.invalid("on_update covers all volumes: move it to the top-level backup");
+        }
+        boolean(view)
+    });
     let misplaced = |view: View<'_>| {
         let message = format!(
             "{} belongs to one volume: move it below volumes",
@@ -197,7 +230,7 @@ fn backup_schedule(view: View<'_>) -> Option<Schedule> {
 }
 
 /// Decodes a list of arguments, or a line for `sh`.
-fn command(view: View<'_>) -> Option<Vec<String>> {
+pub(super) fn command(view: View<'_>) -> Option<Vec<String>> {
     match view.node.as_text() {
         Some(_) => Some(vec!["sh".to_owned(), "-c".to_owned(), non_empty(view)?]),
         None => list(non_empty)(view),
@@ -211,7 +244,7 @@ fn rate(view: View<'_>) -> Option<u64> {
     }
 }
 
-fn at_least(min: Duration) -> impl Fn(View<'_>) -> Option<Duration> {
+pub(super) fn at_least(min: Duration) -> impl Fn(View<'_>) -> Option<Duration> {
     move |view| match duration(view)? {
         time if (min..=MAX_DURATION).contains(&time) => Some(time),
         _ => view.expected(&format!("between {} and a year", format_duration(min))),

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use crate::cluster::traffic::Responses;
 use crate::id::{Domain, ReplicaId};
 use crate::node::ingress::rate_limit::RateUsage;
+use crate::node::ingress::response_samples::ResponseSamples;
 use crate::node::ingress::slow_requests::SlowRequest;
 use crate::node::ingress::{InFlight, RouteTable};
 
@@ -34,6 +35,11 @@ pub trait IngressProxy: Send + Sync + 'static {
     /// Returns the latest slow requests, oldest first.
     fn slow_requests(&self) -> Vec<SlowRequest> {
         Vec::new()
+    }
+
+    /// Returns the responses of deployments that are being updated, since the last call.
+    fn take_response_samples(&self) -> ResponseSamples {
+        ResponseSamples::default()
     }
 
     /// Returns what clients have used of their rate limits here since the last call.

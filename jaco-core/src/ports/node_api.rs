@@ -16,6 +16,7 @@ use crate::certs::Probed;
 use crate::id::Domain;
 use crate::node::containers::log_archive::{LogSegment, SegmentFilter};
 use crate::node::ingress::rate_limit::RateUsage;
+use crate::node::ingress::response_samples::ResponseSamples;
 use crate::node::ingress::slow_requests::SlowRequest;
 use crate::view::check::CheckRow;
 use crate::view::image::ImageRow;
@@ -39,6 +40,11 @@ pub trait NodeApi: Send + Sync + 'static {
     /// Returns the latest slow requests that the node's ingress has served.
     async fn slow_requests(&self) -> Result<Vec<SlowRequest>, NodeError> {
         Ok(Vec::new())
+    }
+
+    /// Returns the responses of deployments that are being updated, since the last call.
+    async fn take_response_samples(&self) -> Result<ResponseSamples, NodeError> {
+        Ok(ResponseSamples::default())
     }
 
     /// Returns access to the processes in the node's containers.

@@ -6,12 +6,14 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::order::stage_notices;
 use super::{Planner, decide, explain};
 use crate::cluster::command::{Applied, Entry, Observed, Outcome, Proposal};
 use crate::cluster::consensus::{ConsensusError, MAX_ENTRY};
 use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, ReplicaState};
 use crate::cluster::node::NodeCondition;
 use crate::cluster::stranded::is_stranded;
+use crate::cluster::update::UpdateRecord;
 use crate::cluster::{ClusterState, Command, apply};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
@@ -106,7 +108,7 @@ pub fn predict(
         state: state.clone(),
         now,
     };
-    dry_run.disable_schedules();
+    dry_run.skip_waits();
     dry_run.run_until_converged();
     let before = dry_run.state.clone();
     let mut forecast = Forecast {
@@ -114,6 +116,9 @@ pub fn predict(
         ..Forecast::default()
     };
     if let Some((identity, command)) = &scenario.change {
+        if let Command::Apply { spec, .. } = command {
+            forecast.notices = stage_notices(state, spec);
+        }
         let outcome = dry_run.commit(identity, command.clone())?;
         if let Outcome::Revision {
             deployment,
@@ -131,7 +136,7 @@ pub fn predict(
             forecast.deployment = Some(deployment);
             forecast.revision = Some(revision);
         }
-        dry_run.disable_schedules();
+        dry_run.skip_waits();
         dry_run.run_until_converged();
     }
     if let Some(node) = scenario.loss.clone() {
@@ -153,7 +158,7 @@ pub fn predict(
     });
     forecast.waiting = waiting.map(id).collect();
     forecast.short = short(after);
-    forecast.notices = replaced_in_place(&before, after);
+    forecast.notices.extend(replaced_in_place(&before, after));
     Ok(forecast)
 }
 
@@ -239,12 +244,17 @@ impl DryRun {
         drop(self.commit(&Identity::new("system"), command));
     }
 
-    /// Disables scheduled runs, which would keep the simulation from ever converging.
-    fn disable_schedules(&mut self) {
+    /// Disables scheduled runs, hooks, snapshots and canaries, which would keep the simulation from
+    /// ever converging.
+    fn skip_waits(&mut self) {
         let names: Vec<_> = self.state.deployments.keys().cloned().collect();
         for name in names {
             if let Some(deployment) = self.state.deployments.get_mut(&name) {
-                Arc::make_mut(deployment).scheduled.clear();
+                let deployment = Arc::make_mut(deployment);
+                deployment.scheduled.clear();
+                deployment.change_update(deployment.current, |record| {
+                    *record = UpdateRecord::default();
+                });
             }
         }
     }

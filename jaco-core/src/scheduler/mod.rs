@@ -39,12 +39,15 @@
 //! failed, and ends it with `EndRollout` or `RollBack`.
 
 pub mod barrier;
+pub(crate) mod canary;
 mod converged;
 mod deployment_plan;
 pub mod drain;
 pub mod explain;
 pub mod floor;
 pub mod forecast;
+mod hooks;
+pub mod judge;
 mod one_off;
 mod order;
 pub mod placement;

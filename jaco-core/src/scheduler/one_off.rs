@@ -3,18 +3,23 @@
 use std::time::Duration;
 
 use super::deployment_plan::{DeploymentPlan, is_gone};
+use super::hooks;
 use super::placement::place;
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::node::NodeCondition;
 use crate::cluster::one_off::OneOff;
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::runs_behind_slow_engine;
+use crate::cluster::update::HookKind;
 use crate::id::ServiceName;
 use crate::time::Timestamp;
 
 /// Time for which an attached one-off container is kept after it exits, if its client has
 /// disappeared.
 const ORPHAN_TTL: Duration = Duration::from_secs(600);
+/// Time for which a hook is kept after it exits, so that `jaco apply` can read its output.
+const HOOK_TTL: Duration = Duration::from_secs(10);
+
 /// Number of finished scheduled runs that are kept, with their logs.
 const KEPT_RUNS: usize = 5;
 
@@ -26,7 +31,10 @@ pub(super) fn plan<'a>(
 ) {
     let is_over = is_over(plan.state, plan.deployment, name, one_off);
     let Some(replica) = plan.deployment.replicas.get(&one_off.replica) else {
-        let may_start = !one_off.is_placed && !is_over && !has_to_wait(plan, name, one_off);
+        let may_start = !one_off.is_placed
+            && !is_over
+            && HookKind::of(name).is_none()
+            && !has_to_wait(plan, name, one_off);
         if may_start && plan.addressable(&one_off.spec) > 0 {
             let demand = plan.demand(name, &one_off.spec, 1);
             if let Some(node) = place(&demand, plan.occupancy).pop() {
@@ -47,10 +55,21 @@ pub(super) fn plan<'a>(
     }
 }
 
-/// Returns true while a run that this one replaces is still stopping.
+/// Returns true while a run that this one replaces is still stopping, or its image awaits a
+/// migration.
 fn has_to_wait(plan: &DeploymentPlan<'_, '_>, name: &ServiceName, one_off: &OneOff) -> bool {
     let service = name.base();
     let is_run = one_off.attendant.is_none();
+    if is_run
+        && plan
+            .deployment
+            .update()
+            .before_start(plan.deployment, &service)
+            .is_some()
+    {
+        return true;
+    }
+
     let mut stopping = plan.deployment.runs_of(&service).filter(|run| run.is_over);
     is_run
         && stopping.any(|run| {
@@ -82,8 +101,12 @@ pub(super) fn expiries(deployment: &Deployment) -> impl Iterator<Item = Timestam
 }
 
 fn expires_at(one_off: &OneOff, replica: &Replica) -> Option<Timestamp> {
-    let is_attended = one_off.attendant.is_some();
-    (is_attended && replica.has_ended()).then(|| replica.seen_at + ORPHAN_TTL)
+    let ttl = match HookKind::of(&replica.service) {
+        Some(_) => HOOK_TTL,
+        None => one_off.attendant.is_some().then_some(ORPHAN_TTL)?,
+    };
+
+    replica.has_ended().then(|| replica.seen_at + ttl)
 }
 
 /// Returns true for a run whose record is kept while its node is lost, since its container will
@@ -108,6 +131,7 @@ fn is_over(
             let condition = state.nodes.get(attendant).map(|node| node.condition);
             condition != Some(NodeCondition::Reachable)
         }
+        None if HookKind::of(name).is_some() => hooks::is_unneeded(deployment, name, one_off),
         None => {
             let service = name.base();
             let spec = deployment.spec().services.get(&service);

@@ -1,6 +1,9 @@
 //! Explains which services stop before their replacement starts. See `docs/concepts/rollouts.md`.
 
+use std::sync::Arc;
+
 use crate::cluster::deployment::{Deployment, Phase};
+use crate::cluster::files::bind;
 use crate::cluster::kept_data::keeps_data;
 use crate::cluster::state::ClusterState;
 use crate::id::ServiceName;
@@ -46,5 +49,30 @@ pub fn update_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String
             None => None,
         }
     });
+    notices.chain(stage_notices(state, spec)).collect()
+}
+
+/// Returns a notice for each `pre_start` that `spec` runs for an existing service.
+pub(super) fn stage_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
+    let (Some(deployment), Ok(spec)) = (
+        state.deployments.get(&spec.name),
+        bind(&state.files, &Arc::new(spec.clone())),
+    ) else {
+        return Vec::new();
+    };
+
+    let changed = spec.services.iter().filter(|(name, service)| {
+        !service.extras().pre_start.is_empty()
+            && deployment.replicas_of(name).next().is_some()
+            && spec.changes_service(deployment.spec(), name)
+    });
+    let notices = changed.map(|(name, service)| {
+        if spec.stops_for_pre_start(service) {
+            format!("{name} is down while its pre_start runs, because both write to its volumes")
+        } else {
+            format!("the pre_start of {name} runs while the old version serves")
+        }
+    });
+
     notices.collect()
 }

@@ -7,11 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::barrier;
 use super::deployment_plan::{DeploymentPlan, is_gone};
-use super::one_off;
 use super::placement::Occupancy;
 use super::service::{self, ServiceView};
+use super::{barrier, hooks, one_off};
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::state::ClusterState;
@@ -52,6 +51,7 @@ pub(super) fn plan_deployment(
     for (name, one_off) in &deployment.one_offs {
         one_off::plan(name, one_off, plan);
     }
+    hooks::plan(plan);
     // Keep only the rollback. The other steps target the revision that it replaces, whose replica
     // counts may be lower.
     let is_rollback = |step: &Step| matches!(step, Step::RollBack { .. });

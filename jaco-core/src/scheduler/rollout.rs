@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::order::has_unnamed_volume;
-use super::waiting::Dependencies;
+use super::waiting::{Dependencies, has_moving_dependency};
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Cause, Deployment, Replacement, Replica, ReplicaState};
 use crate::cluster::rollout::{Rollout, RolloutStatus};
+use crate::cluster::update::OpenStage;
 use crate::id::ServiceName;
 use crate::manifest::spec::{FailureAction, Healthcheck, ServiceKind, ServiceSpec, UpdateConfig};
 use crate::time::Timestamp;
@@ -35,6 +36,11 @@ pub(super) struct Update<'a> {
     /// True while the rollout waits for that of another service.
     awaits_turn: bool,
     dependencies: Dependencies,
+    /// True if an old replica may stop first: its replacement can start, or only `pre_start`
+    /// waits for its volumes.
+    may_vacate: bool,
+    /// The snapshot or hook that keeps the rollout from completing.
+    open_stage: Option<OpenStage>,
     /// The time at which the first running replica of the new version will have been up for
     /// `monitor`, counted from the start of its container.
     proven_at: Option<Timestamp>,
@@ -48,13 +54,27 @@ impl<'a> Update<'a> {
         spec: &'a ServiceSpec,
         now: Timestamp,
     ) -> Self {
+        let record = deployment.update();
+        let before_start = record.before_start(deployment, name);
+        let declared = Dependencies::of(deployment, spec);
+        let is_in_the_way = || {
+            record.open_data_stage().is_none()
+                && deployment.spec().stops_for_pre_start(spec)
+                && !has_moving_dependency(deployment, name)
+                && deployment.running_steps().next().is_none()
+        };
+
         let mut update = Self {
             name,
             rollout: deployment.rollouts.get(name),
             spec,
             has_unnamed_volume: has_unnamed_volume(deployment, name, spec),
             awaits_turn: false,
-            dependencies: Dependencies::of(deployment, spec),
+            may_vacate: declared.are_met() && (before_start.is_none() || is_in_the_way()),
+            dependencies: declared.after(before_start.as_ref(), record.passed_at),
+            open_stage: record
+                .open_data_stage()
+                .or_else(|| record.before_end(deployment, name)),
             proven_at: None,
             now,
         };
@@ -108,13 +128,13 @@ impl<'a> Update<'a> {
     /// dependencies are met.
     pub(super) fn may_stop(&self, replica: &Replica) -> bool {
         let Some(rollout) = self.moving() else {
-            return self.dependencies.are_met();
+            return self.may_vacate;
         };
         let is_here = match self.replacement(replica) {
             Some(replacement) => replacement.is_here,
             None => self.now >= rollout.started_at + REPLACEMENT_REPORT_TIMEOUT,
         };
-        is_here && self.dependencies.are_met()
+        is_here && self.may_vacate
     }
 
     /// Returns the node's report on the image of a replica's replacement.
@@ -306,41 +326,61 @@ impl<'a> Update<'a> {
         is_done: bool,
     ) -> Option<Step> {
         let rollout = self.moving()?;
-        let end = |status, cause| Step::EndRollout {
-            deployment: deployment.name.clone(),
-            service: self.name.clone(),
-            started_at: rollout.started_at,
-            status,
-            cause,
-        };
-        let failure_cause = self.failure_cause(current, stale);
-        if let Some(mut cause) = failure_cause.filter(|_| !self.is_tolerated()) {
-            let kept = deployment.revisions.contains_key(&rollout.from);
-            let back = self.config().failure_action == FailureAction::Rollback
-                && !rollout.is_rollback
-                && !rollout.restarts;
-            if back && !kept {
-                let nothing = "; no earlier revision was healthy, so there is no rollback";
-                cause.message.push_str(nothing);
-            }
-            return Some(if back && kept {
-                Step::RollBack {
-                    deployment: deployment.name.clone(),
-                    service: self.name.clone(),
-                    started_at: rollout.started_at,
-                    cause,
-                }
-            } else {
-                end(RolloutStatus::Paused, Some(cause))
-            });
+        if let Some(OpenStage::Failed(reason)) = &self.open_stage {
+            return self.fail(deployment, Cause::plain(reason));
         }
+        if let Some(cause) = self
+            .failure_cause(current, stale)
+            .filter(|_| !self.is_tolerated())
+        {
+            return self.fail(deployment, cause);
+        }
+
         let status = if rollout.is_rollback {
             RolloutStatus::RolledBack
         } else {
             RolloutStatus::Completed
         };
         let is_proven = self.proven_at.is_none_or(|at| at <= self.now);
-        (is_done && is_proven).then(|| end(status, None))
+        self.set_status(deployment, status, None)
+            .filter(|_| is_done && is_proven && self.open_stage.is_none())
+    }
+
+    /// Returns the step that rolls back or pauses the rollout, as `failure_action` asks.
+    pub(super) fn fail(&self, deployment: &Deployment, mut cause: Cause) -> Option<Step> {
+        let rollout = self.moving()?;
+        let goes_back = self.config().failure_action == FailureAction::Rollback
+            && !rollout.is_rollback
+            && !rollout.restarts;
+
+        if goes_back && deployment.revisions.contains_key(&rollout.from) {
+            return Some(Step::RollBack {
+                deployment: deployment.name.clone(),
+                service: self.name.clone(),
+                started_at: rollout.started_at,
+                cause,
+            });
+        }
+
+        if goes_back {
+            cause.message += "; no earlier revision was healthy, so there is no rollback";
+        }
+        self.set_status(deployment, RolloutStatus::Paused, Some(cause))
+    }
+
+    pub(super) fn set_status(
+        &self,
+        deployment: &Deployment,
+        status: RolloutStatus,
+        cause: Option<Cause>,
+    ) -> Option<Step> {
+        Some(Step::EndRollout {
+            deployment: deployment.name.clone(),
+            service: self.name.clone(),
+            started_at: self.moving()?.started_at,
+            status,
+            cause,
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::restart;
 use crate::cluster::deployment::{Cause, Deployment, Phase, Replica, ReplicaState};
+use crate::cluster::update::OpenStage;
 use crate::id::ServiceName;
 use crate::manifest::spec::{Condition, ServiceSpec};
 use crate::node::containers::gates;
@@ -41,9 +42,34 @@ impl Dependencies {
         }
     }
 
+    /// Adds the stages that come before the containers of a service.
+    pub(super) fn after(self, stage: Option<&OpenStage>, passed_at: Timestamp) -> Self {
+        match self {
+            Self::Met { .. } if stage.is_some() => Self::Open,
+            Self::Met { since } => Self::Met {
+                since: since.max(passed_at),
+            },
+            other => other,
+        }
+    }
+
     pub(super) fn are_met(&self) -> bool {
         matches!(self, Self::Met { .. })
     }
+}
+
+/// Returns true while a service that `name` needs is being replaced. A hook has only one attempt,
+/// and must not lose its database halfway.
+pub(super) fn has_moving_dependency(deployment: &Deployment, name: &ServiceName) -> bool {
+    let spec = deployment.spec();
+    let group = |name| spec.services.get(name)?.extras().group;
+
+    // A member of the same group may be waiting for its turn after this service.
+    spec.needed_by(name).into_iter().any(|other| {
+        deployment.is_rolling_out(other)
+            && deployment.canary_share(other).is_none()
+            && (group(other).is_none() || group(other) != group(name))
+    })
 }
 
 /// Returns the reason why a job will never complete, if it has failed permanently.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::rollout::Update;
-use super::{barrier, drain, one_off, restart};
+use super::{barrier, canary, drain, one_off, restart};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::node::Node;
 use crate::time::Timestamp;
@@ -55,6 +55,7 @@ fn rollout_times(deployment: &Deployment, now: Timestamp) -> Vec<Timestamp> {
             times.extend(update.next_step(&new));
         }
         times.extend(update.proven_at());
+        times.extend(canary::promoted_at(deployment, name));
         times.extend(new.iter().filter_map(|replica| update.deadline(replica)));
         times.extend(update.image_deadlines());
     }

@@ -82,7 +82,7 @@ fn open_routes(deployment: &Deployment) -> impl Iterator<Item = &RouteSpec> {
 }
 
 /// Sums a route's responses over the nodes with a recent report.
-fn responses(state: &ClusterState, route: &RouteSpec) -> Responses {
+pub(crate) fn responses(state: &ClusterState, route: &RouteSpec) -> Responses {
     let name = name(route);
     let reports = state
         .nodes

@@ -7,6 +7,7 @@ use crate::cluster::apply::service_not_found;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::failed_run::FailedRun;
 use crate::cluster::state::ClusterState;
+use crate::cluster::update::HookKind;
 use crate::error::Error;
 use crate::id::{DeploymentName, ReplicaId, ServiceName};
 use crate::node::containers::log_archive::LogOrigin;
@@ -104,7 +105,11 @@ impl Selection {
     pub fn has(&self, deployment: &Deployment, replica: &Replica) -> bool {
         let revision = self.failed_revision;
         self.replica.as_ref().is_none_or(|id| *id == replica.id)
-            && revision.is_none_or(|it| it == replica.revision && !replica.is_healthy())
+            && revision.is_none_or(|it| {
+                it == replica.revision
+                    && !replica.is_healthy()
+                    && HookKind::of(&replica.service).is_none()
+            })
             && match &self.service {
                 Some(service) => deployment.has_log_of(service, replica),
                 None => true,

@@ -31,9 +31,11 @@ pub mod registry;
 pub mod replica;
 pub mod revision_diff;
 mod rollbacks;
+pub mod rollout;
 pub mod route;
 mod route_rules;
 pub mod slow_paths;
+mod stages;
 pub mod status;
 #[doc(hidden)]
 pub mod stopping;

@@ -14,6 +14,7 @@ use crate::cluster::kept_data::keeps_data;
 use crate::cluster::node::NodeCondition;
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::{is_stranded, without_stranded};
+use crate::cluster::update::HookKind;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName, SpecHash};
 use crate::images::PinnedImage;
@@ -25,6 +26,9 @@ use crate::time::Timestamp;
 
 /// The detail of a failed replica that counts its restarts since it last ran for ten seconds.
 pub(super) const RESTARTS_IN_A_ROW: &str = "restarts_in_a_row";
+
+/// The detail that names the kind of a hook.
+const HOOK: &str = "hook";
 
 /// A replica in the output of `jaco status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +69,11 @@ impl ReplicaRow {
     /// Returns true if the replica counts toward the status of its service.
     pub fn counts(&self) -> bool {
         !self.outgoing && !self.one_off
+    }
+
+    /// Returns `pre_start` or `verify` for the container of such a hook.
+    pub fn hook(&self) -> Option<&str> {
+        self.details.get(HOOK).map(String::as_str)
     }
 }
 
@@ -205,6 +214,10 @@ pub fn row(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> 
                 format!("{loss_reason}; will start on another node with capacity")
             }
         }));
+    }
+    if let Some(kind) = HookKind::of(&replica.service) {
+        row.details
+            .insert(HOOK.to_owned(), kind.as_str().to_owned());
     }
     let exhausted = |service| restart::is_exhausted(replica, service);
     let is_exhausted =

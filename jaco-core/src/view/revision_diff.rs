@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::changes::{Change, ChangeAction, changes};
 use crate::cluster::deployment::{Deployment, Revision};
+use crate::cluster::update::UPDATE_KEY;
 use crate::error::{Error, ErrorCode};
 use crate::id::DeploymentName;
 use crate::manifest::{Bundle, redacted, unredacted};
@@ -182,7 +183,10 @@ fn hashes_by_path(bundle: &Bundle) -> BTreeMap<String, &str> {
             (path, file.content.as_str())
         })
     });
-    let variables = bundle.variables.iter();
+    let variables = bundle
+        .variables
+        .iter()
+        .filter(|(name, _)| *name != UPDATE_KEY);
     let variables = variables.map(|(name, hash)| (format!("${name}"), hash.as_str()));
     files.chain(variables).collect()
 }

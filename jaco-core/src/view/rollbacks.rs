@@ -6,11 +6,18 @@
 use crate::cluster::deployment::{Cause, Deployment};
 use crate::id::ServiceName;
 
-/// Returns the service of the first replica that a cause names.
+/// Returns the service that a cause names, or else that of the first replica in its message.
 pub(super) fn failed_service<'a>(
     deployment: &'a Deployment,
     cause: &Cause,
 ) -> Option<&'a ServiceName> {
+    if let Some(named) = cause.details.get("service") {
+        return deployment
+            .rollouts
+            .keys()
+            .find(|service| service.as_str() == named);
+    }
+
     let prefix = format!("{}-", deployment.name);
 
     cause.message.split_whitespace().find_map(|word| {

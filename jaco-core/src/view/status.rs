@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::cert::{self, CertRow};
 use super::replica::{self, ReplicaRow};
 use super::route::{self, RouteRow};
-use super::{failing_routes, rollbacks};
+use super::{failing_routes, rollbacks, stages};
 use crate::cluster::deployment::{Deployment, Phase, ReplicaState};
 use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::state::ClusterState;
@@ -22,6 +22,9 @@ use crate::time::Timestamp;
 const ROLLED_BACK: &str = "rolled back: ";
 /// The beginning of the detail of a service whose update has stopped.
 const PAUSED: &str = "rollout paused: ";
+
+/// The beginning of the detail of a service that is replaced after another.
+const AWAITS_TURN: &str = "its rollout waits for ";
 
 /// The output of `jaco status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,7 +95,11 @@ impl DeploymentRow {
         let mut details: Vec<_> = self.status_details.iter().collect();
         details.sort_by_key(|(subject, why)| {
             let is_route = subject.starts_with(failing_routes::LABEL_PREFIX);
-            (why.starts_with(ROLLED_BACK), is_route)
+            (
+                why.starts_with(ROLLED_BACK),
+                is_route,
+                why.starts_with("waiting for"),
+            )
         });
 
         details
@@ -109,6 +116,18 @@ impl DeploymentRow {
             .find(|(_, why)| why.starts_with(ROLLED_BACK) || why.starts_with(PAUSED))
             .map(|(service, why)| format!("{service}: {why}"))
             .or_else(|| self.reasons().into_iter().next())
+    }
+
+    /// Returns true if a canary waits for an operator, and no other rollout can proceed.
+    pub fn awaits_promotion(&self) -> bool {
+        let is_held = |detail: &String| detail.ends_with(stages::UNTIL_PROMOTED);
+        let is_idle = |(service, status): (&ServiceName, &RolloutStatus)| {
+            let detail = self.status_details.get(service.as_str());
+            *status != RolloutStatus::InProgress
+                || detail.is_some_and(|detail| is_held(detail) || detail.starts_with(AWAITS_TURN))
+        };
+
+        self.status_details.values().any(is_held) && self.rollouts.iter().all(is_idle)
     }
 
     /// Returns true if a rollout is paused until the next apply.
@@ -279,7 +298,7 @@ fn condition(
             let service = details.entry(progress.service.to_string());
             service.or_insert_with(|| failures(state, deployment, &progress));
         } else if let Some(other) = awaited {
-            let mut reason = format!("its rollout waits for {other}");
+            let mut reason = format!("{AWAITS_TURN}{other}");
             if deployment.is_stopped(other) {
                 reason += &format!(
                     ", which is stopped: run `jaco start {}/{other}`",
@@ -290,6 +309,11 @@ fn condition(
                 .entry(progress.service.to_string())
                 .or_insert(reason);
         }
+    }
+    for (subject, stage) in stages::details(state, deployment) {
+        steady = false;
+        pending |= stage.is_stuck;
+        details.entry(subject).or_insert(stage.text);
     }
     for (name, one_off) in deployment.one_offs.iter().filter(|(_, it)| !it.is_placed) {
         if let Some(cause) = explain::pending(state, deployment, name, &one_off.spec) {
@@ -390,6 +414,10 @@ fn rollout_details(deployment: &Deployment) -> BTreeMap<String, String> {
             continue;
         };
 
+        // The cause of a completed rollout is the summary of its responses.
+        if rollout.status == RolloutStatus::Completed {
+            continue;
+        }
         if rollout.status == RolloutStatus::Paused {
             details.insert(service.to_string(), format!("{PAUSED}{}", cause.message));
             continue;

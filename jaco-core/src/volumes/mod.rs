@@ -52,6 +52,7 @@ pub mod standby;
 pub mod store;
 pub mod tasks;
 pub mod transfers;
+pub mod undo;
 pub mod unprotected;
 
 use std::collections::{BTreeMap, BTreeSet};

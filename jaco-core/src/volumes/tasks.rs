@@ -506,8 +506,8 @@ fn hook_service<'a>(
 
 /// Returns the replica that runs `before` and `after`, or `None` if there is nothing to run.
 ///
-/// It must have the current spec: an older container may have privileges that the author of the
-/// commands does not have. The same goes for a container whose network it shares.
+/// Its own revision must have these commands: an older container may have privileges that the
+/// author of new ones does not have. The same goes for a container whose network it shares.
 fn hook_replica(
     deployment: &Deployment,
     key: &str,
@@ -521,10 +521,18 @@ fn hook_replica(
         return Ok(None);
     };
 
+    let had_same_commands = |replica: &Replica| {
+        let own = deployment.spec_of(replica).policies.get(key);
+        own.and_then(|own| own.backup.as_ref()).is_some_and(|own| {
+            own.before == policy.before
+                && own.after == policy.after
+                && own.service == policy.service
+        })
+    };
     let running = deployment.replicas_of(name).find(|replica| {
         replica.node == *node
             && replica.state() == ReplicaState::Running
-            && replica.spec_hash == service.spec_hash
+            && (replica.spec_hash == service.spec_hash || had_same_commands(replica))
     });
     let Some(replica) = running else {
         return Err(format!("{name} is not running, so its commands cannot run"));

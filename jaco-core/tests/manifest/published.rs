@@ -191,8 +191,8 @@ fn rejections_suggest_an_alternative() {
         r#"line 6 col 12: invalid template "${ARGS[@]}"; write $$"#,
     );
     check_refusal(
-        &sample("pre_start: [{command: a}]"),
-        "service_completed_successfully",
+        &sample("pre_start: [{command: a, per_replica: true}]"),
+        "entrypoint",
     );
     for (keys, advice) in [
         ("cpus: 1\ncpu_quota: 5000", "conflicts with cpus"),

@@ -1,9 +1,12 @@
 //! Integration tests of the module `jaco_core::scheduler`.
 
 mod barrier_props;
+mod canaries;
 mod engine_features;
 mod forecast_props;
+mod hooks;
 mod jobs_props;
+mod judge;
 mod minimum_replicas_props;
 mod node_return_props;
 mod one_offs;

@@ -3,6 +3,7 @@
 pub mod copies;
 pub mod describe;
 pub mod shop;
+pub mod updates;
 
 use std::collections::BTreeMap;
 

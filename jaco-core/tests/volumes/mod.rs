@@ -7,4 +7,5 @@ mod policies;
 mod restores;
 mod shared_volumes;
 mod transfers_props;
+mod undo;
 mod volumes_props;

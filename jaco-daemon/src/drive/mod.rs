@@ -2,8 +2,8 @@
 //!
 //! Each pass of a driver takes a snapshot of the state, calls `jaco_core` for a decision, acts
 //! through ports and reports the result. This module wires each driver to its ports. Every member
-//! runs all of them, but `scheduler`, `membership`, `certs` and `notify` act only on the leader. A
-//! member that starts with a full disk runs only `dns`, `mesh` and `ingress`.
+//! runs all of them, but `scheduler`, `responses`, `membership`, `certs` and `notify` act only on
+//! the leader. A member that starts with a full disk runs only `dns`, `mesh` and `ingress`.
 //!
 //! A driver implements `Reconciler`. Its `LoopSpec` sets what wakes it and how long a pass may run
 //! without progress. The supervisor retries a failed pass with back-off, and requests a restart of
@@ -55,6 +55,7 @@ mod network;
 mod notify;
 mod published;
 mod rate_limits;
+mod responses;
 mod resync;
 mod runtime;
 mod scheduler;
@@ -76,7 +77,7 @@ use resync::Resync;
 /// Starts every loop of a member.
 pub(crate) fn start(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage: &MemberStorage) {
     start_front_ends(supervisor, node, Some(Arc::clone(&storage.blobs.store)));
-    start_leader_loops(supervisor, node);
+    start_leader_loops(supervisor, node, storage);
     start_container_loops(supervisor, node, storage);
     start_reporting_loops(supervisor, node, storage);
     start_storage_loops(supervisor, storage);
@@ -124,9 +125,23 @@ pub(crate) fn start_front_ends(
 }
 
 /// Starts the loops that act only while this node is the leader.
-fn start_leader_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents) {
+fn start_leader_loops(
+    supervisor: &Arc<Supervisor>,
+    node: &NodeComponents,
+    storage: &MemberStorage,
+) {
     let member = &node.member;
+    let evidence = Arc::default();
+    let responses = responses::ResponseLoop {
+        member: member.clone(),
+        ingress: Arc::clone(&node.ports.ingress.proxy),
+        dial: Arc::clone(&storage.link.dial),
+        evidence: Arc::clone(&evidence),
+    };
+    supervisor.spawn_loop(member, responses);
+
     let scheduler = scheduler::SchedulerLoop {
+        evidence,
         member: member.clone(),
         config: Arc::clone(&node.config),
         meter: Arc::clone(&node.ports.health.meter),

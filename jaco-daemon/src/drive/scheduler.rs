@@ -13,6 +13,7 @@ use jaco_core::scheduler::{Planner, decide, traced_services};
 use serde_json::json;
 use tokio::time::Instant;
 
+use super::responses::SharedEvidence;
 use crate::config::Config;
 use crate::member::LocalMember;
 use crate::ports::Tracer;
@@ -24,6 +25,7 @@ pub(super) struct SchedulerLoop {
     pub(super) meter: Arc<dyn Meter>,
     pub(super) tracer: Arc<dyn Tracer>,
     pub(super) planner: Planner,
+    pub(super) evidence: Arc<SharedEvidence>,
 }
 
 #[async_trait]
@@ -35,6 +37,10 @@ impl Reconciler for SchedulerLoop {
         ..LoopSpec::new("scheduler", "scheduler")
     };
     type Error = Infallible;
+
+    async fn woken(&mut self) {
+        self.evidence.changed.notified().await;
+    }
 
     async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
         let member = &self.member;
@@ -60,6 +66,7 @@ impl Reconciler for SchedulerLoop {
             .await
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         self.planner = planner;
+        let steps = self.evidence.judge.lock().review(state, steps, now);
 
         if !steps.is_empty() {
             commit(member, &*self.tracer, state, steps).await;

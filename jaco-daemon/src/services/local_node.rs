@@ -8,6 +8,7 @@ use jaco_core::certs::Probed;
 use jaco_core::id::Domain;
 use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::node::ingress::rate_limit::RateUsage;
+use jaco_core::node::ingress::response_samples::ResponseSamples;
 use jaco_core::node::ingress::slow_requests::SlowRequest;
 use jaco_core::ports::container_logs::LogLine;
 use jaco_core::ports::container_runtime::Archive;
@@ -58,6 +59,10 @@ impl NodeApi for LocalNode {
 
     async fn slow_requests(&self) -> Result<Vec<SlowRequest>, NodeError> {
         Ok(self.ingress.slow_requests())
+    }
+
+    async fn take_response_samples(&self) -> Result<ResponseSamples, NodeError> {
+        Ok(self.ingress.take_response_samples())
     }
 
     fn containers(&self) -> &dyn ContainerExec {

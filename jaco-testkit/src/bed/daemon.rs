@@ -48,7 +48,7 @@ pub struct Daemon {
 
 impl Daemon {
     /// The names of the daemon's supervised loops.
-    pub const LOOPS: [&str; 26] = [
+    pub const LOOPS: [&str; 27] = [
         "audit",
         "backups",
         "blobs",
@@ -70,6 +70,7 @@ impl Daemon {
         "notify",
         "published",
         "rate_limits",
+        "responses",
         "runtime",
         "scheduler",
         "usage",

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
 use clap::Parser;
+use jaco_testkit::sim::responses::{JudgedUpdates, SiteShape};
 use jaco_testkit::sim::{self, FaultKind, Run};
 use parking_lot::Mutex;
 use tracing_subscriber::fmt::format::Writer;
@@ -31,6 +32,9 @@ struct Args {
     /// Run each cluster for this many simulated hours instead of a minute
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     hours: Option<u64>,
+    /// Instead of faults, roll out a good and a bad version under this many requests per second
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=500))]
+    requests: Option<u32>,
     /// Stop after the first seed that fails
     #[arg(long)]
     fail_fast: bool,
@@ -90,6 +94,10 @@ fn main() -> ExitCode {
             .with_target(false)
             .with_ansi(false)
             .init();
+    }
+
+    if let Some(rate) = args.requests {
+        return judge_rollouts(&args, rate);
     }
 
     let started_at = Instant::now();
@@ -154,12 +162,53 @@ fn run_seeds(args: &Args) -> (Tally, BTreeMap<FaultKind, Tally>) {
                 .add(&result);
         }
     };
+    on_all_processors(work);
+
+    (total.into_inner(), by_kind.into_inner())
+}
+
+fn on_all_processors(work: impl Fn() + Sync) {
     thread::scope(|scope| {
         for _ in 0..thread::available_parallelism().map_or(1, NonZero::get) {
-            scope.spawn(work);
+            scope.spawn(&work);
         }
     });
-    (total.into_inner(), by_kind.into_inner())
+}
+
+/// Prints how many good and bad versions were rolled back. Fails at more than one good version in
+/// 1,000, or fewer than 99 bad ones in 100.
+fn judge_rollouts(args: &Args, rate: u32) -> ExitCode {
+    let count = args.seeds.unwrap_or(1_000) as usize;
+    let seeds = Mutex::new((args.from..).take(count));
+    let next = || seeds.lock().next();
+    let by_shape: Mutex<BTreeMap<SiteShape, Vec<JudgedUpdates>>> = Mutex::default();
+
+    on_all_processors(|| {
+        while let Some(seed) = next() {
+            match sim::responses::run(seed, rate) {
+                Ok(run) => by_shape.lock().entry(run.shape).or_default().push(run),
+                Err(broken) => println!("JACO_SIM_SEED={seed}: {broken}"),
+            }
+        }
+    });
+
+    println!("SERVICE                RUNS  OUTAGES  GOOD ROLLED BACK  BAD ROLLED BACK");
+    let print_row = |name: &str, runs: &[JudgedUpdates]| {
+        let outages = runs.iter().filter(|run| run.had_outage).count();
+        let good = runs.iter().filter(|run| run.is_good_rolled_back).count();
+        let bad = runs.iter().filter(|run| run.is_bad_rolled_back).count();
+
+        println!("{name:21}{:6}{outages:9}{good:18}{bad:17}", runs.len());
+        good * 1_000 <= runs.len() && bad * 100 >= runs.len() * 99
+    };
+    let mut all = Vec::new();
+    for (shape, runs) in by_shape.into_inner() {
+        print_row(&format!("{shape:?}"), &runs);
+        all.extend(runs);
+    }
+
+    let has_passed = print_row("all", &all) && all.len() == count;
+    ExitCode::from(u8::from(!has_passed))
 }
 
 fn print_verdicts(total: &Tally, by_kind: &BTreeMap<FaultKind, Tally>) {

@@ -10,6 +10,7 @@ use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::id::Domain;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
+use jaco_core::node::ingress::response_samples::ResponseSamples;
 use jaco_core::ports::container_logs::LogLine;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles};
@@ -96,6 +97,13 @@ impl<L: NodeLink> NodeApi for FakeRemoteNode<L> {
         let id = id.to_owned();
         self.within(READ_TIMEOUT, move |peer| async move {
             peer.node.segment_lines(&id, skip).await
+        })
+        .await?
+    }
+
+    async fn take_response_samples(&self) -> Result<ResponseSamples, NodeError> {
+        self.within(READ_TIMEOUT, |peer| async move {
+            peer.node.take_response_samples().await
         })
         .await?
     }

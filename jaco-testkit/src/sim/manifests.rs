@@ -16,6 +16,7 @@ pub(crate) const CRASHING_IMAGE: &str = "crashing";
 const TAGS: u32 = 3;
 
 pub(crate) const WEB_DOMAIN: &str = "web.test";
+pub(crate) const SITE_DOMAIN: &str = "site.test";
 pub(crate) const CLIENT_SERVICE: &str = "client";
 pub(crate) const SERVER_SERVICE: &str = "api";
 pub(crate) const STORE_PATH: &str = "/store";
@@ -34,10 +35,11 @@ pub(crate) const LARGE_MILLIS: u64 = 1_900;
 /// - `ledger`: an image that declares a volume, after a migration;
 /// - `pair`: a server, and a client that keeps the addresses which it has resolved;
 /// - `batch`: two jobs in sequence, and a service that waits for them;
+/// - `site`: `pre_start`, `verify` and a canary, and a worker with the same image;
 /// - `agent`, `large`, `pinned`: a global service, reservations, and fixed hosts.
-pub(crate) const DEPLOYMENTS: [&str; 16] = [
+pub(crate) const DEPLOYMENTS: [&str; 18] = [
     "db", "db", "db", "db", "db", "web", "web", "store", "store", "ledger", "pair", "pair",
-    "batch", "agent", "large", "pinned",
+    "batch", "agent", "large", "pinned", "site", "site",
 ];
 
 /// The facts about a container of these deployments, each of which has one network.
@@ -113,7 +115,8 @@ pub(crate) fn bundle(name: &str, version: u32, image: Option<&str>) -> Bundle {
             main["volumes"] = json!(["data:/data", "wal:/wal"]);
             compose["volumes"] = json!({"data": {}, "wal": {}});
             jaco["volumes"] = json!({"data": {"standby": "10s", "promote_after": "15s"}});
-            jaco["backup"] = json!({"schedule": "* * * * *", "keep": 1});
+            jaco["backup"] =
+                json!({"schedule": "* * * * *", "keep": 1, "on_update": version % 4 < 2});
         }
         "store" => {
             main["volumes"] = json!(["data:/data"]);
@@ -133,6 +136,15 @@ pub(crate) fn bundle(name: &str, version: u32, image: Option<&str>) -> Bundle {
             compose["services"]["extract"] = service(JOB_IMAGE, version / 2);
             compose["services"]["transform"] = service(JOB_IMAGE, version / 3);
             compose["services"]["transform"]["depends_on"] = after_job("extract");
+        }
+        "site" => {
+            compose["services"]["worker"] = main.clone();
+            main["pre_start"] = json!([{"command": "migrate"}]);
+            jaco["routes"] = json!([{"domain": SITE_DOMAIN, "service": "main", "port": 80}]);
+            jaco["services"] = json!([{"name": "main", "replicas": 2, "verify": "check"}]);
+            if version.is_multiple_of(2) {
+                jaco["services"][0]["rollout"] = json!({"canary": 20, "for": "10s"});
+            }
         }
         "agent" => main["deploy"] = json!({"mode": "global"}),
         "large" => {
@@ -167,7 +179,7 @@ pub(crate) fn tenant_bundle(volume: &str, domain: &str, replicas: u32) -> Bundle
     )
 }
 
-fn files(jaco: &Value, compose: &Value) -> Bundle {
+pub(crate) fn files(jaco: &Value, compose: &Value) -> Bundle {
     Bundle {
         jaco: jaco.to_string(),
         compose: compose.to_string(),
@@ -175,7 +187,7 @@ fn files(jaco: &Value, compose: &Value) -> Bundle {
     }
 }
 
-fn service(image: &str, version: u32) -> Value {
+pub(crate) fn service(image: &str, version: u32) -> Value {
     json!({
         "image": format!("{image}:{}", version / 2 % TAGS),
         "environment": {"VERSION": version.to_string()},

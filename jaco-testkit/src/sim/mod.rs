@@ -23,6 +23,7 @@ mod group;
 mod manifests;
 mod operator;
 mod ports;
+pub mod responses;
 mod scenario;
 mod world;
 

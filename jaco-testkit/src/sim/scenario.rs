@@ -27,7 +27,7 @@ const CHECKS_PER_REPAIR: u64 = 15;
 
 pub(crate) struct Scenario {
     pub(crate) cluster: Arc<SimCluster>,
-    operator: Arc<Operator>,
+    pub(crate) operator: Arc<Operator>,
     kind: FaultKind,
     changes_members: bool,
 }

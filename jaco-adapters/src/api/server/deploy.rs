@@ -10,6 +10,7 @@ use jaco_client::transport::convert::{JsonReply, answer, document};
 use jaco_core::access::{Caller, Role, limits};
 use jaco_core::cluster::addresses::Scope;
 use jaco_core::cluster::deployment::Maintenance;
+use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, Domain, NodeName, ServiceName};
@@ -29,6 +30,7 @@ use jaco_core::view::receipt::{
 };
 use jaco_core::view::replica::ReplicaDetail;
 use jaco_core::view::revision_diff::{RevisionDiff, RevisionRange};
+use jaco_core::view::rollout::RolloutReport;
 use jaco_core::view::route::DomainDetail;
 use jaco_core::view::status::{DeploymentList, ReplicaList, RouteList};
 use tokio::sync::mpsc;
@@ -171,6 +173,41 @@ impl Deploy for Api {
         answer(&applied.await.map_err(refuse)?)
     }
 
+    async fn rollback_data(
+        &self,
+        request: Request<proto::RollbackRequest>,
+    ) -> JsonReply<AppliedRevision> {
+        let (caller, request) = self.authenticated(request)?;
+        let deployment = DeploymentName::new(request.deployment);
+
+        let applied = self
+            .control_plane
+            .rollback_data(&caller, &deployment, request.to);
+        answer(&applied.await.map_err(refuse)?)
+    }
+
+    async fn rollout(&self, request: Request<proto::NameRequest>) -> JsonReply<RolloutReport> {
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
+
+        let report = view::rollout::report(&state, &DeploymentName::new(request.name));
+        answer(&report.map_err(refuse)?)
+    }
+
+    async fn promote_rollout(
+        &self,
+        request: Request<proto::NameRequest>,
+    ) -> JsonReply<AppliedRevision> {
+        self.steer_update(request, UpdateAction::Promote).await
+    }
+
+    async fn abort_rollout(
+        &self,
+        request: Request<proto::NameRequest>,
+    ) -> JsonReply<AppliedRevision> {
+        self.steer_update(request, UpdateAction::Abort).await
+    }
+
     async fn scale(&self, request: Request<proto::ScaleRequest>) -> JsonReply<AppliedRevision> {
         let (caller, request) = self.authenticated(request)?;
         let deployment = DeploymentName::new(request.deployment);
@@ -296,6 +333,22 @@ impl Deploy for Api {
             .control_plane
             .diff(&caller, &state, (&name, range), request.show_secrets);
         answer(&diff.await.map_err(refuse)?)
+    }
+}
+
+impl Api {
+    async fn steer_update(
+        &self,
+        request: Request<proto::NameRequest>,
+        action: UpdateAction,
+    ) -> JsonReply<AppliedRevision> {
+        let (caller, request) = self.authenticated(request)?;
+        let deployment = DeploymentName::new(request.name);
+
+        let applied = self
+            .control_plane
+            .steer_update(&caller, &deployment, action);
+        answer(&applied.await.map_err(refuse)?)
     }
 }
 

@@ -44,6 +44,8 @@ pub(super) struct RequestAttempts<'a> {
     pub(super) kind: RequestKind,
     pub(super) upload: Option<Rc<Upload>>,
     pub(super) message: RequestHead,
+    /// Set once a replica has received the request and failed to respond.
+    pub(super) was_dropped: bool,
 }
 
 /// The head of a response, and the connection that carries its body.
@@ -152,6 +154,11 @@ impl RequestAttempts<'_> {
             };
             let (address, decision) = (self.upstreams[at].address, self.after(&failed, retries));
             tracing::debug!(%address, error = %failed.error, failed.was_sent, "attempt failed");
+            // A pooled connection may just have expired, and a client can break off its upload.
+            self.was_dropped |= failed.was_sent
+                && !failed.was_reused
+                && !failed.not_understood
+                && self.upload.as_ref().is_none_or(|upload| upload.has_ended());
             last_failure = Some((address, failed.error));
             match decision {
                 RetryDecision::GiveUp => break,
@@ -178,7 +185,14 @@ impl RequestAttempts<'_> {
         })
     }
 
-    fn choose(&self, tried: &[usize]) -> Option<usize> {
+    /// Makes a single attempt on one of the upstreams that are not `excluded`.
+    pub(super) async fn run_once(&self, excluded: &[usize]) -> Option<UpstreamResponse> {
+        let upstream = &self.upstreams[self.choose(excluded)?];
+
+        self.attempt(upstream, true).await.ok()
+    }
+
+    pub(super) fn choose(&self, tried: &[usize]) -> Option<usize> {
         let load = |upstream: &Upstream| self.table.load(upstream);
         let is_usable = |at: &usize| !tried.contains(at) && !load(&self.upstreams[*at]).ejected;
         if let Some(pinned) = self.pinned.filter(is_usable) {

@@ -16,6 +16,7 @@ use super::error::ProxyError;
 use super::response_body::{IdleLimit, ResponseBody};
 use super::response_rules::ResponseRules;
 use super::upgrade::UpgradeTunnel;
+use super::versions::VersionedRequest;
 use super::{forward_auth, headers};
 use crate::ingress::context::WorkerContext;
 use crate::ingress::table::{Table, UseKind};
@@ -31,6 +32,7 @@ pub(super) struct Exchange<'a> {
     pub(super) table: &'a Table,
     pub(super) route: &'a Route,
     pub(super) choice: UpstreamChoice<'a>,
+    pub(super) versioned: Option<Box<VersionedRequest>>,
     /// True if the client asks to switch protocols.
     pub(super) is_upgrade: bool,
     /// The name for TLS to the replicas, or `None` without TLS.
@@ -78,6 +80,7 @@ impl Exchange<'_> {
                 not_understood: false,
             },
             upload: None,
+            was_dropped: false,
             message: question.ok_or(ProxyError::AuthUnavailable)?,
         };
         let answered = attempts.run(None).await.ok();
@@ -104,7 +107,7 @@ impl Exchange<'_> {
         head: &mut Parts,
         upload: Option<Rc<Upload>>,
         kind: RequestKind,
-        (mut entry, rules): (Option<&mut AccessLogEntry>, Option<&mut ResponseRules>),
+        (mut entry, mut rules): (Option<&mut AccessLogEntry>, Option<&mut ResponseRules>),
     ) -> Result<Response<ResponseBody>, ProxyError> {
         let Self {
             context,
@@ -129,16 +132,24 @@ impl Exchange<'_> {
             kind,
             upload,
             message: RequestHead::take(head, self.forwarded),
+            was_dropped: false,
         };
         context.pacing.admit().await;
-        let answered = attempts.run(entry.as_deref_mut()).await?;
+        let answered = match self.versioned.as_ref().zip(rules.as_deref_mut()) {
+            Some((request, rules)) => {
+                Box::pin(request.run(&mut attempts, entry.as_deref_mut(), rules)).await?
+            }
+            None => attempts.run(entry.as_deref_mut()).await?,
+        };
         let address = answered.upstream.address;
         if let Some(entry) = &mut entry {
             entry.upstream = Some(address);
         }
         let mut idle_timeout = context.limits.tcp_idle;
         if let Some(rules) = rules {
-            rules.pin(self.choice, &answered.upstream);
+            if self.versioned.is_none() {
+                rules.pin(self.choice, &answered.upstream);
+            }
             idle_timeout = rules.policy.rules.idle_timeout.unwrap_or(idle_timeout);
         }
 

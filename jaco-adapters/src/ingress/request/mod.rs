@@ -16,13 +16,15 @@ mod responses;
 mod route_rules;
 mod target;
 mod upgrade;
-
-#[cfg(test)]
-mod fuzz;
+mod versions;
 
 use std::net::IpAddr;
 use std::rc::Rc;
 
+use connection::{ClientConnection, RequestInProgress};
+use error::ProxyError;
+use exchange::Exchange;
+use headers::Forwarded;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{CONTENT_TYPE, EXPECT, HeaderValue};
 use hyper::http::request::Parts;
@@ -32,18 +34,18 @@ use jaco_core::node::ingress::compression::Coding;
 use jaco_core::node::ingress::protocol::{self, RequestKind};
 use jaco_core::node::ingress::route_rules::{RequestCheck, UpstreamChoice};
 use jaco_core::node::ingress::{Route, trust};
+use response_rules::ResponseRules;
+use route_rules::RoutedRequest;
 
+use self::versions::VersionedRequest;
 use super::context::WorkerContext;
 use super::table::Table;
 use super::telemetry::RequestRecord;
 use super::upstream::request_body::Upload;
 use super::upstream::request_head::ForwardedHeaders;
-use connection::{ClientConnection, RequestInProgress};
-use error::ProxyError;
-use exchange::Exchange;
-use headers::Forwarded;
-use response_rules::ResponseRules;
-use route_rules::RoutedRequest;
+
+#[cfg(test)]
+mod fuzz;
 
 pub(super) use response_body::ResponseBody;
 
@@ -217,6 +219,7 @@ async fn forward(
             upstreams: &route.upstreams,
             pinned: None,
         },
+        versioned: None,
         is_upgrade: upgrade.is_some(),
         server_name: None,
         forwarded,
@@ -231,6 +234,9 @@ async fn forward(
         }
 
         exchange.choice = route_rules::choose(context, policy, &route.upstreams, &head.headers);
+        let sender = address.unwrap_or(client.ip);
+        exchange.versioned =
+            VersionedRequest::draw(route, exchange.choice, head, sender, context.random());
         response_rules::change_headers(&mut head.headers, &policy.rules.request_headers);
         exchange.server_name = policy.rules.upstream_tls.then_some(host);
     }

@@ -21,7 +21,7 @@ use super::response_body::ResponseBody;
 /// The changes that a policy makes to the response of one request.
 pub(super) struct ResponseRules {
     pub(super) policy: Arc<RoutePolicy>,
-    is_tls: bool,
+    pub(super) is_tls: bool,
     pub(super) html: HtmlPreference,
     origin: Option<HeaderValue>,
     /// The client's view of the route, if the service's redirects need its prefix.

@@ -115,7 +115,7 @@ fn get_started(bed: &Bed) {
     }
 }
 
-/// Follows the page on migrations: the service waits for its job.
+/// Follows the page on migrations: the service waits for its step.
 fn migrate(bed: &Bed) {
     let page = "migrations.md";
     let parent = tempfile::tempdir().unwrap();
@@ -127,7 +127,7 @@ fn migrate(bed: &Bed) {
     std::fs::write(folder.join("jaco.yaml"), "deployment: release\n").unwrap();
     let reader = Reader { folder };
     reader.follows(bed.host(1), page);
-    let log = reader.types(bed.host(1), "jaco logs release/migrate");
+    let log = reader.types(bed.host(1), "jaco logs release/web --grep migrated");
     assert!(log.unwrap().ends_with("migrated\n"));
 }
 

@@ -44,6 +44,7 @@ mod deploy;
 mod events;
 mod failed_runs;
 mod files;
+mod hooks;
 mod incidents;
 mod keys;
 mod lost_volumes;
@@ -59,18 +60,12 @@ mod rollouts;
 mod schedule;
 mod tokens;
 mod transfers;
+mod update_actions;
+mod update_data;
+mod updates;
 mod usage;
 mod volume_copies;
 mod volumes;
-
-pub use super::volume_users::volume_users;
-pub use deploy::{admits, rollback_target, service_not_found};
-pub(crate) use files::users as file_users;
-pub(crate) use membership::replace_all as replace_members;
-pub(crate) use networks::users as network_users;
-pub use tokens::check_join;
-pub(crate) use tokens::revoke_all as revoke_all_tokens;
-pub use volumes::is_granted;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -80,8 +75,18 @@ use super::deployment::Observation;
 use super::state::{ClusterState, CompletedWrite};
 use crate::access::Author;
 use crate::access::entry::{EntryCaller, authorize};
+use crate::cluster::update_action::UpdateAction;
 use crate::error::{Error, ErrorCode};
 use crate::id::{Identity, NodeName};
+
+pub use super::volume_users::volume_users;
+pub use deploy::{admits, rollback_target, service_not_found};
+pub(crate) use files::users as file_users;
+pub(crate) use membership::replace_all as replace_members;
+pub(crate) use networks::users as network_users;
+pub use tokens::check_join;
+pub(crate) use tokens::revoke_all as revoke_all_tokens;
+pub use volumes::is_granted;
 
 /// Number of outcomes kept per caller for deduplication. Retries arrive within seconds.
 const KEPT_WRITES: usize = 64;
@@ -160,6 +165,12 @@ fn add_local_user(state: &mut ClusterState, uid: u32, user: &str) {
 }
 
 fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> Applied {
+    if state.has_format_2()
+        && let Some((deployment, action)) = UpdateAction::of(command)
+    {
+        return update_actions::run(state, caller, deployment, action);
+    }
+
     let identity = &caller.identity;
     match command {
         Command::ClusterInit(init) => membership::init(state, identity, init),
@@ -384,6 +395,7 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
             .replicas
             .insert(seen.replica.clone(), Arc::clone(&replica));
         changed.ground = state.index;
+        hooks::record_outcome(changed, &replica, state.clock);
         if changed.is_rolled_back() {
             rollouts::settle_jobs(changed);
         }

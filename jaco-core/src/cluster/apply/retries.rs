@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::records::change_replica;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState, Restarts};
 use crate::cluster::state::ClusterState;
+use crate::cluster::update::OpenStage;
 use crate::error::ErrorCode;
 use crate::id::{DeploymentName, ServiceName};
 
@@ -14,6 +15,15 @@ pub(super) fn has_failures(deployment: &Deployment) -> bool {
         let cause = replica.observed.cause.as_ref();
         cause.is_some_and(|cause| cause.code == Some(ErrorCode::ImagePullFailed))
     };
+
+    let record = deployment.update();
+    let hooks = record
+        .hooks
+        .iter()
+        .filter_map(|run| run.open_stage(deployment));
+    if let Some(OpenStage::Failed(_)) = hooks.chain(record.open_data_stage()).min() {
+        return true;
+    }
 
     let mut replicas = current_replicas(deployment);
     replicas.any(|replica| replica.state() == ReplicaState::Failed || cannot_pull(replica))

@@ -75,7 +75,7 @@ pub(super) fn record_healthy_revision(deployment: &mut Deployment, at: Option<Ti
 fn is_fully_running(deployment: &Deployment, at: Option<Timestamp>) -> bool {
     let is_open =
         |r: &Rollout| matches!(r.status, RolloutStatus::InProgress | RolloutStatus::Paused);
-    if deployment.rollouts.values().any(is_open) {
+    if deployment.rollouts.values().any(is_open) || !deployment.update().has_passed() {
         return false;
     }
     let services = &deployment.spec().services;
@@ -273,6 +273,10 @@ pub(super) fn end(
     let Some(rollout) = moving(state, name, service, started_at) else {
         return;
     };
+    if status == RolloutStatus::InProgress {
+        return promote(state, &Identity::system(), name, service);
+    }
+
     rollout.status = status;
     if cause.is_some() {
         rollout.cause = cause.cloned();
@@ -285,6 +289,35 @@ pub(super) fn end(
         _ => EventType::RolloutAborted,
     };
     audit(state, event, name, service, cause);
+}
+
+/// Lets a rollout continue beyond its canary.
+pub(super) fn promote(
+    state: &mut ClusterState,
+    by: &Identity,
+    name: &DeploymentName,
+    service: &ServiceName,
+) {
+    let Some(deployment) = state.deployments.get_mut(name).map(Arc::make_mut) else {
+        return;
+    };
+    deployment.ground = state.index;
+    deployment.change_update(deployment.current, |record| {
+        record.canaries.remove(service);
+    });
+
+    let cause = format!("promote {service}");
+    let revision = deployment.current;
+    record(
+        state,
+        by,
+        EventType::Apply,
+        &[
+            ("deployment", name),
+            ("revision", &revision),
+            ("cause", &cause),
+        ],
+    );
 }
 
 /// Records audit events for rollouts aborted by a new revision or a deletion, with the cause of the

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::copy_records::{URGENT_BACKOFF, change, failure, holds, outdated};
 use super::events::record;
 use super::records::{change_replica, forget_replica};
-use super::volumes;
+use super::{update_data, volumes};
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::{Phase, Replica};
 use crate::cluster::lost_volumes::is_missing;
@@ -147,6 +147,7 @@ pub(super) fn abandon(state: &mut ClusterState, id: u64, reason: &str) {
         forget_users(state, &transfer.deployment, &missing);
     }
 
+    update_data::after_transfer(state, &transfer, Some(reason));
     let outcome = format!("abandoned: {reason}");
     audit(state, &Identity::system(), &transfer, &outcome);
 }
@@ -302,7 +303,12 @@ fn mounting(state: &ClusterState, name: &DeploymentName, names: &[&str]) -> Vec<
 /// Stops the containers. The scheduler replaces them with replicas that wait for the volumes.
 fn stop_users(state: &mut ClusterState, transfer: &Transfer) {
     let (index, since) = (state.index, state.clock);
-    for user in users(state, transfer) {
+    let mut stopping = users(state, transfer);
+    let mut undone = update_data::undone_replicas(state, transfer);
+    undone.retain(|replica| !stopping.contains(replica));
+    stopping.extend(undone);
+
+    for user in stopping {
         if user.phase == Phase::Active && !user.has_completed() && !user.has_ended() {
             change_replica(state, &user.deployment, &user.id, |replica| {
                 replica.phase = if replica.is_serving() {
@@ -371,6 +377,7 @@ fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
     }
     state.volume_copies.transfers.remove(&id);
     state.ground = state.index;
+    update_data::after_transfer(state, transfer, None);
     audit(state, &Identity::system(), transfer, "completed");
 }
 

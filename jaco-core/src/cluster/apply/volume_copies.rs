@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::copy_records::{URGENT_BACKOFF, change, failure, holds, outdated};
 use super::events::record;
-use super::{copy_findings, transfers};
+use super::{copy_findings, transfers, update_data};
 use crate::backoff::Backoff;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
@@ -95,6 +95,7 @@ fn report(
     match event {
         CopyEvent::BackedUp { snapshots, index } => {
             require_holder(state, node, deployment, snapshots.keys())?;
+            update_data::after_backup(state, deployment, snapshots, *index);
             for (volume, snapshot) in snapshots {
                 change(state, deployment, volume, |record| {
                     let answered = record.requested.filter(|requested| requested <= index);
@@ -147,6 +148,10 @@ fn report(
             }
 
             require_holder(state, node, deployment, volumes)?;
+            if *kind == CopyKind::Backup {
+                update_data::after_failed_backup(state, deployment, volumes, reason);
+            }
+
             let backoff = match kind {
                 CopyKind::Standby => URGENT_BACKOFF,
                 CopyKind::Backup | CopyKind::Test => BACKUP_BACKOFF,

@@ -10,6 +10,7 @@ use crate::access::entry::{EntryRequirement, need};
 use crate::access::{Rights, Role};
 use crate::cluster::command::Command;
 use crate::cluster::state::ClusterState;
+use crate::cluster::update_action::UpdateAction;
 use crate::cluster::{files, version_skew};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
@@ -52,10 +53,17 @@ pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) ->
         version_skew::check_members(state, command)?;
     }
 
+    if let Some((deployment, UpdateAction::RollBackData(to))) = UpdateAction::of(command) {
+        let rollback = Command::Rollback {
+            deployment: deployment.clone(),
+            to: Some(to),
+        };
+        return check(state, rights, &rollback);
+    }
+
     let checked = match command {
-        Command::Apply { spec, .. } => {
-            may_deploy(&spec.name).then(|| check_revision(state, spec, rights))
-        }
+        Command::Apply { spec, .. } => may_deploy(&spec.name)
+            .then(|| check_revision(state, spec, rights).and(check_store(state, spec))),
         Command::Rollback { deployment, to } => find(deployment)
             .and_then(|it| it.revisions.get(&to.or_else(|| it.previous())?))
             .map(|revision| check_revision(state, &revision.spec, rights)),
@@ -115,6 +123,19 @@ fn check_copied_volumes(
     Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "replicas"))
 }
 
+/// Rejects `backup.on_update` without a store, since every migration would fail.
+fn check_store(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
+    if spec
+        .services
+        .values()
+        .any(|service| service.extras().backup_on_update)
+    {
+        state.volume_copies.require_store()?;
+    }
+
+    Ok(())
+}
+
 /// Rejects the restart of a scheduled service, which has no replicas.
 fn check_unscheduled(spec: &DeploymentSpec, name: &ServiceName) -> Result<(), Error> {
     let service = spec.services.get(name);
@@ -157,7 +178,7 @@ pub fn may_publish_ports(command: &Command) -> bool {
     match command.plain() {
         Command::Apply { spec, .. } => port_count(spec) > 0,
         Command::Rollback { .. } => true,
-        _ => false,
+        _ => UpdateAction::of(command).is_some(),
     }
 }
 

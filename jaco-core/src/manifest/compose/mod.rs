@@ -11,11 +11,10 @@ mod mount_request;
 mod mounts;
 mod parts;
 mod ports;
+mod pre_start;
 mod tmpfs;
 mod tuning;
 mod words;
-
-pub(crate) use container::ALLOW_PRIVILEGED;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +31,9 @@ use super::spec::{
 use super::yaml::At;
 use crate::error::ErrorCode;
 use crate::id::ServiceName;
+use crate::manifest::extras::PreStartStep;
+
+pub(crate) use container::ALLOW_PRIVILEGED;
 
 pub(crate) use declared::Declared;
 pub(crate) use deploy::{DeploySection, default_rollback};
@@ -65,6 +67,8 @@ pub(crate) struct ComposeService {
     pub(crate) ports: Vec<Positioned<PublishedPort>>,
     pub(crate) depends_on: Vec<Positioned<attach::DependsOn>>,
     pub(crate) pull_policy: PullPolicy,
+    pub(crate) pre_start: Vec<PreStartStep>,
+    pub(crate) pre_start_at: At,
 }
 
 /// Decodes a compose document.
@@ -155,7 +159,8 @@ fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Compos
     fields.take("restart", |view| {
         deploy::restart(view, deploy.restart.get_or_insert_default())
     });
-    let container = container::container(name, &mut fields, declared, &deploy);
+    let mut container = container::container(name, &mut fields, declared, &deploy);
+    let pre_start = pre_start::steps(&mut fields, &mut container);
     let unlabelled_privilege =
         container::unlabelled_privilege(name, &fields, &container, &declared.volumes);
     let network_mode_at = fields.at("network_mode");
@@ -171,6 +176,8 @@ fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Compos
         ports: fields.take_or_default("ports", |view| ports::ports(name, view, &declared.ports)),
         depends_on: fields.take_or_default("depends_on", attach::depends_on),
         pull_policy: fields.take_or_default("pull_policy", pull_policy),
+        pre_start,
+        pre_start_at: fields.at("pre_start"),
         deploy,
     };
     reject_unresolved_keys(&mut fields);

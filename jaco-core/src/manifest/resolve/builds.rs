@@ -9,7 +9,7 @@ use crate::manifest::position::At;
 use crate::manifest::read::{
     Fields, Path, View, boolean, key_values, list, non_empty, string, strings,
 };
-use crate::manifest::yaml::{Mapping, YamlEntry, YamlNode};
+use crate::manifest::yaml::{Mapping, Value, YamlEntry, YamlNode};
 use crate::manifest::{nested_keys, paths};
 
 /// The treatment of services with `build:`.
@@ -178,6 +178,8 @@ pub(super) fn fill(document: &mut YamlNode, builds: Builds<'_>) {
         let Some(service) = entry.value.as_mapping_mut() else {
             continue;
         };
+        fill_steps(service, &built);
+
         let Some(build) = service.get("build").filter(|node| !node.is_null()) else {
             let image = service.get("image");
             let image = image.and_then(|image| Some((image.at, built.get(image.as_text()?)?)));
@@ -199,6 +201,26 @@ pub(super) fn fill(document: &mut YamlNode, builds: Builds<'_>) {
                     set_built(service, image, at);
                 }
             }
+        }
+    }
+}
+
+/// Does the same for the steps of `pre_start`.
+fn fill_steps(service: &mut Mapping, built: &BTreeMap<String, String>) {
+    let entry = service
+        .entries
+        .iter_mut()
+        .find(|entry| entry.key == "pre_start");
+    let Some(Value::Sequence(steps)) = entry.map(|entry| &mut entry.value.value) else {
+        return;
+    };
+
+    for step in steps.iter_mut().filter_map(YamlNode::as_mapping_mut) {
+        let image = step
+            .get("image")
+            .and_then(|image| Some((image.at, built.get(image.as_text()?)?)));
+        if let Some((at, image)) = image {
+            step.set("image", at, YamlNode::text(image, at));
         }
     }
 }

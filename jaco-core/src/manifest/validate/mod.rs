@@ -6,6 +6,7 @@
 mod cycles;
 mod route_rules;
 mod schedules;
+pub(super) mod updates;
 pub(super) mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
+use crate::cluster::update::{OpenStage, UpdateRecord};
 use crate::id::ServiceName;
 use crate::manifest::spec::{Condition, Healthcheck, NetworkMode, Placement, ServiceSpec};
 
@@ -46,7 +47,25 @@ pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<DependencyGate> 
             satisfied: up,
         });
     }
+
+    gates.extend(update_gate(deployment, replica));
     gates
+}
+
+/// Returns the stage of an update that a replica waits for. That is a stage of its own revision: a
+/// rollback must not release the replicas of a version whose migration has failed.
+fn update_gate(deployment: &Deployment, replica: &Replica) -> Option<DependencyGate> {
+    let record = UpdateRecord::of(&deployment.revisions.get(&replica.revision)?.bundle);
+
+    let (OpenStage::Awaited(state) | OpenStage::Failed(state)) =
+        record.before_start(deployment, &replica.service)?;
+
+    Some(DependencyGate {
+        service: replica.service.clone(),
+        condition: Condition::ServiceCompletedSuccessfully,
+        state,
+        satisfied: false,
+    })
 }
 
 /// Returns the gates from a service's `depends_on`, which are the same on every node.

@@ -23,11 +23,18 @@ pub mod workloads;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use labels::{
+    CLUSTER_LABEL, GENERATION_LABEL, REPLICA_INDEX_LABEL, REPLICA_LABEL, SERVICE_LABEL,
+    SPEC_HASH_LABEL,
+};
+use workloads::Workloads;
+
 use super::network::bridges;
 use crate::cluster::addresses::{self, Scope};
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::without_stranded;
+use crate::cluster::update::HookKind;
 use crate::engine::{
     ContainerNetwork, ContainerRequest, ContainerStatus, Endpoint, ObservedContainer,
 };
@@ -36,11 +43,6 @@ use crate::manifest::extras::EXTRAS_LABEL;
 use crate::manifest::spec::{MountSource, NetworkMode, ServiceSpec, VolumeSpec};
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
-use labels::{
-    CLUSTER_LABEL, GENERATION_LABEL, REPLICA_INDEX_LABEL, REPLICA_LABEL, SERVICE_LABEL,
-    SPEC_HASH_LABEL,
-};
-use workloads::Workloads;
 
 pub use labels::{DEPLOYMENT_LABEL, VOLUME_LABEL, VOLUMES_LABEL};
 
@@ -59,6 +61,12 @@ impl DesiredReplica {
     /// prevents.
     pub fn service(&self) -> Option<&ServiceSpec> {
         self.deployment.service_of(&self.replica)
+    }
+
+    /// Returns true for a hook that has had a container. It never gets a second one.
+    fn has_used_its_attempt(&self) -> bool {
+        HookKind::of(&self.replica.service).is_some()
+            && self.replica.observed.container_id.is_some()
     }
 
     /// Returns the trace of the API call that caused this start, unless that call is too old to be
@@ -138,6 +146,7 @@ pub fn diff(
         let startable = wanted.replica.phase == Phase::Active
             && !wanted.replica.has_completed()
             && !wanted.replica.has_ended()
+            && !wanted.has_used_its_attempt()
             && !present.contains_key(id)
             && !actions.contains_key(id)
             && gates::gates(&wanted.deployment, &wanted.replica)

@@ -117,7 +117,9 @@ pub fn assess(
 
     let (state, cause) = match container.status {
         ContainerStatus::Running if was_promoted => (ReplicaState::Running, None),
-        ContainerStatus::Running if is_late => (ReplicaState::Degraded, Some(plain(NEVER_HEALTHY))),
+        ContainerStatus::Running if is_late => {
+            (ReplicaState::Degraded, Some(Cause::plain(NEVER_HEALTHY)))
+        }
         ContainerStatus::Running => {
             let first_seen = before.since.filter(|_| known);
             running(
@@ -131,7 +133,7 @@ pub fn assess(
         ContainerStatus::Exited | ContainerStatus::Dead => exited(service, container),
         ContainerStatus::Paused => (
             ReplicaState::Degraded,
-            Some(plain("its container is paused")),
+            Some(Cause::plain("its container is paused")),
         ),
         ContainerStatus::Created | ContainerStatus::Restarting | ContainerStatus::Removing => {
             (ReplicaState::Starting, None)
@@ -178,7 +180,7 @@ fn running(
         Some(HealthStatus::Unhealthy) => {
             return (
                 ReplicaState::Degraded,
-                Some(plain("its health check is failing")),
+                Some(Cause::plain("its health check is failing")),
             );
         }
         Some(HealthStatus::Unchecked) if served => return (ReplicaState::Running, None),
@@ -239,12 +241,4 @@ fn exited(service: &ServiceSpec, container: &ObservedContainer) -> (ReplicaState
         ]),
     };
     (ReplicaState::Failed, Some(cause))
-}
-
-fn plain(message: &str) -> Cause {
-    Cause {
-        code: None,
-        message: message.to_owned(),
-        details: BTreeMap::new(),
-    }
 }

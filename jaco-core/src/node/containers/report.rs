@@ -303,6 +303,10 @@ fn observe(
         }
         return Some(seen);
     }
+    if wanted.has_used_its_attempt() {
+        let cause = Cause::plain("its container was removed, so its outcome is unknown");
+        return Some(plain(replica, ReplicaState::Failed, Some(cause), now));
+    }
     if let Some(error) = local.refusal(replica) {
         return Some(plain(
             replica,

@@ -4,6 +4,28 @@
 //! Invariants (`tests/node/ingress/ingress_props.rs`): the longest path that matches on a segment
 //! boundary wins; only serving replicas are listed, each at the port of its own revision.
 
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use route_rules::RoutePolicy;
+use upstreams::{DeploymentUpstreams, Frontend};
+
+use self::versions::RouteVersions;
+use crate::certs;
+use crate::cluster::certs::{Challenge, Issued};
+use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
+use crate::cluster::state::ClusterState;
+use crate::id::{
+    ANY_DOMAIN, DeploymentName, Domain, NodeName, ServiceName, find_by_host, is_address, is_domain,
+};
+use crate::manifest::route_rules::{ForwardAuth, RouteRules};
+use crate::manifest::spec::{Content, Protocol, RouteSpec};
+use crate::path_spellings::{self, dots, has_dot_segments};
+use crate::time::Timestamp;
+
 pub mod approval;
 pub mod balance;
 pub mod compression;
@@ -17,30 +39,12 @@ pub mod login_servers;
 pub mod protocol;
 pub mod rate_limit;
 pub mod redirect;
+pub mod response_samples;
 pub mod route_rules;
 pub mod slow_requests;
 pub mod trust;
 mod upstreams;
-
-use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
-use std::sync::Arc;
-use std::time::Duration;
-
-use crate::certs;
-use crate::cluster::certs::{Challenge, Issued};
-use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
-use crate::cluster::state::ClusterState;
-use crate::id::{
-    ANY_DOMAIN, DeploymentName, Domain, NodeName, ServiceName, find_by_host, is_address, is_domain,
-};
-use crate::manifest::route_rules::{ForwardAuth, RouteRules};
-use crate::manifest::spec::{Content, Protocol, RouteSpec};
-use crate::path_spellings::{self, dots, has_dot_segments};
-use crate::time::Timestamp;
-use route_rules::RoutePolicy;
-use upstreams::{DeploymentUpstreams, Frontend};
+pub mod versions;
 
 /// The former name of [`route_rules`].
 pub use route_rules as policy;
@@ -359,6 +363,7 @@ impl RouteTable {
                 policy.canary = Arc::default();
                 policy.authenticators = Arc::default();
                 policy.blobs.clear();
+                policy.versions = None;
             }
         }
         self
@@ -379,6 +384,11 @@ fn add_routes(
             serving = upstreams.on_silent_nodes(frontend, backend);
         }
 
+        let mut policy = policy(route, deployment, upstreams, awaits_replica);
+        if let Some(versions) = RouteVersions::of(deployment, &route.service, &serving) {
+            policy.get_or_insert_default().versions = Some(Arc::new(versions));
+        }
+
         table
             .domains
             .entry(route.domain.clone())
@@ -391,7 +401,7 @@ fn add_routes(
                 deployment: deployment.name.clone(),
                 service: route.service.clone(),
                 upstreams: serving,
-                policy: policy(route, deployment, upstreams, awaits_replica).map(Arc::new),
+                policy: policy.map(Arc::new),
             });
     }
 }

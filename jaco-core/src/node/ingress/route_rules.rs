@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::upstreams::Upstream;
+use super::versions::RouteVersions;
 use crate::cluster::deployment::Maintenance;
 use crate::id::{ReplicaId, ServiceName};
 use crate::manifest::route_rules::{ForwardAuth, RouteRules};
@@ -100,6 +101,8 @@ pub struct RoutePolicy {
     pub maintenance: Option<Maintenance>,
     /// True while the route has no replica, and a new one is on its way.
     pub awaits_replica: bool,
+    /// The versions behind the route, while its deployment is being updated.
+    pub versions: Option<Arc<RouteVersions>>,
     /// The replicas of the canary service.
     pub canary: Arc<Vec<Upstream>>,
     /// The replicas that answer forward authentication.

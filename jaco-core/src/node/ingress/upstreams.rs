@@ -133,6 +133,8 @@ impl<'a> DeploymentUpstreams<'a> {
             (replica.is_serving() || is_last_resort(self.state, self.deployment, replica))
                 && mesh::reaches(self.state, self.node, &replica.node)
                 && !is_avoided(self.state, self.deployment, replica)
+                && (matches!(frontend, Some(Frontend::Route(..)))
+                    || !self.deployment.is_canary(replica))
         };
         let replicas = self.deployment.replicas_of(backend.0).filter(reached);
         upstreams.extend(replicas.filter_map(|replica| self.upstream(replica, frontend, backend)));

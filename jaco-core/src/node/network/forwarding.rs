@@ -135,6 +135,7 @@ fn services(
         for replica in deployment.replicas.values() {
             if let Some(address) = replica.addresses.get(&scope.network)
                 && is_long_running(deployment, replica)
+                && !deployment.is_canary(replica)
             {
                 let key = (deployment.name.clone(), replica.service.clone());
                 let service = services.entry(key).or_default();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::deployment_plan::{DeploymentPlan, MAX_STEPS, is_gone};
 use super::placement::{place, place_at};
-use super::{barrier, relocate, restart};
+use super::{barrier, canary, relocate, restart};
 use crate::cluster::deployment::{Replica, ReplicaState};
 use crate::cluster::node::NodeStatus;
 use crate::cluster::stranded::{is_last_resort, is_stranded, runs_behind_slow_engine};
@@ -25,6 +25,7 @@ pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
     let end = view
         .update
         .end(plan.deployment, &view.current, &stale, view.is_done());
+    let end = end.or_else(|| canary::end(plan.deployment, view.name, &view.update, plan.now));
     if let Some(end) = end {
         // After a failure, plan nothing else until the rollback or pause is applied.
         let failed = !view.is_done();
@@ -81,7 +82,7 @@ pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
     }
 
     let stuck = placed == 0 && view.substitutes(have) > 0 && outgoing.is_empty();
-    if stuck && view.in_flight() == 0 && have >= view.wanted {
+    if stuck && view.canaries.is_none() && view.in_flight() == 0 && have >= view.wanted {
         make_room(view, plan);
     }
 }

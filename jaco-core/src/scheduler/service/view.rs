@@ -30,6 +30,8 @@ pub(in crate::scheduler) struct ServiceView<'a> {
     pub(super) keeps_data: bool,
     /// The desired number of replicas.
     pub(super) wanted: usize,
+    /// The number of new replicas at which the rollout holds until it is promoted.
+    pub(super) canaries: Option<usize>,
     /// Active replicas with the current spec, on eligible nodes.
     pub(super) current: Vec<&'a Arc<Replica>>,
     /// Active replicas with an older spec.
@@ -67,6 +69,10 @@ impl<'a> ServiceView<'a> {
             update: update.with_data(keeps_data || is_unknown),
             keeps_data,
             wanted: converged::wanted(plan.state, spec),
+            canaries: plan
+                .deployment
+                .canary_share(name)
+                .map(|share| (spec.replicas as usize * usize::from(share)).div_ceil(100)),
             current: Vec::new(),
             stale: Vec::new(),
             misplaced: Vec::new(),
@@ -189,6 +195,10 @@ impl<'a> ServiceView<'a> {
         if !self.update.starts_first() || outdated == 0 || !self.update.may_step(&self.current) {
             return 0;
         }
+        if let Some(canaries) = self.canaries {
+            return canaries.saturating_sub(self.current.len());
+        }
+
         let parallelism = self.update.parallelism(self.wanted);
         let most = self.wanted + parallelism;
         let unstable = self.current.len() - self.stable();
@@ -216,11 +226,25 @@ impl<'a> ServiceView<'a> {
         if self.spec.placement == Placement::Global {
             return self.outgoing_of_global();
         }
+        if self.canaries.is_some() {
+            return self.outgoing_next_to_canary();
+        }
+
         if self.update.starts_first() {
             self.outgoing_start_first()
         } else {
             self.outgoing_stop_first(have.saturating_sub(self.wanted))
         }
+    }
+
+    /// Returns the old replicas beyond the wanted number. The newest go first, since they are the
+    /// canaries of a superseded revision.
+    fn outgoing_next_to_canary(&self) -> Vec<&'a Arc<Replica>> {
+        let mut old = self.outdated();
+        old.retain(|replica| self.update.replaces(replica));
+        old.truncate(old.len().saturating_sub(self.wanted));
+
+        old
     }
 
     fn outgoing_of_global(&self) -> Vec<&'a Arc<Replica>> {

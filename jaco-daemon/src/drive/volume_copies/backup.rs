@@ -8,11 +8,11 @@ use jaco_core::id::DeploymentName;
 use jaco_core::node::health::intervals::LOCK_INTERVAL;
 use jaco_core::ports::volume_copies::{VolumeCheck, WorkerMounts, WorkerStep};
 use jaco_core::ports::volume_worker::WorkerJob;
-use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::backups::{self, ExpectedRepository};
 use jaco_core::volumes::snapshots::{Retention, SavedDeployment};
 use jaco_core::volumes::store::TestResult;
 use jaco_core::volumes::tasks::{BackupRun, CopyTask};
+use jaco_core::volumes::{OwnedVolume, undo};
 
 use super::capture::{CopySession, Writers};
 use super::commands::{check_exit, timed_out};
@@ -156,7 +156,8 @@ impl Copier {
 
         let settings = files.settings().await?.unwrap_or_default();
         let all = session.run(volume, WorkerStep::List).await?;
-        let expired = backups::expired(retention, &settings, &all, new);
+        let deployment = self.member.state().deployments.get(&id.0).cloned();
+        let expired = undo::expired(deployment.as_deref(), retention, &settings, &all, new);
 
         if backups::is_notable_removal(&self.member.state(), &id, expired.len()) {
             let finding = CopyFinding::BackupsRemoved(expired.len());

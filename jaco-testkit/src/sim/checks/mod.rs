@@ -2,6 +2,7 @@
 
 mod copies;
 pub(crate) mod data;
+mod hooks;
 mod jobs;
 mod placement;
 mod rollouts;
@@ -21,6 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 
 use self::data::DataHistory;
+use self::hooks::HookHistory;
 use self::jobs::Jobs;
 use self::rule::{Broken, Commit};
 use self::traffic::ResolvedAddresses;
@@ -38,6 +40,7 @@ pub(crate) struct Checks {
     pub(crate) addresses: Mutex<ResolvedAddresses>,
     pub(crate) writes: Mutex<WriteHistory>,
     jobs: Mutex<Jobs>,
+    pub(crate) hooks: Mutex<HookHistory>,
     /// The number of times that each notable event has happened.
     pub(crate) counts: Mutex<BTreeMap<&'static str, u64>>,
     /// The first violation, which ends the run.
@@ -77,6 +80,7 @@ impl Checks {
 
     pub(crate) fn after_start(&self, state: &ClusterState, container: &ContainerRequest) {
         self.count("containers");
+        self.require(self.hooks.lock().check_start(container));
         self.require(self.jobs.lock().check_start(state, container));
         self.require(self.addresses.lock().check_start(container));
     }

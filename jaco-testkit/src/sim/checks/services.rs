@@ -21,6 +21,11 @@ pub(crate) fn check(state: &ClusterState) -> Result<(), Broken> {
             "{} has replicas that are stopping",
             deployment.name
         );
+        hold!(
+            deployment.one_offs.is_empty(),
+            "{} has hooks that have not ended",
+            deployment.name
+        );
         for (name, service) in &deployment.spec().services {
             check_service(state, deployment, name, service)?;
         }

@@ -1,11 +1,14 @@
 //! The everyday work of an operator, and the few repairs that the documentation leaves to one.
 
-use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Deployment, ReplicaState};
 use jaco_core::cluster::rollout::RolloutStatus;
+use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::spec::ServiceKind;
+use jaco_core::view::rollout;
+use jaco_core::view::status::{DeploymentStatus, status};
 
 use super::client::Operator;
 use crate::sim::manifests::{self, CRASHING_IMAGE, TENANT, UNPULLABLE_IMAGE};
@@ -15,6 +18,15 @@ impl Operator {
     pub(crate) async fn act(&self) -> Result<(), Error> {
         let dice = &self.cluster.dice;
         let name = *dice.pick(&self.deployments);
+        if let Ok(report) = rollout::report(&self.cluster.state(), &name.into())
+            && let Some(saved) = report.saved_data.first()
+            && dice.one_in(2)
+        {
+            let undo = UpdateAction::RollBackData(saved.revision).command(&name.into());
+            self.write(self.admin(), undo).await?;
+            self.cluster.checks.count("rollbacks with data");
+            return Ok(());
+        }
         if matches!(name, "db" | "store") && !dice.one_in(3) {
             return self.handle_volume(name).await;
         }
@@ -48,6 +60,8 @@ impl Operator {
                 service: "main".into(),
                 replicas: dice.below(5) as u32,
             },
+            10 if name == "site" => UpdateAction::Promote.command(&deployment),
+            11 if name == "site" => UpdateAction::Abort.command(&deployment),
             _ => return self.update(name, None).await,
         };
         self.write(self.admin(), command).await
@@ -66,11 +80,9 @@ impl Operator {
     pub(crate) async fn repair(&self) {
         let state = self.cluster.state();
         for name in &self.deployments {
-            if state
-                .deployments
-                .get(*name)
-                .is_some_and(|deployment| needs_new_version(deployment))
-            {
+            if state.deployments.get(*name).is_some_and(|deployment| {
+                needs_new_version(deployment) || has_failed_stage(&state, deployment)
+            }) {
                 self.cluster.checks.count("repairs");
                 let _ = self.update(name, None).await;
             }
@@ -123,4 +135,15 @@ fn needs_new_version(deployment: &Deployment) -> bool {
         .any(|rollout| rollout.status == RolloutStatus::Paused);
 
     !deployment.deleting && (has_bad_image || has_failed_job || is_paused)
+}
+
+fn has_failed_stage(state: &ClusterState, deployment: &Deployment) -> bool {
+    let status = status(state, Some(&deployment.name), None).expect("the deployment exists");
+    let row = &status.deployments[0];
+
+    row.status == DeploymentStatus::Pending
+        && row
+            .status_details
+            .values()
+            .any(|detail| detail.contains(" failed: "))
 }

@@ -71,7 +71,7 @@ pub(crate) async fn stop(access: &HostAccess, id: &str) {
 async fn run(access: HostAccess, id: String, container: ContainerRequest) {
     let HostAccess { cluster, host, .. } = &access;
     let name = container.name.as_str();
-    let is_job = container.spec.image.starts_with(JOB_IMAGE);
+    let is_job = container.spec.image.starts_with(JOB_IMAGE) || container.service().contains('@');
     let pace = if container.volumes.is_empty() {
         1_000..4_000
     } else {
@@ -91,9 +91,10 @@ async fn run(access: HostAccess, id: String, container: ContainerRequest) {
             return access.runtime().exit(name, 1);
         }
         if is_job && cluster.dice.one_in(3) {
+            cluster.checks.hooks.lock().note_success(&container);
             return access.runtime().exit(name, 0);
         }
-        if round == 0 && container.spec.healthcheck.is_some() {
+        if round == 0 && container.spec.healthcheck.is_some() && !is_job {
             access.runtime().set_health(name, HealthStatus::Healthy);
         }
 

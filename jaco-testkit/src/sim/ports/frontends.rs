@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::cluster::traffic::Responses;
 use jaco_core::id::ReplicaId;
+use jaco_core::node::ingress::response_samples::ResponseSamples;
 use jaco_core::node::ingress::{InFlight, RouteTable};
 use jaco_core::node::network::dns::Zones;
 use jaco_core::node::network::firewall::Ruleset;
@@ -63,7 +64,11 @@ impl IngressProxy for HostAccess {
     }
 
     fn responses(&self) -> BTreeMap<String, Responses> {
-        BTreeMap::new()
+        self.host.state.lock().served.responses.clone()
+    }
+
+    fn take_response_samples(&self) -> ResponseSamples {
+        std::mem::take(&mut self.host.state.lock().served.samples)
     }
 
     async fn leave(&self, _: Duration) {

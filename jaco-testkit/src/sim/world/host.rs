@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use jaco_core::cluster::traffic::Responses;
 use jaco_core::id::{NodeName, ReplicaId};
 use jaco_core::node::ingress::RouteTable;
+use jaco_core::node::ingress::response_samples::ResponseSamples;
 use jaco_core::node::network::dns::Zones;
 use jaco_core::ports::{ControlPlane, DataDisk};
 use jaco_core::volumes::OwnedVolume;
@@ -55,6 +57,8 @@ pub(crate) struct DaemonSockets {
     pub(crate) zones: Option<Arc<Zones>>,
     /// The time at which the last request to each replica ends.
     pub(crate) requests: BTreeMap<ReplicaId, Instant>,
+    pub(crate) responses: BTreeMap<String, Responses>,
+    pub(crate) samples: ResponseSamples,
     pub(crate) terminate: Arc<Notify>,
 }
 

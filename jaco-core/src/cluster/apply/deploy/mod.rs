@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use rules::{check, may_use_files};
 
 use super::events::record;
 use super::records::{prune_revisions, release_unused_subnets};
-use super::{addresses, certs, retries, rollouts};
+use super::{addresses, certs, retries, rollouts, updates};
 use crate::access::Rights;
 use crate::access::entry::EntryCaller;
 use crate::cluster::addresses::Scope;
@@ -27,7 +28,6 @@ use crate::time::Timestamp;
 mod claims;
 mod rules;
 
-use rules::{check, may_use_files};
 pub(super) use rules::{may_exec, may_run};
 
 /// Checks whether the cluster would accept this deployment now, from a caller with these rights.
@@ -281,6 +281,17 @@ pub(super) fn restart(
         spec.kind == ServiceKind::Service && service.is_none_or(|one| one == *name)
     });
     let services: Vec<ServiceName> = long_running.map(|(name, _)| name.clone()).collect();
+    let deployment = live(state, name)?;
+    if let Some(held) = services
+        .iter()
+        .find(|service| deployment.canary_share(service).is_some())
+    {
+        let message = format!(
+            "{held} has a canary; run `jaco rollout promote` or `jaco rollout abort` first"
+        );
+        return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "service"));
+    }
+
     let cause = service.map_or("restart".to_owned(), |service| format!("restart {service}"));
     let bundle = &revision.bundle;
     // A restart reuses the same spec and grants, so it requires only the right to deploy.
@@ -372,6 +383,7 @@ fn create_revision(
     granted: Granted,
 ) -> Applied {
     let (name, identity) = (&spec.name, &caller.identity);
+    let previous = live(state, name).ok().cloned();
     let mut deployment = state.deployments.get(name).map_or_else(
         || {
             Arc::new(Deployment {
@@ -423,6 +435,7 @@ fn create_revision(
     rollouts::superseded(state, name, &superseded);
     if state.has_format_2() {
         rollouts::restart_dependents(state, name, None);
+        updates::begin(state, name, previous.as_deref())?;
     }
     prune_revisions(state, name);
     for network in spec.networks.keys() {

@@ -285,7 +285,9 @@ impl Zone {
         for replica in deployment.replicas.values() {
             let is_named =
                 replica.is_serving() || replica.is_started() && !served.contains(&replica.service);
-            let is_named = is_named && !is_avoided(state, deployment, replica);
+            let is_named = is_named
+                && !is_avoided(state, deployment, replica)
+                && !deployment.is_canary(replica);
             zone.add(deployment, replica, network, is_named);
         }
         zone

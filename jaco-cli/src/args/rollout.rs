@@ -1,0 +1,38 @@
+//! The arguments of `jaco rollback` and `jaco rollout`.
+
+use clap::{Args, Subcommand};
+
+#[derive(Debug, Args)]
+pub(crate) struct RollbackArgs {
+    /// Deployment name (default: the deployment of ./jaco.yaml)
+    pub(crate) deployment: Option<String>,
+    /// Revision to restore (default: the previous healthy revision, or with --data the latest
+    /// whose data was saved)
+    #[arg(long)]
+    pub(crate) to: Option<u64>,
+    /// Also restore the volumes as they were when that revision was replaced
+    #[arg(long)]
+    pub(crate) data: bool,
+    /// Do not ask for confirmation on a terminal
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RolloutCommand {
+    /// Show the stages and responses of the latest update, and the saved data
+    Status {
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
+    },
+    /// Let the canaries replace the old replicas, and wait for that
+    Promote {
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
+    },
+    /// Stop the update, even a running pre_start, and return to the last healthy revision
+    Abort {
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
+    },
+}

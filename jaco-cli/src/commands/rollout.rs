@@ -1,0 +1,161 @@
+//! `jaco rollout` and `jaco rollback --data`.
+
+use jaco_client::messages;
+use jaco_core::view::brief::brief;
+use jaco_core::view::changes::AppliedRevision;
+use jaco_core::view::rollout::{RolloutReport, SavedData};
+
+use super::confirm::confirm;
+use super::follow::converge;
+use super::target::deployment_or_local;
+use super::volume_copies::{age, await_transfers};
+use crate::args::{RollbackArgs, RolloutCommand};
+use crate::connection::{client, with_retries};
+use crate::printer::{row, table};
+use crate::{Context, Failure};
+
+/// Maximum time to wait for replicas, in seconds. It is the default of `jaco apply`.
+const TIMEOUT: u64 = 600;
+
+pub(crate) async fn run(context: &Context, command: RolloutCommand) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let request = |deployment| {
+        deployment_or_local(deployment).map(|name| messages::NameRequest {
+            name,
+            consistent: context.global.consistent,
+        })
+    };
+
+    match command {
+        RolloutCommand::Status { deployment } => {
+            let request = request(deployment)?;
+            let report = with_retries(|| client.rollout(request.clone())).await?;
+            context.printer.document(&report, render)
+        }
+        RolloutCommand::Promote { deployment } => {
+            let request = request(deployment)?;
+            let applied = with_retries(|| client.promote_rollout(request.clone())).await?;
+
+            let line = format!("Promoted revision: {}\n", applied.revision);
+            finish(context, applied, line).await
+        }
+        RolloutCommand::Abort { deployment } => {
+            let request = request(deployment)?;
+            let applied = with_retries(|| client.abort_rollout(request.clone())).await?;
+
+            context.printer.document(&applied, |applied| {
+                let revision = applied.revision;
+                if applied.changes.is_empty() {
+                    format!("Aborted; revision {revision} stays current: see `jaco status`\n")
+                } else {
+                    format!("Aborted; rolling back as revision {revision}\n")
+                }
+            })
+        }
+    }
+}
+
+pub(crate) async fn rollback_data(context: &Context, args: RollbackArgs) -> Result<(), Failure> {
+    let deployment = deployment_or_local(args.deployment)?;
+    let client = client(&context.global)?;
+    let query = messages::NameRequest {
+        name: deployment.clone(),
+        consistent: true,
+    };
+    let report = with_retries(|| client.rollout(query.clone())).await?;
+
+    // Without such data, the request fails with the reason.
+    let saved = report
+        .saved_data
+        .iter()
+        .find(|saved| args.to.map_or(saved.is_default, |to| to == saved.revision));
+    if let Some(saved) = saved {
+        context.printer.note(&loss(&deployment, saved));
+        confirm(
+            context,
+            "Its services stop while the data is replaced.",
+            args.yes,
+        )?;
+    }
+
+    let request = messages::RollbackRequest {
+        deployment,
+        to: saved.map(|saved| saved.revision).or(args.to),
+    };
+    let applied = with_retries(|| client.rollback_data(request.clone())).await?;
+    await_transfers(context, &request.deployment).await?;
+
+    let line = format!(
+        "Restored the data; applied revision: {}\n",
+        applied.revision
+    );
+    finish(context, applied, line).await
+}
+
+fn loss(deployment: &str, saved: &SavedData) -> String {
+    let volumes = Vec::from_iter(saved.snapshots.keys().map(String::as_str)).join(", ");
+    let mut text = format!(
+        "{deployment} returns to revision {}. The writes of the last {} (since {}) are removed \
+         from: {volumes}. The current data is saved as a snapshot first.",
+        saved.revision,
+        age(saved.at),
+        saved.at
+    );
+    if !saved.unsaved_volumes.is_empty() {
+        text += &format!(
+            " These have no snapshot and stay as they are: {}.",
+            saved.unsaved_volumes.join(", ")
+        );
+    }
+
+    text
+}
+
+/// Waits for a revision, and prints `line` if it converges.
+async fn finish(
+    context: &Context,
+    mut applied: AppliedRevision,
+    line: String,
+) -> Result<(), Failure> {
+    let converged = converge(context, &applied, TIMEOUT).await?;
+    converged.map_err(|reason| Failure::NotConverged(brief(&reason.to_string())))?;
+
+    applied.converged = Some(true);
+    context.printer.document(&applied, |_| line)
+}
+
+fn render(report: &RolloutReport) -> String {
+    let mut text = format!("Revision: {}\n", report.revision);
+
+    if !report.services.is_empty() {
+        let rows = report.services.iter().map(|service| {
+            let status = serde_json::json!(service.status);
+            row![
+                service.service,
+                status.as_str().unwrap_or_default(),
+                service.detail.as_deref().unwrap_or_default()
+            ]
+        });
+        text += &format!("\n{}", table(&["SERVICE", "ROLLOUT", "DETAIL"], rows));
+    }
+
+    if !report.saved_data.is_empty() {
+        let rows = report.saved_data.iter().map(|saved| {
+            let snapshots = saved
+                .snapshots
+                .iter()
+                .map(|(volume, id)| format!("{volume}={id:.8}"));
+            row![
+                saved.revision,
+                saved.at,
+                Vec::from_iter(snapshots).join(", ")
+            ]
+        });
+        text += &format!(
+            "\n{}",
+            table(&["DATA OF REVISION", "SAVED", "SNAPSHOTS"], rows)
+        );
+    }
+
+    text
+}

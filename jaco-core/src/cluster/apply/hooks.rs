@@ -1,0 +1,147 @@
+//! Creates the one-off containers of `pre_start` and `verify`, and records how they end.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::cluster::deployment::{APPLY, Deployment, Replica, ReplicaState};
+use crate::cluster::one_off::{OneOff, OneOffRequest};
+use crate::cluster::update::{HookKind, HookRun, OpenStage};
+use crate::error::ErrorCode;
+use crate::id::ServiceName;
+use crate::manifest::spec::{Resources, ServiceSpec};
+use crate::time::Timestamp;
+
+/// The time after which a hook fails if its image cannot be pulled.
+const PULL_LIMIT: Duration = Duration::from_secs(60);
+
+/// Returns the hooks of a new revision, and creates the containers of those that must run.
+///
+/// `earlier` are the hooks of the previous revision or, in a rollback, of the restored one.
+pub(super) fn begin(deployment: &mut Deployment, earlier: &[HookRun]) -> Vec<HookRun> {
+    let spec = Arc::clone(deployment.spec());
+    let mut runs = Vec::new();
+
+    for (name, service) in &spec.services {
+        let steps = service.extras().pre_start.into_iter().enumerate();
+        let steps =
+            steps.map(|(index, step)| (HookKind::PreStart, index, spec.with_step(service, &step)));
+        let verify = service
+            .with_verify()
+            .map(|hook| (HookKind::Verify, 0, hook));
+
+        for (kind, step, hook) in steps.chain(verify) {
+            let run = HookRun {
+                service: name.clone(),
+                kind,
+                step,
+                spec_hash: service.spec_hash.clone(),
+                number: deployment.last_one_off + 1,
+                outcome: None,
+            };
+
+            if let Some(known) = known_run(deployment, earlier, &run) {
+                runs.push(known);
+            } else if service.replicas > 0 {
+                add_container(deployment, &run, &hook);
+                runs.push(run);
+            }
+        }
+    }
+
+    let keys: BTreeSet<ServiceName> = runs.iter().map(HookRun::key).collect();
+    for (key, one_off) in deployment.one_offs.clone() {
+        if HookKind::of(&key).is_some() && !one_off.is_placed && !keys.contains(&key) {
+            deployment.one_offs.remove(&key);
+        }
+    }
+
+    runs
+}
+
+/// Returns the record that makes `new` unnecessary: the hook has passed, is running, or has failed
+/// and no operator has asked for a retry.
+fn known_run(deployment: &Deployment, earlier: &[HookRun], new: &HookRun) -> Option<HookRun> {
+    let is_rollback = deployment.is_rolled_back();
+    let passed = HookRun {
+        number: 0,
+        outcome: Some(Ok(())),
+        ..new.clone()
+    };
+
+    // A rollback binds the newest secrets, which changes the hash but not the version.
+    let same = earlier.iter().find(|run| {
+        run.service == new.service
+            && run.kind == new.kind
+            && run.step == new.step
+            && (is_rollback || run.spec_hash == new.spec_hash)
+    });
+    let is_unnecessary = match new.kind {
+        HookKind::PreStart => deployment
+            .replicas_of(&new.service)
+            .any(|replica| replica.is_serving() && replica.spec_hash == new.spec_hash),
+        HookKind::Verify => is_rollback,
+    };
+    if is_unnecessary || same.is_some_and(HookRun::has_passed) {
+        return Some(passed);
+    }
+
+    let same = same?;
+    let is_kept = match same.open_stage(deployment)? {
+        OpenStage::Awaited(_) => deployment.one_offs[&same.key()].is_placed,
+        OpenStage::Failed(_) => !is_rollback && deployment.revision().cause != APPLY,
+    };
+    is_kept.then(|| same.clone())
+}
+
+fn add_container(deployment: &mut Deployment, run: &HookRun, hook: &ServiceSpec) {
+    let mut spec = OneOffRequest::default().spec(hook);
+    spec.container.stdin_open = false;
+    // It uses the reservation of the replica that waits for it.
+    spec.reservations = Resources::default();
+
+    let one_off = OneOff {
+        number: run.number,
+        replica: run.replica(&deployment.name),
+        revision: deployment.current,
+        spec,
+        terminal: None,
+        attendant: None,
+        is_placed: false,
+        is_over: false,
+    };
+    deployment.last_one_off = run.number;
+    deployment.one_offs.insert(run.key(), Arc::new(one_off));
+}
+
+/// Records the end of a hook, if that is what the node of `replica` has reported.
+pub(super) fn record_outcome(deployment: &mut Deployment, replica: &Replica, now: Timestamp) {
+    if HookKind::of(&replica.service).is_none() {
+        return;
+    }
+
+    let cause = replica.observed.cause.as_ref();
+    let reason = cause.map_or("it failed", |cause| &cause.message).to_owned();
+    let cannot_pull = cause.is_some_and(|cause| cause.code == Some(ErrorCode::ImagePullFailed));
+    let outcome = match replica.state() {
+        ReplicaState::Completed => Ok(()),
+        ReplicaState::Failed => Err(reason),
+        _ if cannot_pull && now >= replica.placed_at + PULL_LIMIT => Err(reason),
+        _ => return,
+    };
+
+    for number in Vec::from_iter(deployment.revisions.keys().copied()) {
+        deployment.change_update(number, |record| {
+            if let Some(run) = record
+                .hooks
+                .iter_mut()
+                .find(|run| run.key() == replica.service)
+            {
+                run.outcome.get_or_insert_with(|| outcome.clone());
+            }
+        });
+    }
+
+    // The time limits of replicas begin now, even if they have waited for an earlier revision.
+    deployment.change_update(deployment.current, |record| record.passed_at = now);
+}

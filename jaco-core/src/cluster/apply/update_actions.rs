@@ -1,0 +1,169 @@
+//! Applies `jaco rollout promote`, `jaco rollout abort` and `jaco rollback --data`.
+
+use std::sync::Arc;
+
+use super::events::record;
+use super::{deploy, rollouts, transfers, update_data};
+use crate::access::entry::EntryCaller;
+use crate::cluster::audit::EventType;
+use crate::cluster::command::{Applied, Outcome};
+use crate::cluster::deployment::{Cause, Deployment};
+use crate::cluster::rollout::RolloutStatus;
+use crate::cluster::state::ClusterState;
+use crate::cluster::update::DataStage;
+use crate::cluster::update_action::UpdateAction;
+use crate::cluster::volume_copies::Transfer;
+use crate::error::{Error, ErrorCode};
+use crate::id::{DeploymentName, Identity};
+use crate::volumes::undo;
+
+pub(super) fn run(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    name: &DeploymentName,
+    action: UpdateAction,
+) -> Applied {
+    let deployment = Arc::clone(deploy::live(state, name)?);
+
+    match action {
+        UpdateAction::Promote => promote(state, &caller.identity, &deployment)?,
+        UpdateAction::Abort => abort(state, &caller.identity, &deployment)?,
+        UpdateAction::RollBackData(to) => roll_back(state, caller, &deployment, to)?,
+    }
+
+    Ok(Outcome::Revision {
+        deployment: name.clone(),
+        revision: state.deployment(name)?.current,
+        changed: true,
+    })
+}
+
+fn refused(message: String) -> Error {
+    Error::new(ErrorCode::ValidationFailed, message).with("field", "rollout")
+}
+
+fn promote(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Result<(), Error> {
+    let name = &deployment.name;
+    let mut canaries = deployment.update().canaries;
+    canaries.retain(|service, _| deployment.is_rolling_out(service));
+    if canaries.is_empty() {
+        return Err(refused(format!(
+            "no canary of {name} waits for promotion; see `jaco rollout status {name}`"
+        )));
+    }
+
+    for service in canaries.keys() {
+        rollouts::promote(state, by, name, service);
+    }
+    Ok(())
+}
+
+fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Result<(), Error> {
+    let name = &deployment.name;
+    let reason = format!("aborted by {by}");
+    if deployment
+        .update()
+        .data
+        .is_some_and(|data| data.is_restore && data.is_running())
+    {
+        return Err(refused(format!(
+            "the data of {name} is being restored; `jaco volume cancel` gives that up"
+        )));
+    }
+
+    let mut changed = deployment.clone();
+    fail_stages(&mut changed, &reason);
+
+    let mut open = Vec::new();
+    for (service, rollout) in &mut changed.rollouts {
+        if !rollout.is_rollback
+            && matches!(
+                rollout.status,
+                RolloutStatus::InProgress | RolloutStatus::Paused
+            )
+        {
+            rollout.status = RolloutStatus::InProgress;
+            open.push((rollout.restarts, service.clone(), rollout.started_at));
+        }
+    }
+    if open.is_empty() && changed == *deployment {
+        return Err(refused(format!(
+            "no update of {name} is in progress; `jaco rollback {name}` undoes the last one"
+        )));
+    }
+
+    changed.ground = state.index;
+    state.deployments.insert(name.clone(), Arc::new(changed));
+    record(
+        state,
+        by,
+        EventType::RolloutAborted,
+        &[("deployment", name), ("reason", &reason)],
+    );
+
+    // One rollback covers all services. Restarts have no revision to return to, and only pause.
+    open.sort();
+    for (_, service, started_at) in open {
+        if state.deployment(name)?.current == deployment.current {
+            deploy::revert_failed_rollout(
+                state,
+                name,
+                &service,
+                started_at,
+                &Cause::plain(&reason),
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Fails the stages that have not ended, and stops the steps of all revisions.
+fn fail_stages(deployment: &mut Deployment, reason: &str) {
+    deployment.change_update(deployment.current, |record| {
+        for run in &mut record.hooks {
+            run.outcome.get_or_insert_with(|| Err(reason.to_owned()));
+        }
+        if let Some(data) = record.data.as_mut().filter(|data| data.is_running()) {
+            data.failure = Some(reason.to_owned());
+        }
+    });
+
+    for step in Vec::from_iter(deployment.running_steps().cloned()) {
+        if let Some(one_off) = deployment.one_offs.get_mut(&step.service) {
+            Arc::make_mut(one_off).is_over = true;
+        }
+    }
+}
+
+fn roll_back(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    deployment: &Deployment,
+    to: u64,
+) -> Result<(), Error> {
+    let name = &deployment.name;
+    let restores = undo::plan(state, deployment, to)?;
+    deploy::rollback(state, caller, name, Some(to))?;
+
+    let mut changed = Deployment::clone(state.deployment(name)?);
+    let mut held = update_data::changed_services(changed.spec(), deployment.spec());
+    held.extend(changed.rollouts.keys().cloned());
+    let stage = DataStage {
+        is_restore: true,
+        base: to,
+        index: state.index,
+        pending: restores
+            .iter()
+            .flat_map(Transfer::names)
+            .map(str::to_owned)
+            .collect(),
+        held,
+        ..DataStage::default()
+    };
+    changed.change_update(changed.current, |record| record.data = Some(stage));
+    state.deployments.insert(name.clone(), Arc::new(changed));
+
+    restores
+        .iter()
+        .try_for_each(|restore| transfers::begin(state, &caller.identity, restore))
+}

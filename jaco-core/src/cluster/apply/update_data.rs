@@ -1,0 +1,234 @@
+//! Requests the snapshot before an update, and follows it or the restore that undoes the update.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::copy_records::change;
+use crate::cluster::deployment::{APPLY, Deployment, Replica};
+use crate::cluster::state::ClusterState;
+use crate::cluster::update::{DataStage, HookKind, HookRun};
+use crate::cluster::volume_copies::{CopyKind, Transfer, VolumeSnapshot};
+use crate::error::{Error, ErrorCode};
+use crate::id::{DeploymentName, ServiceName};
+use crate::manifest::spec::{DeploymentSpec, ServiceKind, ServiceSpec};
+
+/// Number of snapshots of updates that retention can tell from scheduled backups.
+const KNOWN_SNAPSHOTS: usize = 512;
+
+/// Returns the data stage of a new revision, and requests its snapshots.
+pub(super) fn begin(
+    state: &mut ClusterState,
+    deployment: &Deployment,
+    previous: &Deployment,
+    hooks: &[HookRun],
+) -> Result<Option<DataStage>, Error> {
+    let spec = deployment.spec();
+    let is_apply = deployment.revision().cause == APPLY;
+    let is_replacement = is_apply || deployment.is_rolled_back();
+
+    let base = match previous
+        .update()
+        .data
+        .filter(|data| data.open_stage().is_some())
+    {
+        Some(data) if data.is_restore && data.is_running() && is_replacement => {
+            let message = "`jaco rollback --data` is still restoring; see `jaco volume status`";
+            return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "data"));
+        }
+        Some(mut data) if !is_replacement => {
+            data.held.extend(changed_services(spec, previous.spec()));
+            return Ok(Some(data));
+        }
+        // The previous revision never started, so the data is still that of its base.
+        Some(data) if !data.is_restore => previous.revisions.get(&data.base),
+        _ => None,
+    };
+    let base = base.unwrap_or(previous.revision());
+
+    let has_new_step = hooks
+        .iter()
+        .any(|run| run.kind == HookKind::PreStart && run.number > previous.last_one_off);
+    let is_midway = !is_apply && !previous.update().has_passed();
+    let pending = saved_volumes(state, spec);
+    if pending.is_empty()
+        || deployment.is_rolled_back()
+        || is_midway
+        || !(has_new_step || may_convert_data(spec, &base.spec))
+    {
+        return Ok(None);
+    }
+
+    let index = state.index;
+    for volume in &pending {
+        change(state, &spec.name, volume, |record| {
+            record.requested = Some(index);
+            record.failures.remove(&CopyKind::Backup);
+        });
+    }
+
+    Ok(Some(DataStage {
+        base: base.number,
+        index,
+        pending,
+        held: changed_services(spec, &base.spec),
+        ..DataStage::default()
+    }))
+}
+
+pub(super) fn changed_services(
+    new: &DeploymentSpec,
+    old: &DeploymentSpec,
+) -> BTreeSet<ServiceName> {
+    let services = new.services.keys();
+
+    services
+        .filter(|name| new.changes_service(old, name))
+        .cloned()
+        .collect()
+}
+
+/// Returns true if a job runs again, or a service with data gets another image.
+fn may_convert_data(new: &DeploymentSpec, old: &DeploymentSpec) -> bool {
+    new.services.iter().any(|(name, service)| {
+        let old_image = old.services.get(name).map(|old| old.container.reference());
+
+        match service.kind {
+            ServiceKind::Job => service.replicas > 0 && new.changes_service(old, name),
+            ServiceKind::Service => {
+                service.extras().backup_on_update
+                    && old_image != Some(service.container.reference())
+            }
+        }
+    })
+}
+
+/// Returns the Docker names of the existing volumes that `on_update` covers.
+fn saved_volumes(state: &ClusterState, spec: &DeploymentSpec) -> BTreeSet<String> {
+    spec.services
+        .values()
+        .filter(|service| service.extras().backup_on_update)
+        .flat_map(ServiceSpec::volume_keys)
+        .filter(|key| {
+            spec.policies
+                .get(*key)
+                .is_some_and(|policy| policy.backup.is_some())
+        })
+        .filter_map(|key| Some(spec.volumes.get(key)?.engine_name.clone()))
+        .filter(|volume| state.holders(&spec.name, volume).next().is_some())
+        .collect()
+}
+
+/// Records a backup that began at `index`, if the current revision waits for it.
+pub(super) fn after_backup(
+    state: &mut ClusterState,
+    name: &DeploymentName,
+    snapshots: &BTreeMap<String, VolumeSnapshot>,
+    index: u64,
+) {
+    advance(state, name, |data| {
+        for (volume, snapshot) in snapshots {
+            if !data.is_restore && index >= data.index && data.pending.remove(volume) {
+                data.snapshots.insert(volume.clone(), snapshot.clone());
+            }
+        }
+    });
+}
+
+pub(super) fn after_failed_backup(
+    state: &mut ClusterState,
+    name: &DeploymentName,
+    volumes: &BTreeSet<String>,
+    reason: &str,
+) {
+    advance(state, name, |data| {
+        if !data.is_restore && !data.pending.is_disjoint(volumes) {
+            data.failure = Some(format!("{reason:.1000}"));
+        }
+    });
+}
+
+/// Records that a transfer has completed, or was abandoned with a `failure`.
+pub(super) fn after_transfer(state: &mut ClusterState, transfer: &Transfer, failure: Option<&str>) {
+    let Some(restore) = restore_of(state, transfer) else {
+        return;
+    };
+
+    advance(state, &transfer.deployment, |data| match failure {
+        Some(reason) => data.failure = Some(reason.to_owned()),
+        None => data
+            .pending
+            .retain(|volume| transfer.names().all(|name| name != volume)),
+    });
+
+    if failure.is_none()
+        && let Some(deployment) = state.deployments.get_mut(&transfer.deployment)
+    {
+        forget_later_versions(Arc::make_mut(deployment), restore.base);
+    }
+}
+
+/// Keeps the versions after `base` from starting on its data without their migrations.
+fn forget_later_versions(deployment: &mut Deployment, base: u64) {
+    deployment.ran_whole = None;
+    for rollout in deployment.rollouts.values_mut() {
+        rollout.from = 0;
+    }
+
+    let later = deployment.revisions.range(base + 1..deployment.current);
+    for number in Vec::from_iter(later.map(|(number, _)| *number)) {
+        deployment.change_update(number, |record| {
+            for run in &mut record.hooks {
+                run.outcome = Some(Err("`jaco rollback --data` has undone it".to_owned()));
+            }
+        });
+    }
+}
+
+/// Returns the replicas of the version that a transfer undoes. They must not see the old data.
+pub(super) fn undone_replicas(state: &ClusterState, transfer: &Transfer) -> Vec<Arc<Replica>> {
+    if restore_of(state, transfer).is_none() {
+        return Vec::new();
+    }
+
+    let deployment = &state.deployments[&transfer.deployment];
+    let replicas = deployment.replicas.values();
+    replicas
+        .filter(|replica| !deployment.is_up_to_date(replica))
+        .cloned()
+        .collect()
+}
+
+/// Returns the stage that a transfer is part of.
+fn restore_of(state: &ClusterState, transfer: &Transfer) -> Option<DataStage> {
+    let data = state.deployments.get(&transfer.deployment)?.update().data?;
+    let is_awaited = transfer.names().any(|name| data.pending.contains(name));
+
+    (data.is_restore && data.is_running() && is_awaited).then_some(data)
+}
+
+/// Changes the data stage of the current revision, if it is running.
+fn advance(state: &mut ClusterState, name: &DeploymentName, change: impl FnOnce(&mut DataStage)) {
+    let Some(deployment) = state.deployments.get_mut(name) else {
+        return;
+    };
+    let Some(mut data) = deployment.update().data.filter(DataStage::is_running) else {
+        return;
+    };
+    change(&mut data);
+
+    let deployment = Arc::make_mut(deployment);
+    deployment.ground = state.index;
+    deployment.change_update(deployment.current, |record| {
+        let ids = &mut record.snapshot_ids;
+        for snapshot in data.snapshots.values() {
+            let id = format!("{:.12}", snapshot.id);
+            if !ids.contains(&id) {
+                ids.push(id);
+            }
+        }
+        ids.drain(..ids.len().saturating_sub(KNOWN_SNAPSHOTS));
+
+        record.data = Some(data);
+        record.passed_at = state.clock;
+    });
+}

@@ -1,0 +1,323 @@
+//! The progress of the stages around a revision's rollouts. See `docs/adr/0043-guarded-updates.md`.
+//!
+//! | stage | holds back | ends when |
+//! |---|---|---|
+//! | snapshot or restore | all changed services | the nodes report the last volume |
+//! | `pre_start` | its service, and others with its image | its one-off container exits |
+//! | canary | the removal of old replicas | an operator or its time promotes it |
+//! | `verify` | the end of the rollout | its one-off container exits |
+//!
+//! Invariant (`tests/scheduler/hooks.rs`): only a report of success passes a stage. A hook whose
+//! container is gone without one has failed, and runs again only if an operator asks for it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::deployment::{Deployment, Replica, ReplicaState};
+use super::rollout::RolloutStatus;
+use super::volume_copies::VolumeSnapshot;
+use crate::id::{DeploymentName, ReplicaId, ServiceName, SpecHash};
+use crate::manifest::Bundle;
+use crate::manifest::spec::{FailureAction, ServiceSpec};
+use crate::time::Timestamp;
+
+/// The key in `Bundle::variables` that holds the record, since the shape of a revision is fixed.
+pub(crate) const UPDATE_KEY: &str = "jaco.update";
+
+/// The stages of one revision. Most revisions have none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct UpdateRecord {
+    pub(crate) data: Option<DataStage>,
+    /// The hooks of all services. Those of one service are in the order in which they run.
+    pub(crate) hooks: Vec<HookRun>,
+    /// The services that also wait for the `pre_start` of others with their image.
+    pub(crate) followers: BTreeSet<ServiceName>,
+    /// The share of each canary that has not been promoted, in percent.
+    pub(crate) canaries: BTreeMap<ServiceName, u8>,
+    /// The time at which a stage last passed.
+    pub(crate) passed_at: Timestamp,
+    /// The short IDs of the snapshots of this and earlier updates, oldest first.
+    pub(crate) snapshot_ids: Vec<String>,
+}
+
+/// The snapshot before an update, or the restore that undoes one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DataStage {
+    pub(crate) is_restore: bool,
+    /// The revision that the data belongs to.
+    pub(crate) base: u64,
+    /// The log index at which the stage began.
+    pub(crate) index: u64,
+    /// The Docker names of the volumes that are not done.
+    pub(crate) pending: BTreeSet<String>,
+    pub(crate) snapshots: BTreeMap<String, VolumeSnapshot>,
+    pub(crate) failure: Option<String>,
+    /// The services that wait for the stage.
+    pub(crate) held: BTreeSet<ServiceName>,
+}
+
+/// A step of `pre_start`, or `verify`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HookRun {
+    pub(crate) service: ServiceName,
+    pub(crate) kind: HookKind,
+    /// The position among the service's hooks of this kind.
+    pub(crate) step: usize,
+    /// The version of the service that it runs for.
+    pub(crate) spec_hash: SpecHash,
+    /// The number of its one-off container.
+    pub(crate) number: u64,
+    pub(crate) outcome: Option<Result<(), String>>,
+}
+
+/// The keys that run a container during an update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum HookKind {
+    PreStart,
+    Verify,
+}
+
+/// A stage that has not passed. A failure sorts first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum OpenStage {
+    /// It has failed for this reason.
+    Failed(String),
+    /// The stage with this name has yet to end.
+    Awaited(String),
+}
+
+impl HookKind {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::PreStart => "pre_start",
+            Self::Verify => "verify",
+        }
+    }
+
+    /// Returns the kind of hook that is placed under this name, such as `web@verify7`.
+    pub(crate) fn of(name: &ServiceName) -> Option<Self> {
+        let (_, suffix) = name.as_str().split_once('@')?;
+
+        [Self::PreStart, Self::Verify]
+            .into_iter()
+            .find(|kind| suffix.starts_with(kind.as_str()))
+    }
+}
+
+impl HookRun {
+    /// Returns the name under which its container is placed.
+    pub(crate) fn key(&self) -> ServiceName {
+        ServiceName::new(format!(
+            "{}@{}{}",
+            self.service,
+            self.kind.as_str(),
+            self.number
+        ))
+    }
+
+    pub(crate) fn replica(&self, deployment: &DeploymentName) -> ReplicaId {
+        ReplicaId::new(format!("{deployment}-{}", self.key()).replace('@', "-"))
+    }
+
+    pub(crate) fn has_passed(&self) -> bool {
+        self.outcome == Some(Ok(()))
+    }
+
+    pub(crate) fn open_stage(&self, deployment: &Deployment) -> Option<OpenStage> {
+        let name = format!("{} of {}", self.kind.as_str(), self.service);
+        let reason = match &self.outcome {
+            Some(Ok(())) => return None,
+            Some(Err(reason)) => reason,
+            None if deployment.one_offs.contains_key(&self.key()) => {
+                return Some(OpenStage::Awaited(name));
+            }
+            None => "its container was removed, so its outcome is unknown",
+        };
+
+        let replica = self.replica(&deployment.name);
+        Some(OpenStage::Failed(format!(
+            "{name} failed: {replica}: {reason}"
+        )))
+    }
+}
+
+impl DataStage {
+    pub(crate) fn is_running(&self) -> bool {
+        !self.pending.is_empty() && self.failure.is_none()
+    }
+
+    pub(crate) fn open_stage(&self) -> Option<OpenStage> {
+        let name = if self.is_restore {
+            "the restore of the data"
+        } else {
+            "the snapshot of backup.on_update"
+        };
+
+        match &self.failure {
+            Some(reason) => Some(OpenStage::Failed(format!("{name} failed: {reason}"))),
+            None => self
+                .is_running()
+                .then(|| OpenStage::Awaited(name.to_owned())),
+        }
+    }
+}
+
+impl UpdateRecord {
+    pub(crate) fn of(bundle: &Bundle) -> Self {
+        let stored = bundle.variables.get(UPDATE_KEY);
+        let decoded = stored.and_then(|json| serde_json::from_str(json).ok());
+
+        decoded.unwrap_or_default()
+    }
+
+    /// Returns the snapshot or restore, unless it has passed.
+    pub(crate) fn open_data_stage(&self) -> Option<OpenStage> {
+        self.data.as_ref()?.open_stage()
+    }
+
+    /// Returns the stage that keeps new containers of a service from starting.
+    pub(crate) fn before_start(
+        &self,
+        deployment: &Deployment,
+        name: &ServiceName,
+    ) -> Option<OpenStage> {
+        let data = self.data.as_ref().filter(|data| data.held.contains(name));
+        let image = |name| Some(&deployment.spec().services.get(name)?.container.image);
+        let steps = self.hooks.iter().filter(|run| {
+            let is_followed = self.followers.contains(name) && image(name) == image(&run.service);
+            run.kind == HookKind::PreStart && (run.service == *name || is_followed)
+        });
+
+        data.and_then(DataStage::open_stage)
+            .or_else(|| steps.filter_map(|run| run.open_stage(deployment)).min())
+            .or_else(|| {
+                Some(OpenStage::Awaited(
+                    deployment.step_on_volumes_of(name)?.id.to_string(),
+                ))
+            })
+    }
+
+    /// Returns the first stage that keeps the rollout of a service from completing.
+    pub(crate) fn before_end(
+        &self,
+        deployment: &Deployment,
+        name: &ServiceName,
+    ) -> Option<OpenStage> {
+        let mut own = self.hooks.iter().filter(|run| run.service == *name);
+
+        self.before_start(deployment, name)
+            .or_else(|| own.find_map(|run| run.open_stage(deployment)))
+    }
+
+    /// Returns true if the data stage and all hooks have passed.
+    pub(crate) fn has_passed(&self) -> bool {
+        self.open_data_stage().is_none() && self.hooks.iter().all(HookRun::has_passed)
+    }
+}
+
+impl Deployment {
+    /// Returns the stages of the current revision.
+    pub(crate) fn update(&self) -> UpdateRecord {
+        UpdateRecord::of(&self.revision().bundle)
+    }
+
+    /// Changes the stages of a revision.
+    pub(crate) fn change_update(&mut self, number: u64, change: impl FnOnce(&mut UpdateRecord)) {
+        let Some(revision) = self.revisions.get_mut(&number) else {
+            return;
+        };
+        let before = UpdateRecord::of(&revision.bundle);
+        let mut record = before.clone();
+        change(&mut record);
+
+        // Revisions share their bundles until one of them changes.
+        if record != before {
+            let json = serde_json::to_string(&record).expect("plain data can be serialized");
+            let bundle = Arc::make_mut(&mut Arc::make_mut(revision).bundle);
+            bundle.variables.insert(UPDATE_KEY.to_owned(), json);
+        }
+    }
+
+    /// Returns the complete snapshots whose revisions are still kept, newest first.
+    pub(crate) fn undo_points(&self) -> impl Iterator<Item = DataStage> {
+        let revisions = self.revisions.values().rev();
+
+        revisions
+            .filter_map(|revision| UpdateRecord::of(&revision.bundle).data)
+            .filter(|data| !data.is_restore && data.open_stage().is_none())
+            .filter(|data| self.revisions.contains_key(&data.base))
+    }
+
+    /// Returns the containers of `pre_start`, of any revision, that may be running.
+    pub(crate) fn running_steps(&self) -> impl Iterator<Item = &Arc<Replica>> {
+        self.one_offs
+            .iter()
+            .filter(|(name, _)| HookKind::of(name) == Some(HookKind::PreStart))
+            .filter_map(|(_, one_off)| self.replicas.get(&one_off.replica))
+            .filter(|replica| {
+                use ReplicaState::{Completed, Failed, Stopped};
+                !matches!(replica.observed.state, Completed | Failed | Stopped)
+            })
+    }
+
+    /// Returns a running step, possibly of a superseded revision, that must be the only writer of a
+    /// service's volumes.
+    fn step_on_volumes_of(&self, name: &ServiceName) -> Option<&Arc<Replica>> {
+        self.running_steps().find(|step| {
+            let spec = self.spec_of(step);
+            step.service.base() == *name
+                && spec
+                    .services
+                    .get(name)
+                    .is_some_and(|service| spec.stops_for_pre_start(service))
+        })
+    }
+
+    /// Returns true if a replica has the spec that the current revision asks for.
+    pub(crate) fn is_up_to_date(&self, replica: &Replica) -> bool {
+        let service = self.spec().services.get(&replica.service);
+
+        service.is_some_and(|service| service.spec_hash == replica.spec_hash)
+    }
+
+    /// Returns the share of a service's canary while its rollout is held there.
+    pub(crate) fn canary_share(&self, name: &ServiceName) -> Option<u8> {
+        let status = self.rollouts.get(name)?.status;
+        if !matches!(status, RolloutStatus::InProgress | RolloutStatus::Paused) {
+            return None;
+        }
+
+        self.update().canaries.get(name).copied()
+    }
+
+    /// Returns true for a replica that gets only its share of the routes, and no other traffic.
+    pub(crate) fn is_canary(&self, replica: &Replica) -> bool {
+        let mut peers = self.replicas_of(&replica.service);
+
+        self.canary_share(&replica.service).is_some()
+            && self.is_up_to_date(replica)
+            && peers.any(|peer| peer.is_serving() && !self.is_up_to_date(peer))
+    }
+
+    /// Returns the services whose rollouts fail if their responses do.
+    pub(crate) fn judged_services(&self) -> impl Iterator<Item = &ServiceName> {
+        let judged = self.rollouts.iter().filter(|(name, rollout)| {
+            let is_wanted = |service: &ServiceSpec| {
+                service.update.failure_action != FailureAction::Continue
+                    && !service.extras().rollout.ignores_responses
+            };
+
+            rollout.is_moving()
+                && !rollout.restarts
+                && !self.is_rolled_back()
+                && !self.spec().routes.is_empty()
+                && self.spec().services.get(*name).is_some_and(is_wanted)
+        });
+
+        judged.map(|(name, _)| name)
+    }
+}

@@ -1,0 +1,242 @@
+//! Judges rollouts by the responses that clients get. See `docs/concepts/rollouts.md`.
+//!
+//! The leader collects samples from every node, outside the log, and passes each plan through
+//! [`ResponseJudge::review`]. A new leader starts with no evidence.
+//!
+//! | verdict | the plan |
+//! |---|---|
+//! | acceptable, as without any traffic | is unchanged, so a good rollout never waits |
+//! | doubtful | loses the steps that would end the comparison |
+//! | worse | is replaced by the service's `failure_action` |
+
+mod before_after;
+mod side_by_side;
+mod verdict;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use self::before_after::BeforeAfter;
+use self::side_by_side::SideBySide;
+use self::verdict::ResponseVerdict;
+use super::rollout::Update;
+use crate::cluster::command::Step;
+use crate::cluster::deployment::{Cause, Deployment};
+use crate::cluster::node::{Node, NodeCondition};
+use crate::cluster::rollout::RolloutStatus;
+use crate::cluster::state::ClusterState;
+use crate::cluster::succession::successor;
+use crate::id::{DeploymentName, ServiceName};
+use crate::node::ingress::response_samples::{ErrorCount, ResponseSamples};
+use crate::time::Timestamp;
+
+/// The interval at which the leader collects samples during a rollout.
+pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The longest time for which doubts delay one revision.
+const MAX_DELAY: Duration = Duration::from_secs(120);
+
+/// The number of requests below which a rollout is reported as not judged.
+const MIN_REQUESTS: u64 = 10;
+
+/// The leader's evidence about the rollouts in progress.
+#[derive(Debug, Default)]
+pub struct ResponseJudge {
+    trials: BTreeMap<DeploymentName, Trial>,
+}
+
+/// The evidence about one revision.
+#[derive(Debug)]
+struct Trial {
+    revision: u64,
+    services: BTreeMap<ServiceName, SideBySide>,
+    deployment: BeforeAfter,
+    delayed_since: Option<Timestamp>,
+}
+
+/// Returns the nodes to collect samples from, which are none outside of rollouts.
+pub fn sampled_nodes(state: &ClusterState) -> Vec<&Arc<Node>> {
+    let is_needed = judged(state).next().is_some();
+
+    state
+        .nodes
+        .values()
+        .filter(|node| is_needed && node.condition == NodeCondition::Reachable)
+        .collect()
+}
+
+fn judged(state: &ClusterState) -> impl Iterator<Item = &Arc<Deployment>> {
+    state
+        .deployments
+        .values()
+        .filter(|deployment| deployment.judged_services().next().is_some())
+}
+
+impl ResponseJudge {
+    /// Adds one sample of each node. Returns true if the scheduler must plan again.
+    pub fn record(
+        &mut self,
+        state: &ClusterState,
+        samples: &[ResponseSamples],
+        now: Timestamp,
+    ) -> bool {
+        let mut earlier = std::mem::take(&mut self.trials);
+        let mut needs_plan = false;
+
+        for deployment in judged(state) {
+            let known = earlier
+                .remove(&deployment.name)
+                .filter(|trial| trial.revision == deployment.current);
+            let mut trial = known.unwrap_or_else(|| Trial::new(state, deployment));
+            trial.add(state, deployment, samples, now);
+
+            needs_plan |= trial.delayed_since.is_some() || trial.failure(deployment, now).is_some();
+            self.trials.insert(deployment.name.clone(), trial);
+        }
+
+        needs_plan
+    }
+
+    /// Returns the steps to commit in place of a plan.
+    pub fn review(
+        &mut self,
+        state: &ClusterState,
+        mut steps: Vec<Step>,
+        now: Timestamp,
+    ) -> Vec<Step> {
+        for (name, trial) in &mut self.trials {
+            let deployment = state.deployments.get(name);
+            let Some(deployment) =
+                deployment.filter(|deployment| deployment.current == trial.revision)
+            else {
+                continue;
+            };
+
+            if let Some(failure) = trial.failure(deployment, now) {
+                steps.retain(|step| step.deployment() != Some(name));
+                steps.push(failure);
+                continue;
+            }
+
+            steps.retain(|step| {
+                step.deployment() != Some(name) || !trial.delays(deployment, step, now)
+            });
+            for step in steps
+                .iter_mut()
+                .filter(|step| step.deployment() == Some(name))
+            {
+                // An older version would show the summary as the reason of a rollback.
+                if let Step::EndRollout {
+                    service,
+                    status: RolloutStatus::Completed,
+                    cause,
+                    ..
+                } = step
+                    && state.has_format_2()
+                {
+                    *cause = trial.summary(deployment, service).map(Cause::plain);
+                }
+            }
+        }
+
+        steps
+    }
+}
+
+impl Trial {
+    fn new(state: &ClusterState, deployment: &Deployment) -> Self {
+        Self {
+            revision: deployment.current,
+            services: BTreeMap::new(),
+            deployment: BeforeAfter::new(state, deployment),
+            delayed_since: None,
+        }
+    }
+
+    fn add(
+        &mut self,
+        state: &ClusterState,
+        deployment: &Deployment,
+        samples: &[ResponseSamples],
+        now: Timestamp,
+    ) {
+        let mut all = ErrorCount::default();
+        for (service, sample) in samples.iter().flat_map(|samples| samples.of(deployment)) {
+            all.add(sample.all);
+            if sample.old.requests > 0 || sample.new.requests > 0 {
+                self.services
+                    .entry(service.clone())
+                    .or_default()
+                    .add(sample, now);
+            }
+        }
+
+        self.deployment.add(state, deployment, all, now);
+    }
+
+    /// Returns the verdict on a service. The weaker comparison is used only if there is no other.
+    fn verdict(&self, service: &ServiceName, now: Timestamp) -> ResponseVerdict {
+        match self.services.get(service) {
+            Some(comparison) => comparison.verdict(now),
+            None if self.services.is_empty() => self.deployment.verdict(now),
+            None => ResponseVerdict::Acceptable,
+        }
+    }
+
+    fn failure(&self, deployment: &Deployment, now: Timestamp) -> Option<Step> {
+        deployment.judged_services().find_map(|name| {
+            let ResponseVerdict::Worse(reason) = self.verdict(name, now) else {
+                return None;
+            };
+
+            let mut cause = Cause::plain(reason);
+            cause.details.insert("service".to_owned(), name.to_string());
+            Update::of(deployment, name, &deployment.spec().services[name], now)
+                .fail(deployment, cause)
+        })
+    }
+
+    /// Returns true for a step that must wait until a doubt is settled.
+    fn delays(&mut self, deployment: &Deployment, step: &Step, now: Timestamp) -> bool {
+        let service = match step {
+            Step::EndRollout {
+                service, status, ..
+            } if *status != RolloutStatus::Paused => Some(service),
+            Step::Drain { replica, .. } => deployment
+                .replicas
+                .get(replica)
+                .filter(|replica| !deployment.is_up_to_date(replica))
+                .and_then(|replica| successor(deployment, replica)),
+            _ => None,
+        };
+        let is_doubted = deployment.judged_services().any(|name| {
+            service == Some(name) && self.verdict(name, now) == ResponseVerdict::Doubtful
+        });
+
+        is_doubted && now.since(*self.delayed_since.get_or_insert(now)) < MAX_DELAY
+    }
+
+    /// Describes the evidence about a rollout that completes, unless there is none.
+    fn summary(&self, deployment: &Deployment, service: &ServiceName) -> Option<String> {
+        deployment.judged_services().find(|name| *name == service)?;
+
+        let (requests, summary) = match self.services.get(service) {
+            Some(comparison) => (comparison.new.requests, comparison.summary()),
+            None if self.services.is_empty() && self.deployment.after.requests > 0 => {
+                let comparison = &self.deployment;
+                (
+                    comparison.after.requests.min(comparison.before().requests),
+                    comparison.summary(),
+                )
+            }
+            None => return None,
+        };
+
+        Some(if requests < MIN_REQUESTS {
+            format!("too few requests to judge: {summary}")
+        } else {
+            summary
+        })
+    }
+}

@@ -1,0 +1,110 @@
+//! Compares two versions that serve the same route at the same time.
+//!
+//! The ingress draws the version of each request. If both are equally good, an error therefore
+//! falls on the new one with the probability of its share, however errors come and go. Each error
+//! adds the logarithm of a likelihood ratio to the evidence, as in Wald's sequential test. By
+//! Ville's inequality, an equal version reaches [`PROOF`] about once in 10,000 rollouts, no matter
+//! how often the sum is read.
+//!
+//! | share of the new version | errors that fail it, if the old one has none |
+//! |---|---|
+//! | 10 % | 5 |
+//! | 50 % | 15 |
+//! | 75 % | 34 |
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::verdict::{DOUBT_LASTS, ResponseVerdict};
+use crate::node::ingress::response_samples::{ErrorCount, ServiceSample, VersionError};
+use crate::time::Timestamp;
+
+/// The hypothesis that is tested: the new version fails this many times as often as the old one.
+const WORSE_BY: f64 = 20.0;
+
+/// The natural logarithm of 10,000.
+const PROOF: f64 = 9.21;
+
+/// The share of failed requests below which a version is accepted.
+const TOLERATED_RATE: f64 = 0.01;
+
+/// Errors must span this time, since a cold replica may fail a burst of its first requests.
+const MIN_SPAN: Duration = Duration::from_secs(1);
+
+/// Maximum number of failed clients to remember.
+const MAX_CLIENTS: usize = 4_096;
+
+#[derive(Debug, Default)]
+pub(super) struct SideBySide {
+    old: ErrorCount,
+    pub(super) new: ErrorCount,
+    evidence: f64,
+    /// The clients with a cookie that have had an error. Only their first one is evidence.
+    clients: BTreeSet<u64>,
+    first_error_at: Option<Timestamp>,
+    last_error_at: Timestamp,
+}
+
+impl SideBySide {
+    pub(super) fn add(&mut self, sample: &ServiceSample, now: Timestamp) {
+        self.old.add(sample.old);
+        self.new.add(sample.new);
+        if sample.new.errors > 0 {
+            self.first_error_at.get_or_insert(now);
+            self.last_error_at = now;
+        }
+
+        if self.clients.len() > MAX_CLIENTS {
+            self.clients.clear();
+        }
+        for error in &sample.errors {
+            if error
+                .client
+                .is_none_or(|client| self.clients.insert(client))
+            {
+                self.evidence += weight(*error);
+            }
+        }
+
+        // An outage early in a long canary must not excuse all later errors.
+        self.evidence = self.evidence.max(-PROOF);
+    }
+
+    pub(super) fn verdict(&self, now: Timestamp) -> ResponseVerdict {
+        let is_lasting = self
+            .first_error_at
+            .is_some_and(|first| self.last_error_at >= first + MIN_SPAN);
+
+        if self.new.rate() < TOLERATED_RATE {
+            ResponseVerdict::Acceptable
+        } else if self.evidence >= PROOF && is_lasting {
+            ResponseVerdict::Worse(self.summary())
+        } else if self.is_suspect() && now < self.last_error_at + DOUBT_LASTS {
+            ResponseVerdict::Doubtful
+        } else {
+            ResponseVerdict::Acceptable
+        }
+    }
+
+    /// Returns true if the errors lean toward the new version. One stray error of the old version
+    /// outweighs several of the new one as evidence, so the rates count too.
+    fn is_suspect(&self) -> bool {
+        self.evidence > 0.0 || self.new.rate() > 4.0 * self.old.rate()
+    }
+
+    pub(super) fn summary(&self) -> String {
+        let Self { old, new, .. } = self;
+
+        format!(
+            "the new version failed {} of {} requests, the old one {} of {}",
+            new.errors, new.requests, old.errors, old.requests
+        )
+    }
+}
+
+fn weight(error: VersionError) -> f64 {
+    let share = f64::from(error.new_share) / 100.0;
+    let own = if error.is_new { WORSE_BY } else { 1.0 };
+
+    (own / (WORSE_BY * share + 1.0 - share)).ln()
+}

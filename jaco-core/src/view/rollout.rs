@@ -1,0 +1,114 @@
+//! The latest update of a deployment, and the data that can be restored (`jaco rollout status`).
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::stages;
+use crate::cluster::deployment::Deployment;
+use crate::cluster::rollout::RolloutStatus;
+use crate::cluster::state::ClusterState;
+use crate::cluster::update::DataStage;
+use crate::error::Error;
+use crate::id::{DeploymentName, ServiceName};
+use crate::time::Timestamp;
+use crate::volumes::undo;
+
+/// The output of `jaco rollout status`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RolloutReport {
+    pub deployment: DeploymentName,
+    pub revision: u64,
+    pub services: Vec<RolloutRow>,
+    /// The revisions that `jaco rollback --data` can restore, newest first.
+    pub saved_data: Vec<SavedData>,
+}
+
+/// A service that the current revision changes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RolloutRow {
+    pub service: ServiceName,
+    pub status: RolloutStatus,
+    /// The stage that it is in, the reason why it failed, or the summary of its responses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
+}
+
+/// The data of a revision, as it was when an update replaced that revision.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SavedData {
+    pub revision: u64,
+    /// The time of the oldest snapshot. A restore loses the writes since then.
+    pub at: Timestamp,
+    /// The ID of each volume's snapshot, by compose key.
+    pub snapshots: BTreeMap<String, String>,
+    /// The volumes without a snapshot, which keep their current data.
+    pub unsaved_volumes: Vec<String>,
+    /// True if a rollback without `--to` restores it.
+    pub is_default: bool,
+}
+
+/// Describes the latest update of a deployment.
+///
+/// # Errors
+///
+/// `deployment_not_found`.
+pub fn report(state: &ClusterState, name: &DeploymentName) -> Result<RolloutReport, Error> {
+    let deployment = state.deployment(name)?;
+    let stages = stages::details(state, deployment);
+
+    let services = deployment.spec().services.keys().filter_map(|service| {
+        let rollout = deployment.rollouts.get(service);
+        let stage = stages
+            .get(service.as_str())
+            .or(rollout.and(stages.get("volumes")));
+        let status = match rollout {
+            Some(rollout) => rollout.status,
+            None if stage?.is_stuck => RolloutStatus::Paused,
+            None => RolloutStatus::InProgress,
+        };
+        let cause = rollout.and_then(|rollout| Some(&rollout.cause.as_ref()?.message));
+
+        Some(RolloutRow {
+            service: service.clone(),
+            status,
+            detail: cause.or(stage.map(|stage| &stage.text)).cloned(),
+        })
+    });
+
+    Ok(RolloutReport {
+        deployment: name.clone(),
+        revision: deployment.current,
+        services: services.collect(),
+        saved_data: deployment
+            .undo_points()
+            .map(|data| saved_data(deployment, &data))
+            .collect(),
+    })
+}
+
+fn saved_data(deployment: &Deployment, data: &DataStage) -> SavedData {
+    let mut saved = SavedData {
+        revision: data.base,
+        at: data
+            .snapshots
+            .values()
+            .map(|snapshot| snapshot.at)
+            .min()
+            .unwrap_or_default(),
+        snapshots: BTreeMap::new(),
+        unsaved_volumes: Vec::new(),
+        is_default: undo::target(deployment, None).is_ok_and(|target| target == *data),
+    };
+
+    for (key, volume) in &deployment.revisions[&data.base].spec.volumes {
+        match data.snapshots.get(&volume.engine_name) {
+            Some(snapshot) => drop(saved.snapshots.insert(key.clone(), snapshot.id.clone())),
+            None => saved.unsaved_volumes.push(key.clone()),
+        }
+    }
+    saved
+}

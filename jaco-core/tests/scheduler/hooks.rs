@@ -1,0 +1,227 @@
+//! `pre_start` and `verify`.
+
+use std::time::Duration;
+
+use jaco_core::cluster::Command;
+use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
+use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::node::containers::{desired, diff};
+use jaco_core::view::status::WaitOutcome;
+use jaco_testkit::builders::Cluster;
+
+use crate::support::updates::{
+    act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
+};
+use crate::support::{JACO, Project, shop};
+
+const SHOP: &str = "
+services:
+  web:
+    image: app:TAG
+    scale: 2
+    depends_on: [db]
+    pre_start: [{command: migrate}, {command: seed}]
+  worker: {image: 'app:TAG'}
+  db: {image: 'db:1'}
+";
+
+const WITH_DATA: &str = "
+services:
+  web: {image: 'app:TAG', volumes: ['data:/data'], pre_start: [{command: migrate}]}
+volumes: {data: {}}
+";
+
+fn migrating(compose: &str) -> Cluster {
+    let mut cluster = deployed("", compose);
+    update(&mut cluster, "", compose, 2);
+
+    cluster
+}
+
+fn running_command(cluster: &Cluster) -> String {
+    let [hook] = hooks(cluster).try_into().unwrap();
+    let container = &cluster.state.deployments["shop"]
+        .service_of(&hook)
+        .unwrap()
+        .container;
+
+    format!(
+        "{} {}",
+        container.image,
+        container.command.as_ref().unwrap().join(" ")
+    )
+}
+
+fn rollback(to: u64) -> Command {
+    Command::Rollback {
+        deployment: "shop".into(),
+        to: Some(to),
+    }
+}
+
+#[test]
+fn steps_run_in_order_before_any_new_container() {
+    let mut cluster = migrating(SHOP);
+
+    for command in ["app:2 migrate", "app:2 seed"] {
+        // Waiting is no failure, however long it takes.
+        cluster.now = cluster.now + Duration::from_secs(3_600);
+        run(&mut cluster);
+        assert_eq!(running_command(&cluster), command);
+        assert_eq!(serving(&cluster, "web"), ["app:1"; 2]);
+        assert_eq!(serving(&cluster, "worker"), ["app:1"]);
+        end_hook(&mut cluster, Completed);
+    }
+
+    assert_eq!(serving(&cluster, "web"), ["app:2"; 2]);
+    assert_eq!(outcome(&cluster), WaitOutcome::Steady);
+    assert!(cluster.state.deployments["shop"].one_offs.is_empty());
+}
+
+#[test]
+fn failed_step_leaves_the_old_containers() {
+    let mut cluster = migrating(SHOP);
+    end_hook(&mut cluster, Failed);
+
+    let numbers = Vec::from_iter(shop::replicas(&cluster, "web").iter().map(|web| web.number));
+    assert_eq!(numbers, [1, 2]);
+    assert!(hooks(&cluster).is_empty());
+    assert!(details(&cluster).starts_with("web: rolled back: pre_start of web failed"));
+}
+
+#[test]
+fn scale_restart_and_rollback_run_no_step() {
+    let mut cluster = migrating(SHOP);
+    cluster.must(shop::scale("web", 3));
+    end_hook(&mut cluster, Completed);
+    assert_eq!(running_command(&cluster), "app:2 seed");
+    end_hook(&mut cluster, Completed);
+
+    for command in [
+        shop::scale("web", 0),
+        shop::scale("web", 1),
+        shop::restart("web"),
+        rollback(1),
+    ] {
+        cluster.must(command);
+        run(&mut cluster);
+        assert_eq!(outcome(&cluster), WaitOutcome::Steady);
+    }
+}
+
+#[test]
+fn apply_retries_from_the_failed_step() {
+    let mut cluster = Cluster::of(3);
+    update(&mut cluster, "", SHOP, 1);
+    end_hook(&mut cluster, Completed);
+    end_hook(&mut cluster, Failed);
+    assert!(matches!(outcome(&cluster), WaitOutcome::Stuck(_)));
+    assert!(serving(&cluster, "web").is_empty());
+
+    update(&mut cluster, "", SHOP, 1);
+    assert_eq!(running_command(&cluster), "app:1 seed");
+}
+
+#[test]
+fn newer_apply_waits_for_a_running_step() {
+    let mut cluster = migrating(SHOP);
+    update(&mut cluster, "", SHOP, 3);
+    assert_eq!(running_command(&cluster), "app:2 migrate");
+
+    end_hook(&mut cluster, Completed);
+    assert_eq!(running_command(&cluster), "app:3 migrate");
+}
+
+#[test]
+fn step_waits_until_its_database_is_replaced() {
+    let mut cluster = deployed("", SHOP);
+    shop::apply(&mut cluster, "", &SHOP.replace("db:1", "db:2")).unwrap();
+
+    for _ in 0..30 {
+        cluster.schedule();
+        run_nodes(&mut cluster);
+        assert!(hooks(&cluster).is_empty() || serving(&cluster, "db") == ["db:2"]);
+    }
+    assert_eq!(hooks(&cluster).len(), 1);
+}
+
+#[test]
+fn step_on_a_lost_node_does_not_run_again() {
+    let mut cluster = migrating(SHOP);
+    let step = hooks(&cluster).remove(0);
+    shop::lose(&mut cluster, &step.node);
+    run(&mut cluster);
+
+    assert_eq!(hooks(&cluster), [step]);
+    assert!(details(&cluster).contains("is unknown while"));
+
+    act(&mut cluster, UpdateAction::Abort).unwrap();
+    assert!(hooks(&cluster).is_empty());
+    assert_eq!(serving(&cluster, "web"), ["app:1"; 2]);
+}
+
+#[test]
+fn step_whose_container_vanished_is_not_started_again() {
+    let cluster = migrating(SHOP);
+    let step = hooks(&cluster).remove(0);
+
+    let actions = diff(&desired(&cluster.state, &step.node), &[]);
+    assert!(actions.iter().all(|action| *action.replica() != step.id));
+}
+
+#[test]
+fn step_is_the_only_writer_of_its_volume() {
+    let mut cluster = migrating(WITH_DATA);
+    assert_eq!(hooks(&cluster)[0].node, shop::only(&cluster, "web").node);
+    assert!(serving(&cluster, "web").is_empty());
+
+    cluster.must(rollback(1));
+    for _ in 0..4 {
+        run(&mut cluster);
+    }
+    assert!(serving(&cluster, "web").is_empty());
+
+    end_hook(&mut cluster, Completed);
+    assert_eq!(serving(&cluster, "web"), ["app:1"]);
+}
+
+#[test]
+fn failed_verify_rolls_back() {
+    let settings = "services: [{name: web, verify: ./smoke.sh}]";
+    let compose = "services: {web: {image: 'app:TAG'}}";
+    let mut cluster = deployed(settings, compose);
+
+    update(&mut cluster, settings, compose, 2);
+    assert_eq!(serving(&cluster, "web"), ["app:2"]);
+    assert_eq!(outcome(&cluster), WaitOutcome::Moving);
+
+    end_hook(&mut cluster, Failed);
+    assert_eq!(serving(&cluster, "web"), ["app:1"]);
+    assert!(hooks(&cluster).is_empty());
+}
+
+#[test]
+fn unsuitable_keys_are_named() {
+    for (settings, keys, message) in [
+        (
+            "",
+            "pre_start: [{command: a, privileged: true}]",
+            "privileged",
+        ),
+        (
+            "schedule: '* * * * *'",
+            "pre_start: [{command: a}]",
+            "has a schedule",
+        ),
+        ("verify: a", "deploy: {mode: replicated-job}", "is a job"),
+        ("rollout: {canary: 10}", "", "no route leads to web"),
+        ("rollout: {canary: 100}", "", "99"),
+        ("rollout: {for: 5m}", "", "requires a share"),
+    ] {
+        let jaco = format!("{JACO}services: [{{name: web, {settings}}}]");
+        let errors =
+            Project::default().refused(&jaco, &format!("services: {{web: {{image: w, {keys}}}}}"));
+
+        assert!(errors.contains(message), "{settings}{keys}: {errors}");
+    }
+}

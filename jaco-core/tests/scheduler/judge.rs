@@ -1,0 +1,104 @@
+//! Rollouts that are judged by their responses.
+
+use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
+use jaco_core::node::ingress::response_samples::ResponseSamples;
+use jaco_core::node::ingress::table;
+use jaco_core::scheduler::judge::ResponseJudge;
+use jaco_core::scheduler::plan;
+use jaco_core::view::status::WaitOutcome;
+use jaco_testkit::builders::Cluster;
+
+use crate::support::updates::{
+    act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
+};
+use crate::support::{JACO, Project, shop};
+
+const ROUTE: &str = "routes: [{domain: shop.test, service: web, port: 80}]\n";
+const ROUTED: &str = "services: {web: {image: 'app:TAG', scale: 2}}";
+const BEHIND_PROXY: &str = "services: {web: {image: nginx}, app: {image: 'app:TAG'}}";
+
+/// Rolls out version 2 under 20 requests per second, whose status depends on the second and on
+/// whether the new version answers. Returns the seconds until it completes, if it does.
+fn roll_out(settings: &str, compose: &str, status: impl Fn(u32, bool) -> u16) -> Option<u32> {
+    let settings = format!("{ROUTE}{settings}");
+    let mut cluster = deployed(&settings, compose);
+    shop::apply(&mut cluster, &settings, &compose.replace("TAG", "2")).unwrap();
+    let mut judge = ResponseJudge::default();
+
+    for second in 0..300 {
+        let table = table(&cluster.state, &"n1".into());
+        let route = table.find("shop.test", "/").unwrap();
+        let mut samples = ResponseSamples::default();
+
+        for versions in route.policy.iter().flat_map(|policy| &policy.versions) {
+            for request in 0..20 {
+                let draw = versions.draw([].into_iter(), request * 5);
+                let at = (0..)
+                    .find(|at| !versions.others(draw).contains(at))
+                    .unwrap();
+                let number = cluster
+                    .state
+                    .replica(&route.upstreams[at].replica)
+                    .unwrap()
+                    .number;
+                let is_new = number > 2 || serving(&cluster, "app") == ["app:2"];
+                samples.count(versions, draw, Some(status(second, is_new)));
+            }
+        }
+
+        judge.record(&cluster.state, &[samples], cluster.now);
+        let steps = judge.review(
+            &cluster.state,
+            plan(&cluster.state, cluster.now),
+            cluster.now,
+        );
+        cluster.execute(steps);
+        run_nodes(&mut cluster);
+
+        match outcome(&cluster) {
+            _ if cluster.state.deployments["shop"].is_rolled_back() => return None,
+            WaitOutcome::Steady => return Some(second),
+            _ => {}
+        }
+    }
+    panic!("the rollout does not end");
+}
+
+fn broken(_: u32, is_new: bool) -> u16 {
+    if is_new { 500 } else { 200 }
+}
+
+#[test]
+fn version_that_answers_500_is_rolled_back() {
+    assert_eq!(roll_out("", ROUTED, broken), None);
+    assert_eq!(roll_out("", BEHIND_PROXY, broken), None);
+}
+
+#[test]
+fn good_version_takes_as_long_as_an_unjudged_one() {
+    let unjudged = roll_out(
+        "services: [{name: web, rollout: {judge: off}}]",
+        ROUTED,
+        broken,
+    );
+
+    assert_eq!(roll_out("", ROUTED, |_, _| 200), Some(unjudged.unwrap()));
+}
+
+#[test]
+fn outage_at_any_time_blames_neither_version() {
+    for start in 0..15 {
+        let status = |second, _| if second < start { 200 } else { 500 };
+
+        assert!(roll_out("", ROUTED, status).is_some(), "{start}");
+    }
+}
+
+#[test]
+fn slow_start_and_earlier_errors_behind_a_proxy_pass() {
+    let brief = |second, is_new| broken(second, is_new && second < 25);
+
+    assert!(roll_out("", BEHIND_PROXY, brief).is_some());
+    assert!(roll_out("", BEHIND_PROXY, |_, is_new| if is_new { 502 } else { 200 }).is_some());
+    assert!(roll_out("", BEHIND_PROXY, |_, _| 500).is_some());
+}

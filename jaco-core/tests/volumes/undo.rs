@@ -1,0 +1,151 @@
+//! The snapshot before an update, and the rollback that restores it.
+
+use jaco_core::cluster::Command;
+use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
+use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::cluster::volume_copies::{CopyEvent, CopyKind};
+use jaco_core::view::status::WaitOutcome;
+use jaco_core::volumes::snapshots::Retention;
+use jaco_core::volumes::store::StoreSettings;
+use jaco_core::volumes::undo::expired;
+use jaco_testkit::builders::Cluster;
+
+use crate::support::copies::{VOLUME, report, snapshot, transfer};
+use crate::support::updates::{
+    act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
+};
+use crate::support::{JACO, Project, shop};
+
+const SETTINGS: &str = "backup: {schedule: '0 0 1 1 *', on_update: true}";
+const COMPOSE: &str = "
+services:
+  web: {image: 'app:TAG', pre_start: [{command: migrate}]}
+  db: {image: 'db:1', volumes: ['db:/db']}
+volumes: {db: {}}
+";
+
+fn send(cluster: &mut Cluster, event: CopyEvent) {
+    let node = shop::only(cluster, "db").node;
+
+    report(cluster, &node, event).unwrap();
+    run(cluster);
+}
+
+fn back_up(cluster: &mut Cluster, id: &str, index: u64) {
+    let snapshots = [(VOLUME.to_owned(), snapshot(id, cluster))].into();
+
+    send(cluster, CopyEvent::BackedUp { snapshots, index });
+}
+
+fn end_stage(cluster: &mut Cluster, error: Option<&str>) {
+    let (id, transfer) = transfer(cluster).unwrap();
+    let outcome = error.map_or(Ok(transfer.snapshots), |error| Err(error.to_owned()));
+
+    send(
+        cluster,
+        CopyEvent::StageEnded {
+            transfer: id,
+            stage: transfer.stage,
+            outcome,
+        },
+    );
+}
+
+fn migrated() -> Cluster {
+    let mut cluster = deployed(SETTINGS, COMPOSE);
+    update(&mut cluster, SETTINGS, COMPOSE, 2);
+
+    back_up(&mut cluster, "began-earlier", 0);
+    assert!(hooks(&cluster).is_empty());
+    back_up(&mut cluster, "update", u64::MAX);
+    end_hook(&mut cluster, Completed);
+    cluster
+}
+
+#[test]
+fn rollback_restores_the_data_between_the_two_versions() {
+    let mut cluster = migrated();
+    assert!(act(&mut cluster, UpdateAction::RollBackData(2)).is_err());
+
+    act(&mut cluster, UpdateAction::RollBackData(1)).unwrap();
+    assert_eq!(transfer(&cluster).unwrap().1.snapshots[VOLUME], "update");
+    assert_eq!(serving(&cluster, "web"), ["app:2"]);
+    assert!(shop::apply(&mut cluster, SETTINGS, COMPOSE).is_err());
+
+    for _ in 0..2 {
+        end_stage(&mut cluster, None);
+        assert!(serving(&cluster, "web").is_empty());
+    }
+    end_stage(&mut cluster, None);
+    assert_eq!(serving(&cluster, "web"), ["app:1"]);
+    assert_eq!(outcome(&cluster), WaitOutcome::Steady);
+
+    cluster.must(Command::Rollback {
+        deployment: "shop".into(),
+        to: Some(2),
+    });
+    run(&mut cluster);
+    assert_eq!(hooks(&cluster).len(), 1, "the undone migration runs again");
+}
+
+#[test]
+fn damaged_snapshot_leaves_the_new_version_running() {
+    let mut cluster = migrated();
+    let web = shop::only(&cluster, "web").id;
+
+    act(&mut cluster, UpdateAction::RollBackData(1)).unwrap();
+    end_stage(&mut cluster, Some("damaged"));
+
+    assert_eq!(shop::only(&cluster, "web").id, web);
+    assert!(details(&cluster).contains("damaged"));
+}
+
+#[test]
+fn database_keeps_its_image_without_a_snapshot() {
+    let mut cluster = deployed(SETTINGS, COMPOSE);
+    let db = shop::only(&cluster, "db").id;
+    update(&mut cluster, SETTINGS, &COMPOSE.replace("db:1", "db:2"), 1);
+
+    let volumes = [VOLUME.to_owned()].into();
+    send(
+        &mut cluster,
+        CopyEvent::Failed {
+            volumes,
+            kind: CopyKind::Backup,
+            reason: "full".to_owned(),
+        },
+    );
+
+    assert_eq!(shop::only(&cluster, "db").id, db);
+    assert!(cluster.state.deployments["shop"].is_rolled_back());
+}
+
+#[test]
+fn snapshot_of_an_update_expires_only_with_its_revision() {
+    let mut cluster = migrated();
+    let all = ["update", "nightly", "new"].map(|id| snapshot(id, &cluster));
+    let removed = |cluster: &Cluster| {
+        let retention = Retention::Backups {
+            keep: 2,
+            tested: None,
+        };
+        expired(
+            Some(&cluster.state.deployments["shop"]),
+            &retention,
+            &StoreSettings::default(),
+            &all,
+            &all[2],
+        )
+    };
+    assert!(removed(&cluster).is_empty());
+
+    for replicas in 2..14 {
+        update(
+            &mut cluster,
+            &format!("{SETTINGS}\nservices: [{{name: web, replicas: {replicas}}}]"),
+            COMPOSE,
+            2,
+        );
+    }
+    assert_eq!(removed(&cluster), ["update"]);
+}
