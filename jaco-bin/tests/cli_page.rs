@@ -23,7 +23,7 @@ const GROUPS: [(&str, &str, &str); 8] = [
     (
         "data",
         "Data and images",
-        "volume secret config backup restore image registry",
+        "volume env secret config backup restore image registry",
     ),
     ("networks", "Networks and certificates", "network net cert"),
     ("access", "Access", "token context"),

@@ -207,3 +207,38 @@ fn init_never_makes_a_volume_of_the_build_context() {
     assert!(written.contains(".: config"), "{written}");
     assert!(validate(&project, &[]).status.success());
 }
+
+#[test]
+fn commands_of_manifests_need_consent_and_must_succeed() {
+    let project = Project::new("consent").unwrap();
+    project
+        .write("compose.yaml", "services: {web: {image: 'web:${TAG:?}'}}")
+        .unwrap();
+    let plan = |command: &str, flags: &[&str]| {
+        let jaco = format!("deployment: shop\nenvironment: [{{command: {command}}}]");
+        project.write("jaco.yaml", &jaco).unwrap();
+
+        let output = Command::new(env!("CARGO_BIN_EXE_jaco"))
+            .args(["plan", "--socket", "unused.sock"])
+            .args(flags)
+            .env("XDG_CONFIG_HOME", project.dir())
+            .current_dir(project.dir())
+            .output();
+        String::from_utf8(output.unwrap().stderr).unwrap()
+    };
+
+    assert!(plan("touch ran", &[]).contains("`touch ran`; pass --allow-commands"));
+    assert!(validate(&project, &[]).status.success());
+    assert!(!validate(&project, &["--print"]).status.success());
+    assert!(!project.dir().join("ran").exists());
+
+    for (command, reason) in [
+        ("echo", "printed nothing"),
+        ("sh -c 'echo TAG=1; exit 3'", "exit status: 3"),
+        ("./missing", "could not be run"),
+        ("cat /dev/zero", "printed more than"),
+    ] {
+        let errors = plan(command, &["--allow-commands"]);
+        assert!(errors.contains(reason), "{errors}");
+    }
+}

@@ -15,11 +15,13 @@ mod exit;
 #[cfg(target_os = "linux")]
 #[doc(hidden)]
 pub mod failed_upgrade;
+mod git;
 mod go_output;
 #[cfg(target_os = "linux")]
 mod installation;
 pub mod ports;
 mod printer;
+mod program;
 mod releases;
 mod spellings;
 mod ssh;
@@ -31,12 +33,13 @@ pub use exit::Failure;
 
 use std::ffi::OsString;
 
+use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches};
 use futures::future::LocalBoxFuture;
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::view::keys::RotatedKey;
 
-use args::{CliCommand, StateCommand};
+use args::{CliCommand, Format, StateCommand, environment};
 use context::Context;
 use ports::CliPorts;
 use printer::Printer;
@@ -60,13 +63,27 @@ impl Invocation {
     ) -> Result<Self, clap::Error> {
         let matches = Cli::command().try_get_matches_from(spellings::translated(arguments))?;
         let cli = Cli::from_arg_matches(&matches)?;
+        let name = matches.subcommand_name().unwrap_or_default();
+        let environment = environment::selected(&matches);
+
+        let unsupported = |flag: &str| {
+            let message = format!("`jaco {name}` does not support {flag}");
+            Cli::command().error(ErrorKind::ArgumentConflict, message)
+        };
+        if environment.is_some() && !environment::is_supported_by(name) {
+            return Err(unsupported("--env"));
+        }
+        if cli.global.format == Format::Markdown && name != "plan" {
+            return Err(unsupported("-o markdown"));
+        }
 
         Ok(Self {
-            name: matches.subcommand_name().unwrap_or_default().to_owned(),
+            name: name.to_owned(),
             command: cli.command,
             context: Context {
                 printer: Printer::new(&cli.global),
                 global: cli.global,
+                environment,
                 ports,
             },
         })
@@ -132,7 +149,7 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Deploy(args) => commands::deploy::run(context, args).await,
         CliCommand::Init(args) => commands::init::run(context, &args).await,
         CliCommand::Apply(args) => commands::apply::run(context, &args).await,
-        CliCommand::Validate(args) => commands::validate::run(context, &args),
+        CliCommand::Validate(args) => commands::validate::run(context, &args).await,
         CliCommand::Status(args) => commands::status::run(context, &args).await,
         CliCommand::Ps { target } => commands::status::ps(context, target.as_deref()).await,
         CliCommand::Get(command) => commands::get::run(context, command).await,
@@ -145,6 +162,7 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Registry(command) => commands::registry::run(context, command).await,
         CliCommand::Notify(command) => commands::notify::run(context, command).await,
         CliCommand::Image(command) => commands::image::run(context, command).await,
+        CliCommand::Env(command) => commands::env::run(context, command).await,
         CliCommand::Secret(command) => {
             commands::file::run(context, FileKind::Secret, command).await
         }

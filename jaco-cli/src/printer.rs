@@ -39,7 +39,7 @@ impl Printer {
     }
 
     pub(crate) fn is_table(self) -> bool {
-        self.format == Format::Table
+        matches!(self.format, Format::Table | Format::Markdown)
     }
 
     pub(crate) fn color(self) -> bool {
@@ -53,7 +53,7 @@ impl Printer {
         table: impl FnOnce(&T) -> String,
     ) -> Result<(), Failure> {
         match self.format {
-            Format::Table => out(&plain(&table(value))),
+            Format::Table | Format::Markdown => out(&plain(&table(value))),
             Format::Json => out(&(serde_json::to_string_pretty(&PrintedDocument(value))
                 .map_err(Error::internal)?
                 + "\n")),
@@ -70,7 +70,7 @@ impl Printer {
         line: impl FnOnce(&T) -> String,
     ) -> Result<(), Failure> {
         match self.format {
-            Format::Table => out(&plain(&line(value))),
+            Format::Table | Format::Markdown => out(&plain(&line(value))),
             Format::Json => out(&(serde_json::to_string(&PrintedDocument(value))
                 .map_err(Error::internal)?
                 + "\n")),

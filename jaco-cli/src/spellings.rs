@@ -22,7 +22,8 @@ pub(crate) fn translated(arguments: impl IntoIterator<Item = OsString>) -> Vec<O
         return arguments;
     }
 
-    let is_format = |text: &str| Format::from_str(text, false).is_ok();
+    let is_format =
+        |text: &str| Format::from_str(text, false).is_ok_and(|format| format != Format::Markdown);
     for at in 0..own {
         let following = arguments.get(at + 1).and_then(|word| word.to_str());
         let is_named = following.is_some_and(is_format);

@@ -43,6 +43,11 @@ calls! {
             -> view::receipt::RotationsStarted;
         /// Validates and commits manifests.
         apply = DeployClient::apply(ApplyRequest) -> view::changes::AppliedRevision;
+        /// Applies a bundle with conditions. A daemon that would ignore them rejects the call.
+        apply_checked = DeployClient::apply_checked(ApplyRequest) -> view::changes::AppliedRevision;
+        /// Sets and removes variables of a deployment.
+        change_variables = FileClient::change_variables(ChangeVariablesRequest)
+            -> view::variables::VariableList;
         /// Stops and deletes a deployment.
         delete = DeployClient::delete(NameRequest) -> view::receipt::DeploymentDeleting;
         /// Restores an older revision.
@@ -121,13 +126,18 @@ calls! {
         /// Lists the images on every node.
         images = ClusterClient::images(Empty) -> view::image::ImageList;
         /// Predicts the effect of an apply, or of losing a node.
-        plan = DeployClient::plan(PlanRequest) -> scheduler::forecast::Forecast;
+        plan = DeployClient::plan(PlanRequest) -> view::plan::DetailedForecast;
         /// Returns deployments, replicas, routes and certificates.
         status = DeployClient::status(StatusRequest) -> view::status::Status;
         /// Lists the retained revisions of a deployment.
-        history = DeployClient::history(NameRequest) -> view::deployment::History;
+        history = DeployClient::history(NameRequest) -> view::commits::CommitHistory;
         /// Compares two revisions of a deployment.
         diff = DeployClient::diff(DiffRequest) -> view::revision_diff::RevisionDiff;
+        /// Returns the images of a deployment that has rolled out.
+        running_images = DeployClient::running_images(NameRequest)
+            -> view::promotion::RunningImages;
+        /// Lists the variables of a deployment.
+        variables = FileClient::variables(VariablesRequest) -> view::variables::VariableList;
         /// Lists the secrets or configs of the cluster.
         files = FileClient::list(FileRequest) -> view::file::FileList;
         /// Lists the receivers of notifications.

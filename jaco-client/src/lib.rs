@@ -21,6 +21,8 @@ mod stubs;
 #[doc(hidden)]
 pub mod calls;
 pub mod client;
+#[doc(hidden)]
+pub mod consent;
 pub mod contexts;
 mod error;
 mod failover;

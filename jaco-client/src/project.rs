@@ -5,7 +5,10 @@ use std::io::{ErrorKind, Read};
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 
 use jaco_core::error::{Error, ErrorCode, Report};
+use jaco_core::id::is_dns_label;
 use jaco_core::manifest::bounds::{MAX_CONTENTS, MAX_MANIFEST};
+use jaco_core::manifest::inputs::{ProjectInputs, RequiredInputs, ValueCommand};
+use jaco_core::manifest::resolve::{commands_of_secrets, named_deployment, required_inputs};
 use jaco_core::manifest::{
     Build, Builds, Bundle, ResolveRequest, Resolved, Source, Starter, builds, compose_files,
     decode_text, deployment_name, resolve, starter,
@@ -23,12 +26,15 @@ const COMPOSE_NAMES: [&str; 4] = [
     "docker-compose.yml",
 ];
 
+const MAX_ENVIRONMENT_NAME: usize = 40;
+
 /// The source text of a project's `jaco.yaml` and compose files.
 pub struct Manifests {
     jaco: Source,
     compose: Source,
     overrides: Vec<Source>,
     from_stdin: bool,
+    inputs: ProjectInputs,
 }
 
 /// Default file name of the deployment manifest.
@@ -37,6 +43,16 @@ pub const JACO: &str = "jaco.yaml";
 
 /// Reads `jaco.yaml` and its compose files. If `compose` is empty, finds them as `jaco apply` does.
 pub fn read(jaco: &Path, compose: &[PathBuf]) -> Result<Manifests, Error> {
+    read_environment(jaco, compose, None)
+}
+
+/// Reads the manifests like [`read`]. For the environment `staging`, also reads `jaco.staging.yaml`
+/// and, if it exists, `compose.staging.yaml`.
+pub fn read_environment(
+    jaco: &Path,
+    compose: &[PathBuf],
+    environment: Option<&str>,
+) -> Result<Manifests, Error> {
     if !jaco.exists() {
         let message = format!(
             "{} does not exist; run `jaco init` to create it from a compose file",
@@ -44,17 +60,21 @@ pub fn read(jaco: &Path, compose: &[PathBuf]) -> Result<Manifests, Error> {
         );
         return Err(Error::new(ErrorCode::ValidationFailed, message));
     }
-    with_compose(source(jaco)?, jaco, compose)
+    with_compose(source(jaco)?, jaco, compose, environment)
 }
 
 /// Reads the manifests like [`read`], but tolerates a missing `jaco.yaml` if no path is specified.
 #[doc(hidden)]
-pub fn read_or_default(jaco: Option<&Path>, compose: &[PathBuf]) -> Result<Manifests, Error> {
+pub fn read_or_default(
+    jaco: Option<&Path>,
+    compose: &[PathBuf],
+    environment: Option<&str>,
+) -> Result<Manifests, Error> {
     let default = Path::new(JACO);
-    if jaco.is_some() || default.exists() {
-        return read(jaco.unwrap_or(default), compose);
+    if jaco.is_some() || environment.is_some() || default.exists() {
+        return read_environment(jaco.unwrap_or(default), compose, environment);
     }
-    with_compose(minimal_jaco("unnamed"), default, compose)
+    with_compose(minimal_jaco("unnamed"), default, compose, None)
 }
 
 /// Reads only the compose files, for generating a `jaco.yaml`. If they have no `name`, the
@@ -65,6 +85,7 @@ pub fn read_for_init(compose: &[PathBuf]) -> Result<Manifests, Error> {
         minimal_jaco(&default_deployment_name()),
         Path::new(JACO),
         compose,
+        None,
     )
 }
 
@@ -103,11 +124,69 @@ pub fn local_deployment() -> Option<String> {
     Some(key.deployment)
 }
 
-fn with_compose(jaco_source: Source, jaco: &Path, compose: &[PathBuf]) -> Result<Manifests, Error> {
+/// Returns the deployment of an environment of `./jaco.yaml`.
+#[doc(hidden)]
+pub fn deployment_of_environment(environment: &str) -> Result<String, Error> {
+    let jaco = Path::new(JACO);
+    let inputs = with_overlay(jaco, Some(environment))?;
+
+    Ok(named_deployment(
+        &source(jaco)?,
+        &LocalFiles::in_directory_of(JACO).with(&inputs),
+    )?)
+}
+
+/// Returns inputs that have only the overlay of an environment.
+fn with_overlay(jaco: &Path, environment: Option<&str>) -> Result<ProjectInputs, Error> {
+    let mut inputs = ProjectInputs::default();
+    let Some(name) = environment else {
+        return Ok(inputs);
+    };
+    let invalid =
+        |message: String| Error::new(ErrorCode::ValidationFailed, message).with("field", "--env");
+
+    if !is_dns_label(name, MAX_ENVIRONMENT_NAME) || name == "override" {
+        return Err(invalid(format!(
+            "environment name {name:?} must be 1 to {MAX_ENVIRONMENT_NAME} lower-case letters, \
+             digits and inner hyphens, and not \"override\""
+        )));
+    }
+    let path = overlay_of(jaco, name).ok_or_else(|| {
+        invalid(format!(
+            "{} does not exist; create it with a `deployment` of its own",
+            jaco.with_extension(format!("{name}.yaml")).display()
+        ))
+    })?;
+
+    inputs.overlay = Some(source(&path)?);
+    Ok(inputs)
+}
+
+fn overlay_of(file: &Path, environment: &str) -> Option<PathBuf> {
+    ["yaml", "yml"]
+        .into_iter()
+        .map(|extension| file.with_extension(format!("{environment}.{extension}")))
+        .find(|path| path.exists())
+}
+
+/// Finds an environment's compose file: named after the first one, or else after any usual name.
+fn compose_overlay(first: &Path, environment: &str) -> Option<PathBuf> {
+    let mut usual = COMPOSE_NAMES.iter().map(|name| first.with_file_name(name));
+
+    overlay_of(first, environment).or_else(|| usual.find_map(|file| overlay_of(&file, environment)))
+}
+
+fn with_compose(
+    jaco_source: Source,
+    jaco: &Path,
+    compose: &[PathBuf],
+    environment: Option<&str>,
+) -> Result<Manifests, Error> {
+    let inputs = with_overlay(jaco, environment)?;
     let discovered = match compose {
         [] => match &compose_files(
             &jaco_source,
-            &LocalFiles::in_directory_of(&jaco_source.name),
+            &LocalFiles::in_directory_of(&jaco_source.name).with(&inputs),
         )?[..]
         {
             [] => discover(jaco)?,
@@ -136,12 +215,16 @@ fn with_compose(jaco_source: Source, jaco: &Path, compose: &[PathBuf]) -> Result
         source(first)?
     };
 
-    let overrides = others.iter().map(|path| source(path));
+    let overlay = environment
+        .and_then(|name| compose_overlay(first, name))
+        .filter(|path| path != first && !others.contains(path));
+    let overrides = others.iter().chain(&overlay).map(|path| source(path));
     Ok(Manifests {
         jaco: jaco_source,
         compose,
         overrides: overrides.collect::<Result<_, _>>()?,
         from_stdin,
+        inputs,
     })
 }
 
@@ -163,27 +246,41 @@ impl Manifests {
     /// Resolves the manifests, reading the files that they refer to.
     pub fn resolve(&self, profiles: &[String], strict: bool, builds: Builds<'_>) -> Resolved {
         let request = self.request(profiles, strict);
-        resolve(
-            &ResolveRequest { builds, ..request },
-            &LocalFiles::in_directory_of(&self.compose.name),
-        )
+        resolve(&ResolveRequest { builds, ..request }, &self.files())
     }
 
     /// Returns the image builds that the services define.
     pub fn builds(&self, profiles: &[String]) -> Result<Vec<Build>, Report> {
-        builds(
-            &self.request(profiles, false),
-            &LocalFiles::in_directory_of(&self.compose.name),
-        )
+        builds(&self.request(profiles, false), &self.files())
     }
 
     /// Generates an initial `jaco.yaml`. See [`starter`].
     pub fn starter(&self, profiles: &[String], domain: Option<&str>) -> Result<Starter, Report> {
-        starter(
-            &self.request(profiles, false),
-            domain,
-            &LocalFiles::in_directory_of(&self.compose.name),
-        )
+        starter(&self.request(profiles, false), domain, &self.files())
+    }
+
+    /// Returns the directory of `jaco.yaml`.
+    pub fn directory(&self) -> PathBuf {
+        LocalFiles::in_directory_of(&self.jaco.name).project
+    }
+
+    /// Returns the inputs that `environment:` asks for. This crate never runs a command.
+    pub fn required_inputs(&self) -> Result<RequiredInputs, Report> {
+        required_inputs(&self.jaco, &self.files())
+    }
+
+    /// Returns the commands of secrets. See [`commands_of_secrets`].
+    pub fn commands_of_secrets(&self, profiles: &[String]) -> Result<Vec<ValueCommand>, Report> {
+        commands_of_secrets(&self.request(profiles, false), &self.files())
+    }
+
+    /// Returns the place for the inputs that the caller collects.
+    pub fn inputs_mut(&mut self) -> &mut ProjectInputs {
+        &mut self.inputs
+    }
+
+    fn files(&self) -> LocalFiles<'_> {
+        LocalFiles::in_directory_of(&self.compose.name).with(&self.inputs)
     }
 
     fn request<'a>(&'a self, profiles: &'a [String], strict: bool) -> ResolveRequest<'a> {
@@ -268,21 +365,32 @@ fn read_file(path: &Path, max_bytes: usize) -> std::io::Result<Vec<u8>> {
 }
 
 /// Project files on the local file system.
-struct LocalFiles {
+struct LocalFiles<'a> {
     /// Directory of the compose file. Symlinks must not point outside it.
     project: PathBuf,
+    inputs: Option<&'a ProjectInputs>,
 }
 
-impl LocalFiles {
+impl<'a> LocalFiles<'a> {
     fn in_directory_of(compose: &str) -> Self {
         let folder = Path::new(compose).parent().unwrap_or(Path::new(""));
         let folder = Path::new(".").join(folder);
         let project = folder.canonicalize().unwrap_or(folder);
-        Self { project }
+        Self {
+            project,
+            inputs: None,
+        }
+    }
+
+    fn with(self, inputs: &'a ProjectInputs) -> Self {
+        Self {
+            inputs: Some(inputs),
+            ..self
+        }
     }
 }
 
-impl ProjectFiles for LocalFiles {
+impl ProjectFiles for LocalFiles<'_> {
     fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
         read_file(&expand_home(path), MAX_CONTENTS).map_err(|error| reason(&error))
     }
@@ -305,6 +413,10 @@ impl ProjectFiles for LocalFiles {
 
     fn variable(&self, name: &str) -> Option<String> {
         std::env::var(name).ok()
+    }
+
+    fn inputs(&self) -> Option<&ProjectInputs> {
+        self.inputs
     }
 
     fn real_path(&self, path: &str) -> Option<String> {

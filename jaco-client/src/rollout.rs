@@ -58,15 +58,30 @@ impl Client {
         };
 
         // The dry run rejects a bad bundle before any file is uploaded.
-        let planned = with_retries(|| self.apply(request(true)), self.on_retry).await?;
+        let planned =
+            with_retries(|| self.apply_for(&bundle, request(true)), self.on_retry).await?;
 
         // A retry may go to a node that does not have the blobs.
         let commit = || async {
             let deployment = planned.deployment.as_str();
             self.send_contents(deployment, &blobs).await?;
-            self.apply(request(false)).await
+            self.apply_for(&bundle, request(false)).await
         };
         with_retries(commit, self.on_retry).await
+    }
+
+    /// Sends the `request` for a bundle through a call that enforces the bundle's conditions.
+    #[doc(hidden)]
+    pub async fn apply_for(
+        &self,
+        bundle: &Bundle,
+        request: ApplyRequest,
+    ) -> Result<AppliedRevision, CallError> {
+        if bundle.needs_checked_apply() {
+            self.apply_checked(request).await
+        } else {
+            self.apply(request).await
+        }
     }
 
     /// Waits until a revision has converged, and passes each new status to `on_status`. It survives

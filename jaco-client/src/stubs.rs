@@ -19,7 +19,7 @@ macro_rules! calls {
         use crate::transport::proto::v1::token_client::TokenClient;
         use crate::transport::proto::v1::volume_client::VolumeClient;
         use crate::transport::proto::v1::watch_client::WatchClient;
-        use jaco_core::{cluster, scheduler, view};
+        use jaco_core::{cluster, view};
 
         $($section! { $($rows)* })*
     };

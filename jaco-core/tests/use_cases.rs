@@ -7,8 +7,10 @@ use std::task::{Context, Poll, Waker};
 
 use async_trait::async_trait;
 use jaco_core::access::{Caller, Rights, Role};
+use jaco_core::cluster::variables::VariableChange;
 use jaco_core::cluster::{ClusterState, Command, Entry, Outcome, Proposal, apply};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use jaco_core::images::push::PushedImage;
 use jaco_core::manifest::Bundle;
@@ -19,11 +21,15 @@ use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
-use jaco_core::use_cases::{Offload, PlanQuery, UseCases};
+use jaco_core::use_cases::{Offload, PlanQuery, UseCases, variables};
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::image::ImagePush;
+use jaco_core::view::plan::DetailedForecast;
 use jaco_testkit::builders::{Cluster, deployment, service};
 
+use crate::support::Project;
+
+const FROM_CLUSTER: &str = "deployment: shop\nenvironment: [cluster]";
 const COMPOSE: &str = "services: {web: {image: nginx, deploy: {replicas: 2}}}";
 
 #[test]
@@ -122,6 +128,87 @@ fn showing_secrets_needs_the_deploy_role_and_is_audited() {
     assert_eq!(leader.audit.last().unwrap().kind.as_str(), "secrets_shown");
 }
 
+#[test]
+fn bad_variables_change_nothing() {
+    let node = Follower::new();
+    let index = node.last_index();
+
+    for (name, value) in [
+        ("1A", "a"),
+        ("A-B", "a"),
+        ("", "a"),
+        ("A", "\0"),
+        ("A", &"a".repeat(256 << 10)),
+    ] {
+        assert_eq!(
+            node.set_variable(name, value).unwrap_err().details["field"],
+            "variables"
+        );
+    }
+    assert_eq!(node.last_index(), index);
+}
+
+#[test]
+fn reader_plans_with_variables_that_it_cannot_read() {
+    let compose = "services: {web: {image: 'web:$TAG', environment: ['URL=db://$KEY/a'], \
+                   command: serve $KEY, secrets: [key]}}\nsecrets: {key: {environment: KEY}}";
+    let node = Follower::new();
+    node.set_variable("TAG", "1").unwrap();
+    node.set_variable("KEY", "hunter\"2\"").unwrap();
+    assert!(ready(variables::list(&node, &reader(), &shop(), true)).is_err());
+
+    let resolved = node.project(true).resolve(FROM_CLUSTER, compose);
+    let apply = Command::Apply {
+        bundle: Arc::new(resolved.bundle.unwrap()),
+        spec: Arc::new(resolved.spec.unwrap()),
+        privileged: false,
+    };
+    ready(node.write(&root(), apply)).unwrap();
+
+    let bundle = node
+        .project(false)
+        .resolve(FROM_CLUSTER, compose)
+        .bundle
+        .unwrap();
+    let plan = node.plan_as_reader(&bundle).unwrap();
+    assert_eq!(
+        (plan.current_revision, plan.forecast.revision),
+        (Some(2), Some(2))
+    );
+
+    node.set_variable("KEY", "hunter3").unwrap();
+    let plan = node.plan_as_reader(&bundle).unwrap();
+    assert_eq!(
+        plan.forecast.changes[0].keys,
+        ["command", "environment", "mounts"]
+    );
+    assert!(plan.changed_variables["web"].contains("URL"));
+}
+
+#[test]
+fn plan_of_a_reader_never_shows_a_value() {
+    let node = Follower::new();
+    node.set_variable("KEY", "hunter'2").unwrap();
+    let project = node.project(false);
+    let mut bundle = project.resolve(FROM_CLUSTER, COMPOSE).bundle.unwrap();
+    let placeholder = &project.inputs.cluster.unwrap()["KEY"];
+
+    for keys in [
+        "environment: [%=1]",
+        "environment: {%: a}",
+        "command: %",
+        "ports: [%]",
+        "networks: [%]",
+        "volumes: ['/%:/a']",
+        "healthcheck: {test: [%]}",
+    ] {
+        bundle.compose =
+            format!("services: {{web: {{image: a, {keys}}}}}").replace('%', placeholder);
+        let answer = format!("{:?}", node.plan_as_reader(&bundle));
+        assert!(!answer.contains("hunter"), "{answer}");
+    }
+}
+
 fn shop() -> DeploymentName {
     DeploymentName::new("shop")
 }
@@ -174,6 +261,7 @@ impl Offload for CountingExecutor {
 struct Follower {
     leader: Mutex<ClusterState>,
     local: Mutex<ClusterState>,
+    blobs: Mutex<BTreeMap<String, Vec<u8>>>,
 }
 
 impl Follower {
@@ -194,11 +282,40 @@ impl Follower {
         Self {
             leader: Mutex::new(cluster.state.clone()),
             local: Mutex::new(cluster.state),
+            blobs: Mutex::default(),
         }
     }
 
     fn scale_web(&self, replicas: u32) -> AppliedRevision {
         ready(self.scale(&root(), &shop(), ServiceName::new("web"), replicas)).unwrap()
+    }
+
+    fn set_variable(&self, name: &str, value: &str) -> Result<(), Error> {
+        let change = VariableChange::new(
+            [(name.to_owned(), value.to_owned())].into(),
+            BTreeSet::new(),
+        );
+        ready(variables::change(self, &root(), &shop(), &change)).map(drop)
+    }
+
+    /// Returns a project with the values of the variables, or with their placeholders.
+    fn project(&self, show_secrets: bool) -> Project {
+        let list = ready(variables::list(self, &root(), &shop(), show_secrets)).unwrap();
+        let state = ready(self.state(true)).unwrap();
+        let current = ready(self.describe(&reader(), &state, &shop(), false)).unwrap();
+
+        let mut project = Project::default();
+        project.inputs.cluster = Some(list.into_values());
+        project.inputs.current_compose = (!show_secrets).then_some(current.compose);
+        project
+    }
+
+    fn plan_as_reader(&self, bundle: &Bundle) -> Result<DetailedForecast, Error> {
+        let query = PlanQuery {
+            bundle: Some(serde_json::to_vec(bundle).unwrap()),
+            ..PlanQuery::default()
+        };
+        ready(self.plan_in_detail(&reader(), query, &CountingExecutor::default()))
     }
 
     fn last_index(&self) -> u64 {
@@ -229,7 +346,7 @@ impl StateCalls for Follower {
     }
 
     async fn contents(&self, _: BTreeSet<String>) -> BTreeMap<String, Vec<u8>> {
-        BTreeMap::new()
+        self.blobs.lock().unwrap().clone()
     }
 
     async fn exec(
@@ -292,8 +409,28 @@ impl DeploymentCalls for Follower {
         unreachable!()
     }
 
-    async fn set_file(&self, _: &Caller, _: FileKind, _: String, _: Vec<u8>) -> Result<(), Error> {
-        unreachable!()
+    async fn set_file(
+        &self,
+        caller: &Caller,
+        kind: FileKind,
+        name: String,
+        bytes: Vec<u8>,
+    ) -> Result<(), Error> {
+        let hash = sha256_hex(&bytes);
+        let size = bytes.len() as u64;
+        self.blobs.lock().unwrap().insert(hash.clone(), bytes);
+
+        self.write(
+            caller,
+            Command::FileSet {
+                kind,
+                name,
+                hash,
+                size,
+            },
+        )
+        .await
+        .map(drop)
     }
 
     async fn uploaded(&self) -> Result<BTreeSet<String>, Error> {

@@ -108,7 +108,7 @@ fn request(rpc: &Rpc) -> Vec<u8> {
         consistent: false,
     };
     match rpc.path {
-        "Deploy/Apply" => proto::ApplyRequest {
+        "Deploy/Apply" | "Deploy/ApplyChecked" => proto::ApplyRequest {
             bundle: serde_json::to_vec(&jaco_testkit::builders::bundle()).unwrap(),
             ..proto::ApplyRequest::default()
         }
@@ -124,7 +124,11 @@ fn request(rpc: &Rpc) -> Vec<u8> {
             hashes: Vec::new(),
         }
         .encode_to_vec(),
-        "Deploy/Delete" | "Deploy/History" => proto::NameRequest {
+        "Deploy/RunningImages"
+        | "File/Variables"
+        | "File/ChangeVariables"
+        | "Deploy/Delete"
+        | "Deploy/History" => proto::NameRequest {
             name: name(),
             consistent: false,
         }

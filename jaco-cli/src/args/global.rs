@@ -10,7 +10,7 @@ use super::values::absolute;
 /// Flags that every command accepts.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Global {
-    /// Output format
+    /// Output format (markdown is only for `plan`)
     #[arg(short = 'o', long, global = true, value_enum, default_value_t = Format::Table)]
     pub(crate) format: Format,
     /// Print only data and errors
@@ -59,4 +59,5 @@ pub(crate) enum Format {
     Table,
     Json,
     Yaml,
+    Markdown,
 }

@@ -2,8 +2,10 @@
 
 mod backup;
 mod cluster;
+pub(crate) mod environment;
 mod exec;
 mod global;
+mod inputs;
 mod past;
 mod up;
 mod upgrade;
@@ -22,6 +24,7 @@ pub(crate) use backup::{
 pub(crate) use cluster::{ClusterCommand, NodeCommand, StateCommand};
 pub(crate) use exec::{CopyArgs, Exec, Forward, RunArgs};
 pub(crate) use global::{Format, Global};
+pub(crate) use inputs::InputArgs;
 pub(crate) use past::{Audit, HistoryArgs, Logs};
 pub(crate) use up::{Down, Up};
 pub(crate) use upgrade::{ClusterUpgrade, SelfUpgrade};
@@ -32,6 +35,7 @@ pub(crate) use volume::{NoWait, VolumeCommand, VolumeName, VolumeStoreArgs};
 /// JACO runs compose files on a cluster of Docker hosts.
 #[derive(Debug, Parser)]
 #[command(name = "jaco", version, propagate_version = true)]
+#[command(arg = environment::flag(), mut_subcommands = environment::with_flag)]
 pub struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -101,6 +105,9 @@ pub(crate) enum CliCommand {
     /// Manage registry logins for pulling private images
     #[command(subcommand)]
     Registry(RegistryCommand),
+    /// Set, list and remove the variables that the cluster stores for a deployment
+    #[command(subcommand)]
+    Env(environment::EnvCommand),
     /// Set, list and remove secrets that compose files use as `external: true`
     #[command(subcommand)]
     Secret(FileCommand),
@@ -308,6 +315,8 @@ pub(crate) struct DeployArgs {
     /// Directory that contains the compose file
     #[arg(default_value = ".")]
     pub(crate) directory: PathBuf,
+    #[command(flatten)]
+    pub(crate) inputs: InputArgs,
     /// Compose profile to enable; can be repeated (default: COMPOSE_PROFILES in .env)
     #[arg(long = "profile")]
     pub(crate) profiles: Vec<String>,
@@ -322,16 +331,18 @@ pub(crate) struct Apply {
     /// Path to the deployment's jaco.yaml
     pub(crate) jaco: PathBuf,
     #[command(flatten)]
+    pub(crate) inputs: InputArgs,
+    #[command(flatten)]
     pub(crate) files: ComposeFiles,
     /// Reject files outside the project and variables from your environment
     #[arg(long)]
     pub(crate) strict: bool,
     /// Build the images of services with `build:` first, using the local Docker; a dry run builds
     /// nothing and assumes the current images
-    #[arg(long)]
+    #[arg(long, conflicts_with = "images_from")]
     pub(crate) build: bool,
     /// Resolve image tags again and update to the images that they now point to
-    #[arg(long)]
+    #[arg(long, conflicts_with = "images_from")]
     pub(crate) pull: bool,
     /// Show what would change without applying it
     #[arg(long)]
@@ -356,8 +367,13 @@ pub(crate) struct PlanArgs {
     /// Simulate the loss of this node, after applying jaco.yaml if you specify one
     #[arg(long, value_name = "NODE")]
     pub(crate) lose: Option<String>,
-    /// Resolve image tags again, as `apply --pull` does
+    #[command(flatten)]
+    pub(crate) inputs: InputArgs,
+    /// Reject files outside the project and variables from your environment
     #[arg(long)]
+    pub(crate) strict: bool,
+    /// Resolve image tags again, as `apply --pull` does
+    #[arg(long, conflicts_with = "images_from")]
     pub(crate) pull: bool,
 }
 

@@ -20,7 +20,10 @@ pub(crate) enum InvalidArgument {
     Domain(String),
     #[error("\"{0}\" is not a revision like 3, or two like 2..5")]
     Revisions(String),
-    #[error("\"{0}\" is neither <name>=<value> nor the name of a variable that is set")]
+    #[error(
+        "\"{0}\" is neither <name>=<value> nor the name of a variable that is set; the --env that \
+         selects an environment goes before the command"
+    )]
     Variable(String),
     #[error("expected a port such as 5432, or 15432:5432")]
     Ports,

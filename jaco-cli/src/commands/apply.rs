@@ -1,14 +1,12 @@
 //! `jaco apply`: resolves the manifests, shows the changes, commits them and waits for the rollout.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-use jaco_client::project::{self, Manifests};
 use jaco_client::{RolloutError, messages};
 use jaco_core::error::Error;
 use jaco_core::manifest::bundle::take_bytes;
-use jaco_core::manifest::{Builds, Bundle};
 use jaco_core::view::brief::brief;
 use jaco_core::view::changes::{AppliedRevision, Change, ChangeAction};
 use jaco_core::view::progress::RolloutProgress;
@@ -16,11 +14,12 @@ use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::status::{Status, first_failure_reason};
 
 use super::build::{self, ImageReuse};
+use super::inputs::{BundlePurpose, LoadedProject, print_notices};
 use super::logs;
 use crate::args::Apply;
 use crate::connection::{client, print_retry, with_retries};
 use crate::printer::Printer;
-use crate::{Context, Failure, diagnostics};
+use crate::{Context, Failure};
 
 pub(crate) async fn run(context: &Context, args: &Apply) -> Result<(), Failure> {
     apply(context, args).await.map(drop)
@@ -28,20 +27,29 @@ pub(crate) async fn run(context: &Context, args: &Apply) -> Result<(), Failure> 
 
 /// Applies the deployment, printing its progress, and returns the resulting revision.
 pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevision, Failure> {
-    let manifests = project::read(&args.jaco, &args.files.compose)?;
+    let project = LoadedProject::load(
+        context,
+        &args.jaco,
+        &args.files,
+        &args.inputs,
+        BundlePurpose::Apply,
+    )
+    .await?;
+    let manifests = &project.manifests;
     let profiles = &args.files.profiles;
-    let images = match (args.build, args.dry_run) {
-        (true, false) => build::images(context, &manifests, args).await?,
-        (true, true) => {
-            build::current_images(context, &manifests, profiles, ImageReuse::AsIfBuilt).await?
+    let images = match project.promoted_builds()? {
+        Some(images) => images,
+        None if args.build && args.dry_run => {
+            build::current_images(context, manifests, profiles, ImageReuse::AsIfBuilt).await?
         }
-        (false, _) => {
+        None if args.build => build::images(context, manifests, args).await?,
+        None => {
             let reuse = ImageReuse::Apply { pull: args.pull };
-            build::current_images(context, &manifests, profiles, reuse).await?
+            build::current_images(context, manifests, profiles, reuse).await?
         }
     };
 
-    let mut bundle = resolve(context, &manifests, profiles, args.strict, &images)?;
+    let (mut bundle, _) = project.resolve(args.strict, &images)?;
     let client = client(&context.global)?;
     let contents = take_bytes(&mut bundle.contents);
     let bytes = serde_json::to_vec(&bundle).map_err(Error::internal)?;
@@ -51,7 +59,8 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
         pull: args.pull,
     };
 
-    let planned: AppliedRevision = with_retries(|| client.apply(request(true))).await?;
+    let planned: AppliedRevision =
+        with_retries(|| client.apply_for(&bundle, request(true))).await?;
     for change in &planned.changes {
         context.printer.note(&describe(change));
     }
@@ -72,7 +81,7 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
     // Retry both calls together: a retry may go to a node that does not have the blobs.
     let mut applied: AppliedRevision = with_retries(|| async {
         client.send_contents(name, &contents).await?;
-        client.apply(request(false)).await
+        client.apply_for(&bundle, request(false)).await
     })
     .await?;
 
@@ -110,31 +119,6 @@ fn revision_line(applied: &AppliedRevision) -> String {
         format!("Applied revision: {}\n", applied.revision)
     } else {
         format!("Applied revision: {} (unchanged)\n", applied.revision)
-    }
-}
-
-/// Resolves the manifests into the bundle to send, and prints notices and violations.
-pub(super) fn resolve(
-    context: &Context,
-    manifests: &Manifests,
-    profiles: &[String],
-    strict: bool,
-    built_images: &BTreeMap<String, String>,
-) -> Result<Bundle, Failure> {
-    let resolved = manifests.resolve(profiles, strict, Builds::Done(built_images));
-    for notice in &resolved.notices {
-        context.printer.note(&format!("notice: {notice}"));
-    }
-    match resolved.bundle {
-        Some(bundle) if resolved.report.is_empty() => Ok(bundle),
-        _ => Err(diagnostics::refused(context, manifests, resolved.report)),
-    }
-}
-
-/// Prints the notices that the cluster returned for an apply.
-pub(super) fn print_notices(context: &Context, notices: &[String]) {
-    for notice in notices {
-        context.printer.note(&format!("notice: {notice}"));
     }
 }
 

@@ -113,7 +113,7 @@ pub(super) async fn current_images(
         let current = revision
             .as_ref()
             .and_then(|revision| revision.images.get(&service))
-            .filter(|current| build.produces(&spec.name, &current.image));
+            .filter(|current| build.produces(&current.image));
 
         if let Some(current) = current {
             let image = &current.image;
@@ -141,7 +141,7 @@ async fn current_revision(
     };
 
     match with_retries(|| client.history(request.clone())).await {
-        Ok(history) => Ok(history.revisions.into_iter().find(|row| row.current)),
+        Ok(answer) => Ok(answer.history.revisions.into_iter().find(|row| row.current)),
         Err(Failure::Error(error)) if error.code == ErrorCode::DeploymentNotFound => Ok(None),
         Err(failure) => Err(failure),
     }

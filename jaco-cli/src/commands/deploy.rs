@@ -15,11 +15,22 @@ const READY_TIMEOUT: u64 = 600;
 
 pub(crate) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failure> {
     let directory = &args.directory;
+    if directory.is_file() {
+        let message = format!(
+            "{} is a file; name its folder, and choose an environment with --env",
+            directory.display()
+        );
+        return Err(Error::new(ErrorCode::ValidationFailed, message).into());
+    }
+
     std::env::set_current_dir(directory).map_err(|error| exit::file("open", directory, &error))?;
-    match (Path::new(JACO).exists(), args.domain) {
+
+    // An environment needs files that cannot be generated.
+    let has_files = Path::new(JACO).exists() || context.environment.is_some();
+    match (has_files, args.domain) {
         (false, domain) => create_jaco_yaml(context, &args.profiles, domain.as_deref()).await?,
         (true, None) => {}
-        (true, Some(domain)) => check_domain(&args.profiles, &domain)?,
+        (true, Some(domain)) => check_domain(context, &args.profiles, &domain)?,
     }
 
     let apply = Apply {
@@ -28,6 +39,7 @@ pub(crate) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
             profiles: args.profiles,
             ..ComposeFiles::default()
         },
+        inputs: args.inputs,
         strict: false,
         build: true,
         pull: false,
@@ -47,8 +59,10 @@ pub(crate) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
 
 /// Checks that the existing `jaco.yaml` has the route that `--domain` asks for, so that the same
 /// command can be repeated.
-fn check_domain(profiles: &[String], text: &str) -> Result<(), Failure> {
-    let manifests = project::read(Path::new(JACO), &[])?;
+fn check_domain(context: &Context, profiles: &[String], text: &str) -> Result<(), Failure> {
+    let mut manifests =
+        project::read_environment(Path::new(JACO), &[], context.environment.as_deref())?;
+    manifests.inputs_mut().is_offline = true;
     let resolved = manifests.resolve(profiles, false, Builds::Assumed);
     let (Some(spec), Some(choice)) = (resolved.spec, DomainChoice::parse(text)) else {
         // The apply reports what is wrong with the files.

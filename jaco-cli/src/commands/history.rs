@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use jaco_client::messages;
 use jaco_core::view::changes::ChangeAction;
-use jaco_core::view::deployment::History;
 use jaco_core::view::revision_diff::{FileDiff, RevisionDiff};
 use serde_json::Value;
 use similar::TextDiff;
@@ -20,7 +19,7 @@ use crate::{Context, Failure};
 const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn run(context: &Context, args: HistoryArgs) -> Result<(), Failure> {
-    let deployment = deployment_or_local(args.deployment)?;
+    let deployment = deployment_or_local(context, args.deployment)?;
     let Some(range) = args.diff.map(Option::unwrap_or_default) else {
         return list(context, deployment).await;
     };
@@ -46,10 +45,11 @@ async fn list(context: &Context, deployment: String) -> Result<(), Failure> {
         name: deployment,
         consistent,
     };
-    let history: History = with_retries(|| client.history(request.clone())).await?;
+    let answer = with_retries(|| client.history(request.clone())).await?;
 
-    context.printer.document(&history, |history| {
-        let rows = history.revisions.iter().map(|row| {
+    context.printer.document(&answer, |answer| {
+        let rows = answer.history.revisions.iter().map(|row| {
+            let commit = answer.commits.get(&row.revision).map(ToString::to_string);
             let current = if row.current { "*" } else { "" };
             let images = row
                 .images
@@ -60,10 +60,14 @@ async fn list(context: &Context, deployment: String) -> Result<(), Failure> {
                 row.at,
                 row.identity,
                 row.cause,
+                commit.unwrap_or_default(),
                 images.collect::<Vec<_>>().join(", ")
             ]
         });
-        table(&["REVISION", "APPLIED", "BY", "CAUSE", "IMAGES"], rows)
+        table(
+            &["REVISION", "APPLIED", "BY", "CAUSE", "COMMIT", "IMAGES"],
+            rows,
+        )
     })
 }
 

@@ -14,6 +14,7 @@ pub(crate) mod deploy;
 #[cfg(target_os = "linux")]
 pub(crate) mod dial_stdio;
 pub(crate) mod doctor;
+pub(crate) mod env;
 pub(crate) mod exec;
 pub(crate) mod explain;
 pub(crate) mod file;
@@ -22,6 +23,7 @@ pub(crate) mod get;
 pub(crate) mod history;
 pub(crate) mod image;
 pub(crate) mod init;
+mod inputs;
 pub(crate) mod logs;
 pub(crate) mod maintenance;
 #[cfg(target_os = "linux")]
@@ -33,6 +35,7 @@ pub(crate) mod notify;
 #[cfg(target_os = "linux")]
 pub(crate) mod offline;
 pub(crate) mod plan;
+mod plan_markdown;
 pub(crate) mod registry;
 pub(crate) mod revisions;
 pub(crate) mod rotate;
@@ -45,6 +48,7 @@ pub(crate) mod token;
 pub(crate) mod top;
 pub(crate) mod up;
 pub(crate) mod validate;
+mod value_commands;
 pub(crate) mod volume;
 mod volume_copies;
 mod volume_store;

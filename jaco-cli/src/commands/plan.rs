@@ -4,35 +4,34 @@
 use std::path::Path;
 use std::time::Duration;
 
-use jaco_client::{GetQuery, messages, project};
-use jaco_core::error::Error;
+use jaco_client::{GetQuery, messages};
+use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::scheduler::forecast::Forecast;
 use jaco_core::time::format_duration;
+use jaco_core::view::plan::DetailedForecast;
 use jaco_core::view::replica::ReplicaDetail;
 
-use super::apply;
 use super::build::{self, ImageReuse};
-use crate::args::PlanArgs;
+use super::inputs::{BundlePurpose, LoadedProject, print_notices};
+use super::{apply, plan_markdown};
+use crate::args::{Format, PlanArgs};
 use crate::connection::{client, with_retries};
 use crate::printer::upper;
 use crate::{Context, Failure};
 
 pub(crate) async fn run(context: &Context, args: &PlanArgs) -> Result<(), Failure> {
-    let here = || args.lose.is_none().then_some(Path::new("jaco.yaml"));
-    let jaco = args.jaco.as_deref().or_else(here);
-    let bundle = match jaco {
-        Some(jaco) => {
-            let manifests = project::read(jaco, &args.files.compose)?;
-            let profiles = &args.files.profiles;
-            let reuse = ImageReuse::Plan { pull: args.pull };
-            let images = build::current_images(context, &manifests, profiles, reuse).await?;
-
-            let mut bundle = apply::resolve(context, &manifests, profiles, false, &images)?;
-            take_bytes(&mut bundle.contents);
-            serde_json::to_vec(&bundle).map_err(Error::internal)?
-        }
-        None => Vec::new(),
+    let reads_files = args.lose.is_none()
+        || context.environment.is_some()
+        || args.inputs.images_from.is_some()
+        || args.inputs.if_revision.is_some();
+    let jaco = args
+        .jaco
+        .as_deref()
+        .or(reads_files.then_some(Path::new("jaco.yaml")));
+    let (bundle, mut notices) = match jaco {
+        Some(jaco) => encoded_bundle(context, jaco, args).await?,
+        None => (Vec::new(), Vec::new()),
     };
 
     let client = client(&context.global)?;
@@ -41,10 +40,82 @@ pub(crate) async fn run(context: &Context, args: &PlanArgs) -> Result<(), Failur
         lose: args.lose.clone().unwrap_or_default(),
         pull: args.pull,
     };
-    let forecast: Forecast = with_retries(|| client.plan(request.clone())).await?;
+    let plan = with_retries(|| client.plan(request.clone())).await?;
+    let forecast = &plan.forecast;
+    if args.inputs.if_revision.is_some() && args.inputs.if_revision != plan.current_revision {
+        let message = "the cluster cannot check --if-revision; run `jaco cluster upgrade` first";
+        return Err(Error::new(ErrorCode::ValidationFailed, message)
+            .with("field", "version")
+            .into());
+    }
+    print_notices(context, &forecast.notices);
 
-    apply::print_notices(context, &forecast.notices);
-    context.printer.document(&forecast, format_forecast)
+    if context.global.format != Format::Markdown {
+        return context.printer.document(&plan, format_plan);
+    }
+
+    notices.extend_from_slice(&forecast.notices);
+    let subject = forecast
+        .deployment
+        .as_ref()
+        .map_or(request.lose.as_str(), |name| name.as_str());
+    context.printer.document(&plan, |plan| {
+        plan_markdown::render(subject, &format_plan(plan), &notices)
+    })
+}
+
+/// Returns the JSON of the bundle, and the notices about it.
+async fn encoded_bundle(
+    context: &Context,
+    jaco: &Path,
+    args: &PlanArgs,
+) -> Result<(Vec<u8>, Vec<String>), Failure> {
+    let project = LoadedProject::load(
+        context,
+        jaco,
+        &args.files,
+        &args.inputs,
+        BundlePurpose::Plan,
+    )
+    .await?;
+    let images = match project.promoted_builds()? {
+        Some(images) => images,
+        None => {
+            let reuse = ImageReuse::Plan { pull: args.pull };
+            build::current_images(context, &project.manifests, &args.files.profiles, reuse).await?
+        }
+    };
+
+    let (mut bundle, mut notices) = project.resolve(args.strict, &images)?;
+    if args.inputs.images_from.is_none() {
+        let unbuilt = |service| format!("{service} was not built, so its code is not compared");
+        notices.extend(images.keys().map(unbuilt));
+    }
+
+    take_bytes(&mut bundle.contents);
+    Ok((
+        serde_json::to_vec(&bundle).map_err(Error::internal)?,
+        notices,
+    ))
+}
+
+fn format_plan(plan: &DetailedForecast) -> String {
+    let mut text = format_forecast(&plan.forecast);
+
+    for (service, names) in &plan.changed_variables {
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        text.push_str(&format!(
+            "Changed variables of {service}: {}\n",
+            names.join(", ")
+        ));
+    }
+    if let Some(revision) = plan.current_revision {
+        text.push_str(&format!(
+            "Current revision: {revision} (apply with --if-revision {revision})\n"
+        ));
+    }
+
+    text
 }
 
 fn format_forecast(forecast: &Forecast) -> String {

@@ -18,7 +18,7 @@ pub(crate) async fn delete(
 ) -> Result<(), Failure> {
     let consequence = format!(
         "This stops {deployment} and deletes its revisions, logs and unnamed volumes. Named \
-         volumes are kept."
+         volumes and the variables of `jaco env` are kept."
     );
     confirm(context, &consequence, yes)?;
 
@@ -42,7 +42,7 @@ pub(crate) async fn rollback(
     deployment: Option<String>,
     to: Option<u64>,
 ) -> Result<(), Failure> {
-    let deployment = deployment_or_local(deployment)?;
+    let deployment = deployment_or_local(context, deployment)?;
     let client = client(&context.global)?;
     let request = messages::RollbackRequest { deployment, to };
     let applied: AppliedRevision = with_retries(|| client.rollback(request.clone())).await?;
@@ -53,7 +53,7 @@ pub(crate) async fn rollback(
 }
 
 pub(crate) async fn scale(context: &Context, target: Scaling, yes: bool) -> Result<(), Failure> {
-    let name = deployment_or_local(target.deployment.clone())?;
+    let name = deployment_or_local(context, target.deployment.clone())?;
     let client = client(&context.global)?;
     let query = GetQuery::named(&name);
     // Ignore errors: the scale request below reports an invalid target.

@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use futures::StreamExt;
-use jaco_client::{messages, project};
+use jaco_client::messages;
 use jaco_core::id::{DeploymentName, ServiceName};
 use jaco_core::view::brief::brief;
 use jaco_core::view::replica::ReplicaRow;
@@ -12,7 +12,7 @@ use jaco_core::view::route::RouteRow;
 use jaco_core::view::status::{DeploymentRow, ReplicaList, ScheduledJobRow, Status as StatusView};
 
 use super::cert;
-use super::target::CommandTarget;
+use super::target::{CommandTarget, deployment_of_environment, local_deployment};
 use crate::args::StatusArgs;
 use crate::clock::now;
 use crate::connection::{client, with_retries};
@@ -21,7 +21,8 @@ use crate::{Context, Failure};
 
 pub(crate) async fn run(context: &Context, args: &StatusArgs) -> Result<(), Failure> {
     let client = client(&context.global)?;
-    let request = request(context, args.target.as_deref()).await?;
+    let selected = deployment_of_environment(context)?;
+    let request = request(context, args.target.as_deref().or(selected.as_deref())).await?;
 
     if !args.watch {
         let status: StatusView = with_retries(|| client.status(request.clone())).await?;
@@ -45,7 +46,7 @@ pub(crate) async fn run(context: &Context, args: &StatusArgs) -> Result<(), Fail
 /// Lists replicas only. Unlike `jaco status`, it defaults to the deployment of the current folder.
 pub(crate) async fn ps(context: &Context, target: Option<&str>) -> Result<(), Failure> {
     let client = client(&context.global)?;
-    let local = project::local_deployment();
+    let local = local_deployment(context)?;
     let request = request(context, target.or(local.as_deref())).await?;
 
     let status: StatusView = with_retries(|| client.status(request.clone())).await?;

@@ -76,7 +76,9 @@ pub(crate) async fn start(context: &Context, target: Option<&str>) -> Result<(),
         name: target.deployment.clone(),
         consistent: true,
     };
-    let history: History = with_retries(|| client.history(request.clone())).await?;
+    let history: History = with_retries(|| client.history(request.clone()))
+        .await?
+        .history;
 
     // Read all counts first, because each new revision can displace an old one.
     let mut changes = Vec::new();

@@ -28,16 +28,20 @@ impl CommandTarget {
     /// name can be one of its services. A deployment of that name takes precedence.
     pub(super) async fn resolve(context: &Context, text: Option<&str>) -> Result<Self, Failure> {
         let Some(text) = text else {
-            return Ok(Self::split(&deployment_or_local(None)?));
+            return Ok(Self::split(&deployment_or_local(context, None)?));
         };
         let Some(service) = local_service(context, text).await? else {
+            check_environment(context, text)?;
             return Ok(Self::split(text));
         };
 
+        if context.environment.is_some() && local_deployment(context)?.as_deref() != Some(text) {
+            return Ok(Self::split(&service));
+        }
         if find_deployment(context, text).await?.is_none() {
             return Ok(Self::split(&service));
         }
-        let is_local = project::local_deployment().as_deref() == Some(text);
+        let is_local = local_deployment(context)?.as_deref() == Some(text);
         Ok(Self {
             shadowed_service: (!is_local).then_some(service),
             ..Self::split(text)
@@ -91,19 +95,58 @@ pub(super) fn target(text: Option<&str>) -> (String, String) {
 }
 
 /// Returns the deployment that an argument names, or else that of `./jaco.yaml`.
-pub(super) fn deployment_or_local(name: Option<String>) -> Result<String, Failure> {
-    name.or_else(project::local_deployment).ok_or_else(|| {
+pub(super) fn deployment_or_local(
+    context: &Context,
+    name: Option<String>,
+) -> Result<String, Failure> {
+    if let Some(name) = name {
+        check_environment(context, &name)?;
+        return Ok(name);
+    }
+
+    local_deployment(context)?.ok_or_else(|| {
         let message = "name a deployment, or run the command in a folder with a valid jaco.yaml";
         invalid("deployment", message.to_owned())
     })
+}
+
+/// Returns the deployment that `--env` selects.
+pub(super) fn deployment_of_environment(context: &Context) -> Result<Option<String>, Failure> {
+    let environment = context.environment.as_deref();
+
+    Ok(environment
+        .map(project::deployment_of_environment)
+        .transpose()?)
+}
+
+/// Returns the deployment of the current folder, in the selected environment.
+pub(super) fn local_deployment(context: &Context) -> Result<Option<String>, Failure> {
+    Ok(deployment_of_environment(context)?.or_else(project::local_deployment))
+}
+
+/// Rejects a target outside the selected environment: `jaco stop shop --env staging` must not stop
+/// production.
+fn check_environment(context: &Context, target: &str) -> Result<(), Failure> {
+    match deployment_of_environment(context)? {
+        Some(selected) if selected != CommandTarget::split(target).deployment => {
+            let message = format!(
+                "--env selects \"{selected}\", but \"{target}\" is neither that deployment nor one \
+                 of its services"
+            );
+            Err(invalid("--env", message))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Resolves the target of a command that needs a container: a service of the current folder becomes
 /// `<deployment>/<service>`, and anything else is returned unchanged.
 pub(super) async fn container(context: &Context, text: &str) -> Result<String, Failure> {
     let service = local_service(context, text).await?;
+    let target = service.unwrap_or_else(|| text.to_owned());
 
-    Ok(service.unwrap_or_else(|| text.to_owned()))
+    check_environment(context, &target)?;
+    Ok(target)
 }
 
 /// Returns `<deployment>/<name>` if the deployment of `./jaco.yaml` has a service of this name.
@@ -111,7 +154,7 @@ async fn local_service(context: &Context, name: &str) -> Result<Option<String>, 
     if name.contains('/') {
         return Ok(None);
     }
-    let Some(local) = project::local_deployment() else {
+    let Some(local) = local_deployment(context)? else {
         return Ok(None);
     };
     let Some(deployment) = find_deployment(context, &local).await? else {
@@ -126,7 +169,7 @@ async fn local_service(context: &Context, name: &str) -> Result<Option<String>, 
 }
 
 /// Returns a deployment, or `None` if it does not exist or the caller may not read it.
-async fn find_deployment(
+pub(super) async fn find_deployment(
     context: &Context,
     name: &str,
 ) -> Result<Option<DeploymentDetail>, Failure> {

@@ -4,15 +4,23 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use jaco_client::project;
+use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::output::ValidateOutput;
 use jaco_core::manifest::{Builds, KeyClass};
 
 use crate::args::Validate;
 use crate::printer::{Printer, row, table, upper};
-use crate::{Context, Failure, diagnostics};
+use crate::{Context, Failure, diagnostics, git};
 
-pub(crate) fn run(context: &Context, args: &Validate) -> Result<(), Failure> {
-    let manifests = project::read_or_default(args.jaco.as_deref(), &args.files.compose)?;
+pub(crate) async fn run(context: &Context, args: &Validate) -> Result<(), Failure> {
+    let mut manifests = project::read_or_default(
+        args.jaco.as_deref(),
+        &args.files.compose,
+        context.environment.as_deref(),
+    )?;
+    manifests.inputs_mut().is_offline = true;
+    manifests.inputs_mut().commit = git::commit_id(&manifests.directory()).await?;
+
     let resolved = manifests.resolve(&args.files.profiles, args.strict, Builds::Assumed);
     let printer = context.printer;
 
@@ -35,6 +43,12 @@ pub(crate) fn run(context: &Context, args: &Validate) -> Result<(), Failure> {
         && let Some(document) = &resolved.document
     {
         return print_document(printer, &document.printed());
+    }
+
+    if args.print && resolved.report.is_empty() {
+        let message = "--print needs values from the cluster or from commands, which `jaco \
+                       validate` does not read; use `jaco plan`";
+        return Err(Error::new(ErrorCode::ValidationFailed, message).into());
     }
 
     let report = resolved.report.clone();
@@ -63,7 +77,7 @@ pub(crate) fn run(context: &Context, args: &Validate) -> Result<(), Failure> {
 
 /// Prints the resolved document as YAML, or as JSON if requested.
 fn print_document(printer: Printer, document: &serde_json::Value) -> Result<(), Failure> {
-    let yaml = serde_saphyr::to_string(document).map_err(jaco_core::error::Error::internal)?;
+    let yaml = serde_saphyr::to_string(document).map_err(Error::internal)?;
     printer.document(document, |_| yaml)
 }
 

@@ -28,7 +28,7 @@ const REFRESH_AFTER: Duration = Duration::from_secs(24 * 3600);
 
 /// The directory that stores the contexts.
 pub struct Contexts {
-    dir: PathBuf,
+    pub(crate) dir: PathBuf,
 }
 
 impl Contexts {

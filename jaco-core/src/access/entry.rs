@@ -7,6 +7,7 @@ use super::{Author, Rights, Role, denied};
 use crate::cluster::backup::schedule::BackupStep;
 use crate::cluster::command::{Command, Proposal};
 use crate::cluster::state::ClusterState;
+use crate::cluster::variables;
 use crate::cluster::volume_copies::CopyStep;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName};
@@ -103,6 +104,10 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         Command::Exec { deployment, .. }
         | Command::OneOff { deployment, .. }
         | Command::RunNow { deployment, .. } => deploy(deployment),
+        // The deployment is part of the name, and is checked when the entry is applied.
+        Command::FileSet { name, .. } if variables::is_reserved(name) => {
+            EntryRequirement::Role(Role::Deploy, None)
+        }
         Command::FileSet { .. } | Command::FileRemove { .. } => EntryRequirement::DeployAll,
     }
 }

@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::command::Command;
 use super::format::FORMAT_2_SINCE;
 use super::state::ClusterState;
+use super::variables;
 use super::voter_label::VOTER_LABEL;
 use crate::access::{Author, entry};
 use crate::error::{Error, ErrorCode};
@@ -30,7 +31,7 @@ pub(crate) fn check_members(state: &ClusterState, command: &Command) -> Result<(
     });
     let older: Vec<String> = older.collect();
     if older.is_empty() {
-        return Ok(());
+        return check_format(state, command);
     }
 
     let message = format!(
@@ -42,8 +43,33 @@ pub(crate) fn check_members(state: &ClusterState, command: &Command) -> Result<(
         .with("required_version", needed))
 }
 
+/// Rejects a command that works only in format 2 while the version of a member is unknown.
+fn check_format(state: &ClusterState, command: &Command) -> Result<(), Error> {
+    let Some(feature) = format_2_feature(command).filter(|_| !state.supports_format_2()) else {
+        return Ok(());
+    };
+
+    let message = format!(
+        "{feature} needs JACO {FORMAT_2_SINCE} on every node, but a node has not reported its \
+         version yet; see `jaco node list`"
+    );
+    Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "version"))
+}
+
+fn format_2_feature(command: &Command) -> Option<&'static str> {
+    match command.plain() {
+        Command::Apply { bundle, .. } if bundle.has_expected_revision() => Some("`--if-revision`"),
+        Command::FileSet { name, .. } if variables::is_reserved(name) => Some("`jaco env`"),
+        _ => None,
+    }
+}
+
 /// Returns the feature of a command that earlier versions lack, and the first version that has it.
 fn required_version(state: &ClusterState, command: &Command) -> Option<(&'static str, Version)> {
+    if let Some(feature) = format_2_feature(command) {
+        return Some((feature, FORMAT_2_SINCE));
+    }
+
     let feature = match command.plain() {
         Command::Apply { spec, .. } => newer_key(spec)?,
         Command::TokenIssue { rights, .. } => rights.domains().next().map(|_| "`--domain`")?,

@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Digest, LocalImage, short};
 use crate::cluster::deployment::Deployment;
 use crate::error::{Error, ErrorCode};
+use crate::hash::unhex;
 use crate::id::{NodeName, ServiceName};
+use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, PullPolicy, ServiceSpec};
 
 /// The result of looking up an image by name.
@@ -97,6 +99,26 @@ pub fn pin(
     notices
 }
 
+/// Pins the images that a bundle takes from another deployment. [`pin`] leaves them unchanged.
+///
+/// # Errors
+///
+/// `validation_failed` for an unknown service or a malformed digest.
+pub fn pin_promoted(bundle: &Bundle, spec: &mut DeploymentSpec) -> Result<(), Error> {
+    for (name, digest) in bundle.promoted_images()? {
+        let hash = digest.as_str().strip_prefix("sha256:").and_then(unhex);
+        let is_valid = hash.is_some_and(|bytes| bytes.len() == 32);
+
+        let Some(service) = spec.services.get_mut(&name).filter(|_| is_valid) else {
+            let message = format!("the promoted image of service \"{name:.63}\" is malformed");
+            return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "bundle"));
+        };
+        service.pin_image(digest);
+    }
+
+    Ok(())
+}
+
 /// Returns an error for the first image of `new` that neither its registry nor any node has.
 pub fn missing(
     old: Option<&Deployment>,
@@ -126,7 +148,7 @@ const UNKNOWN_IMAGE: [&str; 2] = ["manifest unknown", "name unknown"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Choice {
-    /// The manifest already specifies a digest.
+    /// The manifest already specifies a digest, or the image was promoted.
     Own,
     /// Keep the previous digest, or keep the tag if the running containers were created from it.
     Keep(Option<Digest>),
@@ -140,7 +162,7 @@ fn choose(
     pull: bool,
 ) -> Choice {
     let image = &service.container.image;
-    if image.contains('@') {
+    if image.contains('@') || service.container.digest.is_some() {
         return Choice::Own;
     }
     if pull || service.pull_policy == PullPolicy::Always {

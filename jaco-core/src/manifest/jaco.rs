@@ -14,6 +14,7 @@ use super::read::{
 use super::route_keys;
 use super::route_rules::{OnDemand, RouteRules};
 use super::schedule::Schedule;
+use super::variable_sources;
 use super::volume_keys::VolumeSettings;
 use super::yaml::scalar::parse_bool;
 use super::yaml::{At, YamlNode};
@@ -133,7 +134,7 @@ pub(crate) fn jaco(view: View<'_>, contents: &dyn ContentSource) -> Option<Jaco>
         overrides: fields.take_or_default("services", services),
         volumes: VolumeSettings::decode(&mut fields),
     };
-    fields.take("environment", non_empty);
+    fields.take("environment", variable_sources::sources);
     fields.close_without_extensions();
     Some(jaco)
 }
@@ -142,15 +143,7 @@ fn services(view: View<'_>) -> Option<Vec<Override>> {
     list(service)(view.at_most(MAX_SERVICES)?)
 }
 
-/// Returns the `environment:` path, which is needed before anything else can be decoded.
-pub(crate) fn environment(document: &YamlNode) -> Option<(&str, At)> {
-    let node = document.get("environment")?;
-    node.as_text()
-        .filter(|path| !path.is_empty())
-        .map(|path| (path, node.at))
-}
-
-fn deployment_name(view: View<'_>) -> Option<String> {
+pub(super) fn deployment_name(view: View<'_>) -> Option<String> {
     let name = string(view)?;
     if is_dns_label(&name, MAX_NAME) {
         return Some(name);

@@ -141,7 +141,7 @@ fn natural(_: &str, base: YamlNode, over: YamlNode) -> YamlNode {
 }
 
 /// Merges two mappings key by key. If either is not a mapping, `over` wins.
-fn mapping_with(
+pub(super) fn mapping_with(
     base: YamlNode,
     over: YamlNode,
     merge_values: impl Fn(&str, YamlNode, YamlNode) -> YamlNode,

@@ -5,6 +5,7 @@
 //! returns a [`bundle::Bundle`]. The daemon calls [`bundle::parse`] on it. Both decode the same
 //! document with the same code, so both get the same spec (`tests/manifest/manifest_props.rs`).
 
+pub mod annotations;
 mod assemble;
 mod blob;
 mod blob_source;
@@ -19,12 +20,14 @@ mod encoding;
 pub mod extras;
 mod findings;
 pub mod host_access;
+pub mod inputs;
 pub mod interpolate;
 mod jaco;
 mod merge;
 pub mod nested_keys;
 pub mod output;
 mod paths;
+pub(crate) mod placeholders;
 mod position;
 pub mod project_files;
 mod read;
@@ -40,6 +43,7 @@ pub mod spec_hash;
 mod starter;
 mod tuning;
 mod validate;
+pub mod variable_sources;
 mod volume_keys;
 pub mod volume_policy;
 mod yaml;

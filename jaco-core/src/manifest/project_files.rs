@@ -1,5 +1,7 @@
 //! The project files that the client reads while it resolves a manifest.
 
+use super::inputs::ProjectInputs;
+
 /// Reads the files that `jaco.yaml` and the compose file refer to. Only the client uses this; a
 /// daemon receives everything in a bundle.
 ///
@@ -22,6 +24,11 @@ pub trait ProjectFiles {
     /// Returns the absolute path with all symlinks resolved and `/` as the separator. Returns
     /// `None` if the path does not exist or this implementation has no symlinks.
     fn real_path(&self, _path: &str) -> Option<String> {
+        None
+    }
+
+    /// Returns the overlay, and the values that the client has collected from other sources.
+    fn inputs(&self) -> Option<&ProjectInputs> {
         None
     }
 }

@@ -14,7 +14,7 @@ use super::bundle::Bundle;
 use super::document::{carried, escape};
 
 /// The placeholder for a redacted value.
-const REDACTED: &str = "[redacted]";
+pub(super) const REDACTED: &str = "[redacted]";
 /// Minimum length, in characters, of a value that is searched for in other strings.
 const MIN_LENGTH: usize = 6;
 /// Common values that are not secret and are not searched for.
@@ -41,6 +41,10 @@ pub fn unredacted(bundle: &Bundle) -> Value {
 pub fn redacted(bundle: &Bundle, kept: &BTreeMap<String, Vec<u8>>) -> Value {
     let mut document = carried(bundle);
     let mut secrets = BTreeSet::new();
+    for value in bundle.secret_values() {
+        collect_secret(&value, &mut secrets);
+    }
+
     for service in members(&mut document, "services") {
         hide_environment(service, &mut secrets);
         for hooks in HOOKS {

@@ -75,6 +75,11 @@ pub trait StateCalls: Send + Sync + 'static {
     /// Returns the bytes of these blobs, omitting those that this node lacks.
     async fn contents(&self, hashes: BTreeSet<String>) -> BTreeMap<String, Vec<u8>>;
 
+    /// Returns the bytes of a blob. A daemon that lacks it asks the other members.
+    async fn fetch_blob(&self, hash: &str) -> Option<Vec<u8>> {
+        self.contents([hash.to_owned()].into()).await.remove(hash)
+    }
+
     /// Runs a command in a replica's container on any node.
     async fn exec(
         &self,

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::apply::file_users;
 use crate::cluster::files::FileVersion;
 use crate::cluster::state::ClusterState;
+use crate::cluster::variables;
 use crate::id::{DeploymentName, Identity};
 use crate::manifest::spec::FileKind;
 use crate::time::Timestamp;
@@ -43,7 +44,10 @@ pub fn list(state: &ClusterState, kind: FileKind) -> FileList {
         at: version.at,
         by: version.by.clone(),
     };
-    let files = state.files.values().filter(|file| file.kind == kind);
+    let files = state
+        .files
+        .values()
+        .filter(|file| file.kind == kind && !variables::is_reserved(&file.name));
     let files = files.map(|file| FileRow {
         name: file.name.clone(),
         deployments: file_users(state, kind, &file.name),

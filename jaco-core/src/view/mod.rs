@@ -9,6 +9,7 @@ pub mod cert;
 pub mod changes;
 pub mod check;
 pub mod cluster;
+pub mod commits;
 pub mod deployment;
 pub mod doctor;
 pub mod engine_features;
@@ -23,8 +24,10 @@ pub mod network;
 #[doc(hidden)]
 pub mod node_loss;
 pub mod one_off;
+pub mod plan;
 #[doc(hidden)]
 pub mod progress;
+pub mod promotion;
 pub mod receipt;
 pub mod receiver;
 pub mod registry;
@@ -38,6 +41,7 @@ pub mod status;
 #[doc(hidden)]
 pub mod stopping;
 pub mod top;
+pub mod variables;
 pub mod volume;
 pub mod volume_copies;
 

@@ -182,7 +182,11 @@ fn hashes_by_path(bundle: &Bundle) -> BTreeMap<String, &str> {
             (path, file.content.as_str())
         })
     });
-    let variables = bundle.variables.iter();
+    // The other entries are annotations.
+    let variables = bundle
+        .variables
+        .iter()
+        .filter(|(_, hash)| bundle.contents.contains_key(*hash));
     let variables = variables.map(|(name, hash)| (format!("${name}"), hash.as_str()));
     files.chain(variables).collect()
 }

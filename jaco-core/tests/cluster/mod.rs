@@ -10,6 +10,7 @@ mod failure_detection;
 mod files;
 mod keys_props;
 mod members_props;
+mod pipelines;
 mod precheck;
 mod recover_props;
 mod shared_networks;

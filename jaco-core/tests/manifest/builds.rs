@@ -150,14 +150,13 @@ fn earlier_build_is_recognized_by_its_name() {
         image: image.map(str::to_owned),
         ..Build::default()
     };
-    let shop = "shop".into();
     let local = build(None);
     let published = build(Some("registry.test:5000/web"));
 
-    assert!(local.produces(&shop, "jaco/shop/web:0123456789ab"));
-    assert!(!local.produces(&shop, "nginx:1"));
-    assert!(published.produces(&shop, "registry.test:5000/web:0123456789ab"));
-    assert!(!published.produces(&shop, "registry.test:5000/web:v2"));
+    assert!(local.produces("jaco/shop/web:0123456789ab"));
+    assert!(!local.produces("nginx:1"));
+    assert!(published.produces("registry.test:5000/web:0123456789ab"));
+    assert!(!published.produces("registry.test:5000/web:v2"));
 
     assert!(!published.selects_image() && build(Some("web:v2")).selects_image());
     assert!(local.is_same_image(&build(Some("web"))) && !local.is_same_image(&published));

@@ -7,6 +7,7 @@ pub mod shop;
 use std::collections::BTreeMap;
 
 use jaco_core::error::{Report, Violation};
+use jaco_core::manifest::inputs::ProjectInputs;
 use jaco_core::manifest::spec::{DeploymentSpec, ServiceSpec};
 use jaco_core::manifest::{Builds, ResolveRequest, Resolved, Source, parse, resolve};
 use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
@@ -22,6 +23,7 @@ pub struct Project {
     pub profiles: Vec<String>,
     pub stdin: bool,
     pub strict: bool,
+    pub inputs: ProjectInputs,
     pub directory: String,
     /// The names and contents of compose files that are merged over the first.
     pub overrides: Vec<(String, String)>,
@@ -133,6 +135,10 @@ impl ProjectFiles for Project {
         } else {
             Ok(inside)
         }
+    }
+
+    fn inputs(&self) -> Option<&ProjectInputs> {
+        Some(&self.inputs)
     }
 
     fn variable(&self, name: &str) -> Option<String> {

@@ -9,6 +9,7 @@ use jaco_core::cluster::files::bind;
 use jaco_core::cluster::{ClusterState, Command, Entry, Outcome, Proposal, apply, precheck};
 use jaco_core::error::Error;
 use jaco_core::id::{DeploymentName, ServiceName};
+use jaco_core::images::digests;
 use jaco_core::images::push::PushedImage;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
@@ -90,10 +91,13 @@ impl DeploymentCalls for LocalControlPlane {
         let (mut bundle, mut spec) = self.parse(bundle).await?;
 
         // Digests carry over from the previous revision, so this node must have applied it.
-        let state = self.state(!options.dry_run).await?;
+        let state = self
+            .state(!options.dry_run || bundle.needs_checked_apply())
+            .await?;
         caller.require(&state, Role::Deploy, Some(&spec.name))?;
         precheck::check_revision(&state, &spec, &caller.rights)?;
 
+        digests::pin_promoted(&bundle, &mut spec)?;
         let (mut notices, found) = self.pin(caller, &state, &mut spec, options.pull).await;
         found?;
         notices.extend(login_servers::pin(&state, &mut spec));

@@ -69,6 +69,19 @@ impl StateCalls for LocalControlPlane {
         }
     }
 
+    async fn fetch_blob(&self, hash: &str) -> Option<Vec<u8>> {
+        let membership = self.membership()?;
+        if let Err(reason) = membership.blobs.fetch([hash.to_owned()], None).await {
+            tracing::debug!(subsystem = "cluster", %reason, "failed to fetch a blob");
+        }
+
+        membership
+            .blobs
+            .read([hash.to_owned()].into())
+            .await
+            .remove(hash)
+    }
+
     async fn exec(
         &self,
         replica: &ReplicaId,

@@ -16,14 +16,16 @@ use jaco_core::id::{DeploymentName, Domain, NodeName, ServiceName};
 use jaco_core::images::push::PushedImage;
 use jaco_core::ports::ControlPlane;
 use jaco_core::ports::control_plane::DeployOptions;
-use jaco_core::scheduler::forecast::Forecast;
 use jaco_core::use_cases::{PlanQuery, UseCases, decode_bundle};
 use jaco_core::view;
 use jaco_core::view::cert::CertList;
 use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::deployment::{DeploymentDetail, History};
+use jaco_core::view::commits::CommitHistory;
+use jaco_core::view::deployment::DeploymentDetail;
 use jaco_core::view::image::ImagePush;
 use jaco_core::view::network::NetworkDetail;
+use jaco_core::view::plan::DetailedForecast;
+use jaco_core::view::promotion::{RunningImages, running_images};
 use jaco_core::view::receipt::{
     CertificateImported, CertificateOrdering, CertificateRemoved, DeploymentDeleting, RunStarted,
 };
@@ -57,6 +59,25 @@ impl Deploy for Api {
             .map_err(refuse)?;
         let applied = self.control_plane.deploy(&caller, bundle, options).await;
         answer(&applied.map_err(refuse)?)
+    }
+
+    async fn apply_checked(
+        &self,
+        request: Request<proto::ApplyRequest>,
+    ) -> JsonReply<AppliedRevision> {
+        self.apply(request).await
+    }
+
+    async fn running_images(
+        &self,
+        request: Request<proto::NameRequest>,
+    ) -> JsonReply<RunningImages> {
+        let (caller, request) = self.authenticated(request)?;
+        let name = DeploymentName::new(request.name);
+        self.require(&caller, Role::Read, &name).await?;
+
+        let state = self.visible_state(&caller, request.consistent).await?;
+        answer(&running_images(&state, &name).map_err(refuse)?)
     }
 
     async fn missing(&self, request: Request<proto::ContentList>) -> Reply<proto::ContentList> {
@@ -134,7 +155,7 @@ impl Deploy for Api {
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 
-    async fn plan(&self, request: Request<proto::PlanRequest>) -> JsonReply<Forecast> {
+    async fn plan(&self, request: Request<proto::PlanRequest>) -> JsonReply<DetailedForecast> {
         let _active = backlog::activate(request.extensions()).await?;
         let (caller, request) = self.authenticated(request)?;
         let query = PlanQuery {
@@ -142,7 +163,9 @@ impl Deploy for Api {
             lose: non_empty(request.lose),
             pull: request.pull,
         };
-        let forecast = self.control_plane.plan(&caller, query, &ManifestExecutor);
+        let forecast = self
+            .control_plane
+            .plan_in_detail(&caller, query, &ManifestExecutor);
         answer(&forecast.await.map_err(refuse)?)
     }
 
@@ -277,10 +300,10 @@ impl Deploy for Api {
         })
     }
 
-    async fn history(&self, request: Request<proto::NameRequest>) -> JsonReply<History> {
+    async fn history(&self, request: Request<proto::NameRequest>) -> JsonReply<CommitHistory> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
-        let history = view::deployment::history(&state, &DeploymentName::new(request.name));
+        let history = view::commits::history(&state, &DeploymentName::new(request.name));
         answer(&history.map_err(refuse)?)
     }
 

@@ -1,12 +1,16 @@
-//! The `File` service: manages cluster-wide secrets and configs.
+//! The `File` service: cluster-wide secrets and configs, and the variables of deployments.
 
 use jaco_client::transport::convert::{JsonReply, answer, invalid};
 use jaco_core::access::limits;
 use jaco_core::cluster::Command;
+use jaco_core::cluster::variables::{VariableChange, is_reserved};
+use jaco_core::id::DeploymentName;
 use jaco_core::manifest::spec::FileKind;
+use jaco_core::use_cases::variables;
 use jaco_core::view;
 use jaco_core::view::file::FileList;
 use jaco_core::view::receipt::{FileRemoved, FileStored};
+use jaco_core::view::variables::VariableList;
 use tonic::{Request, Status, async_trait};
 
 use super::{Api, refuse};
@@ -42,6 +46,12 @@ impl File for Api {
             name,
             data,
         } = request;
+        if is_reserved(&name) {
+            return Err(invalid(
+                "name",
+                format!("the name {name:?} is reserved for `jaco env`"),
+            ));
+        }
         limits::check_file_size(data.len()).map_err(refuse)?;
         let set = self
             .control_plane
@@ -51,6 +61,37 @@ impl File for Api {
             kind: kind(&of)?,
             name,
         })
+    }
+
+    async fn variables(
+        &self,
+        request: Request<proto::VariablesRequest>,
+    ) -> JsonReply<VariableList> {
+        let (caller, request) = self.authenticated(request)?;
+        let deployment = DeploymentName::new(request.deployment);
+
+        let list = variables::list(
+            &*self.control_plane,
+            &caller,
+            &deployment,
+            request.show_secrets,
+        );
+        answer(&list.await.map_err(refuse)?)
+    }
+
+    async fn change_variables(
+        &self,
+        request: Request<proto::ChangeVariablesRequest>,
+    ) -> JsonReply<VariableList> {
+        let (caller, request) = self.authenticated(request)?;
+        let deployment = DeploymentName::new(request.deployment);
+        let change = VariableChange::new(
+            request.set.into_iter().collect(),
+            request.remove.into_iter().collect(),
+        );
+
+        let list = variables::change(&*self.control_plane, &caller, &deployment, &change);
+        answer(&list.await.map_err(refuse)?)
     }
 
     async fn remove(&self, request: Request<proto::FileRequest>) -> JsonReply<FileRemoved> {

@@ -89,6 +89,39 @@ node-1$ cd app; ! jaco logs
   name a deployment
 "#;
 
+const ENVIRONMENTS: &str = r#"
+node-1$ printf 'deployment: test\nroutes: []\nenvironment: [cluster]\n' > jaco.staging.yaml
+node-1$ echo 'services: {web: {environment: [WORD], secrets: [key]}}' > compose.staging.yaml
+node-1$ echo 'secrets: {key: {x-command: echo printed}}' >> compose.staging.yaml
+node-1$ sed -i '/ports:/d' compose.yaml; echo 'ENV VERSION=staged' >> app/Dockerfile
+node-1$ echo hunter2 | jaco env set WORD --env staging
+  Set WORD for test
+node-1$ JACO_COMMIT=0123abc jaco deploy --env staging --allow-commands --if-revision 0
+node-1$ jaco --env staging exec web sh -c 'echo "$WORD $(cat /run/secrets/key)"'
+  hunter2 printed
+node-1$ jaco history --env staging
+  0123abc
+node-1$ ! grep -r hunter2 "$DATA"
+node-1$ ! jaco stop shop --env staging
+  --env selects "test"
+node-1$ ! jaco apply jaco.yaml --env staging --allow-commands --if-revision 0
+  is at revision 1
+
+node-1$ jaco context export --name review --role read > line; jaco env set test WORD=changed
+laptop$ jaco context add < line; ! jaco env list test --show-secrets
+  permission_denied
+laptop$ jaco plan --env staging --strict --allow-commands -o markdown
+  ### Plan for `test`
+  Changed variables of web: WORD
+  Current revision: 1
+
+node-1$ rm app/Dockerfile; jaco deploy --images-from test
+node-1~ jaco exec worker sh -c 'echo "$VERSION"'
+  staged
+node-1$ jaco apply jaco.yaml --dry-run
+  Nothing would change
+"#;
+
 #[test]
 fn commands_use_the_deployment_of_the_folder() {
     let bed = bed("folder", 1);
@@ -101,4 +134,5 @@ fn commands_use_the_deployment_of_the_folder() {
     project.write("env", "").unwrap();
 
     transcript::run(&bed, &project, SESSION);
+    transcript::run(&bed, &project, ENVIRONMENTS);
 }

@@ -79,7 +79,7 @@ pub(super) fn set(
 }
 
 /// Enforces the limits on total count and size, which exist because every node stores all files.
-fn check_limits(state: &ClusterState, key: &str, size: u64) -> Result<(), Error> {
+pub(super) fn check_limits(state: &ClusterState, key: &str, size: u64) -> Result<(), Error> {
     let others = state.files.iter().filter(|(other, _)| *other != key);
     let sizes = others.filter_map(|(_, file)| Some(file.newest()?.size));
     let (count, bytes) = sizes.fold((1, size), |(count, all), size| (count + 1, all + size));

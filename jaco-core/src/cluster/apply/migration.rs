@@ -9,6 +9,7 @@ use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::deployment::Revision;
 use crate::cluster::format::FORMAT_2;
 use crate::cluster::state::ClusterState;
+use crate::cluster::variables;
 use crate::cluster::volume_copies::{CopyEvent, CopyStep};
 use crate::manifest::spec::{RestartPolicy, ServiceKind};
 
@@ -35,6 +36,9 @@ pub(super) fn migrate_before(state: &mut ClusterState, command: &Command) {
 }
 
 fn depends_on_format(command: &Command) -> bool {
+    if let Command::FileSet { name, .. } = command {
+        return variables::is_reserved(name);
+    }
     if let Command::VolumeCopies(CopyStep::Report { event, .. }) = command {
         // Routine copies continue during an upgrade, and must not end the time in which it can be
         // undone.

@@ -60,6 +60,7 @@ mod schedule;
 mod tokens;
 mod transfers;
 mod usage;
+mod variables;
 mod volume_copies;
 mod volumes;
 
@@ -78,6 +79,7 @@ use std::sync::Arc;
 use super::command::{Applied, Command, Entry, Observed, Outcome};
 use super::deployment::Observation;
 use super::state::{ClusterState, CompletedWrite};
+use super::variables::{is_reserved, stored as stored_variables};
 use crate::access::Author;
 use crate::access::entry::{EntryCaller, authorize};
 use crate::error::{Error, ErrorCode};
@@ -230,9 +232,14 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
         Command::TokenRevoke { name, force } => tokens::revoke(state, caller, name, *force),
         Command::Apply { bundle, spec, .. } => deploy::apply(state, caller, bundle, spec),
         Command::ShowSecrets { deployment } => {
-            state.deployment(deployment)?;
+            if stored_variables(&state.files, deployment).is_none() {
+                state.deployment(deployment)?;
+            }
             Ok(Outcome::Done)
         }
+        Command::FileSet {
+            name, hash, size, ..
+        } if is_reserved(name) => variables::replace(state, caller, name, hash, *size),
         Command::FileSet {
             kind,
             name,

@@ -13,7 +13,7 @@ mod parts;
 mod ports;
 mod tmpfs;
 mod tuning;
-mod words;
+pub(super) mod words;
 
 pub(crate) use container::ALLOW_PRIVILEGED;
 

@@ -5,7 +5,7 @@ use crate::manifest::size::Size;
 use crate::manifest::yaml::Value;
 
 /// Decodes `command`, `entrypoint` or the command of a hook.
-pub(super) fn command(view: View<'_>) -> Option<Vec<String>> {
+pub(crate) fn command(view: View<'_>) -> Option<Vec<String>> {
     match &view.node.value {
         Value::Scalar(_) => {
             let words = split(&string(view)?)

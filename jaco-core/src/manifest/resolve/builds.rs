@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::id::DeploymentName;
 use crate::images::reference::repository_with_registry;
 use crate::manifest::findings::Findings;
 use crate::manifest::position::At;
@@ -78,9 +77,10 @@ impl Build {
         name.is_some_and(|name| name.contains([':', '@']))
     }
 
-    /// Returns true if an earlier build of this service can have produced the name `image`.
+    /// Returns true if an earlier build of this service can have produced the name `image`. A
+    /// promoted image keeps the name of the deployment that it was built for.
     #[doc(hidden)]
-    pub fn produces(&self, deployment: &DeploymentName, image: &str) -> bool {
+    pub fn produces(&self, image: &str) -> bool {
         let Some((name, tag)) = image.rsplit_once(':') else {
             return false;
         };
@@ -89,7 +89,7 @@ impl Build {
         is_image_id
             && match self.repository() {
                 Some(repository) => name == repository,
-                None => name.starts_with(&format!("jaco/{deployment}/")),
+                None => name.starts_with("jaco/"),
             }
     }
 }

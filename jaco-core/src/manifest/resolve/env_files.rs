@@ -7,13 +7,20 @@ use indexmap::IndexMap;
 
 use super::env_text::EnvText;
 use super::loader::Loader;
+use super::overlay::BaseDeployment;
 use super::variables::FileVariables;
+use crate::manifest::dotenv::Variables;
 use crate::manifest::merge;
 use crate::manifest::read::{Path, View, boolean, choice, non_empty};
 use crate::manifest::yaml::{Mapping, Value, YamlEntry, YamlNode};
 
 /// Replaces the `env_file` and `label_file` of each service.
-pub(super) fn resolve(document: &mut YamlNode, loader: &Loader<'_>, variables: &FileVariables) {
+pub(super) fn resolve(
+    document: &mut YamlNode,
+    loader: &Loader<'_>,
+    variables: &FileVariables,
+    base: Option<&BaseDeployment>,
+) {
     let services = Path::Key(&Path::Root, "services");
     for YamlEntry { key, value, .. } in document.section_mut("services") {
         let Some(service) = value.as_mapping_mut() else {
@@ -35,7 +42,7 @@ pub(super) fn resolve(document: &mut YamlNode, loader: &Loader<'_>, variables: &
             );
             // Any other type is reported during decoding.
             if let Some(own) = own.as_mapping_mut() {
-                let read = read_all(view, own, loader, variables).into_iter();
+                let read = read_all(view, own, loader, variables, base).into_iter();
                 let read = read.map(|(name, value)| YamlEntry::new(name, value));
                 *own = read.chain(own.entries.drain(..)).collect();
             }
@@ -51,6 +58,7 @@ fn read_all(
     own: &Mapping,
     loader: &Loader<'_>,
     variables: &FileVariables,
+    base: Option<&BaseDeployment>,
 ) -> IndexMap<String, YamlNode> {
     let own: BTreeMap<&str, &YamlNode> =
         own.entries.iter().map(|it| (&*it.key, &it.value)).collect();
@@ -62,12 +70,16 @@ fn read_all(
         };
         let outer = |name: &str| {
             variables
-                .get(name)
+                .get_or_assume(name)
                 .or_else(|| own.get(name)?.as_text())
                 .or_else(|| values.get(name)?.as_text())
         };
-        let read = file.load(loader.files, loader.findings, &outer);
-        for (name, value) in read.unwrap_or_default() {
+        let read = file
+            .load(loader.files, loader.findings, &outer)
+            .unwrap_or_default();
+        report_other_environment(&file, &read, loader, variables, base);
+
+        for (name, value) in read {
             values.insert(name, YamlNode::text(value, file.at));
         }
     };
@@ -77,6 +89,32 @@ fn read_all(
         read(view);
     }
     values
+}
+
+/// Reports an env file that probably has the values of another environment.
+fn report_other_environment(
+    file: &EnvText,
+    values: &Variables,
+    loader: &Loader<'_>,
+    variables: &FileVariables,
+    base: Option<&BaseDeployment>,
+) {
+    let path = &file.path;
+    let differs = |name: &&String| variables.get(name).is_some_and(|own| own != values[*name]);
+
+    let reason = match base {
+        Some(base) if base.env_files.contains(path) && !values.is_empty() => {
+            format!("{path} has the variables of {}", base.name)
+        }
+        _ if *path == loader.locate(".env") => match values.keys().find(differs) {
+            Some(name) => format!("{name} in {path} differs from its value in `environment`"),
+            None => return,
+        },
+        _ => return,
+    };
+
+    let message = format!("{reason}; give each environment its own env_file");
+    loader.findings.notice(file.at, &file.key, message);
 }
 
 /// Decodes a path, or `{path, required, format}`.

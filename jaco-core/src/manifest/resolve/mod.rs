@@ -1,6 +1,6 @@
 //! Client-side resolution: turns the user's files into a self-contained bundle for the daemon.
 //!
-//! The steps are: variables from the `environment:` file, `include`, `extends`, profiles and env
+//! The steps are: the overlay, `environment:` sources, `include`, `extends`, profiles and env
 //! files, then secrets, configs and binds while the document is decoded. Resolution continues after
 //! an error, so one run reports all violations.
 
@@ -14,11 +14,14 @@ mod fixed_addresses;
 mod include;
 mod loader;
 mod normalize;
+mod overlay;
 mod profiles;
 mod reading;
 mod rebase;
 mod recording;
+mod secret_commands;
 mod stdin;
+mod supplied;
 mod variables;
 
 use super::assemble::assemble;
@@ -27,35 +30,30 @@ use super::bundle::Bundle;
 use super::classify::{self, KeyUse};
 use super::document::Document;
 use super::findings::{Findings, Notice};
+use super::inputs::{RequiredInputs, ValueCommand};
 use super::position::FileId;
 use super::read::{Path, View};
 use super::spec::DeploymentSpec;
 use super::starter::{DomainChoice, Starter};
+use super::variable_sources::VariableSource;
 use super::yaml::{self, YamlEntry, YamlNode};
-use super::{merge, paths};
+use super::{merge, paths, placeholders};
 use crate::error::{Error, ErrorCode, Report};
 use crate::manifest::project_files::ProjectFiles;
 use binds::BindOverrides;
 use loader::Loader;
+use overlay::MergedJaco;
 use reading::ProjectReader;
 use recording::RecordingFiles;
+use secret_commands::CommandSecret;
 use variables::FileVariables;
 
+pub use super::inputs::Source;
 pub use builds::{Build, Builds};
 
 /// The kind that `jaco init` writes for a bind of a build context.
 const BUILD_CONTEXT_KIND: &str =
     "config # the build context; remove the mount if the image has these files";
-
-/// The name and text of a manifest.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Source {
-    /// The path as the user specified it. Relative paths in the file are resolved against its
-    /// directory.
-    pub name: String,
-    /// The YAML source.
-    pub text: String,
-}
 
 /// The input of [`resolve`].
 #[derive(Clone, Copy, Debug)]
@@ -102,10 +100,8 @@ pub fn resolve(request: &ResolveRequest<'_>, files: &dyn ProjectFiles) -> Resolv
     let parts = resolve_parts(request, &files, &findings, &mut keys);
     let (report, mut notices) = findings.into_parts();
     notices.retain(|notice| !builds::is_built(request.builds, &notice.path));
-    let (bundle, spec, document) = match parts.filter(|_| report.is_empty()) {
-        Some((bundle, spec, document)) => (Some(bundle), Some(spec), Some(document)),
-        None => (None, None, None),
-    };
+    let (spec, complete) = parts.filter(|_| report.is_empty()).unzip();
+    let (bundle, document) = complete.flatten().unzip();
     Resolved {
         report,
         keys,
@@ -124,7 +120,7 @@ pub fn resolve(request: &ResolveRequest<'_>, files: &dyn ProjectFiles) -> Resolv
 /// `validation_failed` for more than 32 files.
 pub fn compose_files(jaco: &Source, files: &dyn ProjectFiles) -> Result<Vec<String>, Error> {
     let findings = Findings::default();
-    let document = yaml::parse(&jaco.text, findings.open(&jaco.name), &findings);
+    let document = overlay::load(jaco, findings.open(&jaco.name), files, &findings).document;
     let files = RecordingFiles::new(files, &jaco.name, &jaco.name);
     let variables = FileVariables::load(&jaco.name, document.as_ref(), &files, &findings);
     if variables.compose_files().count() > MAX_MERGED_FILES {
@@ -133,6 +129,88 @@ pub fn compose_files(jaco: &Source, files: &dyn ProjectFiles) -> Result<Vec<Stri
     }
     let locate = |path| paths::join(paths::parent(&jaco.name), path);
     Ok(variables.compose_files().map(locate).collect())
+}
+
+/// Returns the inputs to collect before the compose files can be read.
+///
+/// # Errors
+///
+/// Returns the violations in `environment:` and in the overlay, if any input is required.
+/// Otherwise, [`resolve`] reports them together with all others.
+pub fn required_inputs(jaco: &Source, files: &dyn ProjectFiles) -> Result<RequiredInputs, Report> {
+    let findings = Findings::default();
+    let mut required = RequiredInputs {
+        variables_of: None,
+        commands: Vec::new(),
+    };
+    let Some(document) = overlay::load(jaco, findings.open(&jaco.name), files, &findings).document
+    else {
+        return Ok(required);
+    };
+
+    let mut is_needed = false;
+    for source in variables::listed_sources(&document, &findings) {
+        match source.value {
+            VariableSource::File(_) => continue,
+            VariableSource::Cluster => required.variables_of = name_in(&document, &findings),
+            VariableSource::Command(command) => required.commands.push(command),
+        }
+        is_needed = true;
+    }
+
+    if is_needed && findings.has_violations() {
+        return Err(findings.into_parts().0);
+    }
+    Ok(required)
+}
+
+/// Returns the deployment that `jaco.yaml` and its overlay name.
+///
+/// # Errors
+///
+/// Returns the violations in the name and in the overlay.
+pub fn named_deployment(jaco: &Source, files: &dyn ProjectFiles) -> Result<String, Report> {
+    let findings = Findings::default();
+    let document = overlay::load(jaco, findings.open(&jaco.name), files, &findings).document;
+    let name = document.and_then(|document| name_in(&document, &findings));
+
+    let (report, _) = findings.into_parts();
+    name.filter(|_| report.is_empty()).ok_or(report)
+}
+
+fn name_in(node: &YamlNode, findings: &Findings) -> Option<String> {
+    let view = View {
+        node,
+        path: &Path::Root,
+        findings,
+    };
+
+    view.fields()?
+        .require("deployment", super::jaco::deployment_name)
+}
+
+/// Returns the `x-command` of each secret that an active service uses. The [`required_inputs`] must
+/// be present, since a command can contain variables.
+///
+/// # Errors
+///
+/// Returns the violations found while reading the compose files, if they have such a secret.
+pub fn commands_of_secrets(
+    request: &ResolveRequest<'_>,
+    files: &dyn ProjectFiles,
+) -> Result<Vec<ValueCommand>, Report> {
+    let findings = Findings::default();
+    let files = &RecordingFiles::new(files, &request.jaco.name, &request.compose.name);
+    let documents = documents(request, files, &findings, &mut Vec::new());
+    let secrets = documents.map_or_else(Vec::new, |documents| documents.secrets);
+
+    if !secrets.is_empty() && findings.has_violations() {
+        return Err(findings.into_parts().0);
+    }
+    Ok(secrets
+        .into_iter()
+        .filter_map(|secret| secret.command)
+        .collect())
 }
 
 /// Generates a `jaco.yaml` for the compose files, starting with the text of `request.jaco`.
@@ -254,6 +332,7 @@ struct Documents {
     /// The services whose profiles are not enabled.
     off: Vec<YamlEntry>,
     variables: FileVariables,
+    secrets: Vec<CommandSecret>,
     /// The first compose file.
     file: FileId,
 }
@@ -278,13 +357,20 @@ fn documents(
             return None;
         }
     }
-    let jaco = yaml::parse(&request.jaco.text, jaco_file, findings);
+    let MergedJaco {
+        document: jaco,
+        base,
+    } = overlay::load(request.jaco, jaco_file, files, findings);
     let variables = FileVariables::load(&request.jaco.name, jaco.as_ref(), files, findings);
     let loader = Loader::new(files, findings, paths::parent(&request.compose.name));
     let parsed = sources
         .iter()
         .map(|(file, source)| yaml::parse(&source.text, *file, findings));
     let parsed: Vec<Option<YamlNode>> = parsed.collect();
+    if let Some(base) = &base {
+        base.report_shared_secrets(&parsed, findings);
+    }
+
     let names = parsed
         .iter()
         .rev()
@@ -304,12 +390,20 @@ fn documents(
     }
     let all_parsed = parsed.iter().all(Option::is_some);
     let merged = parsed.into_iter().flatten().reduce(merge::document);
+    let mut secrets = Vec::new();
     let (compose, off) = match merged.filter(|_| all_parsed) {
         Some(mut document) => {
             merge::drop_resets(&mut document);
             let profiles = variables.profiles(request.profiles);
             let off = profiles::select(&mut document, &profiles, findings);
-            env_files::resolve(&mut document, &loader, &variables);
+            env_files::resolve(&mut document, &loader, &variables, base.as_ref());
+            if let Some(current) = files
+                .inputs()
+                .and_then(|inputs| inputs.current_compose.as_ref())
+            {
+                placeholders::assume_current(&mut document, current, findings);
+            }
+            secrets = secret_commands::extract(&mut document, findings);
             normalize::normalize(&mut document, findings);
             builds::fill(&mut document, request.builds);
             (Some(document), off)
@@ -321,17 +415,27 @@ fn documents(
         compose,
         off,
         variables,
+        secrets,
         file: compose_file,
     })
 }
 
+/// Returns the spec, and the bundle and document unless some values are unknown.
 fn resolve_parts(
     request: &ResolveRequest<'_>,
     files: &RecordingFiles<'_>,
     findings: &Findings,
     keys: &mut Vec<KeyUse>,
-) -> Option<(Bundle, DeploymentSpec, Document)> {
-    let documents = documents(request, files, findings, keys)?;
+) -> Option<(DeploymentSpec, Option<(Bundle, Document)>)> {
+    let mut documents = documents(request, files, findings, keys)?;
+    let inputs = files.inputs();
+    secret_commands::supply(
+        &documents.secrets,
+        inputs,
+        &mut documents.variables,
+        findings,
+    );
+
     let inactive = documents.off.iter().map(|entry| entry.key.clone());
     let inactive = inactive.collect();
     let has_base = request.compose_has_base_dir;
@@ -357,6 +461,10 @@ fn resolve_parts(
             findings.notice_file(documents.file, message);
         }
     }
+    if !variables.are_known() {
+        return Some((spec, None));
+    }
+
     let compose = documents.compose?;
     let mut text = String::with_capacity(request.compose.text.len() * 2);
     yaml::write_json(&compose, &mut text);
@@ -364,8 +472,18 @@ fn resolve_parts(
         let message = format!("the files expand to more than {MAX_EXPANDED} bytes");
         findings.invalid_file(documents.file, message);
     }
-    let bundle = reading.into_bundle(request.jaco.text.clone(), text, inactive);
-    Some((bundle, spec, Document::new(compose, documents.off)))
+
+    let jaco = match inputs.and_then(|inputs| inputs.overlay.as_ref()) {
+        Some(_) => overlay::to_text(documents.jaco.as_ref()?),
+        None => request.jaco.text.clone(),
+    };
+    let mut bundle = reading.into_bundle(jaco, text, inactive);
+    bundle.set_secret_values(&variables.secret_values_in(&bundle.compose, compose.at));
+    if inputs.is_some_and(|inputs| inputs.current_compose.is_some()) {
+        bundle.mark_placeholders();
+    }
+
+    Some((spec, Some((bundle, Document::new(compose, documents.off)))))
 }
 
 /// Interpolates the document of one file, and merges its `include` and `extends`.

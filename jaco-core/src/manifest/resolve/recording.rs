@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use crate::manifest::inputs::ProjectInputs;
 use crate::manifest::paths;
 use crate::manifest::project_files::{FileError, ListedFile, ProjectFiles};
 
@@ -86,6 +87,10 @@ impl ProjectFiles for RecordingFiles<'_> {
 
     fn list(&self, path: &str) -> Result<Vec<ListedFile>, FileError> {
         self.files.list(path)
+    }
+
+    fn inputs(&self) -> Option<&ProjectInputs> {
+        self.files.inputs()
     }
 
     fn variable(&self, name: &str) -> Option<String> {

@@ -5,15 +5,19 @@ use std::rc::Rc;
 
 use super::env_text::EnvText;
 use super::recording::RecordingFiles;
+use super::supplied::SuppliedKey;
 use crate::manifest::findings::Findings;
 use crate::manifest::interpolate::interpolate;
 use crate::manifest::project_files::ProjectFiles;
-use crate::manifest::yaml::YamlNode;
-use crate::manifest::{decode_text, dotenv, jaco, paths};
+use crate::manifest::read::{Located, Path, View};
+use crate::manifest::variable_sources::{self, VariableSource};
+use crate::manifest::yaml::{At, YamlNode, write_json};
+use crate::manifest::{decode_text, dotenv, paths};
 
 const PROFILES: &str = "COMPOSE_PROFILES";
 const FILES: &str = "COMPOSE_FILE";
 const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
+const COMMIT: &str = "JACO_COMMIT";
 const LOAD_ENV_HINT: &str =
     "it is set in .env, which jaco.yaml does not load: add `environment: .env` to jaco.yaml";
 
@@ -24,11 +28,13 @@ pub(super) struct FileVariables {
     layers: Vec<Rc<dotenv::Variables>>,
     /// The variables of a `.env` that `jaco.yaml` does not load. Used only for hints.
     unused: Rc<dotenv::Variables>,
+    /// The values that came from the cluster or from commands.
+    secret_values: Rc<Vec<String>>,
     are_unknown: bool,
 }
 
 impl FileVariables {
-    /// Reads the `environment:` file of the `jaco.yaml` at `name`.
+    /// Reads the `environment:` sources of the `jaco.yaml` at `name`.
     pub(super) fn load(
         name: &str,
         jaco: Option<&YamlNode>,
@@ -38,8 +44,14 @@ impl FileVariables {
         let Some(jaco) = jaco else {
             return Self::unknown();
         };
-        let locate = |path| paths::join(paths::parent(name), path);
-        let Some((path, at)) = jaco::environment(jaco) else {
+        let locate = |path: &str| paths::join(paths::parent(name), path);
+        let inputs = files.inputs();
+
+        let commit = inputs.and_then(|inputs| Some((COMMIT.to_owned(), inputs.commit.clone()?)));
+        let mut variables = Self::default().or(commit.into_iter().collect());
+
+        let sources = listed_sources(jaco, findings);
+        if sources.is_empty() {
             let unused = read_quietly(files.unrecorded(), &locate(".env")).unwrap_or_default();
             for name in [PROFILES, FILES] {
                 if unused.contains_key(name) {
@@ -47,16 +59,66 @@ impl FileVariables {
                     findings.notice(jaco.at, "environment", message);
                 }
             }
-            return Self {
-                unused: Rc::new(unused),
-                ..Self::default()
-            };
-        };
-        let file = EnvText::required(locate(path), at, "environment");
-        match file.load(files, findings, &|_| None) {
-            Some(values) => Self::default().or(values),
-            None => Self::unknown(),
+            variables.unused = Rc::new(unused);
         }
+
+        for Located {
+            value: source,
+            at,
+            path,
+        } in sources
+        {
+            let key = SuppliedKey {
+                inputs,
+                findings,
+                at,
+                path: &path,
+            };
+            let values = match &source {
+                VariableSource::File(file) => {
+                    let file = EnvText::required(locate(file), at, &path);
+                    file.load(files, findings, &|name| variables.get_or_assume(name))
+                }
+                VariableSource::Cluster => key.cluster_variables(),
+                VariableSource::Command(command) => key.printed_variables(command),
+            };
+
+            if !matches!(source, VariableSource::File(_)) {
+                let secrets = values.iter().flat_map(dotenv::Variables::values);
+                Rc::make_mut(&mut variables.secret_values).extend(secrets.cloned());
+            }
+            variables.override_with(values);
+        }
+
+        variables
+    }
+
+    /// Adds variables that take precedence. `None` stands for a source that could not be read.
+    pub(super) fn override_with(&mut self, values: Option<dotenv::Variables>) {
+        match values {
+            Some(values) => self.layers.insert(0, Rc::new(values)),
+            None => self.are_unknown = true,
+        }
+    }
+
+    /// Looks up a variable for an env file. If a source was not read, any variable may be set.
+    pub(super) fn get_or_assume(&self, name: &str) -> Option<&str> {
+        self.get(name).or(self.are_unknown.then_some("unknown"))
+    }
+
+    /// Returns the values from the cluster and from commands that occur in a JSON document.
+    pub(super) fn secret_values_in(&self, json: &str, at: At) -> BTreeSet<&str> {
+        let occurs = |value: &&str| {
+            let mut quoted = String::new();
+            write_json(&YamlNode::text(*value, at), &mut quoted);
+            json.contains(&quoted[1..quoted.len() - 1])
+        };
+
+        self.secret_values
+            .iter()
+            .map(String::as_str)
+            .filter(occurs)
+            .collect()
     }
 
     /// Creates the marker for unreadable variables. Values that use them are not validated.
@@ -87,6 +149,7 @@ impl FileVariables {
     pub(super) fn hint(&self, name: &str) -> String {
         match name {
             _ if self.unused.contains_key(name) => format!("; {LOAD_ENV_HINT}"),
+            COMMIT => format!("; run jaco in a Git repository, or export {COMMIT}"),
             "PWD" => "; use ./ for the project's directory".to_owned(),
             "HOME" => "; use ~/ for your home directory".to_owned(),
             _ => String::new(),
@@ -124,6 +187,22 @@ impl FileVariables {
             .map(|name| (PROJECT_NAME.to_owned(), name.text.to_lowercase()));
         self.or(name.into_iter().collect())
     }
+}
+
+/// Returns the valid entries of `environment:`.
+pub(super) fn listed_sources(jaco: &YamlNode, findings: &Findings) -> Vec<Located<VariableSource>> {
+    let path = &Path::Key(&Path::Root, "environment");
+
+    jaco.get("environment")
+        .filter(|node| !node.is_empty())
+        .and_then(|node| {
+            variable_sources::sources(View {
+                node,
+                path,
+                findings,
+            })
+        })
+        .unwrap_or_default()
 }
 
 fn read_quietly(files: &dyn ProjectFiles, path: &str) -> Option<dotenv::Variables> {

@@ -55,6 +55,8 @@ impl WriteHistory {
             return Ok(());
         }
 
+        check_expected_revision(before, command)?;
+
         let is_change = matches!(commit.applied, Ok(Outcome::Revision { changed: true, .. }))
             || matches!(
                 **command,
@@ -84,6 +86,23 @@ impl WriteHistory {
         );
         Ok(())
     }
+}
+
+fn check_expected_revision(before: &ClusterState, command: &Command) -> Result<(), Broken> {
+    if let Command::Apply { bundle, spec, .. } = command
+        && let Ok(Some(expected)) = bundle.expected_revision()
+    {
+        let live = before
+            .deployments
+            .get(&spec.name)
+            .filter(|deployment| !deployment.deleting);
+        let replaced = live.map_or(0, |deployment| deployment.current);
+        hold!(
+            replaced == expected,
+            "lost update: an apply for revision {expected} has replaced {replaced}"
+        );
+    }
+    Ok(())
 }
 
 fn check_limits(before: &ClusterState, after: &ClusterState) -> Result<(), Broken> {

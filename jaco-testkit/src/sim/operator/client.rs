@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::sim::cluster::SimCluster;
 use crate::sim::world::host::SimHost;
 
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The client, and its memory of what it has asked for.
@@ -109,7 +109,7 @@ impl Operator {
         .await
     }
 
-    async fn retry<F>(
+    pub(super) async fn retry<F>(
         &self,
         caller: &Caller,
         request: impl Fn(Arc<dyn ControlPlane>, Caller) -> F,

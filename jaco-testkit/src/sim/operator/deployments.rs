@@ -28,6 +28,8 @@ impl Operator {
             }
             1 | 2 => return self.act_as_tenant(name).await,
             3 | 9 => return self.import().await,
+            14 => return self.race_pipelines(name).await,
+            15 => return self.use_variables(name).await,
             4 => Command::RotateKeys {
                 ca: dice.one_in(2),
                 state_key: true,

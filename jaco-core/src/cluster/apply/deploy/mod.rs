@@ -14,6 +14,7 @@ use crate::cluster::addresses::Scope;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::{APPLY, Cause, Deployment, ROLLBACK, Replica, Revision};
+use crate::cluster::expected_revision;
 use crate::cluster::files::bind;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
@@ -48,6 +49,7 @@ pub(super) fn apply(
     bundle: &Arc<Bundle>,
     spec: &Arc<DeploymentSpec>,
 ) -> Applied {
+    let bundle = &expected_revision::check(state, &spec.name, bundle)?;
     check(state, spec, caller)?;
     may_use_files(state, caller, spec)?;
     let spec = &bind(&state.files, spec)?;

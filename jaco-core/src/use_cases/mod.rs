@@ -1,5 +1,8 @@
 //! API operations that combine several reads and writes of the control plane.
 
+pub mod variables;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -10,6 +13,8 @@ use crate::cluster::deployment::Maintenance;
 use crate::cluster::{ClusterState, Command, Outcome, precheck};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ServiceName};
+use crate::images::digests;
+use crate::manifest::placeholders;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{Bundle, parse};
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
@@ -17,6 +22,7 @@ use crate::scheduler::forecast::{self, Forecast, Scenario};
 use crate::view;
 use crate::view::changes::AppliedRevision;
 use crate::view::deployment::DeploymentDetail;
+use crate::view::plan::DetailedForecast;
 use crate::view::receipt::MaintenanceSet;
 use crate::view::receipt::RunStarted;
 use crate::view::revision_diff::{self, RevisionDiff, RevisionRange};
@@ -52,6 +58,17 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         query: PlanQuery,
         executor: &impl Offload,
     ) -> Result<Forecast, Error> {
+        Ok(self.plan_in_detail(caller, query, executor).await?.forecast)
+    }
+
+    /// Predicts like [`Self::plan`], and adds the current revision and the changed variables.
+    async fn plan_in_detail(
+        &self,
+        caller: &Caller,
+        query: PlanQuery,
+        executor: &impl Offload,
+    ) -> Result<DetailedForecast, Error> {
+        let mut plan = DetailedForecast::default();
         let state = self.state(false).await?.visible_to(&caller.rights);
         let mut scenario = Scenario {
             change: None,
@@ -60,9 +77,19 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         let mut notices = Vec::new();
         if let Some(json) = query.bundle {
             let (visible, reader) = (Arc::clone(&state), caller.clone());
-            let (bundle, mut spec) = executor
+            let (mut bundle, mut spec) = executor
                 .offload(move || check_bundle(&visible, &reader, &json))
                 .await?;
+
+            if bundle.has_placeholders() {
+                let values = variables::read(self, &*self.state(true).await?, &spec.name).await?;
+                (bundle, spec) = executor
+                    .offload(move || with_values(bundle, &values))
+                    .await?;
+            }
+            plan.compare(&state, &spec);
+
+            digests::pin_promoted(&bundle, &mut spec)?;
             notices = self.pin_images(caller, &state, &mut spec, query.pull).await;
             let apply = Command::Apply {
                 bundle: Arc::new(bundle),
@@ -75,7 +102,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
             .offload(move || forecast::predict(&state, &scenario, state.clock))
             .await?;
         forecast.notices.extend(notices);
-        Ok(forecast)
+        Ok(DetailedForecast { forecast, ..plan })
     }
 
     /// Sets the replica count of a service in a new revision.
@@ -239,6 +266,21 @@ fn check_bundle(
     admits(state, &spec, &caller.rights)?;
     precheck::check_revision(state, &spec, &caller.rights)?;
     Ok((bundle, spec))
+}
+
+/// Replaces the placeholders of a valid bundle. The error omits details, which could quote a value.
+fn with_values(
+    bundle: Bundle,
+    values: &BTreeMap<String, String>,
+) -> Result<(Bundle, DeploymentSpec), Error> {
+    let filled = placeholders::fill(bundle, values);
+    let spec = filled.as_ref().and_then(|bundle| parse(bundle).ok());
+
+    filled.zip(spec).ok_or_else(|| {
+        let message = "the files are invalid with the variables of the cluster; plan with the role \
+                       \"deploy\" to see why";
+        Error::new(ErrorCode::ValidationFailed, message).with("field", "variables")
+    })
 }
 
 /// Commits a command that creates a revision, and returns its changes.

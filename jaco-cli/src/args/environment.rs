@@ -1,0 +1,76 @@
+//! The flag `--env`, and the arguments of `jaco env`.
+
+use std::path::PathBuf;
+
+use clap::{Arg, ArgMatches, Command, Subcommand};
+
+const ID: &str = "environment";
+
+/// The commands that read a project's files, or take the deployment from them.
+const WITH_FLAG: [&str; 16] = [
+    "apply", "cp", "deploy", "env", "forward", "history", "logs", "plan", "ps", "restart",
+    "rollback", "scale", "start", "status", "stop", "validate",
+];
+
+/// The commands whose own `--env` sets a variable, so that the flag must precede them.
+const WITH_LEADING_FLAG: [&str; 2] = ["exec", "run"];
+
+pub(super) fn flag() -> Arg {
+    Arg::new(ID)
+        .long("env")
+        .value_name("ENV")
+        .help("Use the environment that jaco.ENV.yaml and compose.ENV.yaml describe")
+}
+
+/// Adds the flag to a command that supports it. A global flag would collide with that of `exec`.
+pub(super) fn with_flag(command: Command) -> Command {
+    if !WITH_FLAG.contains(&command.get_name()) {
+        command
+    } else if command.has_subcommands() {
+        command.mut_subcommands(|below| below.arg(flag()))
+    } else {
+        command.arg(flag())
+    }
+}
+
+/// Returns the last `--env` of a command line.
+pub(crate) fn selected(matches: &ArgMatches) -> Option<String> {
+    let below = matches.subcommand().and_then(|(_, below)| selected(below));
+
+    below.or_else(|| matches.try_get_one(ID).ok().flatten().cloned())
+}
+
+pub(crate) fn is_supported_by(command: &str) -> bool {
+    WITH_FLAG.contains(&command) || WITH_LEADING_FLAG.contains(&command)
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum EnvCommand {
+    /// Set variables for the next apply
+    Set {
+        /// Deployment name (default: the deployment of ./jaco.yaml), then NAME=value, or NAME to
+        /// prompt for the value or read it from standard input
+        #[arg(value_name = "VARIABLE", required_unless_present = "file")]
+        words: Vec<String>,
+        /// Env file or JSON object with the variables, or - for standard input
+        #[arg(long)]
+        file: Option<PathBuf>,
+    },
+    /// List the variables of a deployment
+    List {
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
+        /// Show values instead of redacting them
+        #[arg(long)]
+        show_secrets: bool,
+    },
+    /// Remove variables
+    Remove {
+        /// Deployment name (default: the deployment of ./jaco.yaml), then the variables
+        #[arg(value_name = "VARIABLE", required = true)]
+        words: Vec<String>,
+        /// Do not ask for confirmation on a terminal
+        #[arg(short, long)]
+        yes: bool,
+    },
+}

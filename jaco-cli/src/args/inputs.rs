@@ -1,0 +1,16 @@
+//! Arguments that `jaco apply`, `jaco deploy` and `jaco plan` share.
+
+use clap::Args;
+
+#[derive(Debug, Args)]
+pub(crate) struct InputArgs {
+    /// Run the commands of `environment` and `x-command` without asking
+    #[arg(long)]
+    pub(crate) allow_commands: bool,
+    /// Use exactly the images that run in this deployment, and build nothing
+    #[arg(long, value_name = "DEPLOYMENT")]
+    pub(crate) images_from: Option<String>,
+    /// Fail unless the deployment is at this revision; 0 means that it must not exist
+    #[arg(long, value_name = "REVISION")]
+    pub(crate) if_revision: Option<u64>,
+}

@@ -1,0 +1,192 @@
+//! `jaco env`: manages the variables that the cluster stores for a deployment.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, IsTerminal, Read};
+use std::path::Path;
+
+use jaco_client::messages::{ChangeVariablesRequest, VariablesRequest};
+use jaco_core::cluster::variables::is_deployment_name;
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::manifest::bounds::MAX_MANIFEST;
+use jaco_core::manifest::decode_text;
+use jaco_core::manifest::variable_sources::parse_variables;
+use jaco_core::view::variables::VariableList;
+
+use super::confirm::confirm;
+use super::target::deployment_or_local;
+use crate::args::environment::EnvCommand;
+use crate::connection::{client, with_retries};
+use crate::printer::{row, table};
+use crate::{Context, Failure, exit};
+
+const STANDARD_INPUT: &str = "-";
+
+pub(crate) async fn run(context: &Context, command: EnvCommand) -> Result<(), Failure> {
+    match command {
+        EnvCommand::Set { mut words, file } => {
+            let deployment = take_deployment(context, &mut words)?;
+            let values = values(&words, file.as_deref())?;
+
+            let names: Vec<&str> = values.keys().map(String::as_str).collect();
+            let summary = format!("Set {} for {deployment}\n", names.join(", "));
+            let request = ChangeVariablesRequest {
+                deployment,
+                set: values.into_iter().collect(),
+                remove: Vec::new(),
+            };
+            change(context, request, summary).await
+        }
+        EnvCommand::List {
+            deployment,
+            show_secrets,
+        } => {
+            let deployment = deployment_or_local(context, deployment)?;
+            let list = fetch(context, &deployment, show_secrets).await?;
+            context.printer.document(&list, render)
+        }
+        EnvCommand::Remove { mut words, yes } => {
+            let deployment = take_deployment(context, &mut words)?;
+            let what = format!("{} from {deployment}", words.join(", "));
+            if !words.is_empty() {
+                confirm(context, &format!("This deletes {what}."), yes)?;
+            }
+
+            let request = ChangeVariablesRequest {
+                deployment,
+                remove: words,
+                ..ChangeVariablesRequest::default()
+            };
+            change(context, request, format!("Removed {what}\n")).await
+        }
+    }
+}
+
+pub(super) async fn fetch(
+    context: &Context,
+    deployment: &str,
+    show_secrets: bool,
+) -> Result<VariableList, Failure> {
+    let client = client(&context.global)?;
+    let request = VariablesRequest {
+        deployment: deployment.to_owned(),
+        show_secrets,
+    };
+
+    with_retries(|| client.variables(request.clone())).await
+}
+
+async fn change(
+    context: &Context,
+    request: ChangeVariablesRequest,
+    summary: String,
+) -> Result<(), Failure> {
+    let deployment = &request.deployment;
+    if request.set.is_empty() && request.remove.is_empty() {
+        return Err(invalid(format!(
+            "name a variable after the deployment \"{deployment}\""
+        )));
+    }
+
+    let client = client(&context.global)?;
+    let list = with_retries(|| client.change_variables(request.clone())).await?;
+    context.printer.document(&list, |_| summary)?;
+
+    if !list.deployed {
+        context
+            .printer
+            .note(&format!("notice: {deployment} is not deployed"));
+    }
+    context
+        .printer
+        .note("The next apply uses this, if `environment` in jaco.yaml lists `cluster`.");
+    Ok(())
+}
+
+/// Removes and returns the first word if it can name a deployment, or else returns the folder's.
+fn take_deployment(context: &Context, words: &mut Vec<String>) -> Result<String, Failure> {
+    let is_named = words.first().is_some_and(|word| is_deployment_name(word));
+
+    deployment_or_local(context, is_named.then(|| words.remove(0)))
+}
+
+/// Returns the variables of the file, overridden by those of the arguments.
+fn values(words: &[String], file: Option<&Path>) -> Result<BTreeMap<String, String>, Failure> {
+    let without_value = words.iter().filter(|word| !word.contains('=')).count();
+    let readers = without_value + usize::from(file == Some(Path::new(STANDARD_INPUT)));
+    if readers > 1 && !io::stdin().is_terminal() {
+        return Err(invalid(
+            "standard input holds only one value; write NAME=value, or use --file",
+        ));
+    }
+
+    let mut values = BTreeMap::new();
+    if let Some(path) = file {
+        let parsed = parse_variables(&read_text(path)?);
+        values.extend(parsed.map_err(|error| invalid(format!("{}: {error}", path.display())))?);
+    }
+    for word in words {
+        match word.split_once('=') {
+            Some((name, value)) => values.insert(name.to_owned(), value.to_owned()),
+            None => values.insert(word.clone(), read_value(word)?),
+        };
+    }
+
+    Ok(values)
+}
+
+fn read_value(name: &str) -> Result<String, Failure> {
+    let input = Path::new(STANDARD_INPUT);
+    let text = if io::stdin().is_terminal() {
+        rpassword::prompt_password(format!("Value of {name} (not shown): "))
+            .map_err(|error| exit::file("read", input, &error))?
+    } else {
+        read_text(input)?
+    };
+
+    // Empty input usually means that the program before the pipe has failed.
+    let line = text
+        .strip_suffix("\r\n")
+        .or_else(|| text.strip_suffix('\n'));
+    match line.unwrap_or(&text) {
+        "" => Err(invalid(format!(
+            "got no value for {name}; write {name}= for an empty one"
+        ))),
+        value => Ok(value.to_owned()),
+    }
+}
+
+fn read_text(path: &Path) -> Result<String, Failure> {
+    let read = || {
+        let source: Box<dyn Read> = if path == Path::new(STANDARD_INPUT) {
+            Box::new(io::stdin())
+        } else {
+            Box::new(File::open(path)?)
+        };
+
+        let mut bytes = Vec::new();
+        source
+            .take(MAX_MANIFEST as u64 + 1)
+            .read_to_end(&mut bytes)?;
+        decode_text(bytes).map_err(io::Error::other)
+    };
+
+    read().map_err(|error| exit::file("read", path, &error))
+}
+
+fn render(list: &VariableList) -> String {
+    let rows = list.variables.iter().map(|variable| {
+        row![
+            variable.name,
+            variable.value.as_deref().unwrap_or("[redacted]")
+        ]
+    });
+
+    table(&["NAME", "VALUE"], rows)
+}
+
+fn invalid(message: impl Into<String>) -> Failure {
+    Error::new(ErrorCode::ValidationFailed, message)
+        .with("field", "variables")
+        .into()
+}

@@ -1,0 +1,177 @@
+//! Collects what an apply or a plan needs in addition to the files: variables of the cluster, the
+//! output of commands, the commit and promoted images.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use jaco_client::messages;
+use jaco_client::project::{self, Manifests};
+use jaco_core::error::ErrorCode;
+use jaco_core::manifest::annotations::SourceCommit;
+use jaco_core::manifest::inputs::ProjectInputs;
+use jaco_core::manifest::{Builds, Bundle};
+use jaco_core::view::promotion::RunningImages;
+
+use super::target::find_deployment;
+use super::{env, value_commands};
+use crate::args::{ComposeFiles, InputArgs};
+use crate::connection::{client, with_retries};
+use crate::{Context, Failure, diagnostics, git};
+
+/// The use of a bundle. Only a plan can do without the values of the cluster's variables.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum BundlePurpose {
+    Apply,
+    Plan,
+}
+
+/// Manifests with all their inputs.
+pub(super) struct LoadedProject<'a> {
+    pub(super) manifests: Manifests,
+    context: &'a Context,
+    profiles: &'a [String],
+    expected_revision: Option<u64>,
+    commit: Option<SourceCommit>,
+    promoted: Option<RunningImages>,
+}
+
+impl<'a> LoadedProject<'a> {
+    pub(super) async fn load(
+        context: &'a Context,
+        jaco: &Path,
+        files: &'a ComposeFiles,
+        args: &InputArgs,
+        purpose: BundlePurpose,
+    ) -> Result<Self, Failure> {
+        let mut manifests =
+            project::read_environment(jaco, &files.compose, context.environment.as_deref())?;
+
+        let directory = manifests.directory();
+        let commit = match git::commit_id(&directory).await? {
+            Some(id) => Some(git::describe(&directory, id).await),
+            None => None,
+        };
+        manifests.inputs_mut().commit = commit.as_ref().map(|commit| commit.id.clone());
+
+        let required = manifests
+            .required_inputs()
+            .map_err(|report| diagnostics::refused(context, &manifests, report))?;
+        if let Some(deployment) = &required.variables_of {
+            fetch_variables(context, deployment, purpose, manifests.inputs_mut()).await?;
+        }
+        value_commands::run(&mut manifests, required.commands, args.allow_commands).await?;
+
+        let commands = manifests
+            .commands_of_secrets(&files.profiles)
+            .map_err(|report| diagnostics::refused(context, &manifests, report))?;
+        value_commands::run(&mut manifests, commands, args.allow_commands).await?;
+
+        let promoted = match &args.images_from {
+            Some(source) => Some(fetch_images(context, source).await?),
+            None => None,
+        };
+        Ok(Self {
+            manifests,
+            context,
+            profiles: &files.profiles,
+            expected_revision: args.if_revision,
+            commit,
+            promoted,
+        })
+    }
+
+    /// Returns the images of the services with `build:`, if `--images-from` supplies them.
+    pub(super) fn promoted_builds(&self) -> Result<Option<BTreeMap<String, String>>, Failure> {
+        let Some(promoted) = &self.promoted else {
+            return Ok(None);
+        };
+
+        let builds = self
+            .manifests
+            .builds(self.profiles)
+            .map_err(|report| diagnostics::refused(self.context, &self.manifests, report))?;
+        Ok(Some(promoted.built(&builds)?))
+    }
+
+    /// Resolves the manifests, and prints notices and violations. Returns the bundle to send and
+    /// the notices.
+    pub(super) fn resolve(
+        &self,
+        strict: bool,
+        built_images: &BTreeMap<String, String>,
+    ) -> Result<(Bundle, Vec<String>), Failure> {
+        let resolved = self
+            .manifests
+            .resolve(self.profiles, strict, Builds::Done(built_images));
+        let mut notices: Vec<String> = resolved.notices.iter().map(ToString::to_string).collect();
+        print_notices(self.context, &notices);
+
+        let Some((mut bundle, spec)) = resolved.bundle.zip(resolved.spec) else {
+            return Err(diagnostics::refused(
+                self.context,
+                &self.manifests,
+                resolved.report,
+            ));
+        };
+        if let Some(revision) = self.expected_revision {
+            bundle.expect_revision(revision);
+        }
+        if let Some(commit) = &self.commit {
+            bundle.set_commit(commit);
+        }
+        if let Some(promoted) = &self.promoted {
+            let of_images = promoted.promote(&spec, &mut bundle)?;
+            print_notices(self.context, &of_images);
+            notices.extend(of_images);
+        }
+
+        Ok((bundle, notices))
+    }
+}
+
+pub(super) fn print_notices(context: &Context, notices: &[String]) {
+    for notice in notices {
+        context.printer.note(&format!("notice: {notice}"));
+    }
+}
+
+async fn fetch_variables(
+    context: &Context,
+    deployment: &str,
+    purpose: BundlePurpose,
+    inputs: &mut ProjectInputs,
+) -> Result<(), Failure> {
+    let list = match env::fetch(context, deployment, true).await {
+        Err(Failure::Error(error))
+            if error.code == ErrorCode::PermissionDenied && purpose == BundlePurpose::Plan =>
+        {
+            let current = find_deployment(context, deployment).await?;
+            inputs.current_compose = Some(current.map(|detail| detail.compose).unwrap_or_default());
+            env::fetch(context, deployment, false).await?
+        }
+        list => list?,
+    };
+
+    if list.variables.is_empty() {
+        let notice = format!("the cluster has no variables for {deployment}; see `jaco env set`");
+        print_notices(context, &[notice]);
+    }
+    inputs.cluster = Some(list.into_values());
+    Ok(())
+}
+
+async fn fetch_images(context: &Context, source: &str) -> Result<RunningImages, Failure> {
+    let client = client(&context.global)?;
+    let request = messages::NameRequest {
+        name: source.to_owned(),
+        consistent: true,
+    };
+    let images = with_retries(|| client.running_images(request.clone())).await?;
+
+    let note = format!(
+        "Using the images of {source} at revision {}",
+        images.revision
+    );
+    context.printer.note(&note);
+    Ok(images)
+}

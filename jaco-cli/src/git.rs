@@ -1,0 +1,60 @@
+//! Finds the commit of a project's files.
+
+use std::path::Path;
+use std::process::Stdio;
+
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::manifest::annotations::SourceCommit;
+use tokio::process::Command;
+
+use crate::program::{self, ProgramFailure};
+
+/// The variable that names the commit where Git or the repository is missing.
+const VARIABLE: &str = "JACO_COMMIT";
+
+/// Returns the ID of the commit, or `None` outside a repository.
+pub(crate) async fn commit_id(project: &Path) -> Result<Option<String>, Error> {
+    let Some(id) = std::env::var(VARIABLE).ok().filter(|id| !id.is_empty()) else {
+        return Ok(git(project, &["rev-parse", "--verify", "HEAD"]).await.ok());
+    };
+
+    if (7..=64).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Ok(Some(id));
+    }
+    let message = format!("{VARIABLE} must be 7 to 64 hexadecimal digits, got {id:?}");
+    Err(Error::new(ErrorCode::ValidationFailed, message).with("field", VARIABLE))
+}
+
+/// Adds the repository and the state of the working tree to the ID of a commit.
+pub(crate) async fn describe(project: &Path, id: String) -> SourceCommit {
+    let changes = git(
+        project,
+        &["status", "--porcelain", "--untracked-files=no", "."],
+    )
+    .await;
+    let is_dirty = !matches!(
+        changes,
+        Err(ProgramFailure::Empty | ProgramFailure::Io(_) | ProgramFailure::Status(_))
+    );
+    let remote = git(project, &["config", "--get", "remote.origin.url"]).await;
+
+    SourceCommit::new(id, is_dirty, remote.ok().as_deref())
+}
+
+async fn git(project: &Path, arguments: &[&str]) -> Result<String, ProgramFailure> {
+    let mut command = Command::new("git");
+
+    // Committed files can look like a bare repository, whose settings could name programs to run.
+    command
+        .args([
+            "-c",
+            "safe.bareRepository=explicit",
+            "-c",
+            "core.fsmonitor=",
+        ])
+        .arg("--no-optional-locks")
+        .args(arguments)
+        .current_dir(project)
+        .stderr(Stdio::null());
+    program::output(&mut command).await
+}

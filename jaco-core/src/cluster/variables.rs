@@ -1,0 +1,133 @@
+//! The variables of a deployment (`jaco env`).
+//!
+//! They are one JSON blob, recorded among the cluster's files under a key that no secret can have.
+//! A write names the blob that it replaces, so concurrent changes never undo each other: if two
+//! callers both start from `{A}`, `{A, B}` is committed, `{A, C}` is rejected, and its daemon tries
+//! again with `{A, B, C}`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::files::{ClusterFiles, FileVersion};
+use crate::error::{Error, ErrorCode};
+use crate::id::{DeploymentName, is_dns_label};
+use crate::manifest::variable_sources::MAX_VARIABLES;
+
+const PREFIX: &str = "variables/";
+/// Maximum size of the variables of one deployment as JSON, in bytes.
+const MAX_BYTES: usize = 256 << 10;
+const MAX_NAME: usize = 128;
+const MAX_DEPLOYMENT_NAME: usize = 40;
+/// Maximum number of mistakes in one error.
+const MAX_MISTAKES: usize = 20;
+
+/// The blob of a deployment without variables. Writing it removes the record.
+pub(super) const EMPTY: &[u8] = b"{}";
+/// The `field` of the error for a write whose basis is outdated.
+pub(crate) const CONFLICT: &str = "variables_version";
+
+/// A change of several variables, which takes effect completely or not at all.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct VariableChange {
+    pub set: BTreeMap<String, String>,
+    pub remove: BTreeSet<String>,
+}
+
+impl VariableChange {
+    /// Creates a change that removes some variables and sets others.
+    pub fn new(set: BTreeMap<String, String>, remove: BTreeSet<String>) -> Self {
+        Self { set, remove }
+    }
+
+    /// Changes `values`, and returns their blob.
+    pub(crate) fn apply_to(&self, values: &mut BTreeMap<String, String>) -> Result<Vec<u8>, Error> {
+        let unknown = self
+            .remove
+            .iter()
+            .filter(|name| !values.contains_key(*name));
+        let mistakes: Vec<String> = unknown
+            .map(|name| format!("variable \"{name:.MAX_NAME$}\" is not set"))
+            .chain(
+                self.set
+                    .iter()
+                    .filter_map(|(name, value)| mistake(name, value)),
+            )
+            .take(MAX_MISTAKES)
+            .collect();
+        if !mistakes.is_empty() {
+            return Err(invalid(mistakes.join("; ")));
+        }
+
+        values.retain(|name, _| !self.remove.contains(name));
+        values.extend(self.set.clone());
+
+        let blob = serde_json::to_vec(values).map_err(Error::internal)?;
+        if values.len() > MAX_VARIABLES || blob.len() > MAX_BYTES {
+            return Err(invalid(format!(
+                "the deployment would have {} variables with {} bytes; the limits are \
+                 {MAX_VARIABLES} variables and {MAX_BYTES} bytes",
+                values.len(),
+                blob.len()
+            )));
+        }
+        Ok(blob)
+    }
+}
+
+fn mistake(name: &str, value: &str) -> Option<String> {
+    let is_valid = (1..=MAX_NAME).contains(&name.len())
+        && !name.starts_with(|first: char| first.is_ascii_digit())
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    if !is_valid {
+        return Some(format!(
+            "variable name \"{name:.MAX_NAME$}\" must be 1 to {MAX_NAME} letters, digits or `_`, \
+             and not start with a digit"
+        ));
+    }
+
+    value
+        .contains('\0')
+        .then(|| format!("the value of {name} contains a NUL byte"))
+}
+
+fn invalid(message: String) -> Error {
+    Error::new(ErrorCode::ValidationFailed, message).with("field", "variables")
+}
+
+/// Returns true if a deployment can have this name. Variables can be set before it exists.
+pub fn is_deployment_name(name: &str) -> bool {
+    is_dns_label(name, MAX_DEPLOYMENT_NAME)
+}
+
+/// Returns true for the name of a `FileSet` that writes variables, and for the key of their record.
+pub fn is_reserved(name: &str) -> bool {
+    name.starts_with(PREFIX)
+}
+
+pub(super) fn key(deployment: &DeploymentName) -> String {
+    format!("{PREFIX}{deployment}")
+}
+
+/// Returns the current blob of a deployment's variables.
+pub(crate) fn stored<'a>(
+    files: &'a ClusterFiles,
+    deployment: &DeploymentName,
+) -> Option<&'a FileVersion> {
+    files.get(&key(deployment))?.newest()
+}
+
+/// Returns the name of the `FileSet` that replaces the variables which are in `files`.
+pub(crate) fn write_name(files: &ClusterFiles, deployment: &DeploymentName) -> String {
+    let basis = stored(files, deployment).map_or("", |version| &version.hash);
+
+    format!("{PREFIX}{deployment}@{basis}")
+}
+
+/// Returns the deployment in a [`write_name`].
+pub(super) fn owner(name: &str) -> Option<DeploymentName> {
+    let (deployment, _) = name.strip_prefix(PREFIX)?.split_once('@')?;
+
+    Some(DeploymentName::new(deployment))
+}

@@ -1,0 +1,209 @@
+//! Merges the file of an environment, such as `jaco.staging.yaml`, over `jaco.yaml`.
+//!
+//! Mappings merge by key and `services` by name. Every other list is replaced, so that staging
+//! never gets production's routes or variables in addition to its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::manifest::findings::Findings;
+use crate::manifest::inputs::Source;
+use crate::manifest::merge::{drop_resets, mapping_with};
+use crate::manifest::paths;
+use crate::manifest::position::FileId;
+use crate::manifest::project_files::ProjectFiles;
+use crate::manifest::yaml::{self, MergeTag, Value, YamlNode};
+
+/// `jaco.yaml` with its overlay, if it has one.
+pub(super) struct MergedJaco {
+    /// `None` if a file is unusable.
+    pub(super) document: Option<YamlNode>,
+    /// Set if there is an overlay.
+    pub(super) base: Option<BaseDeployment>,
+}
+
+/// The deployment that the files describe without the overlay.
+pub(super) struct BaseDeployment {
+    pub(super) name: String,
+    /// Its env files, except those that the overlay also lists and therefore shares on purpose.
+    pub(super) env_files: BTreeSet<String>,
+}
+
+/// Parses `jaco.yaml` and merges its overlay.
+pub(super) fn load(
+    jaco: &Source,
+    file: FileId,
+    files: &dyn ProjectFiles,
+    findings: &Findings,
+) -> MergedJaco {
+    let document = yaml::parse(&jaco.text, file, findings);
+    let Some(source) = files.inputs().and_then(|inputs| inputs.overlay.as_ref()) else {
+        return MergedJaco {
+            document,
+            base: None,
+        };
+    };
+    let overlay = yaml::parse(&source.text, findings.open(&source.name), findings);
+    let Some((document, overlay)) = document.zip(overlay) else {
+        return MergedJaco {
+            document: None,
+            base: None,
+        };
+    };
+
+    let locate = |path| paths::join(paths::parent(&jaco.name), path);
+    let shared: BTreeSet<String> = listed_paths(&overlay).map(locate).collect();
+    let env_files = listed_paths(&document).chain([".env"]).map(locate);
+    let base = BaseDeployment {
+        name: text_of(&document, "deployment")
+            .unwrap_or(&jaco.name)
+            .to_owned(),
+        env_files: env_files.filter(|path| !shared.contains(path)).collect(),
+    };
+    check(&document, &overlay, &base.name, findings);
+
+    let mut merged = mapping_with(document, overlay, |key, lower, upper| match key {
+        "services" => merge_services(lower, upper),
+        _ => merge_values(key, lower, upper),
+    });
+    drop_resets(&mut merged);
+
+    MergedJaco {
+        document: Some(merged),
+        base: Some(base),
+    }
+}
+
+/// Reports what the overlay would share with the deployment `base`.
+fn check(document: &YamlNode, overlay: &YamlNode, base: &str, findings: &Findings) {
+    let file = findings.file_name(overlay.at.file);
+    let inherits = |key| {
+        overlay
+            .get(key)
+            .is_none_or(|node| node.is_null() && node.merge == MergeTag::None)
+    };
+
+    if text_of(overlay, "deployment").is_none_or(|name| name == base) {
+        let at = overlay.get("deployment").unwrap_or(overlay).at;
+        let message = format!("{file} must set `deployment` to a name other than {base:?}");
+        findings.invalid(at, "deployment", message);
+    }
+
+    if inherits("routes") && !document.items("routes").is_empty() {
+        let message = format!(
+            "{file} would take the domains of {base}; give it its own `routes`, or `routes: []`"
+        );
+        findings.invalid(overlay.at, "routes", message);
+    }
+
+    // Each deployment has its own variables in the cluster.
+    let is_shared = |source: &YamlNode| source.as_text() != Some("cluster");
+    if inherits("environment") && sources_of(document).iter().any(is_shared) {
+        let message = format!("{file} sets no `environment`, so it reads the variables of {base}");
+        findings.notice(overlay.at, "environment", message);
+    }
+}
+
+impl BaseDeployment {
+    /// Reports each secret of the first compose file that no variable and no later file changes.
+    /// The documents are not interpolated yet.
+    pub(super) fn report_shared_secrets(
+        &self,
+        documents: &[Option<YamlNode>],
+        findings: &Findings,
+    ) {
+        let mut sections = documents
+            .iter()
+            .flatten()
+            .map(|document| document.section("secrets"));
+        let first = sections.next().unwrap_or_default();
+        let replaced: BTreeSet<&String> = sections.flatten().map(|secret| &secret.key).collect();
+
+        for secret in first
+            .iter()
+            .filter(|secret| !replaced.contains(&secret.key))
+        {
+            let uses_variable = secret.value.get("environment").is_some()
+                || yaml::to_value(&secret.value).to_string().contains('$');
+            if uses_variable {
+                continue;
+            }
+
+            let path = format!("secrets.{}", secret.key);
+            let message = format!(
+                "{path} is also the secret of {}; declare it in the compose file of this \
+                 environment",
+                self.name
+            );
+            findings.notice(secret.key_at, path, message);
+        }
+    }
+}
+
+/// Writes a valid merged document as YAML. Each route and service gets a line, for diffs.
+pub(super) fn to_text(document: &YamlNode) -> String {
+    let mut text = String::new();
+
+    for entry in document
+        .as_mapping()
+        .iter()
+        .flat_map(|mapping| &mapping.entries)
+    {
+        text.extend([&entry.key, ":"]);
+        let items = entry.value.as_sequence().unwrap_or_default();
+        if items.is_empty() {
+            text.push(' ');
+            yaml::write_json(&entry.value, &mut text);
+        }
+        for item in items {
+            text.push_str("\n  - ");
+            yaml::write_json(item, &mut text);
+        }
+        text.push('\n');
+    }
+
+    text
+}
+
+fn merge_values(_: &str, lower: YamlNode, upper: YamlNode) -> YamlNode {
+    mapping_with(lower, upper, merge_values)
+}
+
+fn merge_services(lower: YamlNode, upper: YamlNode) -> YamlNode {
+    let lists = lower.as_sequence().zip(upper.as_sequence());
+    let Some((inherited, own)) = lists.filter(|_| upper.merge == MergeTag::None) else {
+        return mapping_with(lower, upper, merge_values);
+    };
+
+    let names = inherited.iter().map(|service| text_of(service, "name"));
+    let mut positions: BTreeMap<Option<&str>, usize> = names.zip(0..).collect();
+    let mut services = inherited.to_vec();
+
+    // A name that the overlay repeats is appended, so that decoding reports it.
+    for service in own {
+        match positions.remove(&text_of(service, "name")) {
+            Some(index) => {
+                services[index] =
+                    mapping_with(inherited[index].clone(), service.clone(), merge_values);
+            }
+            None => services.push(service.clone()),
+        }
+    }
+
+    YamlNode::new(Value::Sequence(services), upper.at)
+}
+
+fn text_of<'a>(node: &'a YamlNode, key: &str) -> Option<&'a str> {
+    node.get(key)?.as_text()
+}
+
+fn sources_of(document: &YamlNode) -> &[YamlNode] {
+    let sources = document.get("environment").filter(|node| !node.is_empty());
+
+    sources.map_or(&[], |node| {
+        node.as_sequence().unwrap_or(std::slice::from_ref(node))
+    })
+}
+
+fn listed_paths(document: &YamlNode) -> impl Iterator<Item = &str> {
+    sources_of(document).iter().filter_map(YamlNode::as_text)
+}

@@ -1,0 +1,58 @@
+//! Looks up the values that the client has collected from the cluster and from commands.
+
+use crate::manifest::dotenv::Variables;
+use crate::manifest::findings::Findings;
+use crate::manifest::inputs::{ProjectInputs, ValueCommand};
+use crate::manifest::size::Size;
+use crate::manifest::variable_sources::parse_variables;
+use crate::manifest::yaml::At;
+
+/// A key that needs such a value. Each lookup reports why it returns `None`.
+pub(super) struct SuppliedKey<'a> {
+    pub(super) inputs: Option<&'a ProjectInputs>,
+    pub(super) findings: &'a Findings,
+    pub(super) at: At,
+    pub(super) path: &'a str,
+}
+
+impl SuppliedKey<'_> {
+    pub(super) fn cluster_variables(&self) -> Option<Variables> {
+        let Some(values) = self.inputs.and_then(|inputs| inputs.cluster.clone()) else {
+            self.report_missing("the cluster was not contacted");
+            return None;
+        };
+
+        Some(values.into_iter().collect())
+    }
+
+    pub(super) fn output(&self, command: &ValueCommand) -> Option<&str> {
+        let Some(output) = self.inputs.and_then(|inputs| inputs.outputs.get(command)) else {
+            self.report_missing(&format!("`{command}` was not run"));
+            return None;
+        };
+
+        self.findings
+            .charge_budget(Size::bytes(output.len()), self.at)?;
+        Some(output)
+    }
+
+    pub(super) fn printed_variables(&self, command: &ValueCommand) -> Option<Variables> {
+        let parsed = parse_variables(self.output(command)?);
+        if let Err(error) = &parsed {
+            let message = format!("output of `{command}`: {error}");
+            self.findings.invalid(self.at, self.path, message);
+        }
+
+        parsed.ok()
+    }
+
+    fn report_missing(&self, reason: &str) {
+        if self.inputs.is_some_and(|inputs| inputs.is_offline) {
+            let message = format!("{reason}, so values that may depend on it are not checked");
+            self.findings.notice(self.at, self.path, message);
+        } else {
+            let message = format!("{reason}; deploy these files with `jaco apply`");
+            self.findings.invalid(self.at, self.path, message);
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! The view of a deployment's variables.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::ClusterState;
+use crate::id::DeploymentName;
+use crate::manifest::placeholders::placeholder;
+
+/// The output of `jaco env`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct VariableList {
+    pub deployment: DeploymentName,
+    /// False before the first apply, and after `jaco delete`.
+    pub deployed: bool,
+    pub variables: Vec<VariableRow>,
+}
+
+/// A variable of a deployment.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct VariableRow {
+    pub name: String,
+    /// Set if secrets were requested. An empty value is always shown, since `${NAME:-default}`
+    /// depends on it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+}
+
+/// Omits the value, which may be a secret.
+impl fmt::Debug for VariableRow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+impl VariableList {
+    pub(crate) fn new(
+        state: &ClusterState,
+        deployment: &DeploymentName,
+        values: BTreeMap<String, String>,
+        show_secrets: bool,
+    ) -> Self {
+        let rows = values.into_iter().map(|(name, value)| VariableRow {
+            name,
+            value: (show_secrets || value.is_empty()).then_some(value),
+        });
+
+        Self {
+            deployment: deployment.clone(),
+            deployed: state.deployments.contains_key(deployment),
+            variables: rows.collect(),
+        }
+    }
+
+    /// Returns the values to interpolate, with a placeholder for each hidden value.
+    pub fn into_values(self) -> BTreeMap<String, String> {
+        let values = self.variables.into_iter().map(|row| {
+            let value = row.value.unwrap_or_else(|| placeholder(&row.name));
+            (row.name, value)
+        });
+
+        values.collect()
+    }
+}

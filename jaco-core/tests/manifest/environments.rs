@@ -1,0 +1,237 @@
+//! Overlays of environments, and values from the cluster and from commands.
+
+use std::collections::BTreeMap;
+
+use jaco_core::manifest::annotations::SourceCommit;
+use jaco_core::manifest::resolve::required_inputs;
+use jaco_core::manifest::{Source, redacted};
+
+use crate::support::{JACO, Project, TWO_SERVICES, lines, service};
+
+const PRODUCTION: &str = "\
+deployment: shop
+environment: .env
+routes: [{domain: shop.test, service: web, port: 80}]
+services: [{name: web, replicas: 3, placement: hosts, hosts: [a, b, c]}, {name: db, replicas: 2}]
+";
+const WITH_SOURCES: &str =
+    "deployment: shop\nenvironment: [.env, cluster, {command: [vault, get]}]";
+
+fn source(name: &str, text: &str) -> Source {
+    Source {
+        name: name.to_owned(),
+        text: text.to_owned(),
+    }
+}
+
+fn staging(overlay: &str) -> Project {
+    let mut project = Project::default()
+        .file(".env", "A=live")
+        .file(".env.staging", "A=test");
+    project.inputs.overlay = Some(source("jaco.staging.yaml", overlay));
+    project
+}
+
+/// Returns a project for [`WITH_SOURCES`] in which `vault get` has printed `output`.
+fn printing(output: &str) -> Project {
+    let mut project = Project::default().file(".env", "A=file\nB=file\nC=file");
+    let mut required = required_inputs(&source("jaco.yaml", WITH_SOURCES), &project).unwrap();
+
+    project.inputs.cluster = Some(
+        ["B", "C"]
+            .map(|name| (name.to_owned(), "stored".to_owned()))
+            .into(),
+    );
+    project
+        .inputs
+        .outputs
+        .insert(required.commands.remove(0), output.to_owned());
+    project
+}
+
+fn notices(project: &Project, jaco: &str, compose: &str) -> String {
+    let resolved = project.resolve(jaco, compose);
+    assert_eq!(lines(&resolved.report), "");
+
+    resolved.notices.iter().map(ToString::to_string).collect()
+}
+
+#[test]
+fn overlay_replaces_lists_and_merges_services_by_name() {
+    let project = staging(
+        "deployment: test\nroutes: [{domain: test.test, service: web, port: 80}]\n\
+         services: [{name: web, replicas: 1, hosts: [d]}]",
+    );
+    let merged = "deployment: test\nroutes: [{domain: test.test, service: web, port: 80}]\n\
+         services: [{name: web, replicas: 1, placement: hosts, hosts: [d]}, \
+         {name: db, replicas: 2}]";
+
+    assert_eq!(
+        project.spec(PRODUCTION, TWO_SERVICES),
+        Project::default().spec(merged, TWO_SERVICES)
+    );
+}
+
+#[test]
+fn overlay_needs_its_own_name_and_routes() {
+    let report = staging("deployment: shop\nacmee: off").refused(PRODUCTION, TWO_SERVICES);
+
+    for part in [
+        "jaco.staging.yaml:1:13",
+        "other than \"shop\"",
+        "its own `routes`",
+        "jaco.staging.yaml:2:1",
+    ] {
+        assert!(report.contains(part), "{report}");
+    }
+    for overlay in ["", "[]", "deployment: !reset other"] {
+        assert_ne!(
+            staging(overlay).refused(JACO, TWO_SERVICES),
+            "",
+            "{overlay}"
+        );
+    }
+}
+
+#[test]
+fn values_of_production_in_staging_are_reported() {
+    let jaco = "deployment: shop\nenvironment: .env";
+    let env_file = service("env_file: .env");
+    let secret = service("secrets: [key]") + "secrets: {key: {external: true}}";
+    let own = staging("deployment: test\nenvironment: .env.staging");
+    let shared = staging("deployment: test\nenvironment: [.env]");
+
+    assert!(
+        notices(&staging("deployment: test"), jaco, TWO_SERVICES).contains("variables of shop")
+    );
+    assert!(notices(&own, jaco, &env_file).contains(".env has the variables of shop"));
+    assert!(notices(&own, jaco, &secret).contains("also the secret of shop"));
+    assert_eq!(notices(&own, jaco, TWO_SERVICES), "");
+    assert_eq!(notices(&shared, jaco, &env_file), "");
+}
+
+#[test]
+fn copy_of_jaco_yaml_that_reads_dot_env_is_reported() {
+    let project = Project::default()
+        .file(".env", "A=live")
+        .file("other", "A=test");
+    let found = notices(
+        &project,
+        "deployment: test\nenvironment: other",
+        &service("env_file: .env"),
+    );
+
+    assert!(found.contains("A in .env differs"), "{found}");
+}
+
+#[test]
+fn later_sources_win() {
+    for output in ["C='a$b'", r#"{"C": "a$b", "D": 1}"#] {
+        let web = printing(output).web(WITH_SOURCES, &service("command: $A $B $C"));
+        assert_eq!(web.container.command.unwrap(), ["file", "stored", "a$b"]);
+    }
+}
+
+#[test]
+fn bad_output_is_reported_without_its_values() {
+    for output in [
+        "hunter2",
+        "{}",
+        r#"{"A": ["hunter2"]}"#,
+        r#"{"A": hunter2}"#,
+        "A='hunter2",
+    ] {
+        let report = printing(output).refused(WITH_SOURCES, TWO_SERVICES);
+        assert!(
+            report.contains("environment[2]: output of `vault get`"),
+            "{report}"
+        );
+        assert!(!report.contains("hunter2"), "{report}");
+    }
+}
+
+#[test]
+fn all_bad_sources_are_reported_once() {
+    let jaco = "deployment: shop\nenvironment: [{command: []}, {command: a, shell: b}, [c]]";
+    let report = required_inputs(&source("jaco.yaml", jaco), &Project::default()).unwrap_err();
+
+    assert_eq!(report.violations.len(), 3, "{}", lines(&report));
+}
+
+#[test]
+fn missing_inputs_never_give_a_bundle() {
+    let compose = service("ports: ['${PORT:?}:80']\ndeploy: {replicas: $COUNT}");
+    let mut project = Project::default().file(".env", "");
+    assert!(
+        project
+            .refused(WITH_SOURCES, &compose)
+            .contains("`vault get` was not run")
+    );
+
+    project.inputs.is_offline = true;
+    assert!(notices(&project, WITH_SOURCES, &compose).contains("not checked"));
+    assert!(project.resolve(WITH_SOURCES, &compose).bundle.is_none());
+}
+
+#[test]
+fn secret_gets_the_output_and_the_daemon_no_command() {
+    let compose = service("secrets: [key]")
+        + "secrets: {key: {x-command: vault get}, unused: {x-command: [vault, other]}}";
+    let project = printing("hunter2");
+
+    let spec = project.spec(JACO, &compose);
+    assert_eq!(
+        spec.contents.values().next().unwrap().bytes().unwrap(),
+        b"hunter2"
+    );
+    assert!(
+        !project
+            .resolve(JACO, &compose)
+            .bundle
+            .unwrap()
+            .compose
+            .contains("vault")
+    );
+}
+
+#[test]
+fn values_are_redacted_outside_the_environment() {
+    let compose = service("command: [serve, '--password=$C', '--key=$B']");
+    let bundle = printing("C=hunter2")
+        .resolve(WITH_SOURCES, &compose)
+        .bundle
+        .unwrap();
+
+    let shown = redacted(&bundle, &BTreeMap::new()).to_string();
+    assert!(
+        shown.contains(r#"["serve","[redacted]","[redacted]"]"#),
+        "{shown}"
+    );
+}
+
+#[test]
+fn commit_changes_only_services_that_name_it() {
+    let mut project = Project::default();
+    project.inputs.commit = Some("0123abc".to_owned());
+
+    assert_eq!(
+        project.spec(JACO, TWO_SERVICES),
+        Project::default().spec(JACO, TWO_SERVICES)
+    );
+    let web = project.web(JACO, &service("command: ${JACO_COMMIT}"));
+    assert_eq!(web.container.command.unwrap(), ["0123abc"]);
+}
+
+#[test]
+fn repository_is_recorded_without_credentials() {
+    for (remote, recorded) in [
+        (
+            "https://ci:p@ss@git.test/shop?token=1",
+            "https://git.test/shop",
+        ),
+        ("git@git.test:shop", "git.test:shop"),
+    ] {
+        let commit = SourceCommit::new(String::new(), false, Some(remote));
+        assert_eq!(commit.repository.unwrap(), recorded);
+    }
+}
