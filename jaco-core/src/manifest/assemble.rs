@@ -60,6 +60,13 @@ pub(crate) fn assemble(
     }
     let replicas = replicas_at(&jaco, &compose);
     let updates = updates_at(&compose);
+    let mut services = document.as_ref()?.section("services").iter();
+    let has_unknown_mounts = services.any(|service| {
+        service
+            .value
+            .get("volumes")
+            .is_some_and(YamlNode::has_unknown)
+    });
     let start = document?.at;
     let volumes = std::mem::take(&mut jaco.volumes);
     let sharing = volume_sharing(&jaco);
@@ -68,8 +75,10 @@ pub(crate) fn assemble(
     })?;
     spec.policies = volumes.policies(&spec);
     volumes.store_timeouts(&mut spec);
-    validate::volumes::check(&volumes, &spec, findings);
-    validate::volumes::check_sharing(&sharing, &spec, findings);
+    if !has_unknown_mounts {
+        validate::volumes::check(&volumes, &spec, findings);
+        validate::volumes::check_sharing(&sharing, &spec, findings);
+    }
     if findings.has_violations() {
         return None;
     }

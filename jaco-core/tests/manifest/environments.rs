@@ -174,6 +174,20 @@ fn missing_inputs_never_give_a_bundle() {
 }
 
 #[test]
+fn unknown_values_cause_no_follow_up_errors() {
+    let jaco = "deployment: shop\nenvironment: [cluster]\nvolumes: {data: {standby: 5m}}";
+    let keys = "volumes: ['data:$A', {type: bind, source: $B, target: /b}]\n\
+                healthcheck: {test: [$C, check]}";
+    let mut project = Project::default();
+    project.inputs.is_offline = true;
+
+    assert_eq!(
+        project.refused(jaco, &(service(keys) + "volumes: {data: {}}")),
+        ""
+    );
+}
+
+#[test]
 fn secret_gets_the_output_and_the_daemon_no_command() {
     let compose = service("secrets: [key]")
         + "secrets: {key: {x-command: vault get}, unused: {x-command: [vault, other]}}";

@@ -40,6 +40,7 @@ fn test(view: View<'_>) -> Option<Vec<String>> {
     let words = list(string)(view)?;
     match words.first().map(String::as_str) {
         Some("NONE" | "CMD" | "CMD-SHELL") => Some(words),
+        _ if view.node.has_unknown() => None,
         _ => view.invalid(format!(
             "{} must begin with CMD, CMD-SHELL or NONE",
             view.name()

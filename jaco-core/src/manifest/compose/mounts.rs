@@ -119,6 +119,9 @@ impl MountContext<'_> {
         let tmpfs = fields.take("tmpfs", tmpfs_options);
         fields.close_section(&nested_keys::MOUNT);
         let (kind, target) = (kind?, target?);
+        if view.node.has_unknown() {
+            return None;
+        }
         if kind != MountKind::Tmpfs {
             return self.mount(view, kind, source.as_deref(), &target, options);
         }

@@ -126,6 +126,19 @@ impl YamlNode {
         matches!(self.value, Value::Unknown)
     }
 
+    /// Returns true if this node or any node below it is unknown.
+    pub(crate) fn has_unknown(&self) -> bool {
+        match &self.value {
+            Value::Unknown => true,
+            Value::Scalar(_) => false,
+            Value::Sequence(items) => items.iter().any(Self::has_unknown),
+            Value::Mapping(mapping) => mapping
+                .entries
+                .iter()
+                .any(|entry| entry.value.has_unknown()),
+        }
+    }
+
     pub(crate) fn as_mapping(&self) -> Option<&Mapping> {
         match &self.value {
             Value::Mapping(mapping) => Some(mapping),
