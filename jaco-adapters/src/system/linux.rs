@@ -1,6 +1,7 @@
 //! Linux-specific access to a node's users, disks and process limits.
 
 use std::fs::DirBuilder;
+use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::Path;
 
@@ -130,8 +131,11 @@ const MIN_FREE_BYTES: u64 = 16 << 20;
 /// Fails if the disk is too full or not writable.
 pub fn require_room(directory: &Path, more: u64) -> std::io::Result<()> {
     let probe = directory.join("probe");
-    let written =
-        std::fs::write(&probe, [0; 4096]).and_then(|()| std::fs::File::open(&probe)?.sync_all());
+    // A concurrent check can remove the file, so it is opened only once.
+    let written = std::fs::File::create(&probe).and_then(|mut file| {
+        file.write_all(&[0; 4096])?;
+        file.sync_all()
+    });
     let _ = std::fs::remove_file(&probe);
     written?;
     let disk = nix::sys::statvfs::statvfs(directory)?;

@@ -94,6 +94,8 @@ node-1$ printf 'deployment: test\nroutes: []\nenvironment: [cluster]\n' > jaco.s
 node-1$ echo 'services: {web: {environment: [WORD], secrets: [key]}}' > compose.staging.yaml
 node-1$ echo 'secrets: {key: {x-command: echo printed}}' >> compose.staging.yaml
 node-1$ sed -i '/ports:/d' compose.yaml; echo 'ENV VERSION=staged' >> app/Dockerfile
+node-1$ seq 12 | xargs -P 12 -I % jaco env set other V%=1
+node-1$ test "$(jaco env list other | grep -c redacted)" = 12
 node-1$ echo hunter2 | jaco env set WORD --env staging
   Set WORD for test
 node-1$ JACO_COMMIT=0123abc jaco deploy --env staging --allow-commands --if-revision 0
