@@ -14,6 +14,7 @@ pub(crate) mod deploy;
 #[cfg(target_os = "linux")]
 pub(crate) mod dial_stdio;
 pub(crate) mod doctor;
+pub(crate) mod env;
 pub(crate) mod exec;
 pub(crate) mod explain;
 pub(crate) mod file;
@@ -24,6 +25,7 @@ pub(crate) mod history;
 mod hook_output;
 pub(crate) mod image;
 pub(crate) mod init;
+mod inputs;
 pub(crate) mod logs;
 pub(crate) mod maintenance;
 #[cfg(target_os = "linux")]
@@ -35,6 +37,7 @@ pub(crate) mod notify;
 #[cfg(target_os = "linux")]
 pub(crate) mod offline;
 pub(crate) mod plan;
+mod plan_markdown;
 pub(crate) mod registry;
 pub(crate) mod revisions;
 pub(crate) mod rollout;
@@ -48,6 +51,7 @@ pub(crate) mod token;
 pub(crate) mod top;
 pub(crate) mod up;
 pub(crate) mod validate;
+mod value_commands;
 pub(crate) mod volume;
 mod volume_copies;
 mod volume_store;

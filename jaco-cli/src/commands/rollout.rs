@@ -20,7 +20,7 @@ const TIMEOUT: u64 = 600;
 pub(crate) async fn run(context: &Context, command: RolloutCommand) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let request = |deployment| {
-        deployment_or_local(deployment).map(|name| messages::NameRequest {
+        deployment_or_local(context, deployment).map(|name| messages::NameRequest {
             name,
             consistent: context.global.consistent,
         })
@@ -56,7 +56,7 @@ pub(crate) async fn run(context: &Context, command: RolloutCommand) -> Result<()
 }
 
 pub(crate) async fn rollback_data(context: &Context, args: RollbackArgs) -> Result<(), Failure> {
-    let deployment = deployment_or_local(args.deployment)?;
+    let deployment = deployment_or_local(context, args.deployment)?;
     let client = client(&context.global)?;
     let query = messages::NameRequest {
         name: deployment.clone(),

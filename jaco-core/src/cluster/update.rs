@@ -24,7 +24,7 @@ use crate::manifest::spec::{FailureAction, ServiceSpec};
 use crate::time::Timestamp;
 
 /// The key in `Bundle::variables` that holds the record, since the shape of a revision is fixed.
-pub(crate) const UPDATE_KEY: &str = "jaco.update";
+const UPDATE_KEY: &str = "jaco=update";
 
 /// The stages of one revision. Most revisions have none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

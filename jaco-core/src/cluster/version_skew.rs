@@ -8,11 +8,12 @@ use super::command::Command;
 use super::format::FORMAT_2_SINCE;
 use super::state::ClusterState;
 use super::update_action::UpdateAction;
+use super::variables;
 use super::voter_label::VOTER_LABEL;
 use crate::access::{Author, entry};
 use crate::error::{Error, ErrorCode};
 use crate::id::is_address;
-use crate::manifest::spec::{DeploymentSpec, ServiceKind};
+use crate::manifest::spec::{DeploymentSpec, ServiceKind, ServiceSpec};
 use crate::release::Version;
 
 /// Checks that no member, up or down, is older than the version that a command needs.
@@ -31,7 +32,7 @@ pub(crate) fn check_members(state: &ClusterState, command: &Command) -> Result<(
     });
     let older: Vec<String> = older.collect();
     if older.is_empty() {
-        return Ok(());
+        return check_format(state, command);
     }
 
     let message = format!(
@@ -43,10 +44,49 @@ pub(crate) fn check_members(state: &ClusterState, command: &Command) -> Result<(
         .with("required_version", needed))
 }
 
+/// Rejects a command that works only in format 2 while the version of a member is unknown.
+fn check_format(state: &ClusterState, command: &Command) -> Result<(), Error> {
+    let Some(feature) = format_2_feature(command).filter(|_| !state.supports_format_2()) else {
+        return Ok(());
+    };
+
+    let message = format!(
+        "{feature} needs JACO {FORMAT_2_SINCE} on every node, but a node has not reported its \
+         version yet; see `jaco node list`"
+    );
+    Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "version"))
+}
+
+fn format_2_feature(command: &Command) -> Option<&'static str> {
+    match command.plain() {
+        Command::Apply { bundle, .. } if bundle.has_expected_revision() => Some("`--if-revision`"),
+        Command::FileSet { name, .. } if variables::is_reserved(name) => Some("`jaco env`"),
+        Command::Apply { spec, .. } => spec.services.values().find_map(stage_key),
+        _ => UpdateAction::of(command).map(|_| "this command"),
+    }
+}
+
+/// Returns the first key that adds a stage to the updates of a service.
+fn stage_key(service: &ServiceSpec) -> Option<&'static str> {
+    let extras = service.extras();
+    let keys = [
+        ("`pre_start`", !extras.pre_start.is_empty()),
+        ("`verify`", !extras.verify.is_empty()),
+        ("`rollout.canary`", extras.rollout.canary.is_some()),
+        ("`backup.on_update`", extras.backup_on_update),
+    ];
+
+    keys.into_iter()
+        .find_map(|(key, is_set)| is_set.then_some(key))
+}
+
 /// Returns the feature of a command that earlier versions lack, and the first version that has it.
 fn required_version(state: &ClusterState, command: &Command) -> Option<(&'static str, Version)> {
+    if let Some(feature) = format_2_feature(command) {
+        return Some((feature, FORMAT_2_SINCE));
+    }
+
     let feature = match command.plain() {
-        _ if UpdateAction::of(command).is_some() => "this command",
         Command::Apply { spec, .. } => newer_key(spec)?,
         Command::TokenIssue { rights, .. } => rights.domains().next().map(|_| "`--domain`")?,
         Command::Restart {
@@ -67,18 +107,12 @@ fn required_version(state: &ClusterState, command: &Command) -> Option<(&'static
 fn newer_key(spec: &DeploymentSpec) -> Option<&'static str> {
     let of_services = spec.services.values().filter_map(|service| {
         let extras = service.extras();
-        let keys = [
-            ("`group`", extras.group.is_some()),
-            ("`volumes: shared`", extras.shares_volumes),
-            ("`backup.timeout`", !extras.backup_timeouts.is_empty()),
-            ("`pre_start`", !extras.pre_start.is_empty()),
-            ("`verify`", !extras.verify.is_empty()),
-            ("`rollout.canary`", extras.rollout.canary.is_some()),
-            ("`backup.on_update`", extras.backup_on_update),
-        ];
+        let group = extras.group.map(|_| "`group`");
+        let timeout = (!extras.backup_timeouts.is_empty()).then_some("`backup.timeout`");
 
-        keys.into_iter()
-            .find_map(|(key, is_set)| is_set.then_some(key))
+        group
+            .or(extras.shares_volumes.then_some("`volumes: shared`"))
+            .or(timeout)
     });
     let of_routes = spec.routes.iter().filter_map(|route| {
         let address = is_address(route.domain.as_str()).then_some("a route for an IP address");

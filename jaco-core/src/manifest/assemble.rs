@@ -60,6 +60,13 @@ pub(crate) fn assemble(
     }
     let replicas = replicas_at(&jaco, &compose);
     let updates = updates_at(&compose);
+    let mut services = document.as_ref()?.section("services").iter();
+    let has_unknown_mounts = services.any(|service| {
+        service
+            .value
+            .get("volumes")
+            .is_some_and(YamlNode::has_unknown)
+    });
     let start = document?.at;
     let volumes = std::mem::take(&mut jaco.volumes);
     let sharing = volume_sharing(&jaco);
@@ -71,8 +78,10 @@ pub(crate) fn assemble(
     volumes.store_timeouts(&mut spec);
     volumes.store_on_update(&mut spec);
     validate::updates::check(&update_keys, &spec, findings);
-    validate::volumes::check(&volumes, &spec, findings);
-    validate::volumes::check_sharing(&sharing, &spec, findings);
+    if !has_unknown_mounts {
+        validate::volumes::check(&volumes, &spec, findings);
+        validate::volumes::check_sharing(&sharing, &spec, findings);
+    }
     if findings.has_violations() {
         return None;
     }

@@ -7,7 +7,6 @@ use serde_json::Value;
 
 use super::changes::{Change, ChangeAction, changes};
 use crate::cluster::deployment::{Deployment, Revision};
-use crate::cluster::update::UPDATE_KEY;
 use crate::error::{Error, ErrorCode};
 use crate::id::DeploymentName;
 use crate::manifest::{Bundle, redacted, unredacted};
@@ -183,10 +182,11 @@ fn hashes_by_path(bundle: &Bundle) -> BTreeMap<String, &str> {
             (path, file.content.as_str())
         })
     });
+    // The other entries are annotations.
     let variables = bundle
         .variables
         .iter()
-        .filter(|(name, _)| *name != UPDATE_KEY);
+        .filter(|(_, hash)| bundle.contents.contains_key(*hash));
     let variables = variables.map(|(name, hash)| (format!("${name}"), hash.as_str()));
     files.chain(variables).collect()
 }

@@ -14,7 +14,7 @@ mod ports;
 mod pre_start;
 mod tmpfs;
 mod tuning;
-mod words;
+pub(super) mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 
