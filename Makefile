@@ -182,9 +182,9 @@ test-benches: deps ## Run each benchmark briefly
 	@packaging/install-deps.sh bench parity
 	@$(CARGO) build -p jaco-bin -p jaco-benches --bins
 	@$(CARGO) bench -p jaco-core --bench core -- --test
-	@for bench in apply backup dns failover ingress mesh scale; do \
+	@for bench in apply backup dns failover ingress mesh push scale; do \
 		JACO_BENCH_ROUNDS=1 JACO_BENCH_SECONDS=1 JACO_BENCH_REPLICAS=10 JACO_BENCH_GIGABYTES=1 \
-			JACO_BIN_DIR=$(CURDIR)/$(BIN) $(BIN)/jaco-bench $$bench; \
+			JACO_BENCH_MEGABYTES=10 JACO_BIN_DIR=$(CURDIR)/$(BIN) $(BIN)/jaco-bench $$bench; \
 	done
 
 .PHONY: test-times
@@ -265,6 +265,10 @@ bench-apply: deps release ## Time from apply to running containers, compared wit
 .PHONY: bench-rollout
 bench-rollout: deps release ## A rolling update of three replicas, compared with Docker Swarm
 	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) rollout
+
+.PHONY: bench-push
+bench-push: deps release ## One changed layer of a 600 MB image to three nodes, compared with a registry
+	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) push
 
 .PHONY: bench-backup
 bench-backup: deps release ## Backups and restores, compared with restic (needs 35 GB of disk)

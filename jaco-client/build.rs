@@ -14,9 +14,10 @@ macro_rules! calls {
         reads { $($reads:tt)* }
         streams { $($streams:tt)* }
         uploads { $($uploads:tt)* }
+        exchanges { $($exchanges:tt)* }
         $($others:tt)*
     ) => {
-        calls! { $($documents)* $($reads)* $($streams)* $($uploads)* }
+        calls! { $($documents)* $($reads)* $($streams)* $($uploads)* $($exchanges)* }
     };
     ($(
         $(#[$doc:meta])*

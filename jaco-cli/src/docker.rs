@@ -1,13 +1,15 @@
 //! Runs the local `docker` CLI to build images and export them to registries and nodes.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::process::{Command, Stdio};
 
+use jaco_client::saved_image::{SavedImage, temporary_file};
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::images::push::PushedImage;
+use jaco_core::images::building::{BuildOptions, NO_ATTESTATIONS};
+use jaco_core::images::layers::{ImageOffer, LayeredImage};
 use jaco_core::manifest::Build;
 use jaco_core::ports::container_runtime::Archive;
+use serde_json::Value;
 
 use crate::{Failure, archive};
 
@@ -15,39 +17,12 @@ use crate::{Failure, archive};
 pub(crate) fn build(build: &Build, name: &str) -> Result<(), Failure> {
     let mut docker = Command::new("docker");
     docker.args(["build", "--tag", name]);
-    // Attestations contain the build time. With the containerd image store, every build would then
-    // get a new image ID and trigger a rollout.
-    docker.env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
+    docker.env(NO_ATTESTATIONS, "1");
+    docker.args(BuildOptions::new(build, |_| None).flags());
 
-    for (key, value) in &build.args {
-        // Without a value, the builder reads the variable from its environment.
-        let argument = if value.is_empty() {
-            key.clone()
-        } else {
-            format!("{key}={value}")
-        };
-        docker.args(["--build-arg", &argument]);
-    }
-    for (key, value) in &build.labels {
-        docker.args(["--label", &format!("{key}={value}")]);
-    }
-
-    let single = |flag, value: &Option<String>| value.clone().map(|value| (flag, value));
-    let cache = build
-        .cache_from
-        .iter()
-        .map(|image| ("--cache-from", image.clone()));
-    let hosts = build
-        .extra_hosts
-        .iter()
-        .map(|host| ("--add-host", host.clone()));
-    let target = single("--target", &build.target);
-    let network = single("--network", &build.network);
-    for (flag, value) in cache.chain(hosts).chain(target).chain(network) {
-        docker.args([flag, &value]);
-    }
-    for (flag, is_set) in [("--pull", build.pull), ("--no-cache", build.no_cache)] {
-        docker.args(is_set.then_some(flag));
+    // The builder reads these from its environment, which keeps them out of the process list.
+    for (key, _) in build.args.iter().filter(|(_, value)| value.is_empty()) {
+        docker.args(["--build-arg", key]);
     }
 
     if build.dockerfile_inline.is_some() {
@@ -80,28 +55,51 @@ pub(crate) fn publish(name: &str) -> Result<(), Failure> {
     run(docker, None)
 }
 
-/// Returns the ID and architecture of a local image.
-pub(crate) fn inspect(name: &str) -> Result<PushedImage, Failure> {
-    let format = "{{.Id}} {{.Architecture}}";
+/// Describes a local image.
+pub(crate) fn inspect(name: &str) -> Result<LayeredImage, Failure> {
     let mut docker = Command::new("docker");
-    docker.args(["image", "inspect", "--format", format, "--", name]);
+    docker.args(["image", "inspect", "--", name]);
     let output = docker.output().map_err(|error| missing(&error))?;
 
-    let text = String::from_utf8_lossy(&output.stdout);
-    match text.trim().split_once(' ') {
-        Some((id, arch)) if output.status.success() => Ok(PushedImage {
-            name: name.to_owned(),
-            id: id.to_owned(),
-            arch: arch.to_owned(),
-            to: BTreeSet::new(),
-        }),
-        _ => {
-            let why = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            Err(failed(format!(
-                "no image \"{name}\" on this machine: {why}"
-            )))
-        }
+    let images: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    let image = &images[0];
+    let Some(id) = image["Id"].as_str() else {
+        let why = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        return Err(failed(format!(
+            "no image \"{name}\" on this machine: {why}"
+        )));
+    };
+
+    let list = |value: &Value| serde_json::from_value(value.clone()).unwrap_or_default();
+    Ok(LayeredImage {
+        id: id.to_owned(),
+        tags: list(&image["RepoTags"]),
+        arch: image["Architecture"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned(),
+        diff_ids: list(&image["RootFS"]["Layers"]),
+    })
+}
+
+/// Exports an image to a temporary file, from which single layers can be read.
+pub(crate) async fn save_layers(offer: &ImageOffer) -> Result<SavedImage, Failure> {
+    // Without a tag, Docker would save every image of the repository.
+    let name = offer.tag();
+    let unusable = |error| failed(format!("cannot export {name}: {error}"));
+    let file = temporary_file().map_err(unusable)?;
+
+    let mut docker = tokio::process::Command::new("docker");
+    docker
+        .args(["save", &name])
+        .stdout(file.try_clone().map_err(unusable)?);
+    let status = docker.status().await.map_err(|error| missing(&error))?;
+    if !status.success() {
+        let message = "`docker save` failed: see above; if the disk is full, set TMPDIR";
+        return Err(failed(message.to_owned()));
     }
+
+    SavedImage::open(file, &offer.image.diff_ids).map_err(unusable)
 }
 
 /// Exports an image as an archive.
@@ -150,7 +148,9 @@ fn run(mut docker: Command, input: Option<&str>) -> Result<(), Failure> {
 }
 
 fn missing(error: &io::Error) -> Failure {
-    failed(format!("cannot run `docker` on this machine: {error}"))
+    failed(format!(
+        "cannot run `docker` on this machine: {error}; `jaco deploy --on <node>` needs none"
+    ))
 }
 
 fn failed(message: String) -> Failure {

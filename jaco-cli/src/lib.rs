@@ -4,6 +4,7 @@
 
 mod archive;
 mod args;
+mod build_context;
 mod clock;
 mod commands;
 mod completion;
@@ -11,6 +12,7 @@ mod connection;
 mod context;
 mod diagnostics;
 mod docker;
+mod dockerignore;
 mod exit;
 #[cfg(target_os = "linux")]
 #[doc(hidden)]

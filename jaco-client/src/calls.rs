@@ -120,6 +120,9 @@ calls! {
             -> view::backup::ScheduledBackups;
         /// Lists the images on every node.
         images = ClusterClient::images(Empty) -> view::image::ImageList;
+        /// Returns the layers of an image that each node lacks.
+        #[doc(hidden)]
+        plan_push = DeployClient::plan_push(ImagePiece) -> view::image_transfer::PushPlan;
         /// Predicts the effect of an apply, or of losing a node.
         plan = DeployClient::plan(PlanRequest) -> scheduler::forecast::Forecast;
         /// Returns deployments, replicas, routes and certificates.
@@ -163,6 +166,14 @@ calls! {
         /// Uploads an archive into a volume.
         upload_volume = VolumeClient::restore(VolumePiece) -> view::volume::VolumeRow;
     }
+    // Calls with a stream of requests and a stream of JSON responses.
+    exchanges {
+        /// Uploads layers to the nodes.
+        upload_layers = DeployClient::push_layers(ImagePiece) -> view::image_transfer::ImageEvent;
+        /// Uploads a build context to a node.
+        upload_context = DeployClient::build_image(ImagePiece) -> view::image_transfer::ImageEvent;
+    }
+
     // Calls of `Deploy.Get`, one for each kind.
     kinds {
         /// Lists the deployments visible to the caller.

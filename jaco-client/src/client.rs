@@ -392,17 +392,11 @@ impl Client {
             ..proto::ImagePiece::default()
         };
         let chunk = move |data: Vec<u8>| {
-            let kept = is_kept(&data)
-                .then(|| sha256_hex(&data))
-                .filter(|hash| held.contains(hash));
-            progress(data.len(), kept.is_none());
-            proto::ImagePiece {
-                data: if kept.is_some() { Vec::new() } else { data },
-                kept: kept.unwrap_or_default(),
-                ..proto::ImagePiece::default()
-            }
+            let size = data.len();
+            let piece = image_piece(data, &held);
+            progress(size, piece.kept.is_empty());
+            piece
         };
-
         let pushed = send(first, archive, chunk, async |chunks| {
             self.upload_image(chunks).await
         });
@@ -498,8 +492,20 @@ impl Client {
 }
 
 /// Returns the error for a local archive that could not be read to the end.
-fn archive_interrupted(reason: String) -> Error {
+pub(crate) fn archive_interrupted(reason: String) -> Error {
     Error::new(ErrorCode::ValidationFailed, reason)
+}
+
+/// Returns the message for a chunk of an image: only its hash if the daemon has cached it.
+pub(crate) fn image_piece(data: Vec<u8>, cached: &BTreeSet<String>) -> proto::ImagePiece {
+    let kept = is_kept(&data)
+        .then(|| sha256_hex(&data))
+        .filter(|hash| cached.contains(hash));
+    proto::ImagePiece {
+        data: if kept.is_some() { Vec::new() } else { data },
+        kept: kept.unwrap_or_default(),
+        ..proto::ImagePiece::default()
+    }
 }
 
 /// Splits a blob into messages. An empty blob produces one empty message.

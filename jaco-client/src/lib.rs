@@ -26,6 +26,7 @@ mod error;
 mod failover;
 #[doc(hidden)]
 pub mod files;
+mod images;
 #[doc(hidden)]
 #[cfg_attr(unix, path = "platform/unix.rs")]
 #[cfg_attr(windows, path = "platform/windows.rs")]
@@ -34,6 +35,8 @@ pub mod project;
 #[doc(hidden)]
 pub mod retries;
 mod rollout;
+#[doc(hidden)]
+pub mod saved_image;
 pub mod system;
 pub mod transport;
 mod write_ids;

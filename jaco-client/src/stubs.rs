@@ -105,6 +105,24 @@ macro_rules! uploads {
     };
 }
 
+macro_rules! exchanges {
+    ($(
+        $(#[$doc:meta])* $name:ident = $client:ident :: $rpc:ident($request:ident) -> $answer:ty;
+    )*) => {
+        impl Client {$(
+            $(#[$doc])*
+            pub(crate) async fn $name(
+                &self,
+                chunks: impl Stream<Item = proto::$request> + Send + 'static,
+            ) -> Result<impl Stream<Item = Result<$answer, CallError>>, CallError> {
+                let daemon = self.daemons.current();
+                let mut client = $client::new(daemon.channel());
+                daemon.documents(client.$rpc(self.signed(chunks)).await)
+            }
+        )*}
+    };
+}
+
 macro_rules! messages {
     ($(
         $(#[$doc:meta])*

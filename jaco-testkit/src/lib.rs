@@ -13,6 +13,7 @@ pub mod manifests;
 pub mod postgres;
 pub mod project;
 pub mod routes;
+pub mod sample_image;
 #[cfg(feature = "simulation")]
 pub mod sim;
 pub mod smoke;

@@ -11,12 +11,14 @@ use jaco_client::transport::archive::{ReceivedArchive, send};
 use jaco_client::transport::convert::root_cause;
 use jaco_core::certs::Probed;
 use jaco_core::id::{Domain, ReplicaId};
+use jaco_core::images::building::NodeBuild;
+use jaco_core::images::layers::{ImageOffer, LayeredImage};
 use jaco_core::manifest::bounds::MAX_CONTENTS;
 use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::node::ingress::rate_limit::RateUsage;
 use jaco_core::node::ingress::slow_requests::SlowRequest;
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
-use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::container_runtime::{Archive, ExportedImage, ImageEvents};
 use jaco_core::ports::volume_copies::RepositoryFiles;
 use jaco_core::ports::volume_store::NodeVolumes;
 use jaco_core::ports::{
@@ -34,6 +36,7 @@ use tonic::{Code, Request, Response, Status, Streaming, async_trait};
 use zeroize::Zeroizing;
 
 use super::exec::{self, Outputs, RemoteExec};
+use super::node_images::{self, ImagePieces};
 use super::volumes::RemoteVolumes;
 use crate::transport::proto::internal as proto;
 use crate::transport::proto::internal::node_client::NodeClient;
@@ -51,6 +54,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for reading from a member's log archive, or its slow requests.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for listing a member's layers, for which it inspects each image.
+const LAYERS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for pruning a member's images.
 const PRUNE_TIMEOUT: Duration = Duration::from_secs(100);
 /// Timeout for reporting the usage of rate limits. The next report waits for it.
@@ -76,6 +81,8 @@ impl Node for NodeService {
     type LogsStream = NodeLogStream;
     type ContentStream = BlobChunks;
     type ExecStream = Outputs;
+    type ExportStream = ImagePieces;
+    type BuildStream = ImagePieces;
 
     async fn logs(&self, request: Request<proto::LogRequest>) -> Reply<NodeLogStream> {
         let request = request.into_inner();
@@ -203,6 +210,27 @@ impl Node for NodeService {
         Ok(Response::new(proto::KeepReply {}))
     }
 
+    async fn layers(&self, request: Request<proto::Frame>) -> Reply<proto::Frame> {
+        let prefix: String = parse(request.get_ref()).map_err(to_status)?;
+        frame(&self.node.image_layers(&prefix).await.map_err(to_status)?)
+    }
+
+    async fn export(&self, request: Request<proto::ExportRequest>) -> Reply<ImagePieces> {
+        let proto::ExportRequest { name, skipped } = request.into_inner();
+        let skipped = usize::try_from(skipped).unwrap_or(usize::MAX);
+        let exported = self
+            .node
+            .export_image(&name, skipped)
+            .await
+            .map_err(to_status)?;
+        Ok(Response::new(node_images::serve_export(exported)))
+    }
+
+    async fn build(&self, request: Request<Streaming<proto::ImagePiece>>) -> Reply<ImagePieces> {
+        let events = node_images::serve_build(Arc::clone(&self.node), request.into_inner());
+        Ok(Response::new(events))
+    }
+
     async fn state_key(
         &self,
         request: Request<proto::StateKeyRequest>,
@@ -317,6 +345,31 @@ impl NodeApi for RemoteNode {
             .map_err(NodeError::Failed)?
             .map_err(|status| from_status(&status))?;
         Ok(())
+    }
+
+    async fn image_layers(&self, prefix: &str) -> Result<Option<Vec<LayeredImage>>, NodeError> {
+        let prefix = frame(&prefix).map_err(|status| from_status(&status))?;
+        let call = async {
+            match self.log_client().layers(prefix.into_inner()).await {
+                // The member runs version 0.1.
+                Err(status) if status.code() == Code::Unimplemented => frame(&None::<()>),
+                answer => answer,
+            }
+        };
+        parse(&within(LAYERS_TIMEOUT, call).await?)
+    }
+
+    async fn export_image(&self, name: &str, skipped: usize) -> Result<ExportedImage, NodeError> {
+        node_images::export(self.log_client(), name, skipped).await
+    }
+
+    async fn build_image(
+        &self,
+        build: &NodeBuild,
+        context: Box<dyn Archive>,
+        events: &dyn ImageEvents,
+    ) -> Result<ImageOffer, NodeError> {
+        node_images::build(self.log_client(), build, context, events).await
     }
 
     async fn check_network(&self) -> Result<Vec<CheckRow>, NodeError> {

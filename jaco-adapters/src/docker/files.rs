@@ -39,6 +39,17 @@ impl FileStore {
         Self { root }
     }
 
+    /// Creates a temporary folder that only the daemon can read.
+    pub(super) fn private_folder(&self) -> io::Result<tempfile::TempDir> {
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.root)?;
+        tempfile::Builder::new()
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir_in(&self.root)
+    }
+
     /// Writes a container's files and its pre-stop hooks, replacing those of an earlier attempt.
     pub(super) async fn write_files(
         &self,

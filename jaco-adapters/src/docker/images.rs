@@ -80,8 +80,15 @@ pub(super) async fn load(
     let options = ImportImageOptionsBuilder::new().quiet(true).build();
     let (chunks, progress) = outgoing(archive);
     let events = docker.import_image_stream(options, chunks, None);
-    let loaded = progress.wait(events.try_for_each(async |_| Ok(()))).await?;
-    Ok(loaded.map_err(DockerFailure::from)?)
+    let lines = events.map_ok(|event| event.stream.unwrap_or_default());
+    let output = progress.wait(lines.try_collect::<Vec<_>>()).await?;
+
+    // The containerd store reports this failure as ordinary output.
+    let mut lines = output.map_err(DockerFailure::from)?.into_iter();
+    match lines.find(|line| line.starts_with("Error unpacking image")) {
+        Some(line) => Err(RuntimeError::Refused(line.trim().to_owned())),
+        None => Ok(()),
+    }
 }
 
 /// Removes a name from an image, without forcing.

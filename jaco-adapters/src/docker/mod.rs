@@ -7,6 +7,7 @@
 
 mod archives;
 mod attached;
+mod build;
 mod convert;
 mod disks;
 mod engine;
@@ -21,6 +22,7 @@ mod hooks;
 mod images;
 mod inspections;
 mod launch;
+mod layers;
 mod lifecycle;
 mod logs;
 mod mounts;
@@ -46,12 +48,14 @@ use async_trait::async_trait;
 use jaco_core::cluster::node::Engine as EngineFacts;
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::images::LocalImage;
+use jaco_core::images::building::NodeBuild;
+use jaco_core::images::layers::{ImageOffer, LayeredImage};
 use jaco_core::node::health::usage::Counters;
 use jaco_core::node::network::bridges::{Bridge, ObservedBridge};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::container_runtime::{
-    Archive, ContainerRequest, Disk, EngineVolume, LastRead, ObservedContainer, PullProgress,
-    RegistryLogin, RuntimeEvents,
+    Archive, ContainerRequest, Disk, EngineVolume, ExportedImage, ImageEvents, LastRead,
+    ObservedContainer, PullProgress, RegistryLogin, RuntimeEvents,
 };
 use jaco_core::ports::{BridgeNetworks, ContainerLogs, ContainerRuntime, RuntimeError};
 use parking_lot::Mutex;
@@ -158,6 +162,29 @@ impl ContainerRuntime for DockerRuntime {
 
     async fn load(&self, archive: Box<dyn Archive>) -> Result<(), RuntimeError> {
         images::load(self.engine(), archive).await
+    }
+
+    async fn image_layers(&self, prefix: &str) -> Result<Option<Vec<LayeredImage>>, RuntimeError> {
+        Ok(Some(layers::list(self.engine(), prefix).await?))
+    }
+
+    async fn export_image(
+        &self,
+        name: &str,
+        skipped: usize,
+    ) -> Result<ExportedImage, RuntimeError> {
+        layers::export(self.engine(), name, skipped).await
+    }
+
+    async fn build_image(
+        &self,
+        build: &NodeBuild,
+        logins: &[RegistryLogin],
+        context: Box<dyn Archive>,
+        events: &dyn ImageEvents,
+    ) -> Result<ImageOffer, RuntimeError> {
+        let files = &self.lifecycle.files;
+        build::build(self.engine(), files, build, logins, context, events).await
     }
 
     async fn start(&self, request: &ContainerRequest) -> Result<String, RuntimeError> {

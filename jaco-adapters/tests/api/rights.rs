@@ -19,11 +19,14 @@ use jaco_core::cluster::{Command, Entry, Proposal, apply};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, Identity, NodeName};
+use jaco_core::images::building::NodeBuild;
+use jaco_core::images::layers::{LayerPush, LayerSource};
 use jaco_core::node::health::backlog::{MAX_BYTES_PER_IDENTITY, MAX_THREADS};
 use jaco_core::ports::ControlPlane;
 use jaco_core::ports::control_plane::StateCalls;
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, deployment, service};
+use jaco_testkit::sample_image::SampleImage;
 use prost::Message;
 use tokio::sync::oneshot;
 use tonic::body::Body;
@@ -107,6 +110,7 @@ fn request(rpc: &Rpc) -> Vec<u8> {
         show_secrets: true,
         consistent: false,
     };
+    let offer = SampleImage::new("jaco/other/hush:1", &[]).offer;
     match rpc.path {
         "Deploy/Apply" => proto::ApplyRequest {
             bundle: serde_json::to_vec(&jaco_testkit::builders::bundle()).unwrap(),
@@ -119,6 +123,19 @@ fn request(rpc: &Rpc) -> Vec<u8> {
             remove: Vec::new(),
         }
         .encode_to_vec(),
+        "Deploy/PlanPush" => image_request(&offer),
+        "Deploy/PushLayers" => image_request(&LayerPush {
+            offer,
+            skipped: 0,
+            source: LayerSource::Node("n1".into()),
+        }),
+        "Deploy/BuildImage" => image_request(&NodeBuild {
+            node: "n1".into(),
+            deployment: name().into(),
+            service: hush().into(),
+            dockerfile: "Dockerfile".to_owned(),
+            options: Default::default(),
+        }),
         "Deploy/Missing" => proto::ContentList {
             deployment: name(),
             hashes: Vec::new(),
@@ -207,6 +224,14 @@ fn request(rpc: &Rpc) -> Vec<u8> {
         .encode_to_vec(),
         _ => Vec::new(),
     }
+}
+
+fn image_request(request: &impl serde::Serialize) -> Vec<u8> {
+    let piece = proto::ImagePiece {
+        data: serde_json::to_vec(request).unwrap(),
+        ..proto::ImagePiece::default()
+    };
+    piece.encode_to_vec()
 }
 
 /// Performs a call and returns the response body or the error code.
@@ -302,7 +327,9 @@ async fn every_rpc_enforces_its_role() {
                     let is_revoking = rpc.path == "Token/Revoke" && name != "admin";
                     let is_for_all = matches!(rpc.path, "File/Set" | "File/Remove");
                     let is_bound = is_for_all && name == "scoped";
-                    (!is_let || is_revoking || is_bound).then_some(ErrorCode::PermissionDenied)
+                    let needs_host = rpc.path == "Deploy/BuildImage";
+                    (!is_let || is_revoking || is_bound || needs_host)
+                        .then_some(ErrorCode::PermissionDenied)
                 }
             };
             // Deployments outside a token's scope are either invisible or rejected.

@@ -315,6 +315,9 @@ pub(crate) struct DeployArgs {
     /// a missing jaco.yaml
     #[arg(long, value_parser = domain)]
     pub(crate) domain: Option<String>,
+    /// Build on this node instead of with the local Docker
+    #[arg(long, value_name = "NODE")]
+    pub(crate) on: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -330,6 +333,9 @@ pub(crate) struct Apply {
     /// nothing and assumes the current images
     #[arg(long)]
     pub(crate) build: bool,
+    /// Build on this node instead of with the local Docker
+    #[arg(long, value_name = "NODE", requires = "build")]
+    pub(crate) on: Option<String>,
     /// Resolve image tags again and update to the images that they now point to
     #[arg(long)]
     pub(crate) pull: bool,

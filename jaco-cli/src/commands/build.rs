@@ -1,26 +1,24 @@
 //! `jaco apply --build`: builds images and makes them available to the nodes.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 use jaco_client::messages;
 use jaco_client::project::Manifests;
-use jaco_core::error::{Error, ErrorCode};
+use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, NodeName, ServiceName};
+use jaco_core::images::building::{BuildOptions, NodeBuild, check_for_node};
 use jaco_core::images::push::built_name;
 use jaco_core::images::short;
 use jaco_core::manifest::{Build, Builds};
 use jaco_core::view::deployment::RevisionRow;
-use jaco_core::view::image::{ImagePush, PushOutcome};
-use parking_lot::Mutex;
+use jaco_core::view::image_transfer::ImageEvent;
 
+use super::push;
 use crate::args::Apply;
+use crate::build_context::BuildContext;
 use crate::connection::{client, with_retries};
-use crate::printer::Printer;
-use crate::{Context, Failure, diagnostics, docker};
+use crate::{Context, Failure, archive, diagnostics, docker, printer};
 
-/// Interval between the progress lines of an upload if standard error is not a terminal.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// The tag that a preview shows for an image that has never been built.
 const UNBUILT: &str = "unbuilt";
 
@@ -72,15 +70,27 @@ pub(super) async fn images(
         .builds(profiles)
         .map_err(|report| diagnostics::refused(context, manifests, report))?;
 
+    // Find the mistakes of all builds before the first one starts.
+    let mut on_node = BTreeMap::new();
+    if let Some(node) = &args.on {
+        check_for_node(&builds)?;
+        for build in &builds {
+            on_node.insert(&build.service, (node, BuildContext::list(build)?));
+        }
+    }
+
     let mut images: BTreeMap<String, String> = BTreeMap::new();
     for build in &builds {
         let earlier = builds
             .iter()
             .filter(|other| other.is_same_image(build))
             .find_map(|other| images.get(&other.service));
-        let name = match earlier {
-            Some(name) => name.clone(),
-            None => build_and_publish(context, &spec.name, build).await?,
+        let name = match (earlier, on_node.remove(&build.service)) {
+            (Some(name), _) => name.clone(),
+            (None, Some((node, files))) => {
+                build_on_node(context, &spec.name, build, node, files).await?
+            }
+            (None, None) => build_and_publish(context, &spec.name, build).await?,
         };
         images.insert(build.service.clone(), name);
     }
@@ -170,97 +180,41 @@ async fn build_and_publish(
 
     let name = built_name(deployment, &service, &id);
     docker::tag(&latest, &name)?;
-    push(context, &name, &[]).await?;
+    push::from_local(context, &name, &[]).await?;
     Ok(name)
 }
 
-/// The number of bytes that were sent, and that the node had cached from an earlier push.
-struct UploadProgress {
-    printer: Printer,
-    sent: usize,
-    cached: usize,
-    shown_at: Instant,
-}
-
-impl UploadProgress {
-    fn new(printer: Printer) -> Self {
-        Self {
-            printer,
-            sent: 0,
-            cached: 0,
-            shown_at: Instant::now(),
-        }
-    }
-
-    /// Counts a chunk. An empty chunk ends the upload.
-    fn add(&mut self, bytes: usize, is_sent: bool) {
-        if is_sent {
-            self.sent += bytes;
-        } else {
-            self.cached += bytes;
-        }
-
-        let is_last = bytes == 0;
-        let line = format!(
-            "  {} MB sent, {} MB cached",
-            self.sent / 1_000_000,
-            self.cached / 1_000_000
-        );
-        if self.printer.is_live() {
-            eprint!("\r{line}{}", if is_last { "\n" } else { "" });
-        } else if is_last || self.shown_at.elapsed() >= PROGRESS_INTERVAL {
-            self.printer.note(&line);
-            self.shown_at = Instant::now();
-        }
-
-        if is_last {
-            self.printer.note("  waiting for the nodes to load it");
-        }
-    }
-}
-
-/// Pushes a local image to the nodes that do not have it.
-pub(super) async fn push(
+/// Builds an image on a node, sends it from there to the others, and returns its name.
+async fn build_on_node(
     context: &Context,
-    name: &str,
-    to: &[String],
-) -> Result<ImagePush, Failure> {
-    let mut image = docker::inspect(name)?;
-    image.to = to.iter().map(NodeName::new).collect();
-    let arch = image.arch.clone();
-    let archive = docker::save(name)?;
-    let client = client(&context.global)?;
+    deployment: &DeploymentName,
+    build: &Build,
+    node: &str,
+    files: BuildContext,
+) -> Result<String, Failure> {
+    let request = NodeBuild {
+        node: NodeName::new(node),
+        deployment: deployment.clone(),
+        service: ServiceName::new(&build.service),
+        dockerfile: files.dockerfile.clone(),
+        options: BuildOptions::new(build, |key| std::env::var(key).ok()),
+    };
+    let size = archive::size(files.size as usize);
+    context.printer.note(&format!(
+        "Building {} on {node}, from {size} of files",
+        build.service
+    ));
 
-    context.printer.note(&format!("Pushing {name}"));
-    let progress = Mutex::new(UploadProgress::new(context.printer));
-    let on_chunk = move |bytes, is_sent| progress.lock().add(bytes, is_sent);
-    let pushed: ImagePush = client.push_image(image, archive, on_chunk).await?;
+    // Like a local builder's, the output is shown in every output format.
+    let on_event = |event: &ImageEvent| {
+        if let ImageEvent::Output(line) = event {
+            eprintln!("{}", printer::plain(line));
+        }
+    };
+    let offer = client(&context.global)?
+        .build_image(&request, files.pack(), on_event)
+        .await?;
 
-    let has_image =
-        |outcome: &PushOutcome| matches!(outcome, PushOutcome::Loaded | PushOutcome::Present);
-    let lacking: Vec<String> = pushed
-        .nodes
-        .iter()
-        .filter(|(_, outcome)| !has_image(outcome))
-        .map(|(node, outcome)| match outcome {
-            PushOutcome::OtherPlatform(other) => format!("{node} has {other}"),
-            PushOutcome::Failed(reason) => format!("{node}: {reason}"),
-            PushOutcome::Loaded | PushOutcome::Present => String::new(),
-        })
-        .collect();
-
-    if !pushed.nodes.values().any(has_image) {
-        let message = format!(
-            "no node accepted image {name}, built for {arch}: {}",
-            lacking.join("; ")
-        );
-        return Err(Error::new(ErrorCode::DockerError, message).into());
-    }
-
-    for reason in lacking {
-        context.printer.note(&format!(
-            "notice: could not push {name} to a node: {reason}"
-        ));
-    }
-    Ok(pushed)
+    push::push(context, &offer, Some(&request.node)).await?;
+    Ok(offer.name)
 }

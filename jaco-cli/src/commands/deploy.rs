@@ -30,6 +30,7 @@ pub(crate) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
         },
         strict: false,
         build: true,
+        on: args.on,
         pull: false,
         dry_run: false,
         wait: true,

@@ -4,7 +4,7 @@ use jaco_client::messages;
 use jaco_core::images::short;
 use jaco_core::view::image::{ImageList, ImagePush, ImageRow, PushOutcome};
 
-use super::build;
+use super::push;
 use crate::args::ImageCommand;
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table};
@@ -12,7 +12,7 @@ use crate::{Context, Failure};
 
 pub(crate) async fn run(context: &Context, command: ImageCommand) -> Result<(), Failure> {
     if let ImageCommand::Push { image, to } = &command {
-        let pushed = build::push(context, image, to).await?;
+        let pushed = push::from_local(context, image, to).await?;
         return context.printer.document(&pushed, render_push);
     }
 

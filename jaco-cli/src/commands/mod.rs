@@ -33,6 +33,8 @@ pub(crate) mod notify;
 #[cfg(target_os = "linux")]
 pub(crate) mod offline;
 pub(crate) mod plan;
+mod push;
+mod push_progress;
 pub(crate) mod registry;
 pub(crate) mod revisions;
 pub(crate) mod rotate;

@@ -36,6 +36,7 @@ macro_rules! chunks {
 
 chunks!(
     v1::ArchivePiece,
+    v1::ImagePiece,
     v1::VolumePiece,
     internal::ImagePiece,
     internal::VolumePiece

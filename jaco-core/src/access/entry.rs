@@ -10,6 +10,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::CopyStep;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName};
+use crate::images::reference::built_for;
 use crate::manifest::host_access::Granted;
 use crate::trace::TraceParent;
 
@@ -184,6 +185,7 @@ pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<Ent
             let token = state.authenticate(hash, state.clock)?;
             let (identity, rights) = (&token.identity, &token.rights);
             match need(command) {
+                _ if is_own_push(state, rights, command) => (identity.clone(), rights.clone()),
                 EntryRequirement::Role(role, deployment) if !rights.has(role, deployment) => {
                     return Err(denied(state, identity, role, deployment));
                 }
@@ -235,6 +237,16 @@ pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<Ent
         is_named: true,
         trace,
     })
+}
+
+/// Returns true for the push of an image that was built for one of the token's deployments. Before
+/// format 2, every push needs an admin.
+fn is_own_push(state: &ClusterState, rights: &Rights, command: &Command) -> bool {
+    let Command::ImagePush { image, .. } = command.plain() else {
+        return false;
+    };
+    state.supports_format_2()
+        && built_for(image).is_some_and(|name| rights.has(Role::Deploy, Some(&name)))
 }
 
 /// Checks that `member` is allowed to forward a command to the leader.

@@ -41,6 +41,9 @@ const READ: Need = Need::Role(Role::Read);
 const DEPLOY: Need = Need::Role(Role::Deploy);
 const ADMIN: Need = Need::Role(Role::Admin);
 
+const PUSHES: &str =
+    "deploy, apply --build, image push; of a name outside `jaco/<deployment>/`: admin";
+
 /// All API calls, in the order of the proto files.
 pub const RPCS: &[Rpc] = &[
     rpc("Cluster/Init", Need::Socket, false, "cluster init"),
@@ -97,12 +100,25 @@ pub const RPCS: &[Rpc] = &[
     rpc("Deploy/Apply", DEPLOY, true, "apply"),
     rpc("Deploy/Missing", DEPLOY, true, "apply"),
     rpc("Deploy/Send", DEPLOY, false, "apply"),
-    rpc("Deploy/Uploaded", ADMIN, false, "image push, apply --build"),
+    rpc(
+        "Deploy/Uploaded",
+        ADMIN,
+        false,
+        "image push; of a complete archive",
+    ),
     rpc(
         "Deploy/PushImage",
         ADMIN,
         false,
-        "image push, apply --build",
+        "image push; of a complete archive",
+    ),
+    rpc("Deploy/PlanPush", DEPLOY, true, PUSHES),
+    rpc("Deploy/PushLayers", DEPLOY, true, PUSHES),
+    rpc(
+        "Deploy/BuildImage",
+        DEPLOY,
+        true,
+        "deploy --on, apply --build --on; also requires `--allow-host`",
     ),
     rpc("Deploy/Plan", READ, true, "plan"),
     rpc("Deploy/Delete", DEPLOY, true, "delete"),

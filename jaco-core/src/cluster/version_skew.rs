@@ -23,7 +23,15 @@ pub(crate) fn check_members(state: &ClusterState, command: &Command) -> Result<(
     let Some((feature, needed)) = required_version(state, command) else {
         return Ok(());
     };
+    check_version(state, feature, needed)
+}
 
+/// Checks that every member has a feature of version 0.2.
+pub(crate) fn check_format_2(state: &ClusterState, feature: &str) -> Result<(), Error> {
+    check_version(state, feature, FORMAT_2_SINCE)
+}
+
+fn check_version(state: &ClusterState, feature: &str, needed: Version) -> Result<(), Error> {
     let older = state.member_versions().filter_map(|(name, version)| {
         let version = version.filter(|version| *version < needed)?;
         Some(format!("{name} runs {version}"))

@@ -1,7 +1,13 @@
 //! Image references, digest pinning ([`digests`]), garbage collection ([`pruning`]), pushing images
 //! directly to nodes ([`push`]) and registry credentials ([`registries`]).
 
+#[doc(hidden)]
+pub mod building;
+#[doc(hidden)]
+pub mod contents;
 pub mod digests;
+#[doc(hidden)]
+pub mod layers;
 pub mod pruning;
 pub mod push;
 pub(crate) mod reference;

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::id::DeploymentName;
+
 /// The digest that an image's tag resolved to at apply time. Every node runs exactly this image.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -106,4 +108,17 @@ pub fn repository_with_registry(image: &str) -> Option<String> {
     let (host, _) = image.split_once('/')?;
     let is_host = host.contains(['.', ':']) || host == "localhost";
     is_host.then(|| Reference::parse(image).repository)
+}
+
+/// Returns the deployment of a name of the form `jaco/<deployment>/<service>:<tag>`.
+pub(crate) fn built_for(image: &str) -> Option<DeploymentName> {
+    let (deployment, rest) = image.strip_prefix("jaco/")?.split_once('/')?;
+    let (service, tag) = rest.split_once(':')?;
+
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    let is_word = |word: &str| (1..=128).contains(&word.len()) && word.bytes().all(is_plain);
+    [deployment, service, tag]
+        .into_iter()
+        .all(is_word)
+        .then(|| DeploymentName::new(deployment))
 }

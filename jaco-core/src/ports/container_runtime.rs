@@ -8,8 +8,12 @@ use async_trait::async_trait;
 use crate::cluster::node::Engine;
 use crate::id::ClusterId;
 use crate::images::LocalImage;
+use crate::images::building::NodeBuild;
+use crate::images::contents::ImageContents;
+use crate::images::layers::{ImageOffer, LayeredImage};
 use crate::node::health::usage::Counters;
 use crate::secret::Secret;
+use crate::view::image_transfer::ImageEvent;
 
 pub use crate::engine::{
     ContainerNetwork, ContainerRequest, ContainerStatus, Disk, Endpoint, EngineVolume,
@@ -79,6 +83,39 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     /// Loads images from a `docker save` archive. Fails if the archive is truncated.
     async fn load(&self, archive: Box<dyn Archive>) -> Result<(), RuntimeError>;
 
+    /// Lists the images that have a tag with this prefix, or all for an empty one. Archives may
+    /// leave out their layers. `None` means that the engine needs complete archives.
+    #[doc(hidden)]
+    async fn image_layers(&self, _prefix: &str) -> Result<Option<Vec<LayeredImage>>, RuntimeError> {
+        Ok(None)
+    }
+
+    /// Exports an image without its first `skipped` layers.
+    #[doc(hidden)]
+    async fn export_image(
+        &self,
+        _name: &str,
+        _skipped: usize,
+    ) -> Result<ExportedImage, RuntimeError> {
+        Err(RuntimeError::Refused(
+            "this engine cannot export images".to_owned(),
+        ))
+    }
+
+    /// Builds an image from a tar archive of its context. Dropping the call cancels the build.
+    #[doc(hidden)]
+    async fn build_image(
+        &self,
+        _build: &NodeBuild,
+        _logins: &[RegistryLogin],
+        _context: Box<dyn Archive>,
+        _events: &dyn ImageEvents,
+    ) -> Result<ImageOffer, RuntimeError> {
+        Err(RuntimeError::Refused(
+            "this engine cannot build images".to_owned(),
+        ))
+    }
+
     /// Creates a container with its volumes and files, starts it and returns the engine's id. If
     /// only the start fails, the container remains, so that the next observation shows why.
     async fn start(&self, request: &ContainerRequest) -> Result<String, RuntimeError>;
@@ -135,6 +172,18 @@ pub struct RegistryLogin {
 pub trait Archive: Send + 'static {
     /// Returns the next chunk, `None` at the end, or an error if the stream is interrupted.
     async fn next(&mut self) -> Option<Result<Vec<u8>, String>>;
+}
+
+/// An image and the bytes of its layers, in order. No chunk spans two layers.
+#[doc(hidden)]
+pub type ExportedImage = (ImageContents, Box<dyn Archive>);
+
+/// The receiver of a build's output or a push's progress.
+#[doc(hidden)]
+#[async_trait]
+pub trait ImageEvents: Send + Sync {
+    /// Passes on an event, and waits if the reader is slow.
+    async fn send(&self, event: ImageEvent);
 }
 
 /// A subscription to engine events.

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use super::consensus::ConsensusStatus;
 use super::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use super::container_logs::{LogLines, LogOptions};
-use super::container_runtime::Archive;
+use super::container_runtime::{Archive, ImageEvents};
 use super::{NodeApi, NodeError, RuntimeError};
 use crate::access::Caller;
 use crate::cluster::backup::destination::Destination;
@@ -21,6 +21,8 @@ use crate::cluster::incidents::ReceiverKind;
 use crate::cluster::{ClusterState, Command, Outcome};
 use crate::error::Error;
 use crate::id::{DeploymentName, NodeName, ReceiverName, ReplicaId, ServiceName};
+use crate::images::building::NodeBuild;
+use crate::images::layers::{ImageOffer, LayerPush};
 use crate::images::push::{Part, PushedImage};
 use crate::images::registries::RegistryName;
 use crate::manifest::Bundle;
@@ -30,6 +32,7 @@ use crate::time::Timestamp;
 use crate::view::changes::AppliedRevision;
 use crate::view::check::NetworkCheck;
 use crate::view::image::{ImageList, ImagePush};
+use crate::view::image_transfer::PushPlan;
 use crate::view::receipt::CertificateImported;
 use crate::view::receiver::ReceiverTests;
 use crate::view::volume::{VolumeList, VolumeRow};
@@ -209,6 +212,36 @@ pub trait DeploymentCalls: Send + Sync + 'static {
         image: PushedImage,
         parts: Box<dyn Parts>,
     ) -> Result<ImagePush, Error>;
+
+    /// Returns the layers of an image that each node lacks.
+    #[doc(hidden)]
+    async fn plan_push(&self, _caller: &Caller, _offer: &ImageOffer) -> Result<PushPlan, Error> {
+        Err(Error::internal("this control plane cannot push layers"))
+    }
+
+    /// Sends each node the layers that it lacks.
+    #[doc(hidden)]
+    async fn push_layers(
+        &self,
+        _caller: &Caller,
+        _push: LayerPush,
+        _parts: Box<dyn Parts>,
+        _events: &dyn ImageEvents,
+    ) -> Result<ImagePush, Error> {
+        Err(Error::internal("this control plane cannot push layers"))
+    }
+
+    /// Builds an image on a node.
+    #[doc(hidden)]
+    async fn build_image(
+        &self,
+        _caller: &Caller,
+        _build: &NodeBuild,
+        _context: Box<dyn Archive>,
+        _events: &dyn ImageEvents,
+    ) -> Result<ImageOffer, Error> {
+        Err(Error::internal("this control plane cannot build images"))
+    }
 
     /// Pins each image of a deployment to the digest that an apply would choose, and returns
     /// notices for the operator. Queries registries only if the caller is allowed to deploy.

@@ -9,11 +9,13 @@ use zeroize::Zeroizing;
 
 use super::container_exec::ContainerExec;
 use super::container_logs::{ContainerLogs, LogLine};
-use super::container_runtime::{Archive, RuntimeError};
+use super::container_runtime::{Archive, ExportedImage, ImageEvents, RuntimeError};
 use super::volume_copies::{RepositoryFiles, no_repositories};
 use super::volume_store::NodeVolumes;
 use crate::certs::Probed;
 use crate::id::Domain;
+use crate::images::building::NodeBuild;
+use crate::images::layers::{ImageOffer, LayeredImage};
 use crate::node::containers::log_archive::{LogSegment, SegmentFilter};
 use crate::node::ingress::rate_limit::RateUsage;
 use crate::node::ingress::slow_requests::SlowRequest;
@@ -57,6 +59,34 @@ pub trait NodeApi: Send + Sync + 'static {
 
     /// Loads an image from an archive.
     async fn load_image(&self, name: &str, archive: Box<dyn Archive>) -> Result<(), NodeError>;
+
+    /// Lists the images that have a tag with this prefix, or all for an empty one. `None` means
+    /// that the node needs complete archives.
+    #[doc(hidden)]
+    async fn image_layers(&self, _prefix: &str) -> Result<Option<Vec<LayeredImage>>, NodeError> {
+        Ok(None)
+    }
+
+    /// Exports an image without its first `skipped` layers.
+    #[doc(hidden)]
+    async fn export_image(&self, _name: &str, _skipped: usize) -> Result<ExportedImage, NodeError> {
+        Err(NodeError::Failed(
+            "this node cannot export images".to_owned(),
+        ))
+    }
+
+    /// Builds an image from a tar archive of its context.
+    #[doc(hidden)]
+    async fn build_image(
+        &self,
+        _build: &NodeBuild,
+        _context: Box<dyn Archive>,
+        _events: &dyn ImageEvents,
+    ) -> Result<ImageOffer, NodeError> {
+        Err(NodeError::Failed(
+            "this node cannot build images".to_owned(),
+        ))
+    }
 
     /// Runs the node's network checks.
     async fn check_network(&self) -> Result<Vec<CheckRow>, NodeError>;

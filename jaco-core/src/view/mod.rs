@@ -16,6 +16,8 @@ mod failing;
 pub(crate) mod failing_routes;
 pub mod file;
 pub mod image;
+#[doc(hidden)]
+pub mod image_transfer;
 pub mod keys;
 pub mod log_sources;
 pub mod logs;

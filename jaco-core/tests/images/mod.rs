@@ -1,4 +1,5 @@
 //! Integration tests of the module `jaco_core::images`.
 
 mod digests_props;
+mod layers;
 mod pruning_props;

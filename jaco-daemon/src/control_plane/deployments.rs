@@ -9,18 +9,22 @@ use jaco_core::cluster::files::bind;
 use jaco_core::cluster::{ClusterState, Command, Entry, Outcome, Proposal, apply, precheck};
 use jaco_core::error::Error;
 use jaco_core::id::{DeploymentName, ServiceName};
+use jaco_core::images::building::NodeBuild;
+use jaco_core::images::layers::{ImageOffer, LayerPush};
 use jaco_core::images::push::PushedImage;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
 use jaco_core::manifest::{Bundle, parse};
 use jaco_core::node::ingress::{htpasswd, login_servers};
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
+use jaco_core::ports::container_runtime::{Archive, ImageEvents};
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
 use jaco_core::scheduler::update_notices;
 use jaco_core::time::Timestamp;
 use jaco_core::view;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::image::ImagePush;
+use jaco_core::view::image_transfer::PushPlan;
 
 use super::LocalControlPlane;
 
@@ -155,6 +159,35 @@ impl DeploymentCalls for LocalControlPlane {
         parts: Box<dyn Parts>,
     ) -> Result<ImagePush, Error> {
         self.push(image, parts).await
+    }
+
+    async fn plan_push(&self, caller: &Caller, offer: &ImageOffer) -> Result<PushPlan, Error> {
+        self.require_member()?.plan_push(caller, offer).await
+    }
+
+    async fn push_layers(
+        &self,
+        caller: &Caller,
+        push: LayerPush,
+        parts: Box<dyn Parts>,
+        events: &dyn ImageEvents,
+    ) -> Result<ImagePush, Error> {
+        let executor = Arc::clone(&self.ports.executor);
+        self.require_member()?
+            .push_layers(caller, push, parts, executor, events)
+            .await
+    }
+
+    async fn build_image(
+        &self,
+        caller: &Caller,
+        build: &NodeBuild,
+        context: Box<dyn Archive>,
+        events: &dyn ImageEvents,
+    ) -> Result<ImageOffer, Error> {
+        self.require_member()?
+            .build_image(caller, build, context, events)
+            .await
     }
 
     async fn pin_images(

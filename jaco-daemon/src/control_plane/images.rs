@@ -4,36 +4,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use futures::future::{join, join_all};
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::ClusterState;
 use jaco_core::error::Error;
 use jaco_core::images::digests::{self, DigestLookup, DigestSource};
+use jaco_core::images::layers::PushScope;
 use jaco_core::images::push::{self, PushedImage};
 use jaco_core::manifest::spec::DeploymentSpec;
-use jaco_core::ports::NodeError;
-use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::Parts;
 use jaco_core::view::engine_features;
-use jaco_core::view::image::{ImageList, ImagePush, PushOutcome};
-use tokio::sync::mpsc;
+use jaco_core::view::image::{ImageList, ImagePush};
 
 use super::LocalControlPlane;
 use super::active_member::ActiveMember;
-
-/// Number of image chunks buffered for each node.
-const BUFFERED_CHUNKS: usize = 4;
-
-/// One node's view of an archive that is sent to several nodes.
-struct SharedChunks(mpsc::Receiver<Result<Arc<Vec<u8>>, String>>);
-
-#[async_trait]
-impl Archive for SharedChunks {
-    async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
-        Some(self.0.recv().await?.map(Arc::unwrap_or_clone))
-    }
-}
+use super::image_feeds::ImageFeeds;
 
 impl LocalControlPlane {
     /// Pins each image to a digest. Returns notices, and an error if an image cannot be found
@@ -100,62 +85,38 @@ impl LocalControlPlane {
         lookups.into_iter().map(answer).collect()
     }
 
-    /// Streams an image concurrently to all nodes that do not have it, at the pace of the slowest.
+    /// Streams a complete archive to all nodes that do not have its image.
     pub(super) async fn push(
         &self,
         image: PushedImage,
         parts: Box<dyn Parts>,
     ) -> Result<ImagePush, Error> {
         let membership = self.require_member()?;
-        let mut archive = membership.uploads.assemble(parts);
+        let mut archive = membership.uploads.assemble(PushScope::All, parts);
         let existing = membership.all_images(false).await;
         let state = membership.consensus.snapshot();
         let plan = push::plan(&state, &existing, &image)?;
 
         let mut nodes = BTreeMap::new();
         let mut loading = Vec::new();
-        let mut feeds = Vec::new();
-        let mut loads = Vec::new();
         for (name, outcome) in plan {
-            if let Some(outcome) = outcome {
-                nodes.insert(name, outcome);
-                continue;
+            match outcome {
+                Some(outcome) => drop(nodes.insert(name, outcome)),
+                None => loading.push(name),
             }
-
-            let (feed, chunks) = mpsc::channel(BUFFERED_CHUNKS);
-            feeds.push(feed);
-            let node = membership.node(&name);
-            let image = image.name.clone();
-            loads.push(async move {
-                node?
-                    .load_image(&image, Box::new(SharedChunks(chunks)))
-                    .await
-            });
-            loading.push(name);
         }
 
+        let (mut feeds, loads) = ImageFeeds::open(&membership, &image.name, loading);
         let feed = async move {
             while !feeds.is_empty()
                 && let Some(chunk) = archive.next().await
             {
-                let chunk = chunk.map(Arc::new);
-                let mut open = Vec::new();
-                for feed in feeds {
-                    // A node that stops reading has failed, and its load call reports the error.
-                    if feed.send(chunk.clone()).await.is_ok() {
-                        open.push(feed);
-                    }
-                }
-                feeds = open;
+                feeds.send(chunk.map(Arc::new), |_| true).await;
             }
         };
-        let ((), loaded) = join(feed, join_all(loads)).await;
+        let ((), loaded) = join(feed, loads).await;
 
-        let outcome = |loaded: Result<(), NodeError>| match loaded {
-            Ok(()) => PushOutcome::Loaded,
-            Err(reason) => PushOutcome::Failed(reason.to_string()),
-        };
-        nodes.extend(loading.into_iter().zip(loaded.into_iter().map(outcome)));
+        nodes.extend(loaded);
         Ok(ImagePush {
             image: image.name,
             nodes,

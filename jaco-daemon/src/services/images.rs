@@ -1,17 +1,23 @@
 //! Tracks the images that this node has pulled, and removes those that are no longer needed.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::id::NodeName;
+use jaco_core::images::building::{BUILD_TIMEOUT, NodeBuild};
+use jaco_core::images::layers::{ImageOffer, LayeredImage};
 use jaco_core::images::pruning::{self, PruneSettings, Record, Removal};
 use jaco_core::images::{LocalImage, registries};
-use jaco_core::ports::container_runtime::{Archive, PullProgress, RegistryLogin};
+use jaco_core::ports::container_runtime::{
+    Archive, ExportedImage, ImageEvents, PullProgress, RegistryLogin,
+};
 use jaco_core::ports::{Clock, Consensus, ContainerRuntime, RuntimeError, Sealer};
 use jaco_core::time::Timestamp;
 use jaco_core::view::image::ImageRow;
+use jaco_core::view::image_transfer::ImageEvent;
 use parking_lot::Mutex;
 
 use crate::config::Config;
@@ -30,7 +36,7 @@ fn explained(image: &str, error: RuntimeError) -> RuntimeError {
     }
 }
 
-/// Pulls, loads and prunes the images of this node.
+/// Pulls, loads, builds and prunes the images of this node.
 pub(crate) struct ImageService {
     node: NodeName,
     consensus: Arc<dyn Consensus>,
@@ -43,6 +49,8 @@ pub(crate) struct ImageService {
     record: Mutex<Record>,
     /// Held while pruning, so that only one prune runs at a time.
     prune_lock: tokio::sync::Mutex<()>,
+    /// Held during a build, since builds have no limits and share a temporary name.
+    build_lock: tokio::sync::Mutex<()>,
 }
 
 impl ImageService {
@@ -80,6 +88,7 @@ impl ImageService {
             path,
             record: Mutex::new(record),
             prune_lock: tokio::sync::Mutex::default(),
+            build_lock: tokio::sync::Mutex::default(),
         }
     }
 
@@ -159,6 +168,58 @@ impl ImageService {
         self.runtime.load(archive).await?;
         let after = self.runtime.images().await?;
         self.record_loaded(name, &before, &after)
+    }
+
+    /// Builds an image and records it for later cleanup.
+    pub(crate) async fn build(
+        &self,
+        build: &NodeBuild,
+        context: Box<dyn Archive>,
+        events: &dyn ImageEvents,
+    ) -> Result<ImageOffer, RuntimeError> {
+        if self.build_lock.try_lock().is_err() {
+            let notice = format!("waiting for another build on {}", self.node);
+            events.send(ImageEvent::Output(notice)).await;
+        }
+        let _guard = self.build_lock.lock().await;
+
+        let before = self.runtime.images().await?;
+        let logins = self.logins_by_host();
+        let built = self.runtime.build_image(build, &logins, context, events);
+        let offer = tokio::time::timeout(BUILD_TIMEOUT, built)
+            .await
+            .map_err(|_| RuntimeError::Refused("the build exceeds one hour".to_owned()))??;
+
+        let after = self.runtime.images().await?;
+        self.record_loaded(&offer.name, &before, &after)?;
+        Ok(offer)
+    }
+
+    /// Returns the logins that apply to any image of their registry. A builder takes one per host.
+    fn logins_by_host(&self) -> Vec<RegistryLogin> {
+        let state = self.consensus.snapshot();
+        let hosts: BTreeSet<&str> = state.registries.keys().map(|name| name.host()).collect();
+        hosts
+            .into_iter()
+            .filter_map(|host| self.login(&format!("{host}/any/image")))
+            .collect()
+    }
+
+    /// Lists the images that have a tag with this prefix, with their layers.
+    pub(crate) async fn layers(
+        &self,
+        prefix: &str,
+    ) -> Result<Option<Vec<LayeredImage>>, RuntimeError> {
+        self.runtime.image_layers(prefix).await
+    }
+
+    /// Exports an image without its first `skipped` layers.
+    pub(crate) async fn export(
+        &self,
+        name: &str,
+        skipped: usize,
+    ) -> Result<ExportedImage, RuntimeError> {
+        self.runtime.export_image(name, skipped).await
     }
 
     fn record_loaded(

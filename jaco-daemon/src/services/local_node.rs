@@ -6,11 +6,13 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use jaco_core::certs::Probed;
 use jaco_core::id::Domain;
+use jaco_core::images::building::NodeBuild;
+use jaco_core::images::layers::{ImageOffer, LayeredImage};
 use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::node::ingress::rate_limit::RateUsage;
 use jaco_core::node::ingress::slow_requests::SlowRequest;
 use jaco_core::ports::container_logs::LogLine;
-use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::container_runtime::{Archive, ExportedImage, ImageEvents};
 use jaco_core::ports::volume_copies::RepositoryFiles;
 use jaco_core::ports::volume_store::NodeVolumes;
 use jaco_core::ports::{
@@ -82,6 +84,23 @@ impl NodeApi for LocalNode {
 
     async fn load_image(&self, name: &str, archive: Box<dyn Archive>) -> Result<(), NodeError> {
         Ok(self.images.load(name, archive).await?)
+    }
+
+    async fn image_layers(&self, prefix: &str) -> Result<Option<Vec<LayeredImage>>, NodeError> {
+        Ok(self.images.layers(prefix).await?)
+    }
+
+    async fn export_image(&self, name: &str, skipped: usize) -> Result<ExportedImage, NodeError> {
+        Ok(self.images.export(name, skipped).await?)
+    }
+
+    async fn build_image(
+        &self,
+        build: &NodeBuild,
+        context: Box<dyn Archive>,
+        events: &dyn ImageEvents,
+    ) -> Result<ImageOffer, NodeError> {
+        Ok(self.images.build(build, context, events).await?)
     }
 
     async fn check_network(&self) -> Result<Vec<CheckRow>, NodeError> {

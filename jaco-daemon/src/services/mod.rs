@@ -10,6 +10,7 @@ pub(crate) mod durable_file;
 pub(crate) mod hosts;
 pub(crate) mod images;
 pub(crate) mod keys;
+pub(crate) mod layer_check;
 pub(crate) mod local_node;
 pub(crate) mod log_archiver;
 pub(crate) mod notifier;

@@ -16,6 +16,7 @@ use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::{hex, sha256_hex};
 use jaco_core::id::{self, ClusterId, DeploymentName};
+use jaco_core::images::layers::PushScope;
 use jaco_core::images::push::{MIN_KEPT_BYTES, Part};
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::ports::backup_store::BackupFile;
@@ -533,10 +534,27 @@ impl Parts for OnePart {
 }
 
 #[tokio::test]
+async fn deployment_can_name_only_the_parts_that_it_has_sent() {
+    let members = Members::new().await;
+    let uploads = &members.nodes[0].keys.uploads;
+    let scope = |name: &str| PushScope::Deployment(name.into());
+    let push = |name, part| uploads.assemble(scope(name), Box::new(OnePart(Some(part))));
+    let layer = vec![1; MIN_KEPT_BYTES];
+    let named = Part::Kept(sha256_hex(&layer));
+    push("shop", Part::Sent(layer.clone())).next().await;
+
+    assert!(uploads.held_for(&scope("blog")).await.is_empty());
+    assert!(push("blog", named.clone()).next().await.unwrap().is_err());
+
+    assert_eq!(uploads.held_for(&scope("shop")).await.len(), 1);
+    assert_eq!(push("shop", named).next().await, Some(Ok(layer)));
+}
+
+#[tokio::test]
 async fn image_parts_are_reused_and_pruned_only_between_pushes() {
     let members = Members::new().await;
     let uploads = &members.nodes[0].keys.uploads;
-    let push = |part| uploads.assemble(Box::new(OnePart(Some(part))));
+    let push = |part| uploads.assemble(PushScope::All, Box::new(OnePart(Some(part))));
     let layer = vec![1; MIN_KEPT_BYTES];
     let hash = sha256_hex(&layer);
     assert_eq!(

@@ -79,6 +79,11 @@ impl Daemon {
 
     /// Describes the daemon of host `index`, whose files are in `directory`.
     pub(super) fn new(state: &State, index: usize, directory: &Path, docker_socket: &Path) -> Self {
+        // Builds on this host find the plugins of its engine there.
+        let docker_config = directory.join("docker-config").display().to_string();
+        let mut environment = state.environment.clone();
+        environment.push(("DOCKER_CONFIG".to_owned(), docker_config));
+
         let layout = &state.layout;
         let config = json!({
             "data_dir": directory.join("data"),
@@ -95,7 +100,7 @@ impl Daemon {
             directory: directory.to_owned(),
             namespace: Namespace::named(layout.host_namespace(index)),
             binaries: state.binaries.clone(),
-            environment: state.environment.clone(),
+            environment,
             config,
             process: Process::new(&layout.name, "jacod", directory),
             manager: OnceLock::new(),

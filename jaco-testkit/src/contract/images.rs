@@ -4,7 +4,9 @@ use jaco_core::images::{Digest, LocalImage};
 use jaco_core::manifest::spec::ContainerSpec;
 use jaco_core::ports::{ContainerRuntime, RuntimeError};
 
+use super::archives::{archive, read_to_end};
 use super::container_world::{World, request};
+use crate::sample_image::SampleImage;
 
 /// Runs all checks after a pull, and removes the pulled image.
 pub(super) async fn suite(runtime: &dyn ContainerRuntime, world: &World) {
@@ -12,6 +14,7 @@ pub(super) async fn suite(runtime: &dyn ContainerRuntime, world: &World) {
     a_fixed_image_is_pulled_and_run(runtime, world, &fixed).await;
     image_is_removed_with_its_last_name(runtime, world, &fixed).await;
     the_disk_has_a_size(runtime).await;
+    archive_can_omit_only_a_base_that_the_engine_has(runtime).await;
 }
 
 async fn tag_resolves_to_a_digest(runtime: &dyn ContainerRuntime, world: &World) -> String {
@@ -64,6 +67,36 @@ async fn image_is_removed_with_its_last_name(
             assert_eq!(runtime.remove_image(name).await, Ok(()), "{name}");
         }
         assert_eq!(runtime.has_image(name).await, Ok(false), "{name}");
+    }
+}
+
+async fn archive_can_omit_only_a_base_that_the_engine_has(runtime: &dyn ContainerRuntime) {
+    let first = SampleImage::new("jaco/contract/web:1", &["base", "one"]);
+    let second = SampleImage::new("jaco/contract/web:2", &["base", "two", "two"]);
+    let unrelated = SampleImage::new("jaco/contract/web:3", &["other", "one"]);
+    let load = |image: &SampleImage, skipped| runtime.load(archive(&[Ok(image.archive(skipped))]));
+
+    assert_eq!(load(&first, 0).await, Ok(()));
+    assert_eq!(load(&second, 1).await, Ok(()));
+    load(&unrelated, 1).await.expect_err("its base is missing");
+
+    let name = &second.offer.name;
+    let listed = runtime
+        .image_layers(name)
+        .await
+        .expect("the engine answers");
+    assert!(
+        matches!(listed.as_deref(), Some([image]) if second.offer.is_loaded_as(image)),
+        "{listed:?}"
+    );
+
+    let (contents, layers) = runtime.export_image(name, 1).await.expect("it is exported");
+    assert_eq!(contents.config, second.contents.config);
+    assert_eq!(contents.layers, second.contents.layers);
+    assert_eq!(read_to_end(layers).await, Ok(second.layers[1..].concat()));
+
+    for image in [first, second, unrelated] {
+        assert_eq!(runtime.remove_image(&image.offer.name).await, Ok(()));
     }
 }
 

@@ -10,12 +10,13 @@ use jaco_core::cluster::node::Engine;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::images::LocalImage;
+use jaco_core::images::layers::LayeredImage;
 use jaco_core::manifest::spec::{Healthcheck, Resources};
 use jaco_core::node::health::usage::Counters;
 use jaco_core::node::network::bridges::CLUSTER_LABEL;
 use jaco_core::ports::container_runtime::{
-    Archive, ContainerNetwork, ContainerRequest, ContainerStatus, Disk, HealthStatus,
-    ObservedContainer, PullProgress, RegistryLogin, RuntimeEvents,
+    Archive, ContainerNetwork, ContainerRequest, ContainerStatus, Disk, ExportedImage,
+    HealthStatus, ObservedContainer, PullProgress, RegistryLogin, RuntimeEvents,
 };
 use jaco_core::ports::{Clock, ContainerRuntime, RuntimeError};
 use jaco_core::time::Timestamp;
@@ -131,6 +132,11 @@ impl FakeRuntime {
     /// Returns all pull attempts in order, including failed ones.
     pub fn pulls(&self) -> Vec<String> {
         self.state.lock().images.pulls.clone()
+    }
+
+    /// Returns the names of all images that were loaded from an archive.
+    pub fn loads(&self) -> Vec<String> {
+        self.state.lock().images.loads.clone()
     }
 
     /// Creates a container without starting it, unless it already runs. Returns its ID.
@@ -324,8 +330,24 @@ impl ContainerRuntime for FakeRuntime {
         Ok(())
     }
 
-    async fn load(&self, _: Box<dyn Archive>) -> Result<(), RuntimeError> {
-        self.engine().map(drop)
+    async fn load(&self, mut archive: Box<dyn Archive>) -> Result<(), RuntimeError> {
+        let mut bytes = Vec::new();
+        while let Some(chunk) = archive.next().await {
+            bytes.extend(chunk.map_err(RuntimeError::Refused)?);
+        }
+        self.engine()?.images.load_archive(&bytes)
+    }
+
+    async fn image_layers(&self, prefix: &str) -> Result<Option<Vec<LayeredImage>>, RuntimeError> {
+        Ok(Some(self.engine()?.images.layers.list(prefix)))
+    }
+
+    async fn export_image(
+        &self,
+        name: &str,
+        skipped: usize,
+    ) -> Result<ExportedImage, RuntimeError> {
+        self.engine()?.images.layers.export(name, skipped)
     }
 
     async fn start(&self, request: &ContainerRequest) -> Result<String, RuntimeError> {

@@ -6,6 +6,8 @@ use jaco_core::hash::sha256_hex;
 use jaco_core::images::{LocalImage, Reference};
 use jaco_core::ports::RuntimeError;
 
+use super::layers::FakeLayers;
+
 /// The behaviour of an image's containers after they start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Behaviour {
@@ -30,6 +32,9 @@ pub(super) struct Images {
     /// The digest of each pulled image, even if it was pulled by its tag.
     pulled: BTreeMap<String, String>,
     pub(super) pulls: Vec<String>,
+    pub(super) layers: FakeLayers,
+    /// The names of all images that were ever loaded from an archive.
+    pub(super) loads: Vec<String>,
 }
 
 impl Images {
@@ -44,6 +49,16 @@ impl Images {
     pub(super) fn load(&mut self, image: &str, behaviour: Behaviour) {
         self.behaviours.insert(image.to_owned(), behaviour);
         self.local.insert(image.to_owned());
+    }
+
+    pub(super) fn load_archive(&mut self, archive: &[u8]) -> Result<(), RuntimeError> {
+        let name = self
+            .layers
+            .load(archive)
+            .map_err(|error| RuntimeError::Refused(error.to_string()))?;
+        self.load(&name, Behaviour::Runs);
+        self.loads.push(name);
+        Ok(())
     }
 
     pub(super) fn fail_pulls(&mut self, image: &str, reason: &str) {
@@ -119,6 +134,7 @@ impl Images {
                 return Err(RuntimeError::Refused(reason));
             }
             self.local.remove(own);
+            self.layers.remove(own);
         }
         Ok(())
     }

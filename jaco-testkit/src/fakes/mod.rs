@@ -16,6 +16,7 @@ pub mod ids;
 mod images;
 pub mod ingress_proxy;
 pub mod keys;
+mod layers;
 mod log_archive;
 mod machine;
 mod remote_node;

@@ -8,10 +8,11 @@ use async_trait::async_trait;
 use jaco_core::certs::Probed;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::id::Domain;
+use jaco_core::images::layers::LayeredImage;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::ports::container_logs::LogLine;
-use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::container_runtime::{Archive, ExportedImage};
 use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles};
 use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes};
 use jaco_core::ports::{
@@ -26,6 +27,7 @@ use super::absent::{Absent, UNSUPPORTED};
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
+const LAYERS_TIMEOUT: Duration = Duration::from_secs(30);
 const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -55,7 +57,7 @@ impl NodeLink for ServedNode {
     }
 }
 
-/// A client for another member. It does not support `exec`, live logs, pushes or probes.
+/// A client for another member. It does not support `exec`, live logs, builds or probes.
 #[derive(Clone)]
 pub struct FakeRemoteNode<L>(pub L);
 
@@ -121,8 +123,26 @@ impl<L: NodeLink> NodeApi for FakeRemoteNode<L> {
         .await?
     }
 
-    async fn load_image(&self, _: &str, _: Box<dyn Archive>) -> Result<(), NodeError> {
-        Err(NodeError::Failed(UNSUPPORTED.to_owned()))
+    async fn load_image(&self, name: &str, archive: Box<dyn Archive>) -> Result<(), NodeError> {
+        let name = name.to_owned();
+        self.0
+            .carry(|peer| async move { peer.node.load_image(&name, archive).await })
+            .await?
+    }
+
+    async fn image_layers(&self, prefix: &str) -> Result<Option<Vec<LayeredImage>>, NodeError> {
+        let prefix = prefix.to_owned();
+        self.within(LAYERS_TIMEOUT, |peer| async move {
+            peer.node.image_layers(&prefix).await
+        })
+        .await?
+    }
+
+    async fn export_image(&self, name: &str, skipped: usize) -> Result<ExportedImage, NodeError> {
+        let name = name.to_owned();
+        self.0
+            .carry(move |peer| async move { peer.node.export_image(&name, skipped).await })
+            .await?
     }
 
     async fn check_network(&self) -> Result<Vec<CheckRow>, NodeError> {

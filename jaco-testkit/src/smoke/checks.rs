@@ -74,7 +74,7 @@ services:
 type Check = fn(&Cluster<'_>) -> Result<()>;
 
 /// All checks, each with its name.
-pub(super) const CHECKS: [(&str, Check); 15] = [
+pub(super) const CHECKS: [(&str, Check); 16] = [
     ("apply", apply),
     ("traffic between nodes", traffic),
     ("names", names),
@@ -88,6 +88,7 @@ pub(super) const CHECKS: [(&str, Check); 15] = [
     ("image push", image_push),
     ("apply --pull", apply_pull),
     ("apply --build", apply_build),
+    ("apply --on", apply_on_node),
     ("engine restart", engine_restart),
     ("clean-up", clean_up),
 ];
@@ -366,6 +367,24 @@ fn apply_build(cluster: &Cluster<'_>) -> Result<()> {
         "nothing changed, but the service is updated: {again}"
     );
     Ok(())
+}
+
+/// Builds the next version on the second host, and sends only its top layer to the first.
+fn apply_on_node(cluster: &Cluster<'_>) -> Result<()> {
+    cluster.project.write("built/page/page", "made there")?;
+    let file = cluster.project.path("built/jaco.yaml");
+    let applied = cluster
+        .bed
+        .host(1)
+        .jaco(&["apply", &file, "--wait", "--build", "--on", "node-2"])?;
+
+    let log = String::from_utf8_lossy(&applied.stderr);
+    ensure!(applied.status.success(), "{log}");
+    ensure!(
+        log.contains("node-1: 1 of ") && !log.contains("all layers"),
+        "{log}"
+    );
+    cluster.wait_for_output("page", "cat /built", "made there")
 }
 
 fn engine_restart(cluster: &Cluster<'_>) -> Result<()> {

@@ -11,6 +11,7 @@ mod limits;
 mod mesh;
 mod parity;
 mod pause;
+mod push;
 mod rollout;
 mod scale;
 mod slow_links;
@@ -61,6 +62,8 @@ enum Action {
     Parity,
     /// The longest pause of a database under load that has a standby copy.
     Pause,
+    /// A new version of a large image to three nodes, compared with a registry.
+    Push,
     /// A rolling update of three replicas, compared with Docker Swarm.
     Rollout,
     /// Commands, memory and a restart with a thousand replicas.
@@ -111,6 +114,7 @@ fn main() -> Result<()> {
         Action::Conformance => conformance::main(),
         Action::Parity => parity::main(),
         Action::Pause => pause::main(),
+        Action::Push => push::main(),
         Action::Rollout => rollout::main(),
         Action::Scale => scale::main(),
         Action::SlowLinks { round_trips } => slow_links::main(&round_trips),

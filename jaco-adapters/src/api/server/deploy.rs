@@ -23,6 +23,7 @@ use jaco_core::view::cert::CertList;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::deployment::{DeploymentDetail, History};
 use jaco_core::view::image::ImagePush;
+use jaco_core::view::image_transfer::{ImageEvent, PushPlan};
 use jaco_core::view::network::NetworkDetail;
 use jaco_core::view::receipt::{
     CertificateImported, CertificateOrdering, CertificateRemoved, DeploymentDeleting, RunStarted,
@@ -132,6 +133,28 @@ impl Deploy for Api {
                 .await;
         });
         Ok(Response::new(ReceiverStream::new(receiver)))
+    }
+
+    async fn plan_push(&self, request: Request<proto::ImagePiece>) -> JsonReply<PushPlan> {
+        self.serve_offer(request).await
+    }
+
+    type PushLayersStream = JsonStream<ImageEvent>;
+
+    async fn push_layers(
+        &self,
+        request: Request<Streaming<proto::ImagePiece>>,
+    ) -> Reply<Self::PushLayersStream> {
+        self.serve_push(request).await
+    }
+
+    type BuildImageStream = JsonStream<ImageEvent>;
+
+    async fn build_image(
+        &self,
+        request: Request<Streaming<proto::ImagePiece>>,
+    ) -> Reply<Self::BuildImageStream> {
+        self.serve_build(request).await
     }
 
     async fn plan(&self, request: Request<proto::PlanRequest>) -> JsonReply<Forecast> {

@@ -7,6 +7,7 @@ mod deploy;
 mod exec;
 mod files;
 mod gate;
+mod images;
 mod logs;
 mod nodes;
 mod notify;
@@ -62,6 +63,8 @@ pub struct Api {
     uploads: Arc<Semaphore>,
     /// Limits concurrent image pushes, which are slow.
     pushes: Arc<Semaphore>,
+    /// Limits the pushes of other roles than `admin`, so that they cannot hold up an admin's.
+    deployment_pushes: Arc<Semaphore>,
 }
 
 /// Maximum number of concurrent blob uploads.
@@ -76,6 +79,7 @@ pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
         control_plane,
         uploads,
         pushes: Arc::new(Semaphore::new(MAX_PUSHES)),
+        deployment_pushes: Arc::new(Semaphore::new(MAX_PUSHES)),
     };
     Routes::new(ClusterServer::new(api.clone()))
         .add_service(DeployServer::new(api.clone()))

@@ -22,6 +22,16 @@ services:
     stop_grace_period: 1s
 ";
 
+const STAGES: &str = "\
+FROM jaco-hello:1 AS site
+ARG MOOD
+COPY files /files
+RUN mkdir -p /www && echo $MOOD: $(ls /files) | tee /www/index.html
+CMD httpd -f -p 8080 -h /www
+FROM site
+RUN false
+";
+
 const DISK: usize = 256 << 20;
 
 fn apply(host: &Host, project: &Project) -> Value {
@@ -35,6 +45,66 @@ fn changed(applied: &Value) -> Vec<&str> {
     changes
         .map(|change| change["name"].as_str().unwrap())
         .collect()
+}
+
+/// Returns a function that deploys with a token for `shop`, and returns the standard error.
+fn deploy_with_token(host: &Host, project: &Project) -> impl Fn(&[&str]) -> Result<String, String> {
+    let issue = [
+        "token",
+        "issue",
+        "--name=ci",
+        "--role=deploy",
+        "--deployment=shop",
+    ];
+    let token = host.jaco_json(&issue).unwrap()["token"].clone();
+    let node = std::fs::read(host.daemon().data().join("node.json")).unwrap();
+    let node: Value = serde_json::from_slice(&node).unwrap();
+    project
+        .write("ca.pem", node["ca_cert"].as_str().unwrap())
+        .unwrap();
+    let words = [
+        "deploy".to_owned(),
+        project.path("."),
+        format!("--server={}:7000", host.address()),
+        format!("--ca-cert={}", project.path("ca.pem")),
+        format!("--token={}", token.as_str().unwrap()),
+    ];
+
+    move |flags| {
+        let words = words.each_ref().map(String::as_str);
+        let output = host.jaco(&[&words, flags].concat()).unwrap();
+        let log = String::from_utf8_lossy(&output.stderr).into_owned();
+        if output.status.success() {
+            Ok(log)
+        } else {
+            Err(log)
+        }
+    }
+}
+
+/// Builds on another node, without a local Docker. The page lists the files of the context.
+fn build_on_node(host: &Host, project: &Project) {
+    let build = "{context: web, target: site, args: [MOOD]}";
+    for (name, text) in [
+        ("compose.yaml", COMPOSE.replace("./web", build).as_str()),
+        ("web/Dockerfile", STAGES),
+        ("web/.dockerignore", "*\n!files/kept\n"),
+        ("web/files/kept", ""),
+        ("web/files/ignored", ""),
+    ] {
+        project.write(name, text).unwrap();
+    }
+    host.jaco_text(&["image", "push", "jaco-hello:1"]).unwrap();
+
+    let script = "jaco=$(command -v jaco); PATH=/nowhere MOOD=calm $jaco deploy $0 --on node-2";
+    let built = host
+        .run(Command::new("sh").args(["-c", script, &project.path(".")]))
+        .unwrap();
+    let log = String::from_utf8_lossy(&built.stderr);
+    assert!(
+        built.status.success() && log.contains("calm: kept"),
+        "{log}"
+    );
 }
 
 #[test]
@@ -89,6 +159,18 @@ fn built_images_are_distributed_without_a_registry() {
     project.write("web/page", "second\n").unwrap();
     assert_eq!(changed(&apply(host, &project)), ["web"]);
     shows("second");
+
+    // A token for the deployment suffices, and only the page's layer is sent.
+    project.write("web/page", "third\n").unwrap();
+    let deploy = deploy_with_token(host, &project);
+    let log = deploy(&[]).unwrap();
+    assert!(log.contains("node-3: 1 of "), "{log}");
+    shows("third");
+    let refused = deploy(&["--on", "node-2"]).unwrap_err();
+    assert!(refused.contains("--allow-host"), "{refused}");
+
+    build_on_node(host, &project);
+    shows("calm: kept");
 
     // Cached layers are not sent again, even after the engines have deleted the image.
     let large = "cd $(mktemp -d) && head -c 5000000 /dev/urandom > data && \

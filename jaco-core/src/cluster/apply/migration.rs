@@ -53,6 +53,7 @@ fn depends_on_format(command: &Command) -> bool {
             | Command::Restart { .. }
             | Command::Schedule { .. }
             | Command::NodeRemove { .. }
+            | Command::ImagePush { .. }
             | Command::VolumeCopies(_)
     )
 }

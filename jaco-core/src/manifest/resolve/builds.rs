@@ -1,4 +1,4 @@
-//! Services with `build:`. Nodes never build images, so the client builds them before applying.
+//! Services with `build:`. The client has their images built before it applies.
 
 use std::collections::BTreeMap;
 

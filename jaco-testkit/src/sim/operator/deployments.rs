@@ -26,6 +26,7 @@ impl Operator {
                     .update(name, Some(*dice.pick(&[UNPULLABLE_IMAGE, CRASHING_IMAGE])))
                     .await;
             }
+            2 if dice.one_in(2) => return self.push_images().await,
             1 | 2 => return self.act_as_tenant(name).await,
             3 | 9 => return self.import().await,
             4 => Command::RotateKeys {

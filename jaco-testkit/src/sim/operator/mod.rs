@@ -3,5 +3,6 @@
 pub(crate) mod client;
 pub(crate) mod deployments;
 mod members;
+mod pushes;
 mod tenant;
 mod volumes;

@@ -4,12 +4,13 @@ use async_trait::async_trait;
 use jaco_core::cluster::node::Engine;
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::images::LocalImage;
+use jaco_core::images::layers::LayeredImage;
 use jaco_core::node::health::usage::Counters;
 use jaco_core::node::network::bridges::{Bridge, ObservedBridge};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::container_runtime::{
-    Archive, ContainerRequest, Disk, LastRead, ObservedContainer, PullProgress, RegistryLogin,
-    RuntimeEvents,
+    Archive, ContainerRequest, Disk, ExportedImage, LastRead, ObservedContainer, PullProgress,
+    RegistryLogin, RuntimeEvents,
 };
 use jaco_core::ports::{BridgeNetworks, ContainerLogs, ContainerRuntime, RuntimeError};
 
@@ -94,6 +95,18 @@ impl ContainerRuntime for HostAccess {
     async fn load(&self, archive: Box<dyn Archive>) -> Result<(), RuntimeError> {
         self.query(ContainerRuntime::load(self.runtime(), archive))
             .await
+    }
+
+    async fn image_layers(&self, prefix: &str) -> Result<Option<Vec<LayeredImage>>, RuntimeError> {
+        self.query(self.runtime().image_layers(prefix)).await
+    }
+
+    async fn export_image(
+        &self,
+        name: &str,
+        skipped: usize,
+    ) -> Result<ExportedImage, RuntimeError> {
+        self.query(self.runtime().export_image(name, skipped)).await
     }
 
     async fn start(&self, request: &ContainerRequest) -> Result<String, RuntimeError> {

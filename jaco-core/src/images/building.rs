@@ -1,0 +1,197 @@
+//! The options of `docker build`, and the rules for a build on a node (`--on`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::push::built_name;
+use super::reference::built_for;
+use crate::access::{Caller, Role};
+use crate::cluster::{ClusterState, version_skew};
+use crate::error::{Error, ErrorCode};
+use crate::id::{DeploymentName, NodeName, ServiceName};
+use crate::manifest::Build;
+
+/// Maximum size of the archive of a build context.
+pub const MAX_CONTEXT_BYTES: u64 = 4 << 30;
+/// Maximum duration of a build on a node, including the upload of its context.
+pub const BUILD_TIMEOUT: Duration = Duration::from_secs(3600);
+/// The variable that turns off attestations. They contain the build time, so that every build
+/// would get a new ID in the containerd store, and cause a rollout.
+pub const NO_ATTESTATIONS: &str = "BUILDX_NO_DEFAULT_ATTESTATIONS";
+
+/// The options of a build that mean the same on every machine.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BuildOptions {
+    args: BTreeMap<String, String>,
+    labels: BTreeMap<String, String>,
+    target: Option<String>,
+    network: Option<String>,
+    cache_from: Vec<String>,
+    extra_hosts: Vec<String>,
+    pull: bool,
+    no_cache: bool,
+}
+
+impl BuildOptions {
+    /// Returns the options of a build. Arguments without a value get it from `environment`.
+    pub fn new(build: &Build, environment: impl Fn(&str) -> Option<String>) -> Self {
+        let args = build.args.iter().filter_map(|(key, value)| {
+            let value = if value.is_empty() {
+                environment(key)?
+            } else {
+                value.clone()
+            };
+            Some((key.clone(), value))
+        });
+
+        Self {
+            args: args.collect(),
+            labels: build.labels.clone(),
+            target: build.target.clone(),
+            network: build.network.clone(),
+            cache_from: build.cache_from.clone(),
+            extra_hosts: build.extra_hosts.clone(),
+            pull: build.pull,
+            no_cache: build.no_cache,
+        }
+    }
+
+    /// Returns the flags for `docker build`. Each is one word, so that no value becomes a flag.
+    pub fn flags(&self) -> Vec<String> {
+        let mut flags = Vec::new();
+        for (flag, pairs) in [("build-arg", &self.args), ("label", &self.labels)] {
+            flags.extend(
+                pairs
+                    .iter()
+                    .map(|(key, value)| format!("--{flag}={key}={value}")),
+            );
+        }
+
+        for (flag, values) in [
+            ("cache-from", self.cache_from.as_slice()),
+            ("add-host", self.extra_hosts.as_slice()),
+            ("target", self.target.as_slice()),
+            ("network", self.network.as_slice()),
+        ] {
+            flags.extend(values.iter().map(|value| format!("--{flag}={value}")));
+        }
+
+        flags.extend(self.pull.then(|| "--pull".to_owned()));
+        flags.extend(self.no_cache.then(|| "--no-cache".to_owned()));
+        flags
+    }
+
+    /// Describes the options that would reach the node's files or a deployment's network.
+    fn mistakes_on_node(&self) -> Vec<String> {
+        let mut mistakes = Vec::new();
+        if let Some(network) = &self.network
+            && !["default", "none", "host"].contains(&network.as_str())
+        {
+            mistakes.push(format!(
+                "build.network must be default, none or host, got {network}"
+            ));
+        }
+
+        for source in self.cache_from.iter().filter(|source| source.contains('=')) {
+            mistakes.push(format!("build.cache_from must name an image, got {source}"));
+        }
+        mistakes
+    }
+}
+
+/// The first message of a build on a node. The context follows as a tar archive.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeBuild {
+    pub node: NodeName,
+    pub deployment: DeploymentName,
+    pub service: ServiceName,
+    /// The path of the Dockerfile in the archive.
+    pub dockerfile: String,
+    pub options: BuildOptions,
+}
+
+impl NodeBuild {
+    /// Returns the name of the result, given its ID.
+    pub fn image_name(&self, id: &str) -> String {
+        built_name(&self.deployment, &self.service, id)
+    }
+
+    /// Returns the name of the result until its ID is known.
+    pub fn temporary_name(&self) -> String {
+        self.image_name("building")
+    }
+
+    /// Checks the build and the caller's rights.
+    ///
+    /// A Dockerfile can copy from every image on the node, and its steps run without the limits
+    /// and the network isolation of a deployment. A build therefore counts as host access.
+    ///
+    /// # Errors
+    ///
+    /// `permission_denied`, `node_not_found`, `validation_failed`.
+    pub fn check(&self, state: &ClusterState, caller: &Caller) -> Result<(), Error> {
+        caller.require(state, Role::Deploy, Some(&self.deployment))?;
+        if !caller.rights.allow_host {
+            let message = "a build on a node can read its images and use its network; use a token \
+                           that was issued with --allow-host, or build without --on";
+            let denied = Error::new(ErrorCode::PermissionDenied, message);
+            return Err(denied.with("right", "allow_host"));
+        }
+
+        state.node(&self.node)?;
+        version_skew::check_format_2(state, "`--on`")?;
+
+        let mut mistakes = self.options.mistakes_on_node();
+        if built_for(&self.temporary_name()).as_ref() != Some(&self.deployment) {
+            mistakes.push("the deployment and the service give no valid image name".to_owned());
+        }
+        if self
+            .dockerfile
+            .split('/')
+            .any(|part| ["", "..", "-"].contains(&part))
+        {
+            mistakes.push("build.dockerfile must be a path inside the context".to_owned());
+        }
+        reject(&mistakes)
+    }
+}
+
+/// Checks that all builds of a project can run on a node.
+///
+/// # Errors
+///
+/// `validation_failed`, with every mistake.
+pub fn check_for_node(builds: &[Build]) -> Result<(), Error> {
+    let mut all = Vec::new();
+    for build in builds {
+        let mut mistakes = BuildOptions::new(build, |_| None).mistakes_on_node();
+        if build.context.contains("://") {
+            mistakes.push("build.context must be a directory".to_owned());
+        }
+        if build.repository().is_some() {
+            mistakes.push("image names a registry, and nodes do not push to one".to_owned());
+        }
+
+        let service = &build.service;
+        all.extend(
+            mistakes
+                .iter()
+                .map(|mistake| format!("services.{service}.{mistake}")),
+        );
+    }
+    reject(&all)
+}
+
+fn reject(mistakes: &[String]) -> Result<(), Error> {
+    if mistakes.is_empty() {
+        return Ok(());
+    }
+
+    let mistakes = mistakes.join("; ");
+    let message = format!("cannot build on a node: {mistakes}; change that, or omit --on");
+    Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "--on"))
+}
