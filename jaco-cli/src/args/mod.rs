@@ -323,6 +323,9 @@ pub(crate) struct DeployArgs {
     /// a missing jaco.yaml
     #[arg(long, value_parser = domain)]
     pub(crate) domain: Option<String>,
+    /// Build on this node instead of with the local Docker
+    #[arg(long, value_name = "NODE")]
+    pub(crate) on: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -340,6 +343,9 @@ pub(crate) struct Apply {
     /// nothing and assumes the current images
     #[arg(long, conflicts_with = "images_from")]
     pub(crate) build: bool,
+    /// Build on this node instead of with the local Docker
+    #[arg(long, value_name = "NODE", requires = "build")]
+    pub(crate) on: Option<String>,
     /// Resolve image tags again and update to the images that they now point to
     #[arg(long, conflicts_with = "images_from")]
     pub(crate) pull: bool,

@@ -42,6 +42,7 @@ pub(crate) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
         inputs: args.inputs,
         strict: false,
         build: true,
+        on: args.on,
         pull: false,
         dry_run: false,
         wait: true,

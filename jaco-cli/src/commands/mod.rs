@@ -38,6 +38,8 @@ pub(crate) mod notify;
 pub(crate) mod offline;
 pub(crate) mod plan;
 mod plan_markdown;
+mod push;
+mod push_progress;
 pub(crate) mod registry;
 pub(crate) mod revisions;
 pub(crate) mod rollout;

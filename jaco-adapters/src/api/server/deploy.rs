@@ -24,6 +24,7 @@ use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::commits::CommitHistory;
 use jaco_core::view::deployment::DeploymentDetail;
 use jaco_core::view::image::ImagePush;
+use jaco_core::view::image_transfer::{ImageEvent, PushPlan};
 use jaco_core::view::network::NetworkDetail;
 use jaco_core::view::plan::DetailedForecast;
 use jaco_core::view::promotion::{RunningImages, running_images};
@@ -155,6 +156,28 @@ impl Deploy for Api {
                 .await;
         });
         Ok(Response::new(ReceiverStream::new(receiver)))
+    }
+
+    async fn plan_push(&self, request: Request<proto::ImagePiece>) -> JsonReply<PushPlan> {
+        self.serve_offer(request).await
+    }
+
+    type PushLayersStream = JsonStream<ImageEvent>;
+
+    async fn push_layers(
+        &self,
+        request: Request<Streaming<proto::ImagePiece>>,
+    ) -> Reply<Self::PushLayersStream> {
+        self.serve_push(request).await
+    }
+
+    type BuildImageStream = JsonStream<ImageEvent>;
+
+    async fn build_image(
+        &self,
+        request: Request<Streaming<proto::ImagePiece>>,
+    ) -> Reply<Self::BuildImageStream> {
+        self.serve_build(request).await
     }
 
     async fn plan(&self, request: Request<proto::PlanRequest>) -> JsonReply<DetailedForecast> {

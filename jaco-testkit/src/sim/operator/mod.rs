@@ -4,5 +4,6 @@ pub(crate) mod client;
 pub(crate) mod deployments;
 mod members;
 mod pipelines;
+mod pushes;
 mod tenant;
 mod volumes;
