@@ -2,23 +2,21 @@
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
-use std::time::{Duration, Instant};
 
-use jaco_client::{RolloutError, messages};
+use jaco_client::messages;
 use jaco_core::error::Error;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::view::brief::brief;
 use jaco_core::view::changes::{AppliedRevision, Change, ChangeAction};
-use jaco_core::view::progress::RolloutProgress;
 use jaco_core::view::replica::ReplicaRow;
-use jaco_core::view::status::{Status, first_failure_reason};
+use jaco_core::view::status::Status;
 
 use super::build::{self, ImageReuse};
 use super::follow::{awaits_promotion, converge};
 use super::inputs::{BundlePurpose, LoadedProject, print_notices};
 use super::logs;
 use crate::args::Apply;
-use crate::connection::{client, print_retry, with_retries};
+use crate::connection::{client, with_retries};
 use crate::printer::Printer;
 use crate::{Context, Failure};
 

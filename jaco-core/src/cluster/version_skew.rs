@@ -25,7 +25,8 @@ pub(crate) fn check_members(state: &ClusterState, command: &Command) -> Result<(
     let Some((feature, needed)) = required_version(state, command) else {
         return Ok(());
     };
-    check_version(state, feature, needed)
+    check_version(state, feature, needed)?;
+    check_format(state, command)
 }
 
 /// Checks that every member has a feature of version 0.2.
@@ -40,7 +41,7 @@ fn check_version(state: &ClusterState, feature: &str, needed: Version) -> Result
     });
     let older: Vec<String> = older.collect();
     if older.is_empty() {
-        return check_format(state, command);
+        return Ok(());
     }
 
     let message = format!(

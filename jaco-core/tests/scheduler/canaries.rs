@@ -1,15 +1,12 @@
 //! Rollouts that hold at a share of the clients.
 
-use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::node::ingress::table;
 use jaco_core::node::network::dns::zones;
 use jaco_testkit::builders::Cluster;
 
-use crate::support::updates::{
-    act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
-};
-use crate::support::{JACO, Project, shop};
+use crate::support::shop;
+use crate::support::updates::{act, deployed, run, serving, update};
 
 const COMPOSE: &str = "services: {web: {image: 'app:TAG', scale: 2, ports: ['9000:80']}}";
 const MANUAL: &str = "

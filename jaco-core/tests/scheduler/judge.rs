@@ -1,17 +1,13 @@
 //! Rollouts that are judged by their responses.
 
-use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::node::ingress::response_samples::ResponseSamples;
 use jaco_core::node::ingress::table;
 use jaco_core::scheduler::judge::ResponseJudge;
 use jaco_core::scheduler::plan;
 use jaco_core::view::status::WaitOutcome;
-use jaco_testkit::builders::Cluster;
 
-use crate::support::updates::{
-    act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
-};
-use crate::support::{JACO, Project, shop};
+use crate::support::shop;
+use crate::support::updates::{deployed, outcome, run_nodes, serving};
 
 const ROUTE: &str = "routes: [{domain: shop.test, service: web, port: 80}]\n";
 const ROUTED: &str = "services: {web: {image: 'app:TAG', scale: 2}}";

@@ -1,7 +1,7 @@
 //! The snapshot before an update, and the rollback that restores it.
 
 use jaco_core::cluster::Command;
-use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
+use jaco_core::cluster::deployment::ReplicaState::Completed;
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyKind};
 use jaco_core::view::status::WaitOutcome;
@@ -11,10 +11,10 @@ use jaco_core::volumes::undo::expired;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::copies::{VOLUME, report, snapshot, transfer};
+use crate::support::shop;
 use crate::support::updates::{
-    act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
+    act, deployed, details, end_hook, hooks, outcome, run, serving, update,
 };
-use crate::support::{JACO, Project, shop};
 
 const SETTINGS: &str = "backup: {schedule: '0 0 1 1 *', on_update: true}";
 const COMPOSE: &str = "
