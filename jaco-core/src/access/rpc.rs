@@ -118,7 +118,7 @@ pub const RPCS: &[Rpc] = &[
         "Deploy/BuildImage",
         DEPLOY,
         true,
-        "deploy --on, apply --build --on; also requires `--allow-host`",
+        "deploy --on <node>; also requires `--allow-host`",
     ),
     rpc("Deploy/Plan", READ, true, "plan"),
     rpc("Deploy/Delete", DEPLOY, true, "delete"),
