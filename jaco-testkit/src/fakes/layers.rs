@@ -10,7 +10,7 @@ use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::ExportedImage;
 use serde_json::Value;
 
-use super::volume_store::FakeArchive;
+use super::archive::FakeArchive;
 use crate::sample_image::plain_contents;
 
 /// The loaded images, by name.

@@ -2,6 +2,7 @@
 //! real adapters.
 
 pub(crate) mod absent;
+mod archive;
 pub mod bridge_networks;
 pub mod certificate_authority;
 pub mod clock;
@@ -28,6 +29,7 @@ mod volume_worker;
 mod volumes;
 pub mod web;
 
+pub use archive::FakeArchive;
 pub use bridge_networks::FakeBridges;
 pub use certificate_authority::FakeAuthority;
 pub use clock::{FakeClock, TokioClock};
@@ -47,6 +49,5 @@ pub use remote_node::{FakeRemoteNode, NodeLink, ServedNode};
 pub use repository_files::FakeRepositories;
 pub use snapshots::FakeSnapshot;
 pub use storage::{FakeBackupStore, FakeBlobStore, FakeDisk};
-pub use volume_store::FakeArchive;
 pub use volumes::FakeVolumes;
 pub use web::{FakeLookup, FakeWeb};

@@ -1,6 +1,6 @@
 //! The volume ports of the fake engine. The archive of a volume is its data.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,20 +17,11 @@ use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
 use jaco_core::time::Timestamp;
 
 use super::absent::UNSUPPORTED;
+use super::archive::FakeArchive;
 use super::container_runtime::FakeRuntime;
 use super::volume_worker::FakeWorker;
 
 const SCRATCH_PREFIX: &str = "jaco-scratch-";
-
-/// An archive that consists of these chunks.
-pub struct FakeArchive(pub VecDeque<Result<Vec<u8>, String>>);
-
-#[async_trait]
-impl Archive for FakeArchive {
-    async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
-        self.0.pop_front()
-    }
-}
 
 #[async_trait]
 impl VolumeStore for FakeRuntime {
