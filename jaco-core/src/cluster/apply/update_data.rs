@@ -8,6 +8,7 @@ use crate::cluster::deployment::{APPLY, Deployment, Replica};
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{DataStage, HookKind, HookRun};
 use crate::cluster::volume_copies::{CopyKind, Transfer, VolumeSnapshot};
+use crate::cluster::volume_users::mounts_volume;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceKind, ServiceSpec};
@@ -49,7 +50,8 @@ pub(super) fn begin(
         .iter()
         .any(|run| run.kind == HookKind::PreStart && run.number > previous.last_one_off);
     let is_midway = !is_apply && !previous.update().has_passed();
-    let pending = saved_volumes(state, spec);
+    let mut pending = saved_volumes(state, spec);
+    pending.retain(|volume| !awaits_first_container(state, previous, volume));
     if pending.is_empty()
         || deployment.is_rolled_back()
         || is_midway
@@ -116,6 +118,28 @@ fn saved_volumes(state: &ClusterState, spec: &DeploymentSpec) -> BTreeSet<String
         .filter_map(|key| Some(spec.volumes.get(key)?.engine_name.clone()))
         .filter(|volume| state.holders(&spec.name, volume).next().is_some())
         .collect()
+}
+
+/// Returns true for a volume that has a node, but may not exist: no container has had it, as after
+/// a mistyped image. Its snapshot would fail, and block the correction.
+fn awaits_first_container(state: &ClusterState, deployment: &Deployment, volume: &str) -> bool {
+    let healthy = deployment
+        .ran_whole
+        .and_then(|number| deployment.revisions.get(&number));
+    let mut used_before = healthy
+        .iter()
+        .flat_map(|revision| revision.spec.volumes.values());
+    let record = state.volume_copies.record(&deployment.name, volume);
+    let mut users = deployment
+        .replicas
+        .values()
+        .filter(|replica| mounts_volume(deployment, replica, volume))
+        .peekable();
+
+    used_before.all(|used| used.engine_name != volume)
+        && record.is_none_or(|record| record.backup.is_none())
+        && users.peek().is_some()
+        && users.all(|user| user.observed.container_id.is_none())
 }
 
 /// Records a backup that began at `index`, if the current revision waits for it.
