@@ -55,7 +55,7 @@ calls! {
         /// Restores an older revision with the data that was saved when it was replaced.
         rollback_data = DeployClient::rollback_data(RollbackRequest)
             -> view::changes::AppliedRevision;
-        /// Lets the canaries of a deployment replace its old replicas.
+        /// Promotes the canaries of a deployment.
         promote_rollout = DeployClient::promote_rollout(NameRequest)
             -> view::changes::AppliedRevision;
         /// Stops the update in progress, and returns to the last healthy revision.

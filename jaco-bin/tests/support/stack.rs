@@ -124,7 +124,7 @@ impl<'a> Stack<'a> {
         }
     }
 
-    /// Runs `work`, which undoes the writes that are made meanwhile.
+    /// Runs `work`, which undoes the writes that are made while it runs.
     pub fn losing_writes(&self, work: impl FnOnce()) {
         let kept = self.acknowledged.lock().unwrap().len();
         work();

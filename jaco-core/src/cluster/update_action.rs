@@ -16,7 +16,7 @@ const PREFIX: &str = "@update:";
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum UpdateAction {
-    /// Lets all canaries replace the old replicas.
+    /// Continues all rollouts beyond their canaries.
     Promote,
     /// Stops the hooks, and returns to the last healthy revision.
     Abort,

@@ -1,4 +1,4 @@
-//! `pre_start` and `verify`.
+//! The order, retries and failures of `pre_start` and `verify`.
 
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ fn steps_run_in_order_before_any_new_container() {
     let mut cluster = migrating(SHOP);
 
     for command in ["app:2 migrate", "app:2 seed"] {
-        // Waiting is no failure, however long it takes.
+        // Waiting is not a failure, however long it takes.
         cluster.now = cluster.now + Duration::from_secs(3_600);
         run(&mut cluster);
         assert_eq!(running_command(&cluster), command);

@@ -21,7 +21,7 @@ pub fn run(cluster: &mut Cluster) {
     }
 }
 
-/// Lets the nodes act on the state, and a second pass.
+/// Simulates the nodes for one second.
 pub fn run_nodes(cluster: &mut Cluster) {
     let deployment = Arc::clone(&cluster.state.deployments["shop"]);
 

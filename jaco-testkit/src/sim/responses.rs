@@ -1,6 +1,6 @@
 //! Rollouts under traffic, which measure how well they are judged by their responses.
 //!
-//! Each run updates a site to a good version, and then to one that fails half of its requests. Both
+//! Each run updates a site twice. The second version fails half of its requests. All
 //! versions also fail 0, 1 or 3 % at random, and half of the good rollouts meet an outage.
 
 use std::sync::Arc;

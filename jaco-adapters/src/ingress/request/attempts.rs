@@ -185,7 +185,7 @@ impl RequestAttempts<'_> {
         })
     }
 
-    /// Makes a single attempt on one of the upstreams that are not `excluded`.
+    /// Sends the request once, to one of the upstreams that are not `excluded`.
     pub(super) async fn run_once(&self, excluded: &[usize]) -> Option<UpstreamResponse> {
         let upstream = &self.upstreams[self.choose(excluded)?];
 

@@ -291,7 +291,7 @@ pub(super) fn end(
     audit(state, event, name, service, cause);
 }
 
-/// Lets a rollout continue beyond its canary.
+/// Continues a rollout beyond its canary.
 pub(super) fn promote(
     state: &mut ClusterState,
     by: &Identity,

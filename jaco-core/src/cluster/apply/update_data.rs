@@ -13,7 +13,7 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceKind, ServiceSpec};
 
-/// Number of snapshots of updates that retention can tell from scheduled backups.
+/// Number of snapshots of updates that retention distinguishes from scheduled backups.
 const KNOWN_SNAPSHOTS: usize = 512;
 
 /// Returns the data stage of a new revision, and requests its snapshots.

@@ -1,4 +1,4 @@
-//! Decodes `pre_start`.
+//! Decodes the steps of a service's `pre_start`.
 
 use super::words;
 use crate::manifest::extras::{PreStartStep, ServiceExtras};

@@ -1,7 +1,7 @@
 //! Compares the responses of a deployment before and after an update, for versions that the
 //! ingress never sees side by side: a service stops first, or is behind another one.
 //!
-//! This cannot tell a bad version from an outage elsewhere. So it counts only while all of the
+//! An outage elsewhere looks like a bad version here. So this counts only while all of the
 //! deployment's replicas are up, and only errors that last.
 
 use std::collections::VecDeque;

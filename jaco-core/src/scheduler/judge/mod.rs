@@ -175,7 +175,7 @@ impl Trial {
         self.deployment.add(state, deployment, all, now);
     }
 
-    /// Returns the verdict on a service. The weaker comparison is used only if there is no other.
+    /// Returns the verdict on a service. The weaker comparison is only a fallback.
     fn verdict(&self, service: &ServiceName, now: Timestamp) -> ResponseVerdict {
         match self.services.get(service) {
             Some(comparison) => comparison.verdict(now),
