@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 
 use jaco_testkit::bed::Host;
-use jaco_testkit::project::Project;
 
 use crate::support::bed;
 use crate::support::stack::{Stack, Step};
@@ -114,10 +113,10 @@ fn django_with_celery_behind_nginx() {
 fn django_survives_bad_updates() {
     let bed = bed("djangobad", 3);
     bed.form_cluster().unwrap();
-    let store = Project::new("djangostore").unwrap();
+    let store = bed.host(1).directory().join("backups");
     let mut stack = Stack::new(&bed, "django");
     stack
-        .jaco(&["volume", "store", &store.path("backups")])
+        .jaco(&["volume", "store", store.to_str().unwrap()])
         .unwrap();
     stack.add_files("updates/guarded");
     stack.deploy().unwrap();
@@ -126,7 +125,7 @@ fn django_survives_bad_updates() {
     stack.add_files("updates/errors");
     stack.under_load(Step::Update, |stack| {
         let error = stack.deploy().unwrap_err().to_string();
-        assert!(error.contains("failed with status 500"), "{error}");
+        assert!(error.contains("requests failed after"), "{error}");
         stack.wait_for_rollback();
     });
 
@@ -147,7 +146,11 @@ fn django_survives_bad_updates() {
         stack.losing_writes(|| {
             stack.deploy().unwrap();
             stack.verify().expect_err("the migration deletes all rows");
-            stack.jaco(&["rollback", "--data"]).unwrap();
+
+            // The failed migration before this one may have changed the data too.
+            let error = stack.jaco(&["rollback", "--data"]).unwrap_err().to_string();
+            assert!(error.contains("`--to 5` for the newest"), "{error}");
+            stack.jaco(&["rollback", "--data", "--to", "5"]).unwrap();
         });
     });
 

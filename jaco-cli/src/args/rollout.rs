@@ -20,7 +20,7 @@ pub(crate) struct RollbackArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RolloutCommand {
-    /// Show the stages and responses of the latest update, and the saved data
+    /// Show the stages and the outcome of the latest update, and the saved data
     Status {
         /// Deployment name (default: the deployment of ./jaco.yaml)
         deployment: Option<String>,

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
 use jaco_client::{Client, RolloutError, messages};
+use jaco_core::cluster::rollout::RolloutStatus;
 use jaco_core::view::brief::brief;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::progress::RolloutProgress;
@@ -48,7 +49,8 @@ pub(super) async fn converge(
 
     let follow = client.follow_rollout(applied, |status| {
         display.borrow_mut().update(status);
-        hooks.notice(status);
+        let is_first = latest.borrow().deployments.is_empty();
+        hooks.notice(status, is_first && applied.changes.is_empty());
         latest.send_replace(status.clone());
     });
     let result = tokio::select! {
@@ -127,7 +129,11 @@ async fn print_report(
         return;
     };
 
-    for row in report.services.iter().filter(|_| is_success) {
+    for row in report
+        .services
+        .iter()
+        .filter(|row| is_success && row.status != RolloutStatus::Aborted)
+    {
         if let Some(detail) = &row.detail {
             printer.note(&format!("  {}: {detail}", row.service));
         }
@@ -138,8 +144,8 @@ async fn print_report(
         .filter(|saved| saved.revision + 1 == applied.revision)
     {
         printer.note(&format!(
-            "notice: `jaco rollback {name} --data --to {}` restores the data of {}",
-            saved.revision, saved.at
+            "notice: the data of {} was saved for `jaco rollback {name} --data`",
+            saved.at
         ));
     }
 }

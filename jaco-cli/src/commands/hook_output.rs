@@ -42,8 +42,9 @@ impl<'a> HookOutput<'a> {
         }
     }
 
-    /// Records the hooks of a status. Those that have ended for an earlier revision are skipped.
-    pub(super) fn notice(&self, status: &Status) {
+    /// Records the hooks of a status. Of those that have ended already, it skips all if `is_past`
+    /// is set, and otherwise those of earlier revisions.
+    pub(super) fn notice(&self, status: &Status, is_past: bool) {
         let mut hooks = self.hooks.borrow_mut();
 
         for (row, kind) in status
@@ -59,10 +60,11 @@ impl<'a> HookOutput<'a> {
                 .find(|hook| hook.replica == row.id.as_str())
             {
                 Some(hook) => hook.has_ended = has_ended,
-                None if has_ended && row.outgoing => {}
+
                 None => hooks.push(HookLog {
                     replica: row.id.to_string(),
                     label: format!("{} {kind}", row.service),
+                    is_complete: has_ended && (is_past || row.outgoing),
                     has_ended,
                     ..HookLog::default()
                 }),

@@ -45,10 +45,10 @@ pub(crate) async fn run(context: &Context, command: RolloutCommand) -> Result<()
 
             context.printer.document(&applied, |applied| {
                 let revision = applied.revision;
-                if applied.changes.is_empty() {
-                    format!("Aborted; revision {revision} stays current: see `jaco status`\n")
-                } else {
+                if applied.changed {
                     format!("Aborted; rolling back as revision {revision}\n")
+                } else {
+                    format!("Aborted; revision {revision} stays current: see `jaco status`\n")
                 }
             })
         }

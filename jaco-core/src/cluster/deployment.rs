@@ -9,10 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use super::failed_run::FailedRun;
 use super::one_off::OneOff;
-pub(crate) use super::replica::{AWAITED_VOLUME, EXIT_CODE, NEVER_HEALTHY, SILENT_PORTS};
-pub use super::replica::{
-    Cause, Observation, Phase, RESET_FAILURES_AFTER, Replacement, Replica, ReplicaState, Restarts,
-};
 use super::rollout::Rollout;
 use crate::id::{DeploymentName, Identity, ReplicaId, ServiceName};
 use crate::manifest::Bundle;
@@ -21,6 +17,11 @@ use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
 
+pub(crate) use super::replica::{AWAITED_VOLUME, EXIT_CODE, NEVER_HEALTHY, SILENT_PORTS};
+pub use super::replica::{
+    Cause, Observation, Phase, RESET_FAILURES_AFTER, Replacement, Replica, ReplicaState, Restarts,
+};
+
 /// The former name of [`RESET_FAILURES_AFTER`].
 pub use RESET_FAILURES_AFTER as FORGIVEN_AFTER;
 
@@ -28,7 +29,7 @@ pub use RESET_FAILURES_AFTER as FORGIVEN_AFTER;
 pub(super) const ROLLBACK: &str = "rollback to ";
 
 /// The cause of a revision that was made from files.
-pub(super) const APPLY: &str = "apply";
+pub(crate) const APPLY: &str = "apply";
 
 /// Number of revisions kept for `jaco history` and `jaco rollback`.
 pub const KEPT_REVISIONS: usize = 10;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::deployment::{Deployment, Replica, ReplicaState};
+use super::deployment::{Deployment, Replica, ReplicaState, Revision};
 use super::rollout::RolloutStatus;
 use super::volume_copies::VolumeSnapshot;
 use crate::id::{DeploymentName, ReplicaId, ServiceName, SpecHash};
@@ -49,6 +49,8 @@ pub(crate) struct DataStage {
     pub(crate) is_restore: bool,
     /// The revision that the data belongs to.
     pub(crate) base: u64,
+    /// The revision that began the stage.
+    pub(crate) revision: u64,
     /// The log index at which the stage began.
     pub(crate) index: u64,
     /// The Docker names of the volumes that are not done.
@@ -213,6 +215,16 @@ impl UpdateRecord {
             .or_else(|| own.find_map(|run| run.open_stage(deployment)))
     }
 
+    /// Returns true if the data stage and every `pre_start` have passed.
+    pub(crate) fn is_prepared(&self) -> bool {
+        let mut steps = self
+            .hooks
+            .iter()
+            .filter(|run| run.kind == HookKind::PreStart);
+
+        self.open_data_stage().is_none() && steps.all(HookRun::has_passed)
+    }
+
     /// Returns true if the data stage and all hooks have passed.
     pub(crate) fn has_passed(&self) -> bool {
         self.open_data_stage().is_none() && self.hooks.iter().all(HookRun::has_passed)
@@ -294,13 +306,38 @@ impl Deployment {
         self.update().canaries.get(name).copied()
     }
 
+    /// Returns true for a replica whose version has not passed its `pre_start` or its canary.
+    pub(crate) fn is_on_trial(&self, replica: &Replica) -> bool {
+        self.revisions
+            .get(&replica.revision)
+            .is_some_and(|revision| {
+                let record = UpdateRecord::of(&revision.bundle);
+                let is_waiting =
+                    replica.observed.container_id.is_none() && replica.restarts.total == 0;
+
+                self.ran_whole != Some(replica.revision)
+                    && (record.canaries.contains_key(&replica.service)
+                        || is_waiting && record.before_start(self, &replica.service).is_some())
+            })
+    }
+
+    /// Returns the last healthy version of a service with its revision, if an update replaces it.
+    pub(crate) fn previous_version(&self, name: &ServiceName) -> Option<(&ServiceSpec, &Revision)> {
+        let revision = self.revisions.get(&self.ran_whole?)?;
+        let service = revision.spec.services.get(name)?;
+
+        self.spec()
+            .changes_service(&revision.spec, name)
+            .then_some((service, revision))
+    }
+
     /// Returns true for a replica that gets only its share of the routes, and no other traffic.
     pub(crate) fn is_canary(&self, replica: &Replica) -> bool {
         let mut peers = self.replicas_of(&replica.service);
 
         self.canary_share(&replica.service).is_some()
-            && self.is_up_to_date(replica)
-            && peers.any(|peer| peer.is_serving() && !self.is_up_to_date(peer))
+            && self.is_on_trial(replica)
+            && peers.any(|peer| peer.is_serving() && !self.is_on_trial(peer))
     }
 
     /// Returns the services whose rollouts fail if their responses do.

@@ -6,7 +6,8 @@ use super::extras::PreStartStep;
 use super::spec::{
     DeploymentSpec, Mount, MountSource, NetworkMode, PullPolicy, ServiceSpec, UpdateOrder,
 };
-use crate::id::ServiceName;
+use crate::hash::sha256_hex;
+use crate::id::{ServiceName, SpecHash};
 
 impl DeploymentSpec {
     /// Returns the spec of `service` with the process and the image of one of its steps.
@@ -14,11 +15,7 @@ impl DeploymentSpec {
         let mut spec = service.clone();
         let container = &mut spec.container;
 
-        if let Some(image) = step
-            .image
-            .as_ref()
-            .filter(|image| **image != container.image)
-        {
+        if let Some(image) = &step.image {
             let owner = self.service_with_image(image);
             spec.pull_policy = owner.map_or(PullPolicy::Missing, |owner| owner.pull_policy);
             container.digest = owner
@@ -107,6 +104,8 @@ impl ServiceSpec {
         let command = Some(self.extras().verify).filter(|command| !command.is_empty())?;
 
         let mut spec = self.clone();
+        let version = format!("{} {}", self.spec_hash, command.join("\0"));
+        spec.spec_hash = SpecHash::new(sha256_hex(version.as_bytes()));
         spec.container.entrypoint = Some(command);
         spec.container.command = Some(Vec::new());
         for mount in &mut spec.container.mounts {

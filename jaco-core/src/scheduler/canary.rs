@@ -16,7 +16,10 @@ pub(super) fn end(
 ) -> Option<Step> {
     deployment.canary_share(name)?;
 
-    if !update.starts_first() {
+    let has_container = deployment
+        .replicas_of(name)
+        .any(|replica| replica.observed.container_id.is_some());
+    if has_container && !update.starts_first() {
         let message = format!(
             "{name} cannot have a canary, because its image declares a volume; list that path \
              under `disposable`"
@@ -24,9 +27,10 @@ pub(super) fn end(
         return update.fail(deployment, Cause::plain(message));
     }
 
-    let has_no_rival = deployment
-        .replicas_of(name)
-        .all(|replica| deployment.is_up_to_date(replica));
+    let has_no_rival = deployment.previous_version(name).is_none()
+        && deployment
+            .replicas_of(name)
+            .all(|replica| deployment.is_up_to_date(replica));
     let is_due = has_no_rival || promoted_at(deployment, name).is_some_and(|at| at <= now);
     update
         .set_status(deployment, RolloutStatus::InProgress, None)

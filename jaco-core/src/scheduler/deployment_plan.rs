@@ -112,13 +112,25 @@ impl<'a, 'p> DeploymentPlan<'a, 'p> {
 
     /// Places a replica on a node that was reserved for it.
     pub(super) fn place(&mut self, name: &ServiceName, service: &'a ServiceSpec, node: NodeName) {
+        let next = self.deployment.next(name).map(|(_, revision)| revision);
+
+        self.place_version(name, service, next.unwrap_or(self.deployment.current), node);
+    }
+
+    /// Does the same for the spec that a service has in `revision`.
+    pub(super) fn place_version(
+        &mut self,
+        name: &ServiceName,
+        service: &'a ServiceSpec,
+        revision: u64,
+        node: NodeName,
+    ) {
         self.take_addresses(service);
         let volumes = volumes::of_service(self.deployment.spec(), service);
-        let revision = self.deployment.next(name).map(|(_, revision)| revision);
         self.steps.push(Step::Place {
             deployment: self.deployment.name.clone(),
             service: name.clone(),
-            revision: revision.unwrap_or(self.deployment.current),
+            revision,
             node,
             volumes: volumes.map(str::to_owned).collect(),
         });

@@ -35,11 +35,14 @@ pub(super) fn plan_deployment(
     }
     plan.occupancy.select_deployment(state, deployment);
     let spec = deployment.spec();
+    let is_prepared = deployment.update().is_prepared();
     let mut by_service: BTreeMap<&ServiceName, Vec<&Arc<Replica>>> = BTreeMap::new();
     for replica in deployment.replicas.values() {
         match successor(deployment, replica) {
             Some(name) => by_service.entry(name).or_default().push(replica),
             None if replica.service.is_one_off() => {}
+            // The old version needs its services until the new one can start.
+            None if !is_prepared && replica.is_started() && !is_gone(state, replica) => {}
             None => remove_all(plan, std::iter::once(replica)),
         }
     }

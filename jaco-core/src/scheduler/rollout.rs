@@ -39,6 +39,8 @@ pub(super) struct Update<'a> {
     /// True if an old replica may stop first: its replacement can start, or only `pre_start`
     /// waits for its volumes.
     may_vacate: bool,
+    /// True while a snapshot or `pre_start` keeps new containers from starting.
+    is_gated: bool,
     /// The snapshot or hook that keeps the rollout from completing.
     open_stage: Option<OpenStage>,
     /// The time at which the first running replica of the new version will have been up for
@@ -71,6 +73,7 @@ impl<'a> Update<'a> {
             has_unnamed_volume: has_unnamed_volume(deployment, name, spec),
             awaits_turn: false,
             may_vacate: declared.are_met() && (before_start.is_none() || is_in_the_way()),
+            is_gated: before_start.is_some(),
             dependencies: declared.after(before_start.as_ref(), record.passed_at),
             open_stage: record
                 .open_data_stage()
@@ -115,6 +118,11 @@ impl<'a> Update<'a> {
 
     fn moving(&self) -> Option<&'a Rollout> {
         self.rollout.filter(|rollout| rollout.is_moving())
+    }
+
+    /// Returns true while the old replicas must stay, because a stage holds back their successors.
+    pub(super) fn is_held(&self) -> bool {
+        self.rollout.is_some() && self.is_gated && !self.may_vacate
     }
 
     /// Returns true if `replica` must be replaced.

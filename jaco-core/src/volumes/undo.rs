@@ -4,43 +4,63 @@ use super::backups;
 use super::snapshots::Retention;
 use super::store::StoreSettings;
 use super::transfers::{plan_restore, refused};
-use crate::cluster::deployment::Deployment;
+use crate::cluster::deployment::{APPLY, Deployment};
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{DataStage, HookKind, UpdateRecord};
 use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSnapshot};
 use crate::error::{Error, ErrorCode};
 
-/// Returns the revision that `jaco rollback --data` restores: `wanted`, or else the newest that has
-/// a snapshot and was not left halfway through its `pre_start`.
+/// Returns the data that `jaco rollback --data` restores: that of `wanted`, or else that from
+/// before the latest apply with a snapshot.
 ///
 /// # Errors
 ///
-/// `no_previous_revision`, with the revisions that have a snapshot.
+/// `no_previous_revision`, with the revisions to choose from.
 pub(crate) fn target(deployment: &Deployment, wanted: Option<u64>) -> Result<DataStage, Error> {
+    let name = &deployment.name;
     let is_chosen = |data: &DataStage| match wanted {
         Some(wanted) => data.base == wanted,
-        None => UpdateRecord::of(&deployment.revisions[&data.base].bundle)
-            .hooks
-            .iter()
-            .all(|run| run.kind != HookKind::PreStart || run.has_passed()),
+        None => deployment
+            .revisions
+            .get(&data.revision)
+            .is_some_and(|revision| revision.cause == APPLY),
     };
+    let saved = Vec::from_iter(deployment.undo_points().map(|data| data.base.to_string()));
+    let mut chosen = deployment.undo_points().filter(is_chosen);
 
-    deployment.undo_points().find(is_chosen).ok_or_else(|| {
-        let name = &deployment.name;
-        let saved = Vec::from_iter(deployment.undo_points().map(|data| data.base.to_string()));
-        let message = if saved.is_empty() {
+    let message = match (chosen.next(), chosen.next()) {
+        (Some(newest), Some(earlier))
+            if wanted.is_none() && may_have_damaged(deployment, &earlier, &newest) =>
+        {
             format!(
-                "no update of {name} has saved its data, as `backup.on_update` does; `jaco volume \
-                 snapshots {name}` lists the other backups"
+                "revision {} failed, and may have changed the data before the newest snapshot; pass \
+             `--to {}` for the data from before that failure, or `--to {}` for the newest; `jaco \
+             rollout status {name}` lists all",
+                earlier.revision, earlier.base, newest.base
             )
-        } else {
-            format!(
-                "pass --to with a revision whose data is saved: {}",
-                saved.join(", ")
-            )
-        };
+        }
+        (Some(newest), _) => return Ok(newest),
+        (None, _) if saved.is_empty() => format!(
+            "no update of {name} has saved its data, as `backup.on_update` does; `jaco volume \
+             snapshots {name}` lists the other backups"
+        ),
+        (None, _) => format!(
+            "pass --to with a revision whose data is saved: {}",
+            saved.join(", ")
+        ),
+    };
+    Err(Error::new(ErrorCode::NoPreviousRevision, message))
+}
 
-        Error::new(ErrorCode::NoPreviousRevision, message)
+/// Returns true if the update after `earlier` failed, and its data was not restored before `later`.
+fn may_have_damaged(deployment: &Deployment, earlier: &DataStage, later: &DataStage) -> bool {
+    let between = deployment.revisions.range(earlier.revision..later.revision);
+
+    between.fold(false, |is_damaged, (number, revision)| {
+        let record = UpdateRecord::of(&revision.bundle);
+        let is_restore = record.data.as_ref().is_some_and(|data| data.is_restore);
+
+        is_damaged && !is_restore || deployment.has_failed(*number) || !record.is_prepared()
     })
 }
 

@@ -1,5 +1,6 @@
 //! Rollouts that hold at a share of the clients.
 
+use jaco_core::cluster::apply::rollback_target;
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::node::ingress::table;
 use jaco_core::node::network::dns::zones;
@@ -30,6 +31,7 @@ fn canary_holds_until_it_is_promoted_or_aborted() {
     ] {
         let mut cluster = holding(MANUAL);
         assert!(cluster.apply(shop::restart("web")).is_err());
+        assert!(cluster.apply(shop::scale("web", 0)).is_err());
 
         act(&mut cluster, action).unwrap();
         assert_eq!(serving(&cluster, "web"), [image; 2]);
@@ -49,8 +51,19 @@ fn canary_with_a_time_promotes_itself() {
 fn newer_apply_replaces_only_the_canary() {
     let mut cluster = holding(MANUAL);
 
+    cluster.must(shop::scale("web", 3));
+    run(&mut cluster);
+    assert_eq!(
+        serving(&cluster, "web"),
+        ["app:1", "app:1", "app:1", "app:2"]
+    );
+
     update(&mut cluster, MANUAL, COMPOSE, 3);
     assert_eq!(serving(&cluster, "web"), ["app:1", "app:1", "app:3"]);
+    assert_eq!(rollback_target(&cluster.state, &"shop".into()), Ok(1));
+
+    update(&mut cluster, MANUAL, COMPOSE, 1);
+    assert_eq!(serving(&cluster, "web"), ["app:1"; 2]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::node::containers::{desired, diff};
 use jaco_core::view::status::WaitOutcome;
-use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::{Cluster, seen};
 
 use crate::support::updates::{
     act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
@@ -224,4 +224,36 @@ fn unsuitable_keys_are_named() {
 
         assert!(errors.contains(message), "{settings}{keys}: {errors}");
     }
+}
+
+#[test]
+fn old_version_heals_while_a_step_runs() {
+    let mut cluster = migrating(SHOP);
+    let old = shop::replicas(&cluster, "web");
+    let mut vanished = seen(&old[0], Failed);
+    vanished.observation.container_id = None;
+
+    cluster.must(Command::Observe {
+        node: old[0].node.clone(),
+        observations: vec![vanished],
+    });
+    shop::lose(&mut cluster, &old[1].node);
+    run(&mut cluster);
+
+    assert_eq!(serving(&cluster, "web"), ["app:1"; 2]);
+    assert!(cluster.state.replica(&old[0].id).is_ok());
+    assert!(cluster.state.replica(&old[1].id).is_err());
+    assert!(cluster.apply(shop::restart("web")).is_err());
+}
+
+#[test]
+fn failed_step_of_a_new_service_keeps_a_removed_one() {
+    let mut cluster = deployed("", "services: {cache: {image: cache}}");
+    let cache = shop::only(&cluster, "cache").id;
+
+    update(&mut cluster, "", WITH_DATA, 2);
+    end_hook(&mut cluster, Failed);
+
+    assert!(cluster.state.deployments["shop"].is_rolled_back());
+    assert_eq!(shop::only(&cluster, "cache").id, cache);
 }

@@ -39,6 +39,7 @@ fn roll_out(settings: &str, compose: &str, status: impl Fn(u32, bool) -> u16) ->
                     .number;
                 let is_new = number > 2 || serving(&cluster, "app") == ["app:2"];
                 samples.count(versions, draw, Some(status(second, is_new)));
+                samples.count_fallback(versions, draw, "/", status(second, is_new) == 404);
             }
         }
 
@@ -97,4 +98,19 @@ fn slow_start_and_earlier_errors_behind_a_proxy_pass() {
     assert!(roll_out("", BEHIND_PROXY, brief).is_some());
     assert!(roll_out("", BEHIND_PROXY, |_, is_new| if is_new { 502 } else { 200 }).is_some());
     assert!(roll_out("", BEHIND_PROXY, |_, _| 500).is_some());
+}
+
+#[test]
+fn fallback_does_not_hide_a_version_without_pages() {
+    assert_eq!(
+        roll_out("", ROUTED, |_, is_new| if is_new { 404 } else { 200 }),
+        None
+    );
+}
+
+#[test]
+fn few_browsers_suffice_to_fail_a_canary() {
+    let settings = "services: [{name: web, rollout: {canary: 10, for: 10s}}]";
+
+    assert_eq!(roll_out(settings, ROUTED, broken), None);
 }

@@ -1,9 +1,10 @@
 //! The snapshot before an update, and the rollback that restores it.
 
 use jaco_core::cluster::Command;
-use jaco_core::cluster::deployment::ReplicaState::Completed;
+use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyKind};
+use jaco_core::view::rollout;
 use jaco_core::view::status::WaitOutcome;
 use jaco_core::volumes::snapshots::Retention;
 use jaco_core::volumes::store::StoreSettings;
@@ -85,6 +86,8 @@ fn rollback_restores_the_data_between_the_two_versions() {
         to: Some(2),
     });
     run(&mut cluster);
+    assert!(hooks(&cluster).is_empty());
+    back_up(&mut cluster, "again", u64::MAX);
     assert_eq!(hooks(&cluster).len(), 1, "the undone migration runs again");
 }
 
@@ -148,4 +151,20 @@ fn snapshot_of_an_update_expires_only_with_its_revision() {
         );
     }
     assert_eq!(removed(&cluster), ["update"]);
+}
+
+#[test]
+fn snapshot_after_a_failed_migration_is_not_the_default() {
+    let mut cluster = deployed(SETTINGS, COMPOSE);
+
+    for (id, has_default) in [("intact", true), ("half-migrated", false)] {
+        update(&mut cluster, SETTINGS, COMPOSE, 2);
+        back_up(&mut cluster, id, u64::MAX);
+        end_hook(&mut cluster, Failed);
+
+        let saved = rollout::report(&cluster.state, &"shop".into())
+            .unwrap()
+            .saved_data;
+        assert_eq!(saved.iter().any(|data| data.is_default), has_default);
+    }
 }

@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use hyper::Method;
 use hyper::header::{COOKIE, HeaderValue};
 use hyper::http::request::Parts;
+use hyper::{Method, Uri};
 use jaco_core::node::ingress::Route;
 use jaco_core::node::ingress::route_rules::UpstreamChoice;
 use jaco_core::node::ingress::versions::{RouteVersions, VersionDraw, is_found};
@@ -20,6 +20,7 @@ pub(super) struct VersionedRequest {
     versions: Arc<RouteVersions>,
     draw: VersionDraw,
     method: Method,
+    target: Uri,
 }
 
 impl VersionedRequest {
@@ -47,6 +48,7 @@ impl VersionedRequest {
             versions: Arc::clone(versions),
             draw,
             method: head.method.clone(),
+            target: head.uri.clone(),
         }))
     }
 
@@ -84,10 +86,15 @@ impl VersionedRequest {
             .extend(cookie.and_then(|cookie| HeaderValue::try_from(cookie).ok()));
         rules.pin(choice, &answered.upstream);
 
-        Ok(self
-            .ask_other_version(attempts, &answered)
-            .await
-            .unwrap_or(answered))
+        let other = self.ask_other_version(attempts, &answered).await;
+        let mut samples = attempts.context.shared.samples.lock();
+        samples.count_fallback(
+            &self.versions,
+            self.draw,
+            self.target.path(),
+            other.is_some(),
+        );
+        Ok(other.unwrap_or(answered))
     }
 
     async fn ask_other_version(

@@ -35,7 +35,7 @@ pub(super) fn begin(deployment: &mut Deployment, earlier: &[HookRun]) -> Vec<Hoo
                 service: name.clone(),
                 kind,
                 step,
-                spec_hash: service.spec_hash.clone(),
+                spec_hash: hook.spec_hash.clone(),
                 number: deployment.last_one_off + 1,
                 outcome: None,
             };

@@ -19,15 +19,7 @@ pub(super) fn begin(deployment: &mut Deployment, now: Timestamp) -> Vec<(Service
     let spec = Arc::clone(deployment.spec());
     let outdated = |name: &ServiceName| is_outdated(deployment, &spec, name);
     let services = spec.services.keys().filter(|name| outdated(name));
-    let rollout = Rollout {
-        from: deployment.ran_whole.unwrap_or_default(),
-        status: RolloutStatus::InProgress,
-        started_at: now,
-        restarts: false,
-        is_rollback: false,
-        silent_ports: BTreeSet::new(),
-        cause: None,
-    };
+    let rollout = new(deployment.ran_whole.unwrap_or_default(), now);
     let rollout = |name| Rollout {
         silent_ports: silent_ports(deployment, name),
         ..rollout.clone()
@@ -37,6 +29,19 @@ pub(super) fn begin(deployment: &mut Deployment, now: Timestamp) -> Vec<(Service
     deployment.rollouts = superseded.iter().cloned().collect();
     deployment.rollouts.extend(begun);
     superseded
+}
+
+/// Creates the rollout of an update that replaces revision `from`.
+pub(super) fn new(from: u64, now: Timestamp) -> Rollout {
+    Rollout {
+        from,
+        status: RolloutStatus::InProgress,
+        started_at: now,
+        restarts: false,
+        is_rollback: false,
+        silent_ports: BTreeSet::new(),
+        cause: None,
+    }
 }
 
 /// Resumes the restarts that a new revision has aborted without replacing their replicas. Otherwise

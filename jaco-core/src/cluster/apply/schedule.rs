@@ -191,7 +191,16 @@ fn place(
     if deployment.deleting || !state.nodes.contains_key(node) {
         return None;
     }
-    let (wanted, of) = deployment.next(service)?;
+    // The previous version heals while an update holds the next one back.
+    let previous = deployment
+        .previous_version(service)
+        .filter(|_| state.has_format_2());
+    let (wanted, of) = match previous {
+        Some((spec, of)) if of.number == revision && deployment.rollouts.contains_key(service) => {
+            (spec, revision)
+        }
+        _ => deployment.next(service)?,
+    };
     if of != revision {
         return None;
     }

@@ -31,10 +31,11 @@ pub(super) fn run(
         UpdateAction::RollBackData(to) => roll_back(state, caller, &deployment, to)?,
     }
 
+    let revision = state.deployment(name)?.current;
     Ok(Outcome::Revision {
         deployment: name.clone(),
-        revision: state.deployment(name)?.current,
-        changed: true,
+        revision,
+        changed: revision != deployment.current || action == UpdateAction::Promote,
     })
 }
 
@@ -151,6 +152,7 @@ fn roll_back(
     let stage = DataStage {
         is_restore: true,
         base: to,
+        revision: changed.current,
         index: state.index,
         pending: restores
             .iter()

@@ -49,14 +49,12 @@ pub(super) fn begin(
     let has_new_step = hooks
         .iter()
         .any(|run| run.kind == HookKind::PreStart && run.number > previous.last_one_off);
-    let is_midway = !is_apply && !previous.update().has_passed();
+    let is_midway = !is_replacement && !previous.update().has_passed();
     let mut pending = saved_volumes(state, spec);
     pending.retain(|volume| !awaits_first_container(state, previous, volume));
-    if pending.is_empty()
-        || deployment.is_rolled_back()
-        || is_midway
-        || !(has_new_step || may_convert_data(spec, &base.spec))
-    {
+    let is_risky =
+        has_new_step || !deployment.is_rolled_back() && may_convert_data(spec, &base.spec);
+    if pending.is_empty() || is_midway || !is_risky {
         return Ok(None);
     }
 
@@ -70,6 +68,7 @@ pub(super) fn begin(
 
     Ok(Some(DataStage {
         base: base.number,
+        revision: deployment.current,
         index,
         pending,
         held: changed_services(spec, &base.spec),

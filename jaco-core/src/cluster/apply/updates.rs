@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{hooks, update_data};
-use crate::cluster::deployment::{APPLY, Deployment};
+use super::{hooks, rollouts, update_data};
+use crate::cluster::deployment::{APPLY, Deployment, Revision};
 use crate::cluster::state::ClusterState;
-use crate::cluster::update::{HookKind, HookRun, UpdateRecord};
-use crate::error::Error;
+use crate::cluster::update::{HookKind, HookRun, OpenStage, UpdateRecord};
+use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
+use crate::manifest::spec::ServiceKind;
+use crate::time::Timestamp;
 
 /// Records the stages of the revision that was just created. `previous` is the deployment before
 /// that, unless it is new.
@@ -41,11 +43,33 @@ pub(super) fn begin(
         record.followers = followers(deployment, previous, &record.hooks);
         record.canaries = canaries(deployment, previous);
         record.data = update_data::begin(state, deployment, previous, &record.hooks)?;
+        add_rollouts(deployment, &record, state.clock);
     }
 
     deployment.change_update(deployment.current, |stored| *stored = record);
     state.deployments.insert(name.clone(), changed);
     Ok(())
+}
+
+/// Gives each service with an open stage a rollout, even if it has no replica to replace. Only a
+/// rollout can take the deployment back when the stage fails.
+fn add_rollouts(deployment: &mut Deployment, record: &UpdateRecord, now: Timestamp) {
+    let Some(from) = deployment
+        .ran_whole
+        .filter(|_| !deployment.is_rolled_back())
+    else {
+        return;
+    };
+
+    for (name, service) in &Arc::clone(deployment.spec()).services {
+        let is_open =
+            record.canaries.contains_key(name) || record.before_end(deployment, name).is_some();
+        if is_open && service.kind == ServiceKind::Service && !deployment.is_rolling_out(name) {
+            deployment
+                .rollouts
+                .insert(name.clone(), rollouts::new(from, now));
+        }
+    }
 }
 
 /// Returns the changed services that wait for the `pre_start` of others with their image, such as
@@ -89,12 +113,45 @@ fn canaries(deployment: &Deployment, previous: &Deployment) -> BTreeMap<ServiceN
         let is_new =
             deployment.revision().cause == APPLY && spec.changes_service(previous.spec(), name);
         let continues = !deployment.is_rolled_back() && previous.canary_share(name).is_some();
+        let is_return =
+            deployment.ran_whole.is_some() && deployment.previous_version(name).is_none();
         let has_old_version = deployment
             .replicas_of(name)
-            .any(|replica| replica.is_serving() && !deployment.is_up_to_date(replica));
+            .any(|replica| replica.is_serving() && !deployment.is_up_to_date(replica))
+            || continues && deployment.previous_version(name).is_some();
+        let is_needed = has_old_version && !is_return && spec.services[name].replicas > 0;
 
-        (has_old_version && (is_new || continues)).then(|| (name.clone(), share))
+        (is_needed && (is_new || continues)).then(|| (name.clone(), share))
     });
 
     canaries.collect()
+}
+
+/// Returns false for a revision that was left at its canary or before the end of a hook. A rollback
+/// to it would skip that stage.
+pub(super) fn was_accepted(revision: &Revision) -> bool {
+    let record = UpdateRecord::of(&revision.bundle);
+
+    record.has_passed() && record.canaries.is_empty()
+}
+
+/// Rejects a stop or a restart that would replace the old version next to a canary.
+pub(super) fn require_no_canary(deployment: &Deployment, name: &ServiceName) -> Result<(), Error> {
+    if deployment.canary_share(name).is_none() {
+        return Ok(());
+    }
+
+    let message =
+        format!("{name} has a canary; run `jaco rollout promote` or `jaco rollout abort` first");
+    Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "service"))
+}
+
+/// Rejects a restart that would take the place of a rollout whose stage may still fail.
+pub(super) fn require_no_stage(deployment: &Deployment, name: &ServiceName) -> Result<(), Error> {
+    let Some(OpenStage::Awaited(stage)) = deployment.update().before_end(deployment, name) else {
+        return Ok(());
+    };
+
+    let message = format!("{name} is waiting for {stage}; wait, or run `jaco rollout abort` first");
+    Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "service"))
 }

@@ -12,10 +12,14 @@ const MAX_STEPS: usize = 8;
 /// Decodes the steps and stores them in `container`, so that its hash and its demands for
 /// privileges cover them.
 pub(super) fn steps(fields: &mut Fields<'_>, container: &mut ContainerSpec) -> Vec<PreStartStep> {
-    let extras = ServiceExtras {
+    let mut extras = ServiceExtras {
         pre_start: fields.take_or_default("pre_start", |view| list(step)(view.at_most(MAX_STEPS)?)),
         ..ServiceExtras::default()
     };
+    for step in &mut extras.pre_start {
+        step.image.take_if(|image| *image == container.image);
+    }
+
     if !extras.pre_start.is_empty() {
         extras.store(container);
     }
@@ -45,6 +49,10 @@ fn step(view: View<'_>) -> Option<PreStartStep> {
         })
     });
     fields.close();
+
+    if image.is_none() && view.node.get("command").is_none() {
+        return view.invalid("a step of pre_start needs a command or an image");
+    }
 
     Some(PreStartStep {
         process,

@@ -19,9 +19,12 @@ pub struct ResponseSamples(BTreeMap<DeploymentName, BTreeMap<ServiceName, Servic
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ServiceSample {
     revision: u64,
-    /// All responses. Only status 500 is an error here: a proxy also returns 502 to 504 while a
-    /// good version starts.
+    /// All responses.
     pub(crate) all: ErrorCount,
+    /// The errors among them that a good version also causes while it starts, such as 502.
+    pub(crate) unavailable: u64,
+    /// The requests for pages that the new version got. An error is a page that only the old has.
+    pub(crate) new_pages: ErrorCount,
     /// The responses of each version while both served.
     pub(crate) old: ErrorCount,
     pub(crate) new: ErrorCount,
@@ -45,6 +48,17 @@ pub(crate) struct VersionError {
     pub(crate) client: Option<u64>,
 }
 
+impl ServiceSample {
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.all.add(other.all);
+        self.unavailable = self.unavailable.saturating_add(other.unavailable);
+        self.new_pages.add(other.new_pages);
+        self.old.add(other.old);
+        self.new.add(other.new);
+        self.errors.extend(&other.errors);
+    }
+}
+
 impl ErrorCount {
     pub(crate) fn add(&mut self, other: Self) {
         self.requests = self.requests.saturating_add(other.requests);
@@ -66,24 +80,16 @@ impl ResponseSamples {
     /// Counts a request for the version that was drawn. `status` is `None` if a replica received
     /// it and did not respond, even if a retry succeeded.
     pub fn count(&mut self, versions: &RouteVersions, draw: VersionDraw, status: Option<u16>) {
-        if !versions.is_judged {
+        let Some(sample) = self.sample(versions) else {
             return;
-        }
-
-        let services = self.0.entry(versions.deployment.clone()).or_default();
-        let sample = services.entry(versions.service.clone()).or_default();
-        if sample.revision != versions.revision {
-            *sample = ServiceSample {
-                revision: versions.revision,
-                ..ServiceSample::default()
-            };
-        }
-        sample.all.count(status == Some(500));
+        };
+        let is_error = status.is_none_or(|status| status >= 500);
+        sample.all.count(is_error);
+        sample.unavailable += u64::from(is_error && status != Some(500));
 
         let Some(new_share) = versions.new_share() else {
             return;
         };
-        let is_error = status.is_none_or(|status| status >= 500);
         let side = if draw.is_new {
             &mut sample.new
         } else {
@@ -100,6 +106,45 @@ impl ResponseSamples {
         if is_error && sample.errors.len() < MAX_ERRORS && !is_repeated() {
             sample.errors.push(error);
         }
+    }
+
+    /// Records whether the other version had to answer a request. Paths with an extension do not
+    /// count, since the names of scripts and styles differ between good versions.
+    pub fn count_fallback(
+        &mut self,
+        versions: &RouteVersions,
+        draw: VersionDraw,
+        path: &str,
+        was_needed: bool,
+    ) {
+        let is_page = path
+            .rsplit('/')
+            .next()
+            .is_some_and(|name| !name.contains('.'));
+
+        if draw.is_new
+            && is_page
+            && versions.new_share().is_some()
+            && let Some(sample) = self.sample(versions)
+        {
+            sample.new_pages.count(was_needed);
+        }
+    }
+
+    fn sample(&mut self, versions: &RouteVersions) -> Option<&mut ServiceSample> {
+        if !versions.is_judged {
+            return None;
+        }
+
+        let services = self.0.entry(versions.deployment.clone()).or_default();
+        let sample = services.entry(versions.service.clone()).or_default();
+        if sample.revision != versions.revision {
+            *sample = ServiceSample {
+                revision: versions.revision,
+                ..ServiceSample::default()
+            };
+        }
+        Some(sample)
     }
 
     /// Returns the samples of a deployment's current revision.

@@ -46,6 +46,7 @@ impl RouteVersions {
         let is_new = |at: &usize| {
             let replica = &deployment.replicas[&upstreams[*at].replica];
             replica.service == *service && deployment.is_up_to_date(replica)
+                || deployment.is_canary(replica)
         };
         let (new, old) = (0..upstreams.len()).partition(is_new);
         let versions = Self {

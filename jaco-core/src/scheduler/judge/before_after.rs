@@ -1,28 +1,25 @@
-//! Compares the responses of a deployment before and after an update, for versions that the
+//! Compares the responses of a service before and after an update, for versions that the
 //! ingress never sees side by side: a service stops first, or is behind another one.
 //!
 //! An outage elsewhere looks like a bad version here. So this counts only while all of the
 //! deployment's replicas are up, and only errors that last.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::verdict::{DOUBT_LASTS, ResponseVerdict};
+use super::verdict::{LASTING, ResponseVerdict};
+use super::window::RecentResponses;
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::state::ClusterState;
-use crate::manifest::spec::ServiceKind;
-use crate::node::ingress::response_samples::ErrorCount;
+use crate::id::ServiceName;
+use crate::manifest::spec::{Healthcheck, ServiceKind};
+use crate::node::ingress::response_samples::{ErrorCount, ServiceSample};
 use crate::time::Timestamp;
 use crate::view::failing_routes;
 
-/// The time for which errors must last, and the end of it over which they are counted.
-const MIN_SPAN: Duration = Duration::from_secs(30);
-const WINDOW: Duration = Duration::from_secs(15);
-
-const MIN_ERRORS: u64 = 5;
+const MIN_ERRORS: u64 = 10;
 
 /// The share of failed requests below which a version is accepted.
-const TOLERATED_RATE: f64 = 0.05;
+const TOLERATED_RATE: f64 = 0.1;
 
 #[derive(Debug, Default)]
 pub(super) struct BeforeAfter {
@@ -31,15 +28,26 @@ pub(super) struct BeforeAfter {
     /// The responses from the start of the update until a new replica ran.
     waiting: ErrorCount,
     pub(super) after: ErrorCount,
-    recent: VecDeque<(Timestamp, ErrorCount)>,
-    first_error_at: Option<Timestamp>,
-    last_error_at: Timestamp,
+    recent: RecentResponses,
+    /// The start of the time in which the rate has been too high.
+    doubted_since: Option<Timestamp>,
+    /// The responses since that time has become long.
+    late: ErrorCount,
 }
 
 impl BeforeAfter {
-    pub(super) fn new(state: &ClusterState, deployment: &Deployment) -> Self {
+    pub(super) fn new(
+        state: &ClusterState,
+        deployment: &Deployment,
+        service: &ServiceName,
+    ) -> Self {
         let mut reported = ErrorCount::default();
-        for route in &deployment.spec().routes {
+        for route in deployment
+            .spec()
+            .routes
+            .iter()
+            .filter(|route| route.service == *service)
+        {
             let responses = failing_routes::responses(state, route);
             reported.add(ErrorCount {
                 requests: responses.count(),
@@ -53,43 +61,36 @@ impl BeforeAfter {
         }
     }
 
-    pub(super) fn add(
-        &mut self,
-        state: &ClusterState,
-        deployment: &Deployment,
-        count: ErrorCount,
-        now: Timestamp,
-    ) {
-        if !has_new_version(deployment) {
-            self.waiting.add(count);
-        }
-        if !is_updated_and_up(state, deployment) {
-            self.recent.clear();
-            self.first_error_at = None;
+    pub(super) fn add(&mut self, phase: UpdatePhase, sample: &ServiceSample, now: Timestamp) {
+        let UpdatePhase::Updated { is_checked } = phase else {
+            if phase == UpdatePhase::Waiting {
+                self.waiting.add(sample.all);
+            }
+            self.recent = RecentResponses::default();
+            self.doubted_since = None;
             return;
-        }
+        };
 
+        let mut count = sample.all;
         self.after.add(count);
-        self.recent.push_back((now, count));
-        self.recent.retain(|(at, _)| now.since(*at) < WINDOW);
-        if count.errors > 0 {
-            self.first_error_at.get_or_insert(now);
-            self.last_error_at = now;
+        if !is_checked {
+            count.errors = count.errors.saturating_sub(sample.unavailable);
+        }
+        self.recent.add(count, now);
+
+        if self.recent.count().rate() <= self.tolerated_rate() {
+            self.doubted_since = None;
+        } else if now.since(*self.doubted_since.get_or_insert(now)) < LASTING {
+            self.late = ErrorCount::default();
+        } else {
+            self.late.add(count);
         }
     }
 
-    pub(super) fn verdict(&self, now: Timestamp) -> ResponseVerdict {
-        let mut recent = ErrorCount::default();
-        for (_, count) in &self.recent {
-            recent.add(*count);
-        }
-
-        let Some(first_error_at) = self.first_error_at else {
-            return ResponseVerdict::Acceptable;
-        };
-        if recent.rate() <= self.tolerated_rate() || now >= self.last_error_at + DOUBT_LASTS {
+    pub(super) fn verdict(&self) -> ResponseVerdict {
+        if self.doubted_since.is_none() {
             ResponseVerdict::Acceptable
-        } else if recent.errors >= MIN_ERRORS && self.last_error_at >= first_error_at + MIN_SPAN {
+        } else if self.late.errors >= MIN_ERRORS && self.late.rate() > self.tolerated_rate() {
             ResponseVerdict::Worse(self.summary())
         } else {
             ResponseVerdict::Doubtful
@@ -111,7 +112,7 @@ impl BeforeAfter {
     /// Returns the responses before the update, or only the latest if an outage had begun by then.
     pub(super) fn before(&self) -> ErrorCount {
         let mut before = self.waiting;
-        if before.errors < 2 {
+        if before.errors < 3 || before.rate() < TOLERATED_RATE {
             before.add(self.reported);
         }
 
@@ -122,9 +123,43 @@ impl BeforeAfter {
         let before = self.before();
 
         format!(
-            "{} of {} requests failed with status 500 after the update, and {} of {} before it",
+            "{} of {} requests failed after the update, and {} of {} before it",
             self.after.errors, self.after.requests, before.errors, before.requests
         )
+    }
+}
+
+/// The version that a deployment's responses come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum UpdatePhase {
+    /// No new replica has started.
+    Waiting,
+    /// Both versions run, or a replica is down.
+    Unsettled,
+    /// Only new replicas run. Without health checks they may still be starting.
+    Updated { is_checked: bool },
+}
+
+impl UpdatePhase {
+    pub(super) fn of(state: &ClusterState, deployment: &Deployment) -> Self {
+        let mut changed = deployment
+            .rollouts
+            .keys()
+            .filter_map(|name| deployment.spec().services.get(name));
+        let is_checked = changed.all(|service| {
+            matches!(
+                service.container.healthcheck,
+                Some(Healthcheck::Test { .. })
+            )
+        });
+
+        if !has_new_version(deployment) {
+            Self::Waiting
+        } else if is_updated_and_up(state, deployment) {
+            Self::Updated { is_checked }
+        } else {
+            Self::Unsettled
+        }
     }
 }
 

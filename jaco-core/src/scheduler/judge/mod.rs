@@ -12,12 +12,13 @@
 mod before_after;
 mod side_by_side;
 mod verdict;
+mod window;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::before_after::BeforeAfter;
+use self::before_after::{BeforeAfter, UpdatePhase};
 use self::side_by_side::SideBySide;
 use self::verdict::ResponseVerdict;
 use super::rollout::Update;
@@ -28,13 +29,13 @@ use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::cluster::succession::successor;
 use crate::id::{DeploymentName, ServiceName};
-use crate::node::ingress::response_samples::{ErrorCount, ResponseSamples};
+use crate::node::ingress::response_samples::{ErrorCount, ResponseSamples, ServiceSample};
 use crate::time::Timestamp;
 
 /// The interval at which the leader collects samples during a rollout.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The longest time for which doubts delay one revision.
+/// The longest time for which one doubt delays a rollout.
 const MAX_DELAY: Duration = Duration::from_secs(120);
 
 /// The number of requests below which a rollout is reported as not judged.
@@ -50,9 +51,15 @@ pub struct ResponseJudge {
 #[derive(Debug)]
 struct Trial {
     revision: u64,
-    services: BTreeMap<ServiceName, SideBySide>,
-    deployment: BeforeAfter,
+    /// The comparisons for each service whose routes have had requests.
+    services: BTreeMap<ServiceName, Comparisons>,
     delayed_since: Option<Timestamp>,
+}
+
+#[derive(Debug)]
+struct Comparisons {
+    side_by_side: SideBySide,
+    before_after: BeforeAfter,
 }
 
 /// Returns the nodes to collect samples from, which are none outside of rollouts.
@@ -88,10 +95,11 @@ impl ResponseJudge {
             let known = earlier
                 .remove(&deployment.name)
                 .filter(|trial| trial.revision == deployment.current);
-            let mut trial = known.unwrap_or_else(|| Trial::new(state, deployment));
+            let mut trial = known.unwrap_or_else(|| Trial::new(deployment));
+            needs_plan |= trial.delayed_since.is_some();
             trial.add(state, deployment, samples, now);
 
-            needs_plan |= trial.delayed_since.is_some() || trial.failure(deployment, now).is_some();
+            needs_plan |= trial.failure(deployment, now).is_some();
             self.trials.insert(deployment.name.clone(), trial);
         }
 
@@ -145,11 +153,10 @@ impl ResponseJudge {
 }
 
 impl Trial {
-    fn new(state: &ClusterState, deployment: &Deployment) -> Self {
+    fn new(deployment: &Deployment) -> Self {
         Self {
             revision: deployment.current,
             services: BTreeMap::new(),
-            deployment: BeforeAfter::new(state, deployment),
             delayed_since: None,
         }
     }
@@ -161,32 +168,60 @@ impl Trial {
         samples: &[ResponseSamples],
         now: Timestamp,
     ) {
-        let mut all = ErrorCount::default();
+        let mut sums: BTreeMap<&ServiceName, ServiceSample> = BTreeMap::new();
         for (service, sample) in samples.iter().flat_map(|samples| samples.of(deployment)) {
-            all.add(sample.all);
-            if sample.old.requests > 0 || sample.new.requests > 0 {
-                self.services
-                    .entry(service.clone())
-                    .or_default()
-                    .add(sample, now);
-            }
+            sums.entry(service).or_default().add(sample);
+            self.services
+                .entry(service.clone())
+                .or_insert_with(|| Comparisons {
+                    side_by_side: SideBySide::default(),
+                    before_after: BeforeAfter::new(state, deployment, service),
+                });
         }
 
-        self.deployment.add(state, deployment, all, now);
+        let phase = UpdatePhase::of(state, deployment);
+        for (service, comparisons) in &mut self.services {
+            let sum = sums.remove(service).unwrap_or_default();
+            comparisons.side_by_side.add(&sum, now);
+            comparisons.before_after.add(phase, &sum, now);
+        }
+
+        // A doubt early in a long canary must not use up the time for a later one.
+        if deployment
+            .judged_services()
+            .all(|name| self.verdict(name) == ResponseVerdict::Acceptable)
+        {
+            self.delayed_since = None;
+        }
     }
 
-    /// Returns the verdict on a service. The weaker comparison is only a fallback.
-    fn verdict(&self, service: &ServiceName, now: Timestamp) -> ResponseVerdict {
-        match self.services.get(service) {
-            Some(comparison) => comparison.verdict(now),
-            None if self.services.is_empty() => self.deployment.verdict(now),
-            None => ResponseVerdict::Acceptable,
-        }
+    fn side_by_side(&self, service: &ServiceName) -> Option<&SideBySide> {
+        Some(&self.services.get(service)?.side_by_side)
+            .filter(|comparison| comparison.has_requests())
+    }
+
+    /// Returns the fallback for a service: its own routes, or else the worst of those that it may
+    /// be behind.
+    fn before_after(&self, service: &ServiceName) -> Option<&BeforeAfter> {
+        let others = self
+            .services
+            .values()
+            .filter(|other| !other.side_by_side.has_requests());
+        let worst = || others.max_by_key(|other| other.before_after.verdict());
+
+        Some(&self.services.get(service).or_else(worst)?.before_after)
+    }
+
+    fn verdict(&self, service: &ServiceName) -> ResponseVerdict {
+        self.side_by_side(service)
+            .map(SideBySide::verdict)
+            .or_else(|| self.before_after(service).map(BeforeAfter::verdict))
+            .unwrap_or(ResponseVerdict::Acceptable)
     }
 
     fn failure(&self, deployment: &Deployment, now: Timestamp) -> Option<Step> {
         deployment.judged_services().find_map(|name| {
-            let ResponseVerdict::Worse(reason) = self.verdict(name, now) else {
+            let ResponseVerdict::Worse(reason) = self.verdict(name) else {
                 return None;
             };
 
@@ -210,9 +245,9 @@ impl Trial {
                 .and_then(|replica| successor(deployment, replica)),
             _ => None,
         };
-        let is_doubted = deployment.judged_services().any(|name| {
-            service == Some(name) && self.verdict(name, now) == ResponseVerdict::Doubtful
-        });
+        let is_doubted = deployment
+            .judged_services()
+            .any(|name| service == Some(name) && self.verdict(name) == ResponseVerdict::Doubtful);
 
         is_doubted && now.since(*self.delayed_since.get_or_insert(now)) < MAX_DELAY
     }
@@ -221,16 +256,14 @@ impl Trial {
     fn summary(&self, deployment: &Deployment, service: &ServiceName) -> Option<String> {
         deployment.judged_services().find(|name| *name == service)?;
 
-        let (requests, summary) = match self.services.get(service) {
-            Some(comparison) => (comparison.new.requests, comparison.summary()),
-            None if self.services.is_empty() && self.deployment.after.requests > 0 => {
-                let comparison = &self.deployment;
-                (
-                    comparison.after.requests.min(comparison.before().requests),
-                    comparison.summary(),
-                )
-            }
-            None => return None,
+        let (requests, summary) = if let Some(comparison) = self.side_by_side(service) {
+            (comparison.new.requests, comparison.summary())
+        } else {
+            let comparison = self.before_after(service)?;
+            (
+                comparison.after.requests.min(comparison.before().requests),
+                comparison.summary(),
+            )
         };
 
         Some(if requests < MIN_REQUESTS {

@@ -15,7 +15,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::verdict::{DOUBT_LASTS, ResponseVerdict};
+use super::verdict::{LASTING, ResponseVerdict};
+use super::window::RecentResponses;
 use crate::node::ingress::response_samples::{ErrorCount, ServiceSample, VersionError};
 use crate::time::Timestamp;
 
@@ -31,6 +32,12 @@ const TOLERATED_RATE: f64 = 0.01;
 /// Errors must span this time, since a cold replica may fail a burst of its first requests.
 const MIN_SPAN: Duration = Duration::from_secs(1);
 
+/// The number of requests from which the rates of two versions can be compared directly.
+const ENOUGH_REQUESTS: u64 = 20;
+
+/// The share of pages that a version must lack to fail. A good one may remove some.
+const MISSING_RATE: f64 = 0.9;
+
 /// Maximum number of failed clients to remember.
 const MAX_CLIENTS: usize = 4_096;
 
@@ -41,18 +48,16 @@ pub(super) struct SideBySide {
     evidence: f64,
     /// The clients with a cookie that have had an error. Only their first one is evidence.
     clients: BTreeSet<u64>,
-    first_error_at: Option<Timestamp>,
-    last_error_at: Timestamp,
+    recent: RecentResponses,
+    new_pages: ErrorCount,
 }
 
 impl SideBySide {
     pub(super) fn add(&mut self, sample: &ServiceSample, now: Timestamp) {
         self.old.add(sample.old);
         self.new.add(sample.new);
-        if sample.new.errors > 0 {
-            self.first_error_at.get_or_insert(now);
-            self.last_error_at = now;
-        }
+        self.new_pages.add(sample.new_pages);
+        self.recent.add(sample.new, now);
 
         if self.clients.len() > MAX_CLIENTS {
             self.clients.clear();
@@ -70,20 +75,35 @@ impl SideBySide {
         self.evidence = self.evidence.max(-PROOF);
     }
 
-    pub(super) fn verdict(&self, now: Timestamp) -> ResponseVerdict {
-        let is_lasting = self
-            .first_error_at
-            .is_some_and(|first| self.last_error_at >= first + MIN_SPAN);
+    pub(super) fn has_requests(&self) -> bool {
+        self.old.requests > 0 || self.new.requests > 0
+    }
 
-        if self.new.rate() < TOLERATED_RATE {
-            ResponseVerdict::Acceptable
-        } else if self.evidence >= PROOF && is_lasting {
+    pub(super) fn verdict(&self) -> ResponseVerdict {
+        let is_failing = self.recent.count().rate() >= TOLERATED_RATE;
+        let is_proven = self.evidence >= PROOF && self.recent.failing_for() >= MIN_SPAN;
+        let lacks_pages = self.new_pages.rate() >= MISSING_RATE;
+
+        if is_failing && (is_proven || self.is_obvious())
+            || lacks_pages && self.new_pages.requests >= ENOUGH_REQUESTS
+        {
             ResponseVerdict::Worse(self.summary())
-        } else if self.is_suspect() && now < self.last_error_at + DOUBT_LASTS {
+        } else if is_failing && self.is_suspect() || lacks_pages && self.new_pages.requests > 1 {
             ResponseVerdict::Doubtful
         } else {
             ResponseVerdict::Acceptable
         }
+    }
+
+    /// Returns true for a lasting and gross difference. A few browsers, each of which counts once,
+    /// would never add up to a proof.
+    fn is_obvious(&self) -> bool {
+        let rate = self.recent.count().rate();
+
+        self.recent.failing_for() >= LASTING
+            && self.new.errors.min(self.old.requests) >= ENOUGH_REQUESTS
+            && rate >= 0.25
+            && self.new.rate() > WORSE_BY * self.old.rate()
     }
 
     /// Returns true if the errors lean toward the new version. One stray error of the old version
@@ -95,10 +115,18 @@ impl SideBySide {
     pub(super) fn summary(&self) -> String {
         let Self { old, new, .. } = self;
 
-        format!(
+        let mut summary = format!(
             "the new version failed {} of {} requests, the old one {} of {}",
             new.errors, new.requests, old.errors, old.requests
-        )
+        );
+        if self.new_pages.errors > 0 {
+            summary += &format!(
+                "; {} times, only the old one had the page",
+                self.new_pages.errors
+            );
+        }
+
+        summary
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// The time after an error for which a rollout waits for more evidence.
-pub(super) const DOUBT_LASTS: Duration = Duration::from_secs(20);
+/// The time for which errors must last if they cannot be proven to come from the new version.
+pub(super) const LASTING: Duration = Duration::from_secs(30);
 
 /// The conclusion from the responses so far. A worse one sorts later.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,5 +1,6 @@
 //! Plans the next steps for one service: stop drained replicas, then replace, restart and place.
 
+mod held;
 mod view;
 
 use std::sync::Arc;
@@ -39,7 +40,7 @@ pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
     let outgoing = if view.wanted == 0 && has_stopping_dependents(view, plan) {
         Vec::new()
     } else {
-        view.outgoing(have)
+        held::outgoing(view, plan.deployment).unwrap_or_else(|| view.outgoing(have))
     };
     for replica in &outgoing {
         plan.retire(replica);
@@ -62,7 +63,9 @@ pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
         }
     }
 
+    let is_healed = held::heal(view, plan);
     let missing = match view.spec.placement {
+        _ if is_healed => view.substitutes(have),
         // Each node has its own slot, and placement skips those that are taken.
         Placement::Global => view.wanted,
         _ if view.keeps_data => view.missing(have),
@@ -82,7 +85,7 @@ pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
     }
 
     let stuck = placed == 0 && view.substitutes(have) > 0 && outgoing.is_empty();
-    if stuck && view.canaries.is_none() && view.in_flight() == 0 && have >= view.wanted {
+    if stuck && !held::is_held(view) && view.in_flight() == 0 && have >= view.wanted {
         make_room(view, plan);
     }
 }

@@ -226,25 +226,12 @@ impl<'a> ServiceView<'a> {
         if self.spec.placement == Placement::Global {
             return self.outgoing_of_global();
         }
-        if self.canaries.is_some() {
-            return self.outgoing_next_to_canary();
-        }
 
         if self.update.starts_first() {
             self.outgoing_start_first()
         } else {
             self.outgoing_stop_first(have.saturating_sub(self.wanted))
         }
-    }
-
-    /// Returns the old replicas beyond the wanted number. The newest go first, since they are the
-    /// canaries of a superseded revision.
-    fn outgoing_next_to_canary(&self) -> Vec<&'a Arc<Replica>> {
-        let mut old = self.outdated();
-        old.retain(|replica| self.update.replaces(replica));
-        old.truncate(old.len().saturating_sub(self.wanted));
-
-        old
     }
 
     fn outgoing_of_global(&self) -> Vec<&'a Arc<Replica>> {
@@ -347,7 +334,7 @@ impl<'a> ServiceView<'a> {
     pub(super) fn is_done(&self) -> bool {
         let others = self.stale.len() + self.misplaced.len() + self.leaving.len();
         let current = self.current.len();
-        others == 0 && current >= self.wanted && self.stable() == current
+        self.canaries.is_none() && others == 0 && current >= self.wanted && self.stable() == current
     }
 
     /// Returns true if a replica survives the loss of its node: it has data there, or it is a

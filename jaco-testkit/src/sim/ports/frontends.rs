@@ -7,11 +7,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::cluster::traffic::Responses;
 use jaco_core::id::ReplicaId;
+use jaco_core::node::health::usage::Counters;
 use jaco_core::node::ingress::response_samples::ResponseSamples;
 use jaco_core::node::ingress::{InFlight, RouteTable};
 use jaco_core::node::network::dns::Zones;
 use jaco_core::node::network::firewall::Ruleset;
-use jaco_core::ports::{DnsResponder, Firewall, HostError, IngressProxy};
+use jaco_core::ports::{DnsResponder, Firewall, HostError, IngressProxy, SystemProbe};
 use tokio::time::{Instant, sleep};
 
 use super::access::HostAccess;
@@ -108,5 +109,16 @@ impl Firewall for HostAccess {
 
     async fn changed(&self) {
         self.host.machine.network.changed().await;
+    }
+}
+
+/// An idle host. Without counters, its daemon would not report the traffic of its ingress.
+impl SystemProbe for HostAccess {
+    fn counters(&self) -> Option<Counters> {
+        Some(Counters::default())
+    }
+
+    fn real_path(&self, path: &str) -> String {
+        path.to_owned()
     }
 }

@@ -129,6 +129,7 @@ impl NodeAdapters for HostAccess {
         ports.network.firewall = this();
         ports.network.dns = this();
         ports.ingress.proxy = this();
+        ports.health.system = this();
         Ok(ports)
     }
 }

@@ -107,6 +107,7 @@ pub fn rollback_target(state: &ClusterState, name: &DeploymentName) -> Result<u6
     let mut before = deployment.revisions.range(..deployment.current).rev();
     let found = before.find(|(number, revision)| {
         !deployment.has_failed(**number)
+            && updates::was_accepted(revision)
             && !repeats_stop(deployment, revision)
             && changes(&revision.spec)
     });
@@ -249,6 +250,9 @@ pub(super) fn scale(
             changed: false,
         });
     }
+    if replicas == 0 {
+        updates::require_no_canary(deployment, service)?;
+    }
     scaled.replicas = replicas;
     check(state, &spec, caller)?;
     let cause = format!("scale {service}={replicas}");
@@ -284,14 +288,9 @@ pub(super) fn restart(
     });
     let services: Vec<ServiceName> = long_running.map(|(name, _)| name.clone()).collect();
     let deployment = live(state, name)?;
-    if let Some(held) = services
-        .iter()
-        .find(|service| deployment.canary_share(service).is_some())
-    {
-        let message = format!(
-            "{held} has a canary; run `jaco rollout promote` or `jaco rollout abort` first"
-        );
-        return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "service"));
+    for service in &services {
+        updates::require_no_canary(deployment, service)?;
+        updates::require_no_stage(deployment, service)?;
     }
 
     let cause = service.map_or("restart".to_owned(), |service| format!("restart {service}"));
