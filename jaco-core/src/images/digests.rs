@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::reference::built_for;
 use super::{Digest, LocalImage, short};
 use crate::cluster::deployment::Deployment;
 use crate::error::{Error, ErrorCode};
@@ -109,7 +110,7 @@ pub fn pin(
 }
 
 /// Returns the tags that only steps of `pre_start` use.
-fn step_images(spec: &DeploymentSpec) -> BTreeSet<String> {
+pub(crate) fn step_images(spec: &DeploymentSpec) -> BTreeSet<String> {
     spec.services
         .values()
         .flat_map(|service| service.extras().pre_start)
@@ -232,6 +233,9 @@ fn choose(
     if image.contains('@') || service.container.digest.is_some() {
         return Choice::Own;
     }
+    if let Some(digest) = promoted_build(old, name, image) {
+        return Choice::Keep(Some(digest));
+    }
     if pull || service.pull_policy == PullPolicy::Always {
         return Choice::Ask;
     }
@@ -255,6 +259,14 @@ fn choose(
     } else {
         Choice::Ask
     }
+}
+
+/// Returns the pinned ID of an image that was built for another deployment. A token for that
+/// deployment can move the tag, so a new lookup would let it choose the code of this one.
+fn promoted_build(old: Option<&Deployment>, name: &ServiceName, image: &str) -> Option<Digest> {
+    let is_foreign = built_for(image)? != old?.name;
+
+    before(old, name, image).filter(|digest| is_foreign && matches!(digest, Digest::Loaded(_)))
 }
 
 /// Returns the digest that `image` was pinned to for this service, or else for another service of

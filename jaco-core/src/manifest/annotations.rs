@@ -42,6 +42,11 @@ impl SourceCommit {
             repository: remote.map(without_credentials),
         }
     }
+
+    /// Compares the IDs, either of which may be abbreviated.
+    pub(crate) fn has_same_id(&self, other: &Self) -> bool {
+        self.id.starts_with(&other.id) || other.id.starts_with(&self.id)
+    }
 }
 
 impl fmt::Display for SourceCommit {

@@ -8,6 +8,7 @@ use super::status::{WaitOutcome, status, wait_outcome};
 use crate::cluster::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
+use crate::images::digests::step_images;
 use crate::images::reference::{Digest, Reference};
 use crate::manifest::annotations::SourceCommit;
 use crate::manifest::spec::DeploymentSpec;
@@ -146,8 +147,18 @@ impl RunningImages {
             return Err(refused(mistakes.join("; ")));
         }
 
+        if spec.name == *source {
+            notices.push(format!(
+                "{source} is also the target, so it keeps its images"
+            ));
+        }
+        for image in step_images(spec) {
+            notices.push(format!(
+                "{image} is not promoted, since only pre_start uses it; name it with a digest"
+            ));
+        }
         if let Some((theirs, ours)) = self.commit.as_ref().zip(bundle.commit())
-            && (theirs.id != ours.id || theirs.dirty)
+            && (!theirs.has_same_id(&ours) || theirs.dirty)
         {
             notices.push(format!(
                 "{source} runs commit {theirs}, and these files are from {ours}"

@@ -141,3 +141,26 @@ fn promotion_rejects_images_that_did_not_run() {
         assert!(error.message.contains(reason), "{error}");
     }
 }
+
+#[test]
+fn pull_keeps_an_image_built_for_another_deployment() {
+    let digest = Digest::Loaded(format!("sha256:{}", "a".repeat(64)));
+
+    for (image, lookups) in [("jaco/test/web:1", 0), ("jaco/shop/web:1", 1)] {
+        let spec = Project::default().spec(JACO, &compose(image));
+        let mut pinned = spec.clone();
+        pinned
+            .services
+            .get_mut("web")
+            .unwrap()
+            .pin_image(digest.clone());
+        let mut cluster = Cluster::of(1);
+        cluster.deploy(pinned).unwrap();
+
+        let old = cluster.state.deployment(&spec.name).unwrap();
+        assert_eq!(
+            digests::images_to_look_up(Some(old), &spec, true).len(),
+            lookups
+        );
+    }
+}
