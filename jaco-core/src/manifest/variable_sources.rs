@@ -69,6 +69,8 @@ pub enum VariablesError {
     Json { line: usize, column: usize },
     #[error("the value of {name:?} must be a string, a number or a boolean")]
     NotScalar { name: String },
+    #[error("the number in {name:?} could lose digits; write it as a string")]
+    Inexact { name: String },
     #[error("found no variables; expected NAME=value lines or a JSON object")]
     Empty,
     #[error("found {count} variables; at most {MAX_VARIABLES} are allowed")]
@@ -83,8 +85,11 @@ pub enum VariablesError {
 pub fn parse_variables(text: &str) -> Result<Variables, VariablesError> {
     let variables = if text.trim_start().starts_with('{') {
         parse_json(text)?
+    } else if text.contains('\n') {
+        dotenv::parse_self_contained(text)?
     } else {
-        dotenv::parse(text, &Variables::new())?
+        // Lines that end in CR alone would otherwise be one long value.
+        dotenv::parse_self_contained(&text.replace('\r', "\n"))?
     };
 
     match variables.len() {
@@ -103,6 +108,7 @@ fn parse_json(text: &str) -> Result<Variables, VariablesError> {
 
     let variables = members.into_iter().map(|(name, value)| match value {
         Value::String(text) => Ok((name, text)),
+        Value::Number(number) if number.is_f64() => Err(VariablesError::Inexact { name }),
         Value::Number(_) | Value::Bool(_) => Ok((name, value.to_string())),
         _ => Err(VariablesError::NotScalar { name }),
     });

@@ -126,7 +126,7 @@ fn copy_of_jaco_yaml_that_reads_dot_env_is_reported() {
 
 #[test]
 fn later_sources_win() {
-    for output in ["C='a$b'", r#"{"C": "a$b", "D": 1}"#] {
+    for output in ["C='a$b'", "D=a\rC=${D}$$b${E:-}", r#"{"C": "a$b", "D": 1}"#] {
         let web = printing(output).web(WITH_SOURCES, &service("command: $A $B $C"));
         assert_eq!(web.container.command.unwrap(), ["file", "stored", "a$b"]);
     }
@@ -140,6 +140,9 @@ fn bad_output_is_reported_without_its_values() {
         r#"{"A": ["hunter2"]}"#,
         r#"{"A": hunter2}"#,
         "A='hunter2",
+        "A=pa$hunter2",
+        r#"{"A": 1.10}"#,
+        r#"{"A": 12345678901234567890123}"#,
     ] {
         let report = printing(output).refused(WITH_SOURCES, TWO_SERVICES);
         assert!(
@@ -247,5 +250,30 @@ fn repository_is_recorded_without_credentials() {
     ] {
         let commit = SourceCommit::new(String::new(), false, Some(remote));
         assert_eq!(commit.repository.unwrap(), recorded);
+    }
+}
+
+#[test]
+fn inherited_data_is_reported_until_staging_declares_it() {
+    let volume = |keys: &str| service("volumes: ['data:/data']") + "volumes: {data: " + keys + "}";
+    let project = || staging("deployment: test").file("live.env", "A=live");
+
+    for compose in [
+        volume("{external: true}"),
+        volume("{name: live}"),
+        service("volumes: ['/srv/data:/data']"),
+        service("env_file: live.env"),
+        service("secrets: [key]") + "secrets: {key: {external: true}}",
+    ] {
+        let overridden = project().merge_over("compose.override.yaml", &compose);
+        let declared = project().merge_over("compose.staging.yaml", &compose);
+
+        assert!(notices(&project(), JACO, &compose).contains("of shop"));
+        assert!(notices(&overridden, JACO, TWO_SERVICES).contains("of shop"));
+        assert!(!notices(&declared, JACO, &compose).contains("of shop"));
+    }
+
+    for compose in [volume("{}"), service("volumes: ['/srv/data:/data:ro']")] {
+        assert!(!notices(&project(), JACO, &compose).contains("of shop"));
     }
 }

@@ -39,6 +39,28 @@ pub(crate) fn parse_with<'v>(
     outer: &dyn Fn(&str) -> Option<&'v str>,
     copied: &Cell<usize>,
 ) -> Result<Variables, DotenvError> {
+    parse_entries(text, outer, copied, UnsetReference::Empty)
+}
+
+/// Parses an env file that must define every variable that it refers to. Secret stores print
+/// values without escapes, and `pa$word` would otherwise become `pa`.
+pub(crate) fn parse_self_contained(text: &str) -> Result<Variables, DotenvError> {
+    parse_entries(text, &|_| None, &Cell::new(0), UnsetReference::Rejected)
+}
+
+/// The treatment of a reference that has neither a value nor a default.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum UnsetReference {
+    Empty,
+    Rejected,
+}
+
+fn parse_entries<'v>(
+    text: &str,
+    outer: &dyn Fn(&str) -> Option<&'v str>,
+    copied: &Cell<usize>,
+    unset: UnsetReference,
+) -> Result<Variables, DotenvError> {
     let mut reader = Reader::new(text);
     let mut variables = Variables::new();
     while let Some(DotenvKey {
@@ -57,8 +79,8 @@ pub(crate) fn parse_with<'v>(
         let value = match reader.value()? {
             _ if !has_value => Ok(lookup(&name).map(str::to_owned)),
             (raw, Quote::Single) => Ok(Some(raw.replace("\\'", "'"))),
-            (raw, Quote::Double) => fill(&unescape(&raw), line, lookup).map(Some),
-            (raw, Quote::None) => fill(&raw, line, lookup).map(Some),
+            (raw, Quote::Double) => fill(&unescape(&raw), line, unset, lookup).map(Some),
+            (raw, Quote::None) => fill(&raw, line, unset, lookup).map(Some),
         }?;
         if copied.get() > MAX_EXPANDED {
             let reason = format!("the values in the file exceed {MAX_EXPANDED} bytes");
@@ -238,6 +260,7 @@ fn check_key(key: &str, line: usize) -> Result<(), DotenvError> {
 fn fill<'v>(
     raw: &str,
     line: usize,
+    unset: UnsetReference,
     lookup: impl Fn(&str) -> Option<&'v str>,
 ) -> Result<String, DotenvError> {
     let filled = interpolate(raw, lookup).map_err(|fault| {
@@ -250,6 +273,13 @@ fn fill<'v>(
         };
         DotenvError { line, reason }
     })?;
+
+    if unset == UnsetReference::Rejected && !filled.unset.is_empty() {
+        let reason = "the value refers to an unset variable; for a literal $, put the value in \
+                      single quotes or use JSON"
+            .to_owned();
+        return Err(DotenvError { line, reason });
+    }
     Ok(filled.text)
 }
 

@@ -103,7 +103,7 @@ fn report_other_environment(
     let differs = |name: &&String| variables.get(name).is_some_and(|own| own != values[*name]);
 
     let reason = match base {
-        Some(base) if base.env_files.contains(path) && !values.is_empty() => {
+        Some(base) if base.owns_env_file(path) && !values.is_empty() => {
             format!("{path} has the variables of {}", base.name)
         }
         _ if *path == loader.locate(".env") => match values.keys().find(differs) {

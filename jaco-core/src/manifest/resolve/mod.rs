@@ -12,6 +12,7 @@ mod extends;
 mod fill;
 mod fixed_addresses;
 mod include;
+mod inherited;
 mod loader;
 mod normalize;
 mod overlay;
@@ -359,7 +360,7 @@ fn documents(
     }
     let MergedJaco {
         document: jaco,
-        base,
+        mut base,
     } = overlay::load(request.jaco, jaco_file, files, findings);
     let variables = FileVariables::load(&request.jaco.name, jaco.as_ref(), files, findings);
     let loader = Loader::new(files, findings, paths::parent(&request.compose.name));
@@ -367,8 +368,8 @@ fn documents(
         .iter()
         .map(|(file, source)| yaml::parse(&source.text, *file, findings));
     let parsed: Vec<Option<YamlNode>> = parsed.collect();
-    if let Some(base) = &base {
-        base.report_shared_secrets(&parsed, findings);
+    if let Some(base) = &mut base {
+        inherited::check(base, &parsed, &loader);
     }
 
     let names = parsed

@@ -24,8 +24,16 @@ pub(super) struct MergedJaco {
 /// The deployment that the files describe without the overlay.
 pub(super) struct BaseDeployment {
     pub(super) name: String,
-    /// Its env files, except those that the overlay also lists and therefore shares on purpose.
     pub(super) env_files: BTreeSet<String>,
+    /// The env files that the environment names itself, and therefore shares on purpose.
+    pub(super) shared_env_files: BTreeSet<String>,
+}
+
+impl BaseDeployment {
+    /// Returns true if an env file is meant only for this deployment.
+    pub(super) fn owns_env_file(&self, path: &str) -> bool {
+        self.env_files.contains(path) && !self.shared_env_files.contains(path)
+    }
 }
 
 /// Parses `jaco.yaml` and merges its overlay.
@@ -51,13 +59,13 @@ pub(super) fn load(
     };
 
     let locate = |path| paths::join(paths::parent(&jaco.name), path);
-    let shared: BTreeSet<String> = listed_paths(&overlay).map(locate).collect();
     let env_files = listed_paths(&document).chain([".env"]).map(locate);
     let base = BaseDeployment {
         name: text_of(&document, "deployment")
             .unwrap_or(&jaco.name)
             .to_owned(),
-        env_files: env_files.filter(|path| !shared.contains(path)).collect(),
+        env_files: env_files.collect(),
+        shared_env_files: listed_paths(&overlay).map(locate).collect(),
     };
     check(&document, &overlay, &base.name, findings);
 
@@ -100,42 +108,6 @@ fn check(document: &YamlNode, overlay: &YamlNode, base: &str, findings: &Finding
     if inherits("environment") && sources_of(document).iter().any(is_shared) {
         let message = format!("{file} sets no `environment`, so it reads the variables of {base}");
         findings.notice(overlay.at, "environment", message);
-    }
-}
-
-impl BaseDeployment {
-    /// Reports each secret of the first compose file that no variable and no later file changes.
-    /// The documents are not interpolated yet.
-    pub(super) fn report_shared_secrets(
-        &self,
-        documents: &[Option<YamlNode>],
-        findings: &Findings,
-    ) {
-        let mut sections = documents
-            .iter()
-            .flatten()
-            .map(|document| document.section("secrets"));
-        let first = sections.next().unwrap_or_default();
-        let replaced: BTreeSet<&String> = sections.flatten().map(|secret| &secret.key).collect();
-
-        for secret in first
-            .iter()
-            .filter(|secret| !replaced.contains(&secret.key))
-        {
-            let uses_variable = secret.value.get("environment").is_some()
-                || yaml::to_value(&secret.value).to_string().contains('$');
-            if uses_variable {
-                continue;
-            }
-
-            let path = format!("secrets.{}", secret.key);
-            let message = format!(
-                "{path} is also the secret of {}; declare it in the compose file of this \
-                 environment",
-                self.name
-            );
-            findings.notice(secret.key_at, path, message);
-        }
     }
 }
 

@@ -1,0 +1,141 @@
+//! Finds the secrets and data that an environment inherits from production's compose files.
+//!
+//! The documents are not interpolated yet. A value with a variable can differ between environments,
+//! and one that the environment's own file declares is intended, so neither is reported.
+
+use std::collections::BTreeSet;
+
+use super::loader::Loader;
+use super::overlay::BaseDeployment;
+use crate::manifest::paths;
+use crate::manifest::yaml::{self, YamlEntry, YamlNode};
+
+/// Paths of the host that hold no application's data.
+const SYSTEM_PATHS: [&str; 6] = ["/dev", "/etc", "/proc", "/run", "/sys", "/var/run"];
+
+/// Reports inherited secrets, volumes and host paths, and adds the env files to `base`.
+pub(super) fn check(
+    base: &mut BaseDeployment,
+    documents: &[Option<YamlNode>],
+    loader: &Loader<'_>,
+) {
+    let findings = loader.findings;
+    let mut common = Vec::new();
+    let mut own = Vec::new();
+    for (index, document) in documents.iter().flatten().enumerate() {
+        let file = findings.file_name(document.at.file);
+        if index == 0 || paths::file_name(&file).contains(".override.") {
+            common.push(document);
+        } else {
+            own.push(document);
+        }
+    }
+
+    base.env_files.extend(env_files(&common, loader));
+    base.shared_env_files.extend(env_files(&own, loader));
+
+    let report = |entry: &YamlEntry, section: &str, relation: &str| {
+        let path = format!("{section}.{}", entry.key);
+        let message = format!(
+            "{path} {relation} of {}; declare it in the compose file of this environment",
+            base.name
+        );
+        findings.notice(entry.key_at, path, message);
+    };
+
+    for secret in not_replaced(&common, &own, "secrets", |_| true) {
+        if secret.value.get("environment").is_none() && !has_variable(&secret.value) {
+            report(secret, "secrets", "is also the secret");
+        }
+    }
+
+    for volume in not_replaced(&common, &own, "volumes", |_| true) {
+        if has_fixed_storage(&volume.value) {
+            report(volume, "volumes", "is also the volume");
+        }
+    }
+
+    let has_mounts = |service: &YamlNode| service.get("volumes").is_some();
+    for service in not_replaced(&common, &own, "services", has_mounts) {
+        for path in service
+            .value
+            .items("volumes")
+            .iter()
+            .filter_map(writable_host_path)
+        {
+            report(service, "services", &format!("mounts {path}, also a path"));
+        }
+    }
+}
+
+/// Returns the entries of a section of `common` that no entry of `own` replaces.
+fn not_replaced<'a>(
+    common: &[&'a YamlNode],
+    own: &[&YamlNode],
+    section: &str,
+    replaces: impl Fn(&YamlNode) -> bool,
+) -> Vec<&'a YamlEntry> {
+    let replaced: BTreeSet<&str> = own
+        .iter()
+        .flat_map(|document| document.section(section))
+        .filter(|entry| replaces(&entry.value))
+        .map(|entry| entry.key.as_str())
+        .collect();
+
+    common
+        .iter()
+        .flat_map(|&document| document.section(section))
+        .filter(|entry| !replaced.contains(entry.key.as_str()))
+        .collect()
+}
+
+fn env_files(documents: &[&YamlNode], loader: &Loader<'_>) -> Vec<String> {
+    documents
+        .iter()
+        .flat_map(|document| document.section("services"))
+        .filter_map(|service| service.value.get("env_file"))
+        .flat_map(|files| files.as_sequence().unwrap_or(std::slice::from_ref(files)))
+        .filter_map(|file| file.get("path").unwrap_or(file).as_text())
+        .map(|path| loader.locate(path))
+        .collect()
+}
+
+/// Returns true if a volume has the same name or device in every deployment.
+fn has_fixed_storage(volume: &YamlNode) -> bool {
+    let external = volume
+        .get("external")
+        .filter(|flag| flag.as_text() != Some("false"));
+    let device = volume
+        .get("driver_opts")
+        .and_then(|options| options.get("device"))
+        .filter(|device| device.as_text() != Some("tmpfs"));
+
+    [volume.get("name").or(external), device]
+        .into_iter()
+        .flatten()
+        .any(|node| !node.is_null() && !has_variable(node))
+}
+
+fn writable_host_path(mount: &YamlNode) -> Option<&str> {
+    let (source, is_read_only) = match mount.as_text() {
+        Some(text) => {
+            let (source, rest) = text.split_once(':')?;
+            (source, rest.split([':', ',']).any(|option| option == "ro"))
+        }
+        None => (
+            mount.get("source")?.as_text()?,
+            mount.get("read_only").and_then(YamlNode::as_text) == Some("true"),
+        ),
+    };
+    let is_system = SYSTEM_PATHS
+        .into_iter()
+        .filter_map(|system| source.strip_prefix(system))
+        .any(|rest| rest.is_empty() || rest.starts_with('/'));
+    let is_fixed = source.starts_with('/') && !source.contains('$');
+
+    (is_fixed && !is_read_only && !is_system).then_some(source)
+}
+
+fn has_variable(node: &YamlNode) -> bool {
+    yaml::to_value(node).to_string().contains('$')
+}
