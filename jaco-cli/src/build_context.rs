@@ -128,7 +128,17 @@ fn read_patterns(files: &[PathBuf]) -> Result<DockerIgnore, Failure> {
         return Ok(DockerIgnore::default());
     };
 
-    let text = fs::read_to_string(file).map_err(|error| exit::file("read", file, &error))?;
+    let bytes = fs::read(file).map_err(|error| exit::file("read", file, &error))?;
+    if bytes.contains(&0) {
+        // No pattern of a UTF-16 file would match, so the ignored files would be uploaded.
+        return Err(invalid(format!(
+            "{} has NUL bytes; save it as UTF-8",
+            file.display()
+        )));
+    }
+
+    // Like Docker, accept other encodings, which are common in comments.
+    let text = String::from_utf8_lossy(&bytes);
     DockerIgnore::parse(&text).map_err(|mistakes| {
         let lines = mistakes
             .iter()

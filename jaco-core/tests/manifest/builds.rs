@@ -161,3 +161,25 @@ fn earlier_build_is_recognized_by_its_name() {
     assert!(!published.selects_image() && build(Some("web:v2")).selects_image());
     assert!(local.is_same_image(&build(Some("web"))) && !local.is_same_image(&published));
 }
+
+#[test]
+fn strict_build_reads_only_the_project() {
+    let project = Project::default().variable("TOKEN", "hunter2");
+
+    for (build, is_rejected) in [
+        ("{args: [TOKEN]}", true),
+        ("../other", true),
+        ("{dockerfile: /home/Dockerfile}", true),
+        ("{args: [TOKEN=1, UNSET]}", false),
+        ("{context: web, dockerfile: ../Dockerfile}", false),
+    ] {
+        let sources = sources(&format!("services: {{web: {{build: {build}}}}}"));
+        let strict = ResolveRequest {
+            strict: true,
+            ..request(&sources, Builds::Assumed)
+        };
+
+        let report = lines(&resolve(&strict, &project).report);
+        assert_eq!(report.contains("--strict"), is_rejected, "{build}");
+    }
+}

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use super::recording::RecordingFiles;
 use crate::images::reference::repository_with_registry;
 use crate::manifest::findings::Findings;
 use crate::manifest::position::At;
+use crate::manifest::project_files::ProjectFiles;
 use crate::manifest::read::{
     Fields, Path, View, boolean, key_values, list, non_empty, string, strings,
 };
@@ -136,6 +138,27 @@ pub(super) fn decode(document: &YamlNode, base: &str, findings: &Findings) -> Ve
         builds.extend(build);
     }
     builds
+}
+
+/// Records the paths and the variables of this machine that the builds would read.
+pub(super) fn record_inputs(document: &YamlNode, base: &str, files: &RecordingFiles<'_>) {
+    // Mistakes in `build:` are reported when the images are built.
+    for build in decode(document, base, &Findings::default()) {
+        for (name, value) in &build.args {
+            if value.is_empty() {
+                files.variable(name);
+            }
+        }
+        if build.context.contains("://") {
+            continue;
+        }
+
+        files.record(&build.context);
+        if build.dockerfile_inline.is_none() {
+            let dockerfile = build.dockerfile.as_deref().unwrap_or("Dockerfile");
+            files.record(&paths::join(&build.context, dockerfile));
+        }
+    }
 }
 
 fn build(view: View<'_>) -> Option<Build> {

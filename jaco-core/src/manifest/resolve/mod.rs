@@ -445,6 +445,10 @@ fn resolve_parts(
     let reading = ProjectReader::new(files, &request.compose.name, has_base, variables, &choices);
     if let Some(compose) = &documents.compose {
         fixed_addresses::check(compose, findings);
+
+        if request.strict && matches!(request.builds, Builds::Assumed) {
+            builds::record_inputs(compose, paths::parent(&request.compose.name), files);
+        }
     }
     let spec = assemble(
         documents.jaco.as_ref(),

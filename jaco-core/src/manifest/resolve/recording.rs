@@ -54,7 +54,8 @@ impl<'a> RecordingFiles<'a> {
         outside.chain(variables).collect()
     }
 
-    fn record(&self, path: &str) {
+    /// Records a path if it leads outside the project.
+    pub(super) fn record(&self, path: &str) {
         let clean = paths::join("", path);
         let outside = if self.inside.iter().any(|directory| is_in(&clean, directory)) {
             self.files
