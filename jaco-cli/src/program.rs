@@ -17,7 +17,7 @@ pub(crate) enum ProgramFailure {
     Io(#[from] io::Error),
     #[error("failed with {0}")]
     Status(ExitStatus),
-    #[error("did not end within {} s, or left a process that keeps its output open", TIMEOUT.as_secs())]
+    #[error("did not end within {} s, or its child kept the output open", TIMEOUT.as_secs())]
     TimedOut,
     #[error("printed more than {MAX_OUTPUT_BYTES} bytes")]
     TooLarge,

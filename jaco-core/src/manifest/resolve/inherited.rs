@@ -1,7 +1,7 @@
 //! Finds the secrets and data that an environment inherits from production's compose files.
 //!
 //! The documents are not interpolated yet. A value with a variable can differ between environments,
-//! and one that the environment's own file declares is intended, so neither is reported.
+//! and an entry of the environment's own file is intended, so neither is reported.
 
 use std::collections::BTreeSet;
 
