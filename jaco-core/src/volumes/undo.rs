@@ -6,7 +6,7 @@ use super::store::StoreSettings;
 use super::transfers::{plan_restore, refused};
 use crate::cluster::deployment::{APPLY, Deployment};
 use crate::cluster::state::ClusterState;
-use crate::cluster::update::{DataStage, HookKind, UpdateRecord};
+use crate::cluster::update::{DataStage, UpdateRecord};
 use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSnapshot};
 use crate::error::{Error, ErrorCode};
 

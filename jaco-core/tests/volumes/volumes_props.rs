@@ -1,6 +1,6 @@
 //! Tests that data stays on its node across applies, scaling, deletion and drains.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::apply::is_granted;
@@ -11,6 +11,8 @@ use jaco_core::id::{DeploymentName, NodeName, ServiceName};
 use jaco_core::manifest::spec::{DeploymentSpec, ServiceSpec, VolumeSpec};
 use jaco_core::scheduler::explain;
 use jaco_core::view::volume::{VolumeList, VolumeRow};
+use jaco_core::volumes::places::{VolumePlace, mark_filled};
+use jaco_core::volumes::transfers::without_snapshot;
 use jaco_core::volumes::{Wanted, destination, find, is_being_released};
 use jaco_testkit::builders::{Cluster, data_mount, deployment, service};
 use proptest::prelude::*;
@@ -212,7 +214,7 @@ fn volume_in_use_can_be_exported_but_not_modified() {
     cluster.must(take(VolumeAccess::Backup));
     assert!(is_granted(&cluster.state, &id("n1"), VolumeAccess::Backup));
     assert!(!is_granted(&cluster.state, &id("n2"), VolumeAccess::Backup));
-    cluster.now = cluster.now + std::time::Duration::from_secs(61);
+    cluster.now = cluster.now + std::time::Duration::from_secs(60);
     cluster.must(Command::NodeDrain {
         node: NodeName::new("n1"),
         drain: false,
@@ -381,4 +383,28 @@ fn most_recently_used_copy_wins() {
     cluster.must(scale(1));
     cluster.settle();
     assert_eq!(nodes_of(&cluster, "db"), BTreeSet::new());
+}
+
+#[test]
+fn restore_names_a_volume_without_a_snapshot() {
+    let spec = with_data([("db", stateful(1, "a"))]);
+
+    let notices = without_snapshot(&spec, &BTreeMap::new());
+
+    assert_eq!(
+        notices,
+        ["volume data has no backup, so it is not restored"]
+    );
+}
+
+#[test]
+fn each_import_gives_a_volume_another_place() {
+    let place = |index| {
+        let mut volume = VolumeSpec::of("d", "data");
+        mark_filled(&mut volume, index);
+        VolumePlace::of(&volume.labels, None)
+    };
+
+    assert_eq!(place(1), place(1));
+    assert_ne!(place(1), place(2));
 }

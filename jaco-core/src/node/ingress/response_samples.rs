@@ -19,7 +19,7 @@ pub struct ResponseSamples(BTreeMap<DeploymentName, BTreeMap<ServiceName, Servic
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ServiceSample {
     revision: u64,
-    /// All responses.
+    /// The responses with any status.
     pub(crate) all: ErrorCount,
     /// The errors among them that a good version also causes while it starts, such as 502.
     pub(crate) unavailable: u64,

@@ -4,8 +4,6 @@
 //! An outage elsewhere looks like a bad version here. So this counts only while all of the
 //! deployment's replicas are up, and only errors that last.
 
-use std::time::Duration;
-
 use super::verdict::{LASTING, ResponseVerdict};
 use super::window::RecentResponses;
 use crate::cluster::deployment::{Deployment, Phase, Replica};

@@ -29,7 +29,7 @@ use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::cluster::succession::successor;
 use crate::id::{DeploymentName, ServiceName};
-use crate::node::ingress::response_samples::{ErrorCount, ResponseSamples, ServiceSample};
+use crate::node::ingress::response_samples::{ResponseSamples, ServiceSample};
 use crate::time::Timestamp;
 
 /// The interval at which the leader collects samples during a rollout.

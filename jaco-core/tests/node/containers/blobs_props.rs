@@ -98,3 +98,13 @@ fn unreferenced_blob_is_kept_for_an_hour() {
 
     assert_eq!([dropped(3_599_999), dropped(3_600_000)], [0, 1]);
 }
+
+#[test]
+fn deployment_refers_to_the_blobs_of_all_its_revisions() {
+    let state = cluster(&[[1].into(), [2].into()]).state;
+
+    let named = named_by(&state, &DeploymentName::new("shop"));
+
+    assert_eq!(Vec::from_iter(named), ["1", "2"]);
+    assert!(named_by(&state, &DeploymentName::new("other")).is_empty());
+}

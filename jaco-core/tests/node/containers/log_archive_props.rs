@@ -212,3 +212,18 @@ fn deployment_with_many_services_displaces_no_other() {
     assert_eq!(removed.len(), few.len());
     assert!(few.iter().all(|segment| !removed.contains(&segment.id())));
 }
+
+#[test]
+fn full_segments_are_numbered_in_sequence() {
+    let mut full = segment("web", 1);
+    full.number = 4;
+    full.text_bytes = SEGMENT_BYTES;
+    let mut writer = SegmentWriter::resume(origin("web"), vec![full], LogCursor::default());
+
+    let numbers = [2, 3].map(|at| {
+        let update = writer.push(line(at, "x".repeat(SEGMENT_BYTES)));
+        update.unwrap().segment.number
+    });
+
+    assert_eq!(numbers, [5, 6]);
+}

@@ -115,7 +115,10 @@ impl Firewall for HostAccess {
 /// An idle host. Without counters, its daemon would not report the traffic of its ingress.
 impl SystemProbe for HostAccess {
     fn counters(&self) -> Option<Counters> {
-        Some(Counters::default())
+        Some(Counters {
+            cpu_micros: 0,
+            memory_bytes: 0,
+        })
     }
 
     fn real_path(&self, path: &str) -> String {
