@@ -33,9 +33,9 @@ pub(crate) fn target(deployment: &Deployment, wanted: Option<u64>) -> Result<Dat
             if wanted.is_none() && may_have_damaged(deployment, &earlier, &newest) =>
         {
             format!(
-                "revision {} failed, and may have changed the data before the newest snapshot; pass \
-             `--to {}` for the data from before that failure, or `--to {}` for the newest; `jaco \
-             rollout status {name}` lists all",
+                "revision {} failed, and may have changed the data before the newest snapshot; \
+                 pass `--to {}` for the data from before that failure, or `--to {}` for the \
+                 newest; `jaco rollout status {name}` lists all",
                 earlier.revision, earlier.base, newest.base
             )
         }

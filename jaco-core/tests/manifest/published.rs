@@ -191,7 +191,7 @@ fn rejections_suggest_an_alternative() {
         r#"line 6 col 12: invalid template "${ARGS[@]}"; write $$"#,
     );
     check_refusal(
-        &sample("pre_start: [{command: a, per_replica: true}]"),
+        &Sample::new("", service("pre_start: [{command: a, per_replica: true}]")),
         "entrypoint",
     );
     for (keys, advice) in [

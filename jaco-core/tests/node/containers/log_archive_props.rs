@@ -221,7 +221,7 @@ fn full_segments_are_numbered_in_sequence() {
     let mut writer = SegmentWriter::resume(origin("web"), vec![full], LogCursor::default());
 
     let numbers = [2, 3].map(|at| {
-        let update = writer.push(line(at, "x".repeat(SEGMENT_BYTES)));
+        let update = (0..SEGMENT_BYTES).find_map(|_| writer.push(line(at, "x".repeat(1_000))));
         update.unwrap().segment.number
     });
 
