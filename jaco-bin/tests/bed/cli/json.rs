@@ -92,6 +92,13 @@ const SUCCEED: &[&str] = &[
     "rollback shop",
     "history shop",
     "history shop --diff",
+    "apply site-1/jaco.yaml --wait",
+    "apply site-2/jaco.yaml --wait",
+    "rollout status site",
+    "rollout promote site",
+    "apply site-1/jaco.yaml --wait",
+    "rollout abort site",
+    "delete site",
     "registry login {registry} --username ops --password-stdin",
     "registry list",
     "registry logout {registry}",
@@ -253,6 +260,22 @@ fn write_shop(bed: &Bed, home: &Project) {
     self_signed(home.dir(), "own", EC, &["shop.example.com"]).unwrap();
 }
 
+/// Writes two versions of a project whose updates hold at a canary.
+fn write_site(bed: &Bed, home: &Project) {
+    let jaco = "deployment: site\n\
+        routes: [{domain: site.test, service: web, port: 80, tls: off}]\n\
+        services: [{name: web, rollout: {canary: 10}}]\n";
+
+    for version in [1, 2] {
+        let image = bed.image(&format!("web:{version}"));
+        let compose = format!("services: {{web: {{image: '{image}'}}}}\n");
+        home.write(&format!("site-{version}/jaco.yaml"), jaco)
+            .unwrap();
+        home.write(&format!("site-{version}/compose.yaml"), &compose)
+            .unwrap();
+    }
+}
+
 #[test]
 fn regression_every_command_prints_valid_json() {
     let bed = bed("json", 2);
@@ -280,6 +303,7 @@ fn regression_every_command_prints_valid_json() {
         user.run(line);
     }
     write_shop(&bed, &user.home);
+    write_site(&bed, &user.home);
     bed.start_daemons().unwrap();
     for line in SUCCEED {
         if *line == "stop shop/web" {
