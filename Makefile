@@ -396,7 +396,7 @@ soak-planted-bugs: ## Count the planted bugs that the simulation finds (BUG=<nam
 
 .PHONY: soak-mutants
 soak-mutants: deps ## Run the core's tests against a fixed sample of its mutants
-	@packaging/mutants.sh
+	@packaging/mutants.py
 
 .PHONY: soak-props
 soak-props: ## Run the property tests with more seeds (SEEDS=200)

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use jaco_core::cluster::Command;
+use jaco_core::cluster::addresses::Subnet;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::node::network::forwarding::{forwards, is_misdirected, kept_routes};
+use jaco_core::time::Timestamp;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop::{apply, converge, lose, observe, only, replicas, running, scale};
@@ -183,4 +185,18 @@ fn former_address_survives_a_silent_daemon() {
     let forwards = forwards(&cluster.state, &only(&cluster, "proxy").node);
     let forward = forwards.iter().find(|forward| forward.address == former);
     assert_eq!(forward.unwrap().target, db.address());
+}
+
+#[test]
+fn released_address_is_free_once_it_has_rested() {
+    let subnet = Subnet {
+        base: Ipv4Addr::new(10, 244, 1, 0),
+        used: [(2, "shop-web-1".into())].into(),
+        resting: [(3, Timestamp(10))].into(),
+    };
+
+    assert_eq!(
+        [9, 10, 11].map(|now| subnet.free(Timestamp(now))),
+        [251, 252, 252]
+    );
 }
