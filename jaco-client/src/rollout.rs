@@ -158,10 +158,13 @@ impl Client {
 
 /// Returns the reason why the awaited revision was superseded.
 fn superseded_reason(status: &Status) -> String {
-    let reason = status
-        .deployments
-        .first()
-        .and_then(DeploymentRow::rollout_failure);
+    let row = status.deployments.first();
+    if let Some(reason) = row.and_then(DeploymentRow::rollback_or_pause) {
+        return reason;
+    }
 
-    reason.unwrap_or_else(|| "superseded by a newer revision".to_owned())
+    match row.and_then(DeploymentRow::rollout_failure) {
+        Some(state) => format!("superseded by a newer revision: {state}"),
+        None => "superseded by a newer revision".to_owned(),
+    }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use jaco_client::messages;
 use jaco_client::project::Manifests;
+use jaco_core::cluster::expected_revision;
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, NodeName, ServiceName};
 use jaco_core::images::building::{BuildOptions, NodeBuild, check_for_node};
@@ -69,6 +70,12 @@ pub(super) async fn images(
     let builds = manifests
         .builds(profiles)
         .map_err(|report| diagnostics::refused(context, manifests, report))?;
+
+    // The log decides this later. Checking now saves an outdated pipeline its build.
+    if let Some(expected @ 1..) = args.inputs.if_revision {
+        let current = current_revision(context, &spec.name).await?;
+        expected_revision::compare(&spec.name, current.map_or(0, |row| row.revision), expected)?;
+    }
 
     // Find the mistakes of all builds before the first one starts.
     let mut on_node = BTreeMap::new();

@@ -8,7 +8,7 @@ use jaco_core::cluster::rollout::RolloutStatus;
 use jaco_core::view::brief::brief;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::progress::RolloutProgress;
-use jaco_core::view::status::{DeploymentRow, Status, first_failure_reason};
+use jaco_core::view::status::{DeploymentRow, DeploymentStatus, Status, first_failure_reason};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -74,6 +74,14 @@ pub(super) async fn converge(
     })
     .await;
 
+    if !matches!(result, Ok(Ok(_))) && is_updating(&latest.borrow(), applied) {
+        context.printer.note(&format!(
+            "notice: the update is still open, and continues when it can; `jaco rollout abort {}` \
+             ends it",
+            applied.deployment
+        ));
+    }
+
     match result {
         Ok(Ok(status)) => {
             print_replica_notices(context.printer, &status);
@@ -83,6 +91,16 @@ pub(super) async fn converge(
         Ok(Err(reason)) => Ok(Err(NotConverged::Ended(reason))),
         Err(_) => Ok(Err(timed_out(&latest.borrow(), seconds))),
     }
+}
+
+fn is_updating(status: &Status, applied: &AppliedRevision) -> bool {
+    status
+        .deployments
+        .iter()
+        .filter(|row| row.applied_revision == applied.revision)
+        .filter(|row| row.status != DeploymentStatus::RollingBack)
+        .flat_map(|row| row.rollouts.values())
+        .any(|rollout| *rollout == RolloutStatus::InProgress)
 }
 
 pub(super) fn awaits_promotion(status: &Status) -> bool {

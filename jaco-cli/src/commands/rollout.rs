@@ -7,6 +7,7 @@ use jaco_core::view::rollout::{RolloutReport, SavedData};
 
 use super::confirm::confirm;
 use super::follow::converge;
+use super::inputs::print_notices;
 use super::target::deployment_or_local;
 use super::volume_copies::{age, await_transfers};
 use crate::args::{RollbackArgs, RolloutCommand};
@@ -42,6 +43,7 @@ pub(crate) async fn run(context: &Context, command: RolloutCommand) -> Result<()
         RolloutCommand::Abort { deployment } => {
             let request = request(deployment)?;
             let applied = with_retries(|| client.abort_rollout(request.clone())).await?;
+            print_notices(context, &applied.notices);
 
             context.printer.document(&applied, |applied| {
                 let revision = applied.revision;
@@ -83,12 +85,20 @@ pub(crate) async fn rollback_data(context: &Context, args: RollbackArgs) -> Resu
         to: saved.map(|saved| saved.revision).or(args.to),
     };
     let applied = with_retries(|| client.rollback_data(request.clone())).await?;
-    await_transfers(context, &request.deployment).await?;
+    context
+        .printer
+        .note("The restore continues if you interrupt this command; `jaco volume cancel` ends it.");
+    if let Err(failure) = await_transfers(context, &request.deployment).await {
+        // The error is that of one volume, and others may have been restored.
+        let report = with_retries(|| client.rollout(query.clone())).await?;
+        let detail = report.services.into_iter().find_map(|row| row.detail);
+        print_notices(context, detail.as_slice());
+        return Err(failure);
+    }
 
-    let line = format!(
-        "Restored the data; applied revision: {}\n",
-        applied.revision
-    );
+    // The data stays restored even if the revision does not converge.
+    context.printer.note("Restored the data.");
+    let line = format!("Applied revision: {}\n", applied.revision);
     finish(context, applied, line).await
 }
 

@@ -32,21 +32,29 @@ pub(super) fn check(
         return Ok(stored);
     };
 
-    let current = current(state, name);
-    if current != expected {
-        let found = match current {
-            0 => "does not exist".to_owned(),
-            _ => format!("is at revision {current}"),
-        };
-        let message = format!(
-            "deployment \"{name}\" {found}, but revision {expected} was expected; run `jaco plan` \
-             again"
-        );
-        return Err(Error::new(ErrorCode::ValidationFailed, message)
-            .with("field", "if_revision")
-            .with("current_revision", current));
-    }
-
+    compare(name, current(state, name), expected)?;
     Arc::make_mut(&mut stored).remove_expected_revision();
     Ok(stored)
+}
+
+/// Checks that a deployment is at the expected revision. 0 stands for none.
+///
+/// # Errors
+///
+/// `validation_failed`, with the current revision.
+pub fn compare(name: &DeploymentName, current: u64, expected: u64) -> Result<(), Error> {
+    if current == expected {
+        return Ok(());
+    }
+
+    let found = match current {
+        0 => "does not exist".to_owned(),
+        _ => format!("is at revision {current}"),
+    };
+    let message = format!(
+        "deployment \"{name}\" {found}, but revision {expected} was expected; run `jaco plan` again"
+    );
+    Err(Error::new(ErrorCode::ValidationFailed, message)
+        .with("field", "if_revision")
+        .with("current_revision", current))
 }

@@ -13,7 +13,7 @@ pub(crate) mod consensus;
 pub mod copy_findings;
 pub mod crash;
 pub mod deployment;
-pub(crate) mod expected_revision;
+pub mod expected_revision;
 pub mod failed_run;
 pub mod failure_detection;
 pub mod files;

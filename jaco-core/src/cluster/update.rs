@@ -59,6 +59,9 @@ pub(crate) struct DataStage {
     pub(crate) failure: Option<String>,
     /// The services that wait for the stage.
     pub(crate) held: BTreeSet<ServiceName>,
+    /// The volumes that a restore has begun to overwrite.
+    #[serde(default)]
+    pub(crate) overwritten: BTreeSet<String>,
 }
 
 /// A step of `pre_start`, or `verify`.

@@ -211,8 +211,12 @@ pub fn missing(
         })
 }
 
-/// Error texts that registries use for an unknown tag or repository.
-const UNKNOWN_IMAGE: [&str; 2] = ["manifest unknown", "name unknown"];
+/// Error texts of registries and engines for an unknown tag or repository, or an impossible name.
+const UNKNOWN_IMAGE: [&str; 3] = [
+    "manifest unknown",
+    "name unknown",
+    "invalid reference format",
+];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Choice {

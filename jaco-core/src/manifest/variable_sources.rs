@@ -67,10 +67,17 @@ pub enum VariablesError {
     Dotenv(#[from] DotenvError),
     #[error("invalid JSON at line {line}, column {column}")]
     Json { line: usize, column: usize },
-    #[error("the value of {name:?} must be a string, a number or a boolean")]
+    #[error(
+        "the value of {name:?} must be a string, a number or a boolean; for Vault, add \
+         -field=data"
+    )]
     NotScalar { name: String },
     #[error("the number in {name:?} could lose digits; write it as a string")]
     Inexact { name: String },
+    #[error("the value of {name:?} contains a NUL character")]
+    Nul { name: String },
+    #[error("the values are still encrypted with SOPS; use the output of `sops --decrypt`")]
+    Encrypted,
     #[error("found no variables; expected NAME=value lines or a JSON object")]
     Empty,
     #[error("found {count} variables; at most {MAX_VARIABLES} are allowed")]
@@ -92,11 +99,26 @@ pub fn parse_variables(text: &str) -> Result<Variables, VariablesError> {
         dotenv::parse_self_contained(&text.replace('\r', "\n"))?
     };
 
+    if is_encrypted(&variables) {
+        return Err(VariablesError::Encrypted);
+    }
+    // The engine would refuse it with an error that quotes the value.
+    if let Some((name, _)) = variables.iter().find(|(_, value)| value.contains('\0')) {
+        return Err(VariablesError::Nul { name: name.clone() });
+    }
+
     match variables.len() {
         0 => Err(VariablesError::Empty),
         1..=MAX_VARIABLES => Ok(variables),
         count => Err(VariablesError::TooMany { count }),
     }
+}
+
+/// Returns true for an env file that SOPS has encrypted.
+pub(super) fn is_encrypted(variables: &Variables) -> bool {
+    variables
+        .get("sops_mac")
+        .is_some_and(|mac| mac.starts_with("ENC["))
 }
 
 fn parse_json(text: &str) -> Result<Variables, VariablesError> {

@@ -171,7 +171,14 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         deployment: &DeploymentName,
         action: UpdateAction,
     ) -> Result<AppliedRevision, Error> {
-        commit_revision(self, caller, deployment, action.command(deployment)).await
+        let before = self.state(false).await?;
+        let mut applied =
+            commit_revision(self, caller, deployment, action.command(deployment)).await?;
+
+        if let Some(deployment) = before.deployments.get(deployment) {
+            applied.notices = view::rollout::unstoppable_steps(&before, deployment);
+        }
+        Ok(applied)
     }
 
     /// Replaces the replicas of one service, or of all, in a new revision.

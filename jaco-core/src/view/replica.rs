@@ -208,7 +208,9 @@ pub fn row(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> 
         let waits = waits_for_node(state, deployment, replica);
         row.message = Some(waits.unwrap_or_else(|| {
             let loss_reason = loss_reason(state, &replica.node);
-            if is_stranded(state, deployment, replica) {
+            if HookKind::of(&replica.service).is_some() {
+                format!("{loss_reason}; it may still be running there, and is not repeated")
+            } else if is_stranded(state, deployment, replica) {
                 format!("{loss_reason}; waiting for the node, since no other can take the replica")
             } else {
                 format!("{loss_reason}; will start on another node with capacity")

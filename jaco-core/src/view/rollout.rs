@@ -90,6 +90,21 @@ pub fn report(state: &ClusterState, name: &DeploymentName) -> Result<RolloutRepo
     })
 }
 
+/// Returns a warning for each step of `pre_start` that an abort cannot stop.
+pub fn unstoppable_steps(state: &ClusterState, deployment: &Deployment) -> Vec<String> {
+    deployment
+        .running_steps()
+        .filter(|step| state.is_lost(&step.node))
+        .map(|step| {
+            format!(
+                "{} may still be running on {}, which is down; make sure that it has ended before \
+                 you apply again",
+                step.id, step.node
+            )
+        })
+        .collect()
+}
+
 fn saved_data(deployment: &Deployment, data: &DataStage) -> SavedData {
     let mut saved = SavedData {
         revision: data.base,

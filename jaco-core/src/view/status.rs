@@ -111,11 +111,16 @@ impl DeploymentRow {
     /// Returns the reason why the latest rollout was reverted or paused, or else the first reason.
     #[doc(hidden)]
     pub fn rollout_failure(&self) -> Option<String> {
+        self.rollback_or_pause()
+            .or_else(|| self.reasons().into_iter().next())
+    }
+
+    /// Returns the reason why a rollout was rolled back or paused, if one was.
+    pub fn rollback_or_pause(&self) -> Option<String> {
         self.status_details
             .iter()
             .find(|(_, why)| why.starts_with(ROLLED_BACK) || why.starts_with(PAUSED))
             .map(|(service, why)| format!("{service}: {why}"))
-            .or_else(|| self.reasons().into_iter().next())
     }
 
     /// Returns true if a canary waits for an operator, and no other rollout can proceed.

@@ -521,6 +521,20 @@ fn hook_replica(
         return Ok(None);
     };
 
+    // The update may be meant to repair the service. Without a pause, its data must be at rest.
+    let can_pause = pause(deployment.spec(), [key].into_iter()).is_some();
+    let is_down = deployment
+        .replicas_of(name)
+        .all(|replica| !replica.is_started() || can_pause && !replica.is_serving());
+    if is_down
+        && deployment
+            .update()
+            .data
+            .is_some_and(|data| data.is_running())
+    {
+        return Ok(None);
+    }
+
     let had_same_commands = |replica: &Replica| {
         let own = deployment.spec_of(replica).policies.get(key);
         own.and_then(|own| own.backup.as_ref()).is_some_and(|own| {

@@ -265,6 +265,7 @@ fn image_unknown_to_its_registry_is_missing() {
         missing(old.map(AsRef::as_ref), &text, false, &answers).is_some()
     };
     assert!(is_missing("manifest unknown: manifest unknown", &[]));
+    assert!(is_missing("invalid reference format", &[]));
     assert!(!is_missing("manifest unknown: manifest unknown", &["n1"]));
     assert!(!is_missing("its registry does not answer within 5 s", &[]));
 }

@@ -277,3 +277,21 @@ fn inherited_data_is_reported_until_staging_declares_it() {
         assert!(!notices(&project(), JACO, &compose).contains("of shop"));
     }
 }
+
+#[test]
+fn output_that_would_give_wrong_values_is_refused() {
+    for (output, reason) in [
+        ("KEY: |\n  hunter2\n", "--output-type json"),
+        ("A=1\nhunter2\n", "line 2: expected NAME=value"),
+        ("A=ENC[hunter2]\nsops_mac=ENC[a]\n", "still encrypted"),
+        (r#"{"A": "hunter2\u0000"}"#, "NUL"),
+        (r#"{"data": {"A": "hunter2"}}"#, "-field=data"),
+    ] {
+        let errors = printing(output).refused(WITH_SOURCES, TWO_SERVICES);
+
+        assert!(
+            errors.contains(reason) && !errors.contains("hunter2"),
+            "{errors}"
+        );
+    }
+}

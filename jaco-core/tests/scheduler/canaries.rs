@@ -3,6 +3,7 @@
 use jaco_core::cluster::apply::rollback_target;
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::node::ingress::table;
+use jaco_core::node::ingress::versions::is_shared;
 use jaco_core::node::network::dns::zones;
 use jaco_testkit::builders::Cluster;
 
@@ -96,4 +97,17 @@ fn canary_gets_its_share_of_clients_and_nothing_else() {
         .addresses()
         .filter(|address| Some(*address) == canary.address());
     assert_eq!(names.count(), 1, "only its own ID resolves to it");
+}
+
+#[test]
+fn response_that_a_cache_shares_gets_no_cookie() {
+    for (lines, expected) in [
+        ("public, Max-Age=31536000, immutable", true),
+        ("s-maxage=60\nmax-age=0", true),
+        ("public, max-age=0", false),
+        ("max-age=60\nprivate", false),
+        ("", false),
+    ] {
+        assert_eq!(is_shared(lines.lines()), expected, "{lines}");
+    }
 }

@@ -6,6 +6,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::node::containers::{desired, diff};
+use jaco_core::view::rollout::unstoppable_steps;
 use jaco_core::view::status::WaitOutcome;
 use jaco_testkit::builders::{Cluster, seen};
 
@@ -154,6 +155,8 @@ fn step_on_a_lost_node_does_not_run_again() {
 
     assert_eq!(hooks(&cluster), [step]);
     assert!(details(&cluster).contains("is unknown while"));
+    let warnings = unstoppable_steps(&cluster.state, &cluster.state.deployments["shop"]);
+    assert!(warnings[0].contains("may still be running"));
 
     act(&mut cluster, UpdateAction::Abort).unwrap();
     assert!(hooks(&cluster).is_empty());

@@ -44,13 +44,17 @@ pub fn snapshot(id: &str, cluster: &Cluster) -> VolumeSnapshot {
     }
 }
 
-/// Returns a cluster with a store on which the manifests run, and the node of the service `db`.
-pub fn with_store(settings: &str, compose: &str) -> (Cluster, NodeName) {
-    let mut cluster = running(settings, compose);
+pub fn set_store(cluster: &mut Cluster) {
     cluster.must(Command::VolumeCopies(CopyStep::SetStore(SnapshotStore {
         destination: Destination::Directory("/backups".to_owned()),
         password_sealed: String::new(),
     })));
+}
+
+/// Returns a cluster with a store on which the manifests run, and the node of the service `db`.
+pub fn with_store(settings: &str, compose: &str) -> (Cluster, NodeName) {
+    let mut cluster = running(settings, compose);
+    set_store(&mut cluster);
 
     let node = only(&cluster, "db").node;
     (cluster, node)

@@ -3,15 +3,16 @@
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::UpdateAction;
-use jaco_core::cluster::volume_copies::{CopyEvent, CopyKind};
+use jaco_core::cluster::volume_copies::{CopyEvent, CopyKind, CopyStep};
 use jaco_core::view::rollout;
 use jaco_core::view::status::WaitOutcome;
 use jaco_core::volumes::snapshots::Retention;
 use jaco_core::volumes::store::StoreSettings;
+use jaco_core::volumes::tasks::{self, CopyWork};
 use jaco_core::volumes::undo::expired;
 use jaco_testkit::builders::Cluster;
 
-use crate::support::copies::{VOLUME, report, snapshot, transfer};
+use crate::support::copies::{VOLUME, report, set_store, snapshot, transfer};
 use crate::support::shop;
 use crate::support::updates::{
     act, deployed, details, end_hook, hooks, outcome, run, serving, update,
@@ -42,14 +43,14 @@ fn end_stage(cluster: &mut Cluster, error: Option<&str>) {
     let (id, transfer) = transfer(cluster).unwrap();
     let outcome = error.map_or(Ok(transfer.snapshots), |error| Err(error.to_owned()));
 
-    send(
-        cluster,
-        CopyEvent::StageEnded {
-            transfer: id,
-            stage: transfer.stage,
-            outcome,
-        },
-    );
+    let event = CopyEvent::StageEnded {
+        transfer: id,
+        stage: transfer.stage,
+        outcome,
+    };
+
+    report(cluster, &transfer.to, event).unwrap();
+    run(cluster);
 }
 
 fn migrated() -> Cluster {
@@ -121,6 +122,7 @@ fn database_keeps_its_image_without_a_snapshot() {
 
     assert_eq!(shop::only(&cluster, "db").id, db);
     assert!(cluster.state.deployments["shop"].is_rolled_back());
+    assert!(details(&cluster).contains(&format!("{VOLUME}: full")));
 }
 
 #[test]
@@ -166,5 +168,76 @@ fn snapshot_after_a_failed_migration_is_not_the_default() {
             .unwrap()
             .saved_data;
         assert_eq!(saved.iter().any(|data| data.is_default), has_default);
+    }
+}
+
+#[test]
+fn stopped_database_is_saved_without_its_commands() {
+    let settings =
+        format!("{SETTINGS}\nvolumes: {{db: {{backup: {{service: db, before: dump}}}}}}");
+
+    for replicas in [1, 0] {
+        let mut cluster = deployed(&settings, COMPOSE);
+        let node = shop::only(&cluster, "db").node;
+        cluster.must(shop::scale("db", replicas));
+        run(&mut cluster);
+        set_store(&mut cluster);
+        shop::apply(&mut cluster, &settings, COMPOSE).unwrap();
+
+        let due = tasks::due(&cluster.state, &node, cluster.now);
+        let CopyWork::Backup(backup) = &due[0].work else {
+            panic!("{due:?}");
+        };
+        assert_eq!(backup.before.len(), replicas as usize);
+    }
+}
+
+#[test]
+fn no_version_starts_on_half_restored_data() {
+    let compose = COMPOSE.replace(
+        "volumes: {db: {}}",
+        "  queue: {image: queue, volumes: ['queue:/q']}\nvolumes: {db: {}, queue: {}}",
+    );
+
+    // The first volume is overwritten in its third stage.
+    for (stages, expected) in [(1, &["app:2"][..]), (2, &[]), (3, &[])] {
+        let mut cluster = deployed(SETTINGS, &compose);
+        update(&mut cluster, SETTINGS, &compose, 2);
+        for name in ["db", "queue"] {
+            let node = shop::only(&cluster, name).node;
+            let snapshots = [(format!("jaco_shop_{name}"), snapshot(name, &cluster))].into();
+            let index = u64::MAX;
+            report(
+                &mut cluster,
+                &node,
+                CopyEvent::BackedUp { snapshots, index },
+            )
+            .unwrap();
+        }
+        run(&mut cluster);
+        end_hook(&mut cluster, Completed);
+
+        act(&mut cluster, UpdateAction::RollBackData(1)).unwrap();
+        for _ in 0..stages {
+            end_stage(&mut cluster, None);
+        }
+        cluster.must(Command::VolumeCopies(CopyStep::Cancel {
+            deployment: "shop".into(),
+            transfer: *cluster.state.volume_copies.transfers.keys().max().unwrap(),
+        }));
+        run(&mut cluster);
+
+        assert_eq!(transfer(&cluster).is_some(), stages == 2);
+        assert_eq!(serving(&cluster, "web"), expected, "{stages}");
+        assert_eq!(
+            details(&cluster).contains("only jaco_shop_db went back"),
+            stages > 1
+        );
+
+        act(&mut cluster, UpdateAction::RollBackData(1)).unwrap();
+        while transfer(&cluster).is_some() {
+            end_stage(&mut cluster, None);
+        }
+        assert_eq!(serving(&cluster, "web"), ["app:1"]);
     }
 }

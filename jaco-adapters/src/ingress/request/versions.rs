@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use hyper::header::{COOKIE, HeaderValue};
+use hyper::header::{CACHE_CONTROL, COOKIE, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Uri};
 use jaco_core::node::ingress::Route;
 use jaco_core::node::ingress::route_rules::UpstreamChoice;
-use jaco_core::node::ingress::versions::{RouteVersions, VersionDraw, is_found};
+use jaco_core::node::ingress::versions::{RouteVersions, VersionDraw, is_found, is_shared};
 
 use super::attempts::{RequestAttempts, UpstreamResponse};
 use super::error::ProxyError;
@@ -80,10 +80,7 @@ impl VersionedRequest {
         }
 
         let answered = result?;
-        let cookie = self.draw.cookie(rules.is_tls);
-        rules
-            .cookies
-            .extend(cookie.and_then(|cookie| HeaderValue::try_from(cookie).ok()));
+
         rules.pin(choice, &answered.upstream);
 
         let other = self.ask_other_version(attempts, &answered).await;
@@ -94,7 +91,20 @@ impl VersionedRequest {
             self.target.path(),
             other.is_some(),
         );
-        Ok(other.unwrap_or(answered))
+
+        let answered = other.unwrap_or(answered);
+        rules.cookies.extend(self.cookie(&answered, rules.is_tls));
+        Ok(answered)
+    }
+
+    fn cookie(&self, answered: &UpstreamResponse, is_tls: bool) -> Option<HeaderValue> {
+        let cookie = self.draw.cookie(is_tls)?;
+        let lines = answered.response.headers().get_all(CACHE_CONTROL).iter();
+        if is_shared(lines.filter_map(|line| line.to_str().ok())) {
+            return None;
+        }
+
+        HeaderValue::try_from(cookie).ok()
     }
 
     async fn ask_other_version(

@@ -147,7 +147,14 @@ pub(super) fn abandon(state: &mut ClusterState, id: u64, reason: &str) {
         forget_users(state, &transfer.deployment, &missing);
     }
 
-    update_data::after_transfer(state, &transfer, Some(reason));
+    for other in update_data::after_failed_transfer(state, &transfer, reason) {
+        abandon(
+            state,
+            other,
+            &format!("another volume of the rollback failed: {reason}"),
+        );
+    }
+
     let outcome = format!("abandoned: {reason}");
     audit(state, &Identity::system(), &transfer, &outcome);
 }
@@ -377,7 +384,7 @@ fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
     }
     state.volume_copies.transfers.remove(&id);
     state.ground = state.index;
-    update_data::after_transfer(state, transfer, None);
+    update_data::after_transfer(state, transfer);
     audit(state, &Identity::system(), transfer, "completed");
 }
 

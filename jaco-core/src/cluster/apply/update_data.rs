@@ -7,7 +7,7 @@ use super::copy_records::change;
 use crate::cluster::deployment::{APPLY, Deployment, Replica};
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{DataStage, HookKind, HookRun};
-use crate::cluster::volume_copies::{CopyKind, Transfer, VolumeSnapshot};
+use crate::cluster::volume_copies::{CopyKind, Transfer, TransferStage, VolumeSnapshot};
 use crate::cluster::volume_users::mounts_volume;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
@@ -164,30 +164,77 @@ pub(super) fn after_failed_backup(
     reason: &str,
 ) {
     advance(state, name, |data| {
-        if !data.is_restore && !data.pending.is_disjoint(volumes) {
-            data.failure = Some(format!("{reason:.1000}"));
+        let awaited = Vec::from_iter(data.pending.intersection(volumes).cloned());
+        if !data.is_restore && !awaited.is_empty() {
+            data.failure = Some(format!("{}: {reason:.1000}", awaited.join(", ")));
         }
     });
 }
 
-/// Records that a transfer has completed, or was abandoned with a `failure`.
-pub(super) fn after_transfer(state: &mut ClusterState, transfer: &Transfer, failure: Option<&str>) {
+/// Records that a transfer has written to its volumes, or can no longer be kept from it.
+fn record_overwrite(state: &mut ClusterState, transfer: &Transfer) {
     let Some(restore) = restore_of(state, transfer) else {
         return;
     };
 
-    advance(state, &transfer.deployment, |data| match failure {
-        Some(reason) => data.failure = Some(reason.to_owned()),
-        None => data
-            .pending
-            .retain(|volume| transfer.names().all(|name| name != volume)),
+    advance(state, &transfer.deployment, |data| {
+        data.overwritten.extend(transfer.names().map(str::to_owned));
     });
-
-    if failure.is_none()
-        && let Some(deployment) = state.deployments.get_mut(&transfer.deployment)
-    {
+    if let Some(deployment) = state.deployments.get_mut(&transfer.deployment) {
         forget_later_versions(Arc::make_mut(deployment), restore.base);
     }
+}
+
+/// Records that a transfer has completed.
+pub(super) fn after_transfer(state: &mut ClusterState, transfer: &Transfer) {
+    if restore_of(state, transfer).is_none() {
+        return;
+    }
+
+    record_overwrite(state, transfer);
+    advance(state, &transfer.deployment, |data| {
+        data.pending
+            .retain(|volume| transfer.names().all(|name| name != volume));
+    });
+}
+
+/// Records that a transfer was abandoned. Returns the other transfers of its rollback that must be
+/// abandoned too, since the newer version may now return.
+pub(super) fn after_failed_transfer(
+    state: &mut ClusterState,
+    failed: &Transfer,
+    reason: &str,
+) -> Vec<u64> {
+    if restore_of(state, failed).is_none() {
+        return Vec::new();
+    }
+
+    let (others, writing): (Vec<_>, Vec<_>) = state
+        .volume_copies
+        .transfers
+        .clone()
+        .into_iter()
+        .filter(|(_, other)| {
+            other.deployment == failed.deployment && restore_of(state, other).is_some()
+        })
+        .partition(|(_, other)| other.stage < TransferStage::Finishing);
+    for (_, other) in &writing {
+        record_overwrite(state, other);
+    }
+
+    advance(state, &failed.deployment, |data| {
+        let mut failure = reason.to_owned();
+        if !data.overwritten.is_empty() {
+            failure += &format!(
+                "; only {} went back, so repeat `jaco rollback {} --data --to {}`",
+                Vec::from_iter(data.overwritten.clone()).join(", "),
+                failed.deployment,
+                data.base
+            );
+        }
+        data.failure = Some(failure);
+    });
+    others.into_iter().map(|(id, _)| id).collect()
 }
 
 /// Keeps the versions after `base` from starting on its data without their migrations.

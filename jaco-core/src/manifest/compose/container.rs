@@ -159,6 +159,10 @@ pub(super) fn unlabelled_privilege(
         path: format!("services.{service}.{key}"),
         at: fields.at(&key),
         value: (),
-        name: key,
+        name: if key == "pre_start" {
+            "privileged in pre_start".to_owned()
+        } else {
+            key
+        },
     })
 }

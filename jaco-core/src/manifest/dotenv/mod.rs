@@ -39,36 +39,45 @@ pub(crate) fn parse_with<'v>(
     outer: &dyn Fn(&str) -> Option<&'v str>,
     copied: &Cell<usize>,
 ) -> Result<Variables, DotenvError> {
-    parse_entries(text, outer, copied, UnsetReference::Empty)
+    parse_entries(text, outer, copied, DotenvDialect::Compose)
 }
 
 /// Parses an env file that must define every variable that it refers to. Secret stores print
-/// values without escapes, and `pa$word` would otherwise become `pa`.
+/// values without escapes, and `pa$word` would otherwise become `pa`. YAML would lose its
+/// nesting and its multi-line values.
 pub(crate) fn parse_self_contained(text: &str) -> Result<Variables, DotenvError> {
-    parse_entries(text, &|_| None, &Cell::new(0), UnsetReference::Rejected)
+    parse_entries(text, &|_| None, &Cell::new(0), DotenvDialect::SelfContained)
 }
 
-/// The treatment of a reference that has neither a value nor a default.
+/// The variants of the grammar.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum UnsetReference {
-    Empty,
-    Rejected,
+enum DotenvDialect {
+    Compose,
+    /// Without unset references, and with `=` in every entry.
+    SelfContained,
 }
 
 fn parse_entries<'v>(
     text: &str,
     outer: &dyn Fn(&str) -> Option<&'v str>,
     copied: &Cell<usize>,
-    unset: UnsetReference,
+    dialect: DotenvDialect,
 ) -> Result<Variables, DotenvError> {
     let mut reader = Reader::new(text);
     let mut variables = Variables::new();
     while let Some(DotenvKey {
         name,
         line,
-        has_value,
+        separator,
     }) = reader.key()?
     {
+        if dialect == DotenvDialect::SelfContained && separator != Some('=') {
+            let reason = "expected NAME=value; convert YAML to JSON, for example with `sops \
+                          --output-type json`"
+                .to_owned();
+            return Err(DotenvError { line, reason });
+        }
+
         let lookup = |name: &str| {
             let value = variables
                 .get(name)
@@ -77,10 +86,10 @@ fn parse_entries<'v>(
             value.inspect(|value| copied.set(copied.get() + value.len()))
         };
         let value = match reader.value()? {
-            _ if !has_value => Ok(lookup(&name).map(str::to_owned)),
+            _ if separator.is_none() => Ok(lookup(&name).map(str::to_owned)),
             (raw, Quote::Single) => Ok(Some(raw.replace("\\'", "'"))),
-            (raw, Quote::Double) => fill(&unescape(&raw), line, unset, lookup).map(Some),
-            (raw, Quote::None) => fill(&raw, line, unset, lookup).map(Some),
+            (raw, Quote::Double) => fill(&unescape(&raw), line, dialect, lookup).map(Some),
+            (raw, Quote::None) => fill(&raw, line, dialect, lookup).map(Some),
         }?;
         if copied.get() > MAX_EXPANDED {
             let reason = format!("the values in the file exceed {MAX_EXPANDED} bytes");
@@ -119,7 +128,8 @@ enum Quote {
 struct DotenvKey {
     name: String,
     line: usize,
-    has_value: bool,
+    /// The `=` or `:` before the value, if there is one.
+    separator: Option<char>,
 }
 
 struct Reader<'t> {
@@ -169,12 +179,12 @@ impl<'t> Reader<'t> {
             key.split(" #").next().unwrap_or(key).trim_end()
         };
         check_key(key, line)?;
-        let separated = exported[end..].starts_with(['=', ':']);
-        self.advance(end + usize::from(separated));
+        let separator = exported[end..].chars().next().filter(|next| *next != '\n');
+        self.advance(end + usize::from(separator.is_some()));
         Ok(Some(DotenvKey {
             name: key.to_owned(),
             line,
-            has_value: separated,
+            separator,
         }))
     }
 
@@ -260,7 +270,7 @@ fn check_key(key: &str, line: usize) -> Result<(), DotenvError> {
 fn fill<'v>(
     raw: &str,
     line: usize,
-    unset: UnsetReference,
+    dialect: DotenvDialect,
     lookup: impl Fn(&str) -> Option<&'v str>,
 ) -> Result<String, DotenvError> {
     let filled = interpolate(raw, lookup).map_err(|fault| {
@@ -274,7 +284,7 @@ fn fill<'v>(
         DotenvError { line, reason }
     })?;
 
-    if unset == UnsetReference::Rejected && !filled.unset.is_empty() {
+    if dialect == DotenvDialect::SelfContained && !filled.unset.is_empty() {
         let reason = "the value refers to an unset variable; for a literal $, put the value in \
                       single quotes or use JSON"
             .to_owned();

@@ -10,7 +10,7 @@ use crate::manifest::findings::Findings;
 use crate::manifest::interpolate::interpolate;
 use crate::manifest::project_files::ProjectFiles;
 use crate::manifest::read::{Located, Path, View};
-use crate::manifest::variable_sources::{self, VariableSource};
+use crate::manifest::variable_sources::{self, VariableSource, VariablesError};
 use crate::manifest::yaml::{At, YamlNode, write_json};
 use crate::manifest::{decode_text, dotenv, paths};
 
@@ -83,6 +83,9 @@ impl FileVariables {
                 VariableSource::Command(command) => key.printed_variables(command),
             };
 
+            if values.as_ref().is_some_and(variable_sources::is_encrypted) {
+                findings.notice(at, &path, VariablesError::Encrypted.to_string());
+            }
             if !matches!(source, VariableSource::File(_)) {
                 let secrets = values.iter().flat_map(dotenv::Variables::values);
                 Rc::make_mut(&mut variables.secret_values).extend(secrets.cloned());

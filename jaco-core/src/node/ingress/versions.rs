@@ -127,6 +127,22 @@ pub fn is_found(status: u16) -> bool {
     (200..400).contains(&status)
 }
 
+/// Returns true if a shared cache may serve a response with these lines of `Cache-Control` to other
+/// clients. With a cookie, it would put them all on one version.
+pub fn is_shared<'a>(cache_control: impl Iterator<Item = &'a str>) -> bool {
+    let mut is_fresh = false;
+
+    for directive in cache_control.flat_map(|line| line.split(',')) {
+        let directive = directive.trim().to_ascii_lowercase();
+        match directive.split_once('=').unwrap_or((&directive, "")) {
+            ("private" | "no-store" | "no-cache", "") => return false,
+            ("max-age" | "s-maxage", seconds) => is_fresh |= seconds != "0",
+            _ => {}
+        }
+    }
+    is_fresh
+}
+
 impl VersionDraw {
     /// Returns the `Set-Cookie` value that keeps a new client on this version.
     pub fn cookie(self, is_tls: bool) -> Option<String> {
