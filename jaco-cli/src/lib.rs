@@ -19,6 +19,7 @@ mod exit;
 pub mod failed_upgrade;
 mod git;
 mod go_output;
+mod image_export;
 #[cfg(target_os = "linux")]
 mod installation;
 pub mod ports;

@@ -51,6 +51,15 @@ struct SavedPaths {
 }
 
 impl SavedImage {
+    /// Creates an image whose layers are at these positions of a file.
+    pub fn new(file: File, contents: ImageContents, layers: Vec<Range<u64>>) -> Self {
+        Self {
+            file: Arc::new(Mutex::new(file)),
+            contents,
+            layers,
+        }
+    }
+
     /// Finds the image with the layers `diff_ids`, without reading those.
     ///
     /// # Errors
@@ -86,11 +95,7 @@ impl SavedImage {
         }
 
         archive.add_manifest(&mut contents);
-        Ok(Self {
-            file: Arc::new(Mutex::new(archive.file)),
-            contents,
-            layers,
-        })
+        Ok(Self::new(archive.file, contents, layers))
     }
 
     /// Returns everything but the bytes of the layers.

@@ -8,11 +8,12 @@ use jaco_core::images::push::PushedImage;
 use jaco_core::view::image::{ImagePush, PushOutcome};
 use jaco_core::view::image_transfer::{ImageEvent, PushPlan};
 use parking_lot::Mutex;
+use tokio::task::JoinSet;
 
 use super::push_progress::PushDisplay;
 use crate::connection::{client, with_retries};
 use crate::printer::Printer;
-use crate::{Context, Failure, archive, docker};
+use crate::{Context, Failure, archive, docker, image_export};
 
 /// Pushes an image of the local Docker to some nodes, or to all if `to` is empty.
 pub(super) async fn from_local(
@@ -62,14 +63,21 @@ impl ImageSender<'_> {
     async fn send(&self, offer: &ImageOffer) -> Result<(PushPlan, ImagePush), Failure> {
         let is_tag = self.builder.is_some() || offer.image.has_tag(&offer.name);
         if is_tag && let Some(plan) = with_retries(|| self.client.offer_image(offer)).await? {
-            let pushed = self.send_layers(offer, &plan).await?;
-            return Ok((plan, pushed));
+            let mut clean_up = JoinSet::new();
+            let pushed = self.send_layers(offer, &plan, &mut clean_up).await;
+            clean_up.join_all().await;
+            return Ok((plan, pushed?));
         }
 
         Ok((PushPlan::default(), self.send_archive(offer).await?))
     }
 
-    async fn send_layers(&self, offer: &ImageOffer, plan: &PushPlan) -> Result<ImagePush, Failure> {
+    async fn send_layers(
+        &self,
+        offer: &ImageOffer,
+        plan: &PushPlan,
+        clean_up: &mut JoinSet<()>,
+    ) -> Result<ImagePush, Failure> {
         let mut outcome = ImagePush {
             image: offer.name.clone(),
             nodes: plan.settled.clone(),
@@ -84,11 +92,9 @@ impl ImageSender<'_> {
                 archive::produce(|_| Ok(())),
             ),
             None => {
-                let saved = docker::save_layers(offer).await?;
-                (
-                    LayerSource::Client(saved.contents().clone()),
-                    saved.layers(skipped),
-                )
+                let (contents, layers) =
+                    image_export::export(self.printer, offer, skipped, clean_up).await?;
+                (LayerSource::Client(contents), layers)
             }
         };
         let to = plan.reused.keys().cloned().collect();

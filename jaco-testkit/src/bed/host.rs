@@ -144,6 +144,14 @@ impl Host {
                 "DOCKER_CONFIG",
                 self.engine.client_settings().display().to_string(),
             ),
+            (
+                "XDG_CACHE_HOME",
+                self.engine
+                    .client_settings()
+                    .join("cache")
+                    .display()
+                    .to_string(),
+            ),
             ("PATH", path),
             (OWNER, self.layout.name.clone()),
         ]

@@ -366,25 +366,33 @@ fn apply_build(cluster: &Cluster<'_>) -> Result<()> {
         again["changed"] == false,
         "nothing changed, but the service is updated: {again}"
     );
-    Ok(())
+
+    cluster.project.write("built/page/page", "made again")?;
+    apply_one_layer(cluster, &[], "node-2")?;
+    cluster.wait_for_output("page", "cat /built", "made again")
 }
 
 /// Builds the next version on the second host, and sends only its top layer to the first.
 fn apply_on_node(cluster: &Cluster<'_>) -> Result<()> {
     cluster.project.write("built/page/page", "made there")?;
+    apply_one_layer(cluster, &["--on", "node-2"], "node-1")?;
+    cluster.wait_for_output("page", "cat /built", "made there")
+}
+
+/// Builds and applies, and checks that only one layer is read and sent to `receiver`.
+fn apply_one_layer(cluster: &Cluster<'_>, flags: &[&str], receiver: &str) -> Result<()> {
     let file = cluster.project.path("built/jaco.yaml");
-    let applied = cluster
-        .bed
-        .host(1)
-        .jaco(&["apply", &file, "--wait", "--build", "--on", "node-2"])?;
+    let words = [&["apply", &file, "--wait", "--build"], flags].concat();
+    let applied = cluster.bed.host(1).jaco(&words)?;
 
     let log = String::from_utf8_lossy(&applied.stderr);
     ensure!(applied.status.success(), "{log}");
+    ensure!(log.contains(&format!("{receiver}: 1 of ")), "{log}");
     ensure!(
-        log.contains("node-1: 1 of ") && !log.contains("all layers"),
+        !log.contains("all layers") && !log.contains("complete image"),
         "{log}"
     );
-    cluster.wait_for_output("page", "cat /built", "made there")
+    Ok(())
 }
 
 fn engine_restart(cluster: &Cluster<'_>) -> Result<()> {

@@ -31,7 +31,7 @@ pub(crate) fn main() -> Result<()> {
     let mut exports = Vec::new();
     let mut received = Vec::new();
 
-    // Round 0 sends the base, and is not counted.
+    // Round 0 sends the base, and is reported separately.
     for round in 0..=rounds {
         let name = format!("jaco/bench/web:{round}");
         builder.build_version(&name)?;
@@ -58,6 +58,9 @@ pub(crate) fn main() -> Result<()> {
     Row::new("push_time", median(&mut ours[1..]), "s")
         .with_peer("registry", median(&mut registry[1..]))
         .with_peer("docker_save", median(&mut exports[1..]))
+        .print();
+    Row::new("first_push_time", ours[0], "s")
+        .with_peer("registry", registry[0])
         .print();
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use jaco_testkit::bed::{Host, SOON, poll_ok};
+use jaco_testkit::bed::{Bed, Host, SOON, poll_ok};
 use jaco_testkit::project::Project;
 use serde_json::Value;
 
@@ -168,6 +168,11 @@ fn built_images_are_distributed_without_a_registry() {
     shows("third");
     let refused = deploy(&["--on", "node-2"]).unwrap_err();
     assert!(refused.contains("--allow-host"), "{refused}");
+    let stale = deploy(&["--if-revision=1"]).unwrap_err();
+    assert!(
+        stale.contains("was expected") && !stale.contains("Building"),
+        "{stale}"
+    );
 
     build_on_node(host, &project);
     shows("calm: kept");
@@ -208,4 +213,51 @@ fn built_images_are_distributed_without_a_registry() {
         "{message}"
     );
     assert_eq!(refused.status.code(), Some(1));
+}
+
+#[test]
+fn one_layer_travels_between_different_image_stores() {
+    let project = Project::new("stores").unwrap();
+    project.write("daemon.json", "{}").unwrap();
+    let flag = format!("--config-file={}", project.path("daemon.json"));
+    let builder = Bed::builder().name("stores").hosts(2);
+    let bed = builder.engine("28").engine_flag(&flag).build().unwrap();
+
+    let containerd = r#"{"features": {"containerd-snapshotter": true}}"#;
+    project.write("daemon.json", containerd).unwrap();
+    bed.host(2).stop_engine().unwrap();
+    bed.host(2).start_engine().unwrap();
+    bed.form_cluster_of(2).unwrap();
+
+    for (from, to) in [(1, 2), (2, 1)] {
+        let dockerfile = "FROM scratch\nCOPY base /\nCOPY app /\n";
+        project.write("web/Dockerfile", dockerfile).unwrap();
+        project.write("web/base", &from.to_string()).unwrap();
+
+        // A runner that is used once has no record of layers.
+        for (version, cache, layers) in [(1, "laptop", 2), (2, "laptop", 1), (3, "runner", 1)] {
+            project.write("web/app", &"x".repeat(version)).unwrap();
+            let image = format!("from-{from}:{version}");
+            let mut push = Command::new("sh");
+            push.args([
+                "-c",
+                "docker build -qt $0 $1 && XDG_CACHE_HOME=$2 jaco image push $0",
+            ]);
+            push.args([&image, &project.path("web"), &project.path(cache)]);
+
+            let log = String::from_utf8(bed.host(from).run(&mut push).unwrap().stderr).unwrap();
+            assert!(log.contains(&format!("node-{to}: {layers} of 2")), "{log}");
+            assert!(!log.contains("all layers"), "{log}");
+            assert_eq!(log.contains("complete image"), cache == "runner", "{log}");
+            bed.host(to)
+                .docker_text(&["create", "--pull=never", &image, "none"])
+                .unwrap();
+        }
+
+        let images = bed
+            .host(from)
+            .docker_text(&["images", "--digests"])
+            .unwrap();
+        assert!(!images.contains("jaco-export"), "{images}");
+    }
 }
