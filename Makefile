@@ -176,6 +176,7 @@ test-arm64: deps dist-arm64 ## Run the core's tests and a node from the arm64 pa
 .PHONY: test-engines
 test-engines: deps build ## Run the smoke suite on each engine, image store and firewall
 	@$(BIN)/jaco-lab smoke
+	$(CARGO) test --workspace --test integration different_image_stores -- --ignored
 
 .PHONY: test-benches
 test-benches: deps ## Run each benchmark briefly

@@ -351,6 +351,22 @@ fn drivers_and_servers_are_supervised() {
     }
 }
 
+/// An exclusive cluster waits until no other one runs, which takes longer than a test may.
+#[test]
+fn clusters_of_tests_share_the_machine() {
+    for (path, source) in files(".rs") {
+        if !path.contains("/tests/") || path.ends_with(file!()) {
+            continue;
+        }
+
+        for statement in source.split(';') {
+            let is_exclusive =
+                statement.contains("Bed::builder()") && !statement.contains(".shared()");
+            assert!(!is_exclusive, "{path}: add .shared() to {statement}");
+        }
+    }
+}
+
 #[test]
 fn daemon_and_client_bring_neither_raft_nor_docker() {
     for package in ["jaco-daemon", "jaco-client"] {

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use jaco_testkit::bed::{Bed, Host, SOON, poll_ok};
+use jaco_testkit::bed::{Host, SOON, poll_ok};
 use jaco_testkit::project::Project;
 use serde_json::Value;
 
-use crate::support::{bed, containers};
+use crate::support::{bed, builder, containers};
 
 const COMPOSE: &str = "\
 services:
@@ -165,6 +165,7 @@ fn built_images_are_distributed_without_a_registry() {
     let deploy = deploy_with_token(host, &project);
     let log = deploy(&[]).unwrap();
     assert!(log.contains("node-3: 1 of "), "{log}");
+    assert!(!log.contains("complete image"), "{log}");
     shows("third");
     let refused = deploy(&["--on", "node-2"]).unwrap_err();
     assert!(refused.contains("--allow-host"), "{refused}");
@@ -216,12 +217,13 @@ fn built_images_are_distributed_without_a_registry() {
 }
 
 #[test]
+#[ignore = "needs Docker Engine 28: make test-engines"]
 fn one_layer_travels_between_different_image_stores() {
     let project = Project::new("stores").unwrap();
     project.write("daemon.json", "{}").unwrap();
     let flag = format!("--config-file={}", project.path("daemon.json"));
-    let builder = Bed::builder().name("stores").hosts(2);
-    let bed = builder.engine("28").engine_flag(&flag).build().unwrap();
+    let hosts = builder("stores", 2).engine("28");
+    let bed = hosts.engine_flag(&flag).build().unwrap();
 
     let containerd = r#"{"features": {"containerd-snapshotter": true}}"#;
     project.write("daemon.json", containerd).unwrap();
