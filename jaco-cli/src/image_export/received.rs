@@ -13,6 +13,7 @@ use jaco_core::images::contents::{
     ImageContents, LayerBlob, LayerEncoding, MAX_DOCUMENT_BYTES, digest_of, layers_of_config,
 };
 use jaco_core::images::layers::LayeredImage;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::known_layers::KnownLayers;
@@ -23,6 +24,13 @@ pub(super) struct ReceivedImage {
     pub(super) unneeded: BTreeMap<String, LayerBlob>,
     pub(super) blobs: BTreeMap<String, File>,
     pub(super) manifests: BTreeMap<String, String>,
+}
+
+/// A layer in a manifest.
+#[derive(Deserialize)]
+struct ListedLayer {
+    digest: String,
+    size: u64,
 }
 
 impl ReceivedImage {
@@ -41,23 +49,28 @@ impl ReceivedImage {
         skipped: usize,
         known: &mut KnownLayers,
     ) -> io::Result<SavedImage> {
-        let (mut contents, digests) = self
+        let mut candidates = self
             .manifests
             .iter()
-            .find_map(|(digest, manifest)| self.documents(image, digest, manifest))
-            .ok_or_else(|| io::Error::other("the engine has pushed another image"))?;
+            .filter_map(|(digest, manifest)| self.documents(image, digest, manifest));
+        // Two variants of an architecture can have the same layers. `docker save` chooses one.
+        let (Some((mut contents, listed)), None) = (candidates.next(), candidates.next()) else {
+            return Err(io::Error::other("no single pushed manifest fits the image"));
+        };
         // The classic store keeps layers uncompressed, and `docker save` exports them like that.
         let is_classic = contents.manifest.is_none();
 
         let mut file = temporary_file()?;
         let mut positions = Vec::new();
-        for (index, (digest, diff_id)) in digests.iter().zip(&image.diff_ids).enumerate() {
+        for (index, (pushed, diff_id)) in listed.iter().zip(&image.diff_ids).enumerate() {
+            let digest = &pushed.digest;
             let start = file.stream_position()?;
             let exported_as = if is_classic { diff_id } else { digest };
             let unneeded = self
                 .unneeded
                 .get(digest)
-                .filter(|layer| index < skipped && layer.digest == *exported_as);
+                .filter(|layer| index < skipped && layer.digest == *exported_as)
+                .filter(|layer| is_classic || layer.size == pushed.size);
 
             let layer = match unneeded {
                 Some(layer) => layer.clone(),
@@ -72,13 +85,13 @@ impl ReceivedImage {
         Ok(SavedImage::new(file, contents, positions))
     }
 
-    /// Returns the documents of the image and the digests of its layers, if this is its manifest.
+    /// Returns the documents of the image and its layers, if this is its manifest.
     fn documents(
         &self,
         image: &LayeredImage,
         digest: &str,
         manifest: &str,
-    ) -> Option<(ImageContents, Vec<String>)> {
+    ) -> Option<(ImageContents, Vec<ListedLayer>)> {
         let parsed: Value = serde_json::from_str(manifest).ok()?;
         let config_digest = parsed["config"]["digest"].as_str()?;
         let config = self
@@ -86,7 +99,10 @@ impl ReceivedImage {
             .ok()?
             .take(MAX_DOCUMENT_BYTES as u64);
         let config = io::read_to_string(config).ok()?;
-        if digest_of(&config) != config_digest || layers_of_config(&config).ok()? != image.diff_ids
+        let settings: Value = serde_json::from_str(&config).ok()?;
+        if digest_of(&config) != config_digest
+            || settings["architecture"] != image.arch
+            || layers_of_config(&config).ok()? != image.diff_ids
         {
             return None;
         }
@@ -106,9 +122,7 @@ impl ReceivedImage {
             }
         }
 
-        let layers = parsed["layers"].as_array()?.iter();
-        let digests = layers.filter_map(|layer| Some(layer["digest"].as_str()?.to_owned()));
-        Some((contents, digests.collect()))
+        Some((contents, Vec::deserialize(&parsed["layers"]).ok()?))
     }
 
     /// Appends a layer to `target`. It is decompressed if it is exported under another digest.
@@ -153,35 +167,78 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn only_the_configuration_behind_the_id_is_accepted() {
-        let config = json!({"rootfs": {}}).to_string();
-        let forged = json!({"rootfs": {}, "config": {"Cmd": ["other"]}}).to_string();
-        let manifest = json!({"config": {"digest": digest_of(&config)}, "layers": []}).to_string();
-        let index = json!({"manifests": [{"digest": digest_of(&manifest)}]}).to_string();
+    fn file_with(text: &str) -> File {
+        let mut file = temporary_file().unwrap();
+        file.write_all(text.as_bytes()).unwrap();
+        file
+    }
 
-        let assemble = |root: &str, sent: &str| {
-            let mut file = temporary_file().unwrap();
-            file.write_all(sent.as_bytes()).unwrap();
-            let received = ReceivedImage {
-                blobs: [(digest_of(&config), file)].into(),
-                manifests: [&manifest, &index]
-                    .map(|text| (digest_of(text), text.clone()))
-                    .into(),
-                ..ReceivedImage::default()
-            };
-            let image = LayeredImage {
-                id: digest_of(root),
-                ..LayeredImage::default()
-            };
-            received.assemble(&image, 0, &mut KnownLayers::default())
+    fn config(arch: &str, variant: &str) -> String {
+        json!({"rootfs": {}, "architecture": arch, "variant": variant}).to_string()
+    }
+
+    fn manifest(config: &str) -> String {
+        json!({"config": {"digest": digest_of(config)}, "layers": []}).to_string()
+    }
+
+    /// Returns the push of an image without layers, and its index.
+    fn push(configs: &[&str]) -> (ReceivedImage, String) {
+        let mut received = ReceivedImage::default();
+        for config in configs {
+            let manifest = manifest(config);
+            received.blobs.insert(digest_of(config), file_with(config));
+            received.manifests.insert(digest_of(&manifest), manifest);
+        }
+
+        let entries = received
+            .manifests
+            .keys()
+            .map(|digest| json!({"digest": digest}));
+        let index = json!({"manifests": Vec::from_iter(entries)}).to_string();
+        received.manifests.insert(digest_of(&index), index.clone());
+        (received, index)
+    }
+
+    fn assemble(received: &ReceivedImage, root: &str, arch: &str) -> Option<ImageContents> {
+        let image = LayeredImage {
+            id: digest_of(root),
+            arch: arch.to_owned(),
+            ..LayeredImage::default()
         };
 
-        for root in [&config, &manifest, &index] {
-            let saved = assemble(root, &config).unwrap();
-            assert_eq!(saved.contents().index.is_some(), *root == index);
-            assert!(assemble(root, &forged).is_err());
+        let saved = received.assemble(&image, 0, &mut KnownLayers::default());
+        Some(saved.ok()?.contents().clone())
+    }
+
+    #[test]
+    fn only_the_configuration_behind_the_id_is_accepted() {
+        let genuine = config("amd64", "v1");
+        let (received, index) = push(&[&genuine]);
+        let (mut forged, _) = push(&[&genuine]);
+        let other = file_with(&config("amd64", "v2"));
+        forged.blobs.insert(digest_of(&genuine), other);
+
+        for root in [&genuine, &manifest(&genuine), &index] {
+            let contents = assemble(&received, root, "amd64").unwrap();
+            assert_eq!(contents.index.is_some(), *root == index);
+            assert!(assemble(&forged, root, "amd64").is_none());
         }
-        assert!(assemble("another image", &config).is_err());
+        assert!(assemble(&received, "another image", "amd64").is_none());
+    }
+
+    #[test]
+    fn platforms_with_the_same_layers_are_not_confused() {
+        let (received, index) = push(&[
+            &config("amd64", ""),
+            &config("arm64", ""),
+            &config("arm", "v6"),
+            &config("arm", "v7"),
+        ]);
+
+        for arch in ["amd64", "arm64"] {
+            let contents = assemble(&received, &index, arch).unwrap();
+            assert_eq!(contents.config, config(arch, ""));
+        }
+        assert!(assemble(&received, &index, "arm").is_none());
     }
 }

@@ -27,6 +27,9 @@ use super::received::ReceivedImage;
 
 /// Maximum time without a connection. An engine in another network namespace never makes one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The port is part of the image's temporary name. With the same name, an export replaces the tag
+/// of an interrupted one, and adds nothing to the engine's records of where a layer was pushed.
+const PREFERRED_PORT: u16 = 29_517;
 const DIGEST_HEADER: &str = "docker-content-digest";
 
 pub(super) struct ExportRegistry {
@@ -39,8 +42,11 @@ pub(super) struct ExportRegistry {
 impl ExportRegistry {
     /// Opens a registry that claims to have the `unneeded` layers.
     pub(super) async fn bind(unneeded: BTreeMap<String, LayerBlob>) -> io::Result<Self> {
+        let addresses =
+            [PREFERRED_PORT, 0].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+
         Ok(Self {
-            listener: TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?,
+            listener: TcpListener::bind(&addresses[..]).await?,
             uploads: Mutex::default(),
             received: Mutex::new(ReceivedImage {
                 unneeded,
