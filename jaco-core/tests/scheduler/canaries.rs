@@ -106,6 +106,9 @@ fn response_that_a_cache_shares_gets_no_cookie() {
         ("s-maxage=60\nmax-age=0", true),
         ("public, max-age=0", false),
         ("max-age=60\nprivate", false),
+        ("public", true),
+        ("max-age=0, stale-while-revalidate=600", true),
+        ("max-age=60, s-maxage=0", false),
         ("", false),
     ] {
         assert_eq!(is_shared(lines.lines()), expected, "{lines}");

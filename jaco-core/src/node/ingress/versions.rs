@@ -4,6 +4,7 @@
 //! give each version other requests, and the [judge](crate::scheduler::judge) could not compare
 //! their errors.
 
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
@@ -130,17 +131,21 @@ pub fn is_found(status: u16) -> bool {
 /// Returns true if a shared cache may serve a response with these lines of `Cache-Control` to other
 /// clients. With a cookie, it would put them all on one version.
 pub fn is_shared<'a>(cache_control: impl Iterator<Item = &'a str>) -> bool {
-    let mut is_fresh = false;
+    let mut positive = BTreeMap::new();
 
     for directive in cache_control.flat_map(|line| line.split(',')) {
         let directive = directive.trim().to_ascii_lowercase();
         match directive.split_once('=').unwrap_or((&directive, "")) {
             ("private" | "no-store" | "no-cache", "") => return false,
-            ("max-age" | "s-maxage", seconds) => is_fresh |= seconds != "0",
-            _ => {}
-        }
+            (name, value) => positive.insert(name.to_owned(), value != "0"),
+        };
     }
-    is_fresh
+
+    // The first of these that is present decides whether a response can be fresh.
+    let is_fresh = ["s-maxage", "max-age", "public"]
+        .iter()
+        .find_map(|name| positive.get(*name));
+    [is_fresh, positive.get("stale-while-revalidate")].contains(&Some(&true))
 }
 
 impl VersionDraw {
