@@ -53,7 +53,7 @@ calls! {
         /// Restores an older revision.
         rollback = DeployClient::rollback(RollbackRequest) -> view::changes::AppliedRevision;
         /// Restores an older revision with the data that was saved when it was replaced.
-        rollback_data = DeployClient::rollback_data(RollbackRequest)
+        rollback_data = DeployClient::rollback_data(RollbackDataRequest)
             -> view::changes::AppliedRevision;
         /// Promotes the canaries of a deployment.
         promote_rollout = DeployClient::promote_rollout(NameRequest)

@@ -2,7 +2,10 @@
 
 use clap::{Args, Subcommand};
 
+use super::volume::RestoreRisks;
+
 #[derive(Debug, Args)]
+#[command(mut_group("RestoreRisks", |group| group.requires("data")))]
 pub(crate) struct RollbackArgs {
     /// Deployment name (default: the deployment of ./jaco.yaml)
     pub(crate) deployment: Option<String>,
@@ -13,6 +16,8 @@ pub(crate) struct RollbackArgs {
     /// Also restore the volumes as they were when that revision was replaced
     #[arg(long)]
     pub(crate) data: bool,
+    #[command(flatten)]
+    pub(crate) risks: RestoreRisks,
     /// Do not ask for confirmation on a terminal
     #[arg(short, long)]
     pub(crate) yes: bool,

@@ -72,7 +72,9 @@ pub(crate) async fn rollback_data(context: &Context, args: RollbackArgs) -> Resu
         .iter()
         .find(|saved| args.to.map_or(saved.is_default, |to| to == saved.revision));
     if let Some(saved) = saved {
-        context.printer.note(&loss(&deployment, saved));
+        context
+            .printer
+            .note(&loss(&deployment, saved, args.risks.no_save));
         confirm(
             context,
             "Its services stop while the data is replaced.",
@@ -80,9 +82,11 @@ pub(crate) async fn rollback_data(context: &Context, args: RollbackArgs) -> Resu
         )?;
     }
 
-    let request = messages::RollbackRequest {
+    let request = messages::RollbackDataRequest {
         deployment,
         to: saved.map(|saved| saved.revision).or(args.to),
+        no_save: args.risks.no_save,
+        overwrite: args.risks.overwrite,
     };
     let applied = with_retries(|| client.rollback_data(request.clone())).await?;
     context
@@ -91,9 +95,7 @@ pub(crate) async fn rollback_data(context: &Context, args: RollbackArgs) -> Resu
     if let Err(failure) = await_transfers(context, &request.deployment).await {
         // The error is that of one volume, and others may have been restored.
         let report = with_retries(|| client.rollout(query.clone())).await?;
-        let detail = report.services.into_iter().find_map(|row| row.detail);
-        print_notices(context, detail.as_slice());
-        return Err(failure);
+        return Err(report.partial_restore.map_or(failure, Failure::from));
     }
 
     // The data stays restored even if the revision does not converge.
@@ -102,11 +104,16 @@ pub(crate) async fn rollback_data(context: &Context, args: RollbackArgs) -> Resu
     finish(context, applied, line).await
 }
 
-fn loss(deployment: &str, saved: &SavedData) -> String {
+fn loss(deployment: &str, saved: &SavedData, no_save: bool) -> String {
+    let fate = if no_save {
+        "not saved"
+    } else {
+        "saved as a snapshot first"
+    };
     let volumes = Vec::from_iter(saved.snapshots.keys().map(String::as_str)).join(", ");
     let mut text = format!(
         "{deployment} returns to revision {}. The writes of the last {} (since {}) are removed \
-         from: {volumes}. The current data is saved as a snapshot first.",
+         from: {volumes}. The current data is {fate}.",
         saved.revision,
         age(saved.at),
         saved.at

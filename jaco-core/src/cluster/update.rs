@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::deployment::{Deployment, Replica, ReplicaState, Revision};
 use super::rollout::RolloutStatus;
 use super::volume_copies::VolumeSnapshot;
+use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ReplicaId, ServiceName, SpecHash};
 use crate::manifest::Bundle;
 use crate::manifest::spec::{FailureAction, ServiceSpec};
@@ -59,7 +60,7 @@ pub(crate) struct DataStage {
     pub(crate) failure: Option<String>,
     /// The services that wait for the stage.
     pub(crate) held: BTreeSet<ServiceName>,
-    /// The volumes that a restore has begun to overwrite.
+    /// The volumes that a restore has begun to overwrite, also in earlier attempts.
     #[serde(default)]
     pub(crate) overwritten: BTreeSet<String>,
 }
@@ -151,6 +152,26 @@ impl HookRun {
 }
 
 impl DataStage {
+    /// Returns the ways to end a partial restore.
+    pub(crate) fn advice(&self, name: &DeploymentName) -> String {
+        format!(
+            "fix the cause and repeat `jaco rollback {name} --data --to {}`, or accept the mixed \
+             data with `jaco rollout abort {name}`",
+            self.base
+        )
+    }
+
+    /// Returns the error for a partial restore.
+    pub(crate) fn refusal(&self, name: &DeploymentName) -> Error {
+        let message = format!(
+            "the changed services of {name} stay down, because its data is half restored: {}; {}",
+            self.failure.as_deref().unwrap_or_default(),
+            self.advice(name)
+        );
+
+        Error::new(ErrorCode::ValidationFailed, message).with("field", "data")
+    }
+
     pub(crate) fn is_running(&self) -> bool {
         !self.pending.is_empty() && self.failure.is_none()
     }
@@ -255,6 +276,14 @@ impl Deployment {
             let bundle = Arc::make_mut(&mut Arc::make_mut(revision).bundle);
             bundle.variables.insert(UPDATE_KEY.to_owned(), json);
         }
+    }
+
+    /// Returns the restore that has failed after it replaced a volume, until an operator repeats or
+    /// aborts it. No version is known to work with such data.
+    pub(crate) fn partial_restore(&self) -> Option<DataStage> {
+        let data = self.update().data?;
+
+        (data.failure.is_some() && !data.overwritten.is_empty()).then_some(data)
     }
 
     /// Returns the complete snapshots whose revisions are still kept, newest first.

@@ -18,10 +18,21 @@ const PREFIX: &str = "@update:";
 pub enum UpdateAction {
     /// Continues all rollouts beyond their canaries.
     Promote,
-    /// Stops the hooks, and returns to the last healthy revision.
+    /// Stops the hooks, and returns to the last healthy revision. Accepts half-restored data.
     Abort,
     /// Restores this revision, and the data that was saved when it was replaced.
-    RollBackData(u64),
+    RollBackData(u64, RollbackRisks),
+}
+
+/// The safeguards that a rollback with data does without.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RollbackRisks {
+    /// If true, the data of the newer version is not saved.
+    pub skips_save: bool,
+    /// If true, that data is deleted before the snapshots are unpacked.
+    pub overwrites: bool,
 }
 
 impl UpdateAction {

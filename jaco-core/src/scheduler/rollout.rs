@@ -370,7 +370,9 @@ impl<'a> Update<'a> {
             });
         }
 
-        if goes_back {
+        if deployment.partial_restore().is_some() {
+            cause.message += "; see `jaco doctor`";
+        } else if goes_back {
             cause.message += "; no earlier revision was healthy, so there is no rollback";
         }
         self.set_status(deployment, RolloutStatus::Paused, Some(cause))

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use crate::access::{Caller, Role};
 use crate::cluster::apply::{admits, rollback_target};
 use crate::cluster::deployment::Maintenance;
-use crate::cluster::update_action::UpdateAction;
+use crate::cluster::update_action::{RollbackRisks, UpdateAction};
 use crate::cluster::{ClusterState, Command, Outcome, precheck};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ServiceName};
@@ -152,6 +152,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         caller: &Caller,
         deployment: &DeploymentName,
         to: Option<u64>,
+        risks: RollbackRisks,
     ) -> Result<AppliedRevision, Error> {
         let state = self.state(true).await?;
         caller.require(&state, Role::Deploy, Some(deployment))?;
@@ -160,7 +161,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
             Some(to) => to,
             None => undo::target(state.deployment(deployment)?, None)?.base,
         };
-        self.steer_update(caller, deployment, UpdateAction::RollBackData(to))
+        self.steer_update(caller, deployment, UpdateAction::RollBackData(to, risks))
             .await
     }
 
@@ -177,6 +178,11 @@ pub trait UseCases: StateCalls + DeploymentCalls {
 
         if let Some(deployment) = before.deployments.get(deployment) {
             applied.notices = view::rollout::unstoppable_steps(&before, deployment);
+            if action == UpdateAction::Abort {
+                applied
+                    .notices
+                    .extend(view::rollout::mixed_data(deployment));
+            }
         }
         Ok(applied)
     }

@@ -363,11 +363,12 @@ fn rollout(deployment: &Deployment) -> Option<Problem> {
         rollout: Some(rollout.started_at),
         ..Topic::of(ProblemKind::RolloutFailed, name.as_str())
     };
-    Some(Problem::new(
-        topic,
-        problem,
-        "fix the cause, then apply again",
-    ))
+
+    let advice = match deployment.partial_restore() {
+        Some(partial) => partial.advice(name),
+        None => "fix the cause, then apply again".to_owned(),
+    };
+    Some(Problem::new(topic, problem, advice))
 }
 
 /// Reports the routes that answer most requests with a server error.

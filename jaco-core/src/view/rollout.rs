@@ -23,6 +23,9 @@ pub struct RolloutReport {
     pub services: Vec<RolloutRow>,
     /// The revisions that `jaco rollback --data` can restore, newest first.
     pub saved_data: Vec<SavedData>,
+    /// The error with which an apply is refused, while the data is half restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partial_restore: Option<Error>,
 }
 
 /// A service that the current revision changes.
@@ -87,6 +90,7 @@ pub fn report(state: &ClusterState, name: &DeploymentName) -> Result<RolloutRepo
             .undo_points()
             .map(|data| saved_data(deployment, &data))
             .collect(),
+        partial_restore: deployment.partial_restore().map(|data| data.refusal(name)),
     })
 }
 
@@ -103,6 +107,15 @@ pub fn unstoppable_steps(state: &ClusterState, deployment: &Deployment) -> Vec<S
             )
         })
         .collect()
+}
+
+/// Returns the warning for an abort that accepts half-restored data.
+pub(crate) fn mixed_data(deployment: &Deployment) -> Option<String> {
+    let replaced = Vec::from_iter(deployment.partial_restore()?.overwritten).join(", ");
+
+    Some(format!(
+        "only {replaced} went back; the next apply or rollback starts on this mixed data"
+    ))
 }
 
 fn saved_data(deployment: &Deployment, data: &DataStage) -> SavedData {

@@ -1,12 +1,14 @@
 //! Chooses, restores and expires the snapshots that were taken before updates.
 
 use super::backups;
+use super::restores::RestoreOptions;
 use super::snapshots::Retention;
 use super::store::StoreSettings;
 use super::transfers::{plan_restore, refused};
 use crate::cluster::deployment::{APPLY, Deployment};
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{DataStage, UpdateRecord};
+use crate::cluster::update_action::RollbackRisks;
 use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSnapshot};
 use crate::error::{Error, ErrorCode};
 
@@ -69,6 +71,7 @@ pub(crate) fn plan(
     state: &ClusterState,
     deployment: &Deployment,
     to: u64,
+    risks: RollbackRisks,
 ) -> Result<Vec<Transfer>, Error> {
     let name = &deployment.name;
     let saved = target(deployment, Some(to))?;
@@ -94,9 +97,17 @@ pub(crate) fn plan(
         )));
     }
 
-    // In this stage, a snapshot is unpacked and verified before any container stops.
+    let options = RestoreOptions {
+        skips_save: risks.skips_save,
+        overwrites: risks.overwrites,
+        source: None,
+    };
     for transfer in &mut transfers {
+        // In this stage, a snapshot is unpacked and verified before any container stops.
         transfer.stage = TransferStage::Loading;
+        for volume in transfer.volumes.values_mut() {
+            options.store(volume);
+        }
     }
     Ok(transfers)
 }

@@ -2,10 +2,11 @@
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
-use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::cluster::update_action::{RollbackRisks, UpdateAction};
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyKind, CopyStep};
 use jaco_core::view::rollout;
 use jaco_core::view::status::WaitOutcome;
+use jaco_core::volumes::restores::RestoreOptions;
 use jaco_core::volumes::snapshots::Retention;
 use jaco_core::volumes::store::StoreSettings;
 use jaco_core::volumes::tasks::{self, CopyWork};
@@ -53,6 +54,10 @@ fn end_stage(cluster: &mut Cluster, error: Option<&str>) {
     run(cluster);
 }
 
+fn undo(to: u64) -> UpdateAction {
+    UpdateAction::RollBackData(to, RollbackRisks::default())
+}
+
 fn migrated() -> Cluster {
     let mut cluster = deployed(SETTINGS, COMPOSE);
     update(&mut cluster, SETTINGS, COMPOSE, 2);
@@ -67,9 +72,9 @@ fn migrated() -> Cluster {
 #[test]
 fn rollback_restores_the_data_between_the_two_versions() {
     let mut cluster = migrated();
-    assert!(act(&mut cluster, UpdateAction::RollBackData(2)).is_err());
+    assert!(act(&mut cluster, undo(2)).is_err());
 
-    act(&mut cluster, UpdateAction::RollBackData(1)).unwrap();
+    act(&mut cluster, undo(1)).unwrap();
     assert_eq!(transfer(&cluster).unwrap().1.snapshots[VOLUME], "update");
     assert_eq!(serving(&cluster, "web"), ["app:2"]);
     assert!(shop::apply(&mut cluster, SETTINGS, COMPOSE).is_err());
@@ -97,7 +102,7 @@ fn damaged_snapshot_leaves_the_new_version_running() {
     let mut cluster = migrated();
     let web = shop::only(&cluster, "web").id;
 
-    act(&mut cluster, UpdateAction::RollBackData(1)).unwrap();
+    act(&mut cluster, undo(1)).unwrap();
     end_stage(&mut cluster, Some("damaged"));
 
     assert_eq!(shop::only(&cluster, "web").id, web);
@@ -192,40 +197,47 @@ fn stopped_database_is_saved_without_its_commands() {
     }
 }
 
-#[test]
-fn no_version_starts_on_half_restored_data() {
+/// Cancels the restore of the second volume after some stages of the first.
+fn failed_undo(stages: usize) -> Cluster {
     let compose = COMPOSE.replace(
         "volumes: {db: {}}",
         "  queue: {image: queue, volumes: ['queue:/q']}\nvolumes: {db: {}, queue: {}}",
     );
 
+    let mut cluster = deployed(SETTINGS, &compose);
+    update(&mut cluster, SETTINGS, &compose, 2);
+    for name in ["db", "queue"] {
+        let node = shop::only(&cluster, name).node;
+        let snapshots = [(format!("jaco_shop_{name}"), snapshot(name, &cluster))].into();
+        let index = u64::MAX;
+        report(
+            &mut cluster,
+            &node,
+            CopyEvent::BackedUp { snapshots, index },
+        )
+        .unwrap();
+    }
+    run(&mut cluster);
+    end_hook(&mut cluster, Completed);
+
+    act(&mut cluster, undo(1)).unwrap();
+    for _ in 0..stages {
+        end_stage(&mut cluster, None);
+    }
+    cluster.must(Command::VolumeCopies(CopyStep::Cancel {
+        deployment: "shop".into(),
+        transfer: *cluster.state.volume_copies.transfers.keys().max().unwrap(),
+    }));
+    run(&mut cluster);
+
+    cluster
+}
+
+#[test]
+fn no_version_starts_on_half_restored_data() {
     // The first volume is overwritten in its third stage.
     for (stages, expected) in [(1, &["app:2"][..]), (2, &[]), (3, &[])] {
-        let mut cluster = deployed(SETTINGS, &compose);
-        update(&mut cluster, SETTINGS, &compose, 2);
-        for name in ["db", "queue"] {
-            let node = shop::only(&cluster, name).node;
-            let snapshots = [(format!("jaco_shop_{name}"), snapshot(name, &cluster))].into();
-            let index = u64::MAX;
-            report(
-                &mut cluster,
-                &node,
-                CopyEvent::BackedUp { snapshots, index },
-            )
-            .unwrap();
-        }
-        run(&mut cluster);
-        end_hook(&mut cluster, Completed);
-
-        act(&mut cluster, UpdateAction::RollBackData(1)).unwrap();
-        for _ in 0..stages {
-            end_stage(&mut cluster, None);
-        }
-        cluster.must(Command::VolumeCopies(CopyStep::Cancel {
-            deployment: "shop".into(),
-            transfer: *cluster.state.volume_copies.transfers.keys().max().unwrap(),
-        }));
-        run(&mut cluster);
+        let mut cluster = failed_undo(stages);
 
         assert_eq!(transfer(&cluster).is_some(), stages == 2);
         assert_eq!(serving(&cluster, "web"), expected, "{stages}");
@@ -234,10 +246,56 @@ fn no_version_starts_on_half_restored_data() {
             stages > 1
         );
 
-        act(&mut cluster, UpdateAction::RollBackData(1)).unwrap();
+        act(&mut cluster, undo(1)).unwrap();
         while transfer(&cluster).is_some() {
             end_stage(&mut cluster, None);
         }
         assert_eq!(serving(&cluster, "web"), ["app:1"]);
     }
+}
+
+#[test]
+fn half_restored_data_blocks_revisions_until_an_abort() {
+    let mut cluster = failed_undo(3);
+    let compose = COMPOSE.replace("TAG", "3");
+    let assert_blocked = |cluster: &mut Cluster| {
+        let rollback = Command::Rollback {
+            deployment: "shop".into(),
+            to: Some(2),
+        };
+        let refused = cluster.apply(rollback).unwrap_err();
+
+        assert!(refused.message.contains("--data --to 1"), "{refused}");
+        assert_eq!(
+            shop::apply(cluster, SETTINGS, &compose).unwrap_err(),
+            refused
+        );
+        run(cluster);
+        assert!(serving(cluster, "web").is_empty());
+    };
+    assert_blocked(&mut cluster);
+
+    cluster.must(shop::scale("web", 2));
+    assert_blocked(&mut cluster);
+
+    act(&mut cluster, undo(1)).unwrap();
+    end_stage(&mut cluster, Some("the store is down"));
+    assert_blocked(&mut cluster);
+
+    act(&mut cluster, UpdateAction::Abort).unwrap();
+    assert!(serving(&cluster, "web").is_empty());
+    shop::apply(&mut cluster, SETTINGS, &compose).unwrap();
+}
+
+#[test]
+fn rollback_can_do_without_a_writable_store() {
+    let mut cluster = migrated();
+    let mut risks = RollbackRisks::default();
+    risks.skips_save = true;
+
+    act(&mut cluster, UpdateAction::RollBackData(1, risks)).unwrap();
+
+    let (_, transfer) = transfer(&cluster).unwrap();
+    let options = RestoreOptions::of(&transfer, transfer.volumes.values().next().unwrap());
+    assert!(options.skips_save && !options.overwrites);
 }

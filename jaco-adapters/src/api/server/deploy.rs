@@ -10,7 +10,7 @@ use jaco_client::transport::convert::{JsonReply, answer, document};
 use jaco_core::access::{Caller, Role, limits};
 use jaco_core::cluster::addresses::Scope;
 use jaco_core::cluster::deployment::Maintenance;
-use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::cluster::update_action::{RollbackRisks, UpdateAction};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, Domain, NodeName, ServiceName};
@@ -221,14 +221,17 @@ impl Deploy for Api {
 
     async fn rollback_data(
         &self,
-        request: Request<proto::RollbackRequest>,
+        request: Request<proto::RollbackDataRequest>,
     ) -> JsonReply<AppliedRevision> {
         let (caller, request) = self.authenticated(request)?;
         let deployment = DeploymentName::new(request.deployment);
+        let mut risks = RollbackRisks::default();
+        risks.skips_save = request.no_save;
+        risks.overwrites = request.overwrite;
 
         let applied = self
             .control_plane
-            .rollback_data(&caller, &deployment, request.to);
+            .rollback_data(&caller, &deployment, request.to, risks);
         answer(&applied.await.map_err(refuse)?)
     }
 

@@ -147,12 +147,9 @@ pub(super) fn abandon(state: &mut ClusterState, id: u64, reason: &str) {
         forget_users(state, &transfer.deployment, &missing);
     }
 
-    for other in update_data::after_failed_transfer(state, &transfer, reason) {
-        abandon(
-            state,
-            other,
-            &format!("another volume of the rollback failed: {reason}"),
-        );
+    let failure = format!("{}: {reason}", Vec::from_iter(transfer.names()).join(", "));
+    for other in update_data::after_failed_transfer(state, &transfer, &failure) {
+        abandon(state, other, &format!("the rollback failed at {failure}"));
     }
 
     let outcome = format!("abandoned: {reason}");

@@ -11,7 +11,7 @@ use crate::cluster::deployment::{Cause, Deployment};
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::DataStage;
-use crate::cluster::update_action::UpdateAction;
+use crate::cluster::update_action::{RollbackRisks, UpdateAction};
 use crate::cluster::volume_copies::Transfer;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity};
@@ -28,7 +28,7 @@ pub(super) fn run(
     match action {
         UpdateAction::Promote => promote(state, &caller.identity, &deployment)?,
         UpdateAction::Abort => abort(state, &caller.identity, &deployment)?,
-        UpdateAction::RollBackData(to) => roll_back(state, caller, &deployment, to)?,
+        UpdateAction::RollBackData(to, risks) => roll_back(state, caller, &deployment, to, risks)?,
     }
 
     let revision = state.deployment(name)?.current;
@@ -74,6 +74,7 @@ fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Re
 
     let mut changed = deployment.clone();
     fail_stages(&mut changed, &reason);
+    take_partial_restore(&mut changed);
 
     let mut open = Vec::new();
     for (service, rollout) in &mut changed.rollouts {
@@ -136,19 +137,37 @@ fn fail_stages(deployment: &mut Deployment, reason: &str) {
     }
 }
 
+/// Returns the partial restore, which then no longer blocks other revisions.
+fn take_partial_restore(deployment: &mut Deployment) -> Option<DataStage> {
+    let partial = deployment.partial_restore()?;
+
+    deployment.change_update(deployment.current, |record| {
+        if let Some(data) = &mut record.data {
+            data.overwritten.clear();
+        }
+    });
+    Some(partial)
+}
+
 fn roll_back(
     state: &mut ClusterState,
     caller: &EntryCaller,
     deployment: &Deployment,
     to: u64,
+    risks: RollbackRisks,
 ) -> Result<(), Error> {
     let name = &deployment.name;
-    let restores = undo::plan(state, deployment, to)?;
+    let restores = undo::plan(state, deployment, to, risks)?;
+
+    let mut released = deployment.clone();
+    let earlier = take_partial_restore(&mut released).unwrap_or_default();
+    state.deployments.insert(name.clone(), Arc::new(released));
     deploy::rollback(state, caller, name, Some(to))?;
 
     let mut changed = Deployment::clone(state.deployment(name)?);
     let mut held = update_data::changed_services(changed.spec(), deployment.spec());
     held.extend(changed.rollouts.keys().cloned());
+    held.extend(earlier.held);
     let stage = DataStage {
         is_restore: true,
         base: to,
@@ -160,6 +179,7 @@ fn roll_back(
             .map(str::to_owned)
             .collect(),
         held,
+        overwritten: earlier.overwritten,
         ..DataStage::default()
     };
     changed.change_update(changed.current, |record| record.data = Some(stage));

@@ -26,6 +26,9 @@ pub(super) fn begin(
     let spec = deployment.spec();
     let is_apply = deployment.revision().cause == APPLY;
     let is_replacement = is_apply || deployment.is_rolled_back();
+    if is_replacement && let Some(partial) = previous.partial_restore() {
+        return Err(partial.refusal(&spec.name));
+    }
 
     let base = match previous
         .update()
@@ -225,12 +228,8 @@ pub(super) fn after_failed_transfer(
     advance(state, &failed.deployment, |data| {
         let mut failure = reason.to_owned();
         if !data.overwritten.is_empty() {
-            failure += &format!(
-                "; only {} went back, so repeat `jaco rollback {} --data --to {}`",
-                Vec::from_iter(data.overwritten.clone()).join(", "),
-                failed.deployment,
-                data.base
-            );
+            let replaced = Vec::from_iter(data.overwritten.clone()).join(", ");
+            failure += &format!("; only {replaced} went back");
         }
         data.failure = Some(failure);
     });

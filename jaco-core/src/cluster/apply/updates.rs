@@ -17,7 +17,7 @@ use crate::time::Timestamp;
 ///
 /// # Errors
 ///
-/// `validation_failed` if data is being restored.
+/// `validation_failed` if data is being restored, or is half restored.
 pub(super) fn begin(
     state: &mut ClusterState,
     name: &DeploymentName,

@@ -53,7 +53,7 @@ pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) ->
         version_skew::check_members(state, command)?;
     }
 
-    if let Some((deployment, UpdateAction::RollBackData(to))) = UpdateAction::of(command) {
+    if let Some((deployment, UpdateAction::RollBackData(to, _))) = UpdateAction::of(command) {
         let rollback = Command::Rollback {
             deployment: deployment.clone(),
             to: Some(to),

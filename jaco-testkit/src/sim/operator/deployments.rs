@@ -2,7 +2,7 @@
 
 use jaco_core::cluster::deployment::{Deployment, ReplicaState};
 use jaco_core::cluster::rollout::RolloutStatus;
-use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::cluster::update_action::{RollbackRisks, UpdateAction};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
@@ -22,8 +22,8 @@ impl Operator {
             && let Some(saved) = report.saved_data.first()
             && dice.one_in(2)
         {
-            let undo = UpdateAction::RollBackData(saved.revision).command(&name.into());
-            self.write(self.admin(), undo).await?;
+            let undo = UpdateAction::RollBackData(saved.revision, RollbackRisks::default());
+            self.write(self.admin(), undo.command(&name.into())).await?;
             self.cluster.checks.count("rollbacks with data");
             return Ok(());
         }
@@ -83,6 +83,13 @@ impl Operator {
     pub(crate) async fn repair(&self) {
         let state = self.cluster.state();
         for name in &self.deployments {
+            if let Ok(report) = rollout::report(&state, &(*name).into())
+                && report.partial_restore.is_some()
+            {
+                let accept = UpdateAction::Abort.command(&report.deployment);
+                let _ = self.write(self.admin(), accept).await;
+            }
+
             if state.deployments.get(*name).is_some_and(|deployment| {
                 needs_new_version(deployment) || has_failed_stage(&state, deployment)
             }) {
