@@ -15,8 +15,9 @@ use super::namespace::{Namespace, stderr_of};
 use super::poll::poll_until;
 use super::process::Process;
 
-/// The media type of the manifests that the engines push.
-const MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
+/// The media types of the manifests that the two image stores push. Either can fill the cache.
+const MANIFESTS: &str = "application/vnd.docker.distribution.manifest.v2+json, \
+                         application/vnd.oci.image.manifest.v1+json";
 
 /// The user name and password of the private registry.
 pub const USER: (&str, &str) = ("ci", "correct horse");
@@ -115,15 +116,18 @@ impl Registry {
     pub fn move_tag(&self, image: &str, to: &str) -> Result<()> {
         let (repository, tag) = image.split_once(':').context("an image without a tag")?;
         let path = |tag: &str| format!("/v2/{repository}/manifests/{tag}");
-        let get = Request::get(&self.address, &path(to)).header("Accept", MANIFEST);
+        let get = Request::get(&self.address, &path(to)).header("Accept", MANIFESTS);
         let found = self.namespace.enter(|| http::send(&self.address, &get))??;
+        ensure!(found.status == 200, "the registry: {}", found.text());
+        let media_type = found.header("content-type").unwrap_or_default().to_owned();
+
         let put = Request {
             method: "PUT".to_owned(),
             path: path(tag),
             body: found.body,
             ..Request::get(&self.address, "")
         };
-        let put = put.header("Content-Type", MANIFEST);
+        let put = put.header("Content-Type", &media_type);
         let answer = self.namespace.enter(|| http::send(&self.address, &put))??;
         ensure!(answer.status == 201, "the registry: {}", answer.text());
         Ok(())
