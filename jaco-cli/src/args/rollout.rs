@@ -35,7 +35,8 @@ pub(crate) enum RolloutCommand {
         /// Deployment name (default: the deployment of ./jaco.yaml)
         deployment: Option<String>,
     },
-    /// Stop the update, even a running pre_start, and return to the last healthy revision
+    /// Stop the update, even a running pre_start, and return to the last healthy revision. After
+    /// a failed `rollback --data`, this accepts the half-restored data
     Abort {
         /// Deployment name (default: the deployment of ./jaco.yaml)
         deployment: Option<String>,

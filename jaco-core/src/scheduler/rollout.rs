@@ -371,7 +371,7 @@ impl<'a> Update<'a> {
         }
 
         if deployment.partial_restore().is_some() {
-            cause.message += "; see `jaco doctor`";
+            cause.message += "; the data is half restored";
         } else if goes_back {
             cause.message += "; no earlier revision was healthy, so there is no rollback";
         }
