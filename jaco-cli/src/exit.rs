@@ -71,7 +71,7 @@ impl From<Error> for Failure {
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn needs_node() -> Failure {
     let message = "this command works on the files of a Linux host; run it on a node";
-    Error::new(ErrorCode::ValidationFailed, message).into()
+    Error::new(jaco_core::error::ErrorCode::ValidationFailed, message).into()
 }
 
 /// Returns the failure for a file operation. `what` is the verb, such as "read".
