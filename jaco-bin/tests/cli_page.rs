@@ -18,7 +18,7 @@ const GROUPS: [(&str, &str, &str); 8] = [
     (
         "inspecting",
         "Inspecting",
-        "status ps get why history top doctor audit console notify",
+        "status ps get why history top doctor audit console mcp notify",
     ),
     ("containers", "Containers", "logs exec run cp forward"),
     (
@@ -33,7 +33,7 @@ const GROUPS: [(&str, &str, &str); 8] = [
         "Cluster and hosts",
         "up down cluster node state self-upgrade migrate",
     ),
-    ("help", "Help", "explain completion version"),
+    ("help", "Help", "explain schema completion version"),
 ];
 
 /// Converts help text to Markdown, escaping angle brackets.

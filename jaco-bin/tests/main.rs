@@ -8,6 +8,7 @@ mod documented_commands;
 mod installer;
 mod local_socket;
 mod long;
+mod schema;
 #[path = "../../jaco-adapters/tests/store/mod.rs"]
 mod store;
 mod support;

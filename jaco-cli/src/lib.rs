@@ -161,6 +161,10 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Top { slow: false } => commands::top::run(context).await,
         CliCommand::Top { slow: true } => commands::top::slow(context).await,
         CliCommand::Console { port } => commands::console::run(context, port).await,
+        CliCommand::Mcp {
+            directory,
+            allow_apply,
+        } => commands::mcp::run(context, &directory, allow_apply).await,
         CliCommand::Doctor => commands::doctor::run(context).await,
         CliCommand::Registry(command) => commands::registry::run(context, command).await,
         CliCommand::Notify(command) => commands::notify::run(context, command).await,
@@ -215,6 +219,7 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         #[cfg(target_os = "linux")]
         CliCommand::ManPages { directory } => commands::explain::man_pages(context, &directory),
         CliCommand::Completion { shell } => commands::explain::completion(context, shell),
+        CliCommand::Schema => commands::explain::schema(context),
         CliCommand::Version => commands::explain::version(context),
         #[cfg(target_os = "linux")]
         CliCommand::DialStdio => commands::dial_stdio::run(context),

@@ -4,12 +4,14 @@
 mod apps;
 mod blobs;
 mod browser;
+mod console;
 mod cuts;
 mod data_guides;
 mod forged;
 mod keys;
 mod leader;
 mod machines;
+mod mcp;
 mod packages;
 mod postgres;
 mod slow_engine;

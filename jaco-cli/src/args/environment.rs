@@ -7,8 +7,8 @@ use clap::{Arg, ArgMatches, Command, Subcommand};
 const ID: &str = "environment";
 
 /// The commands that read a project's files, or take the deployment from them.
-const WITH_FLAG: [&str; 17] = [
-    "apply", "cp", "deploy", "env", "forward", "history", "logs", "plan", "ps", "restart",
+const WITH_FLAG: [&str; 18] = [
+    "apply", "cp", "deploy", "env", "forward", "history", "logs", "mcp", "plan", "ps", "restart",
     "rollback", "rollout", "scale", "start", "status", "stop", "validate",
 ];
 

@@ -90,6 +90,15 @@ pub(crate) enum CliCommand {
         #[arg(long)]
         port: Option<u16>,
     },
+    /// Serve tools for an AI assistant on standard input and output (Model Context Protocol)
+    Mcp {
+        /// Directory of the project to validate, plan and apply
+        #[arg(default_value = ".")]
+        directory: PathBuf,
+        /// Also let the assistant apply and roll back the deployment of that project
+        #[arg(long)]
+        allow_apply: bool,
+    },
     /// Diagnose current and upcoming problems and suggest fixes
     Doctor,
     /// Manage problem notifications by chat, email or webhook
@@ -206,6 +215,8 @@ pub(crate) enum CliCommand {
         /// Error code, as in `Error: <code>: …`
         code: String,
     },
+    /// Print the JSON Schema of jaco.yaml, for editors
+    Schema,
     /// Print a shell completion script
     Completion {
         /// Shell to generate the script for

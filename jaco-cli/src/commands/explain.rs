@@ -1,25 +1,37 @@
-//! Commands that need no daemon: `explain`, `completion`, `man-pages` and `version`.
+//! Commands that need no daemon: `explain`, `schema`, `completion`, `man-pages` and `version`.
 
 use std::path::Path;
 
 use clap::CommandFactory;
 use clap_complete::Shell;
 use jaco_core::error::{Error, ErrorCode};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{Cli, Context, Failure, completion, exit, go_output};
 
+const SCHEMA: &str = include_str!("../../../docs/reference/jaco.schema.json");
+
 pub(crate) fn explain(context: &Context, code: &str) -> Result<(), Failure> {
-    let Some(code) = ErrorCode::parse(code) else {
-        let known: Vec<&str> = ErrorCode::ALL.iter().map(|code| code.as_str()).collect();
-        let message = format!("\"{code}\" is not an error code");
-        let error = Error::new(ErrorCode::ValidationFailed, message);
-        return Err(error.with("codes", known.join(", ")).into());
-    };
+    let code = error_code(code)?;
     let document = json!({"code": code, "hint": code.hint(), "page": code.page()});
     context
         .printer
         .document(&document, |_| code.page().to_owned())
+}
+
+pub(super) fn error_code(text: &str) -> Result<ErrorCode, Error> {
+    ErrorCode::parse(text).ok_or_else(|| {
+        let known: Vec<&str> = ErrorCode::ALL.iter().map(|code| code.as_str()).collect();
+        let message = format!("\"{text}\" is not an error code");
+
+        Error::new(ErrorCode::ValidationFailed, message).with("codes", known.join(", "))
+    })
+}
+
+pub(crate) fn schema(context: &Context) -> Result<(), Failure> {
+    let document: Value = serde_json::from_str(SCHEMA).map_err(Error::internal)?;
+
+    context.printer.document(&document, |_| SCHEMA.to_owned())
 }
 
 pub(crate) fn completion(context: &Context, shell: Shell) -> Result<(), Failure> {

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use jaco_client::messages;
+use jaco_client::{Client, messages};
 use jaco_core::view::changes::ChangeAction;
 use jaco_core::view::revision_diff::{FileDiff, RevisionDiff};
-use serde_json::Value;
+use serde_json::{Value, json};
 use similar::TextDiff;
 
 use super::apply;
 use super::target::deployment_or_local;
 use crate::args::HistoryArgs;
-use crate::connection::{client, with_retries};
+use crate::connection::{client, poll, with_retries};
 use crate::printer::{plain, row, table};
 use crate::{Context, Failure};
 
@@ -83,10 +83,38 @@ fn render(diff: &RevisionDiff, show_secrets: bool) -> String {
 
     for file in &diff.files {
         lines.push(String::new());
-        let text = unified(diff, file).unwrap_or_else(|| summary(file, show_secrets));
-        lines.extend(text.lines().map(plain));
+        lines.extend(file_lines(diff, file, show_secrets));
     }
     lines.join("\n") + "\n"
+}
+
+/// Returns what a revision changed, for the console and `jaco mcp`: a line for each service, route
+/// or port, and the lines of the diff.
+pub(super) async fn redacted_changes(
+    client: &Client,
+    deployment: &str,
+    revision: u64,
+) -> Result<Value, Failure> {
+    let request = messages::DiffRequest {
+        deployment: deployment.to_owned(),
+        to: Some(revision),
+        ..messages::DiffRequest::default()
+    };
+    let diff = poll(|| client.diff(request.clone())).await?;
+
+    let changes: Vec<String> = diff.changes.iter().map(apply::describe).collect();
+    let lines: Vec<String> = diff
+        .files
+        .iter()
+        .flat_map(|file| file_lines(&diff, file, false))
+        .collect();
+    Ok(json!({"from": diff.from, "to": diff.to, "changes": changes, "diff": lines}))
+}
+
+fn file_lines(diff: &RevisionDiff, file: &FileDiff, show_secrets: bool) -> Vec<String> {
+    let text = unified(diff, file).unwrap_or_else(|| summary(file, show_secrets));
+
+    text.lines().map(plain).collect()
 }
 
 /// Formats a file as a unified diff, if its versions are included.

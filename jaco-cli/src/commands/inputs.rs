@@ -12,8 +12,9 @@ use jaco_core::manifest::inputs::ProjectInputs;
 use jaco_core::manifest::{Builds, Bundle};
 use jaco_core::view::promotion::RunningImages;
 
+use super::env;
 use super::target::find_deployment;
-use super::{env, value_commands};
+use super::value_commands::{self, PermittedCommands};
 use crate::args::{ComposeFiles, InputArgs};
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure, diagnostics, git};
@@ -23,6 +24,8 @@ use crate::{Context, Failure, diagnostics, git};
 pub(super) enum BundlePurpose {
     Apply,
     Plan,
+    /// A plan that reads no value from the cluster or from a command, whatever the caller may do.
+    PlanWithoutSecrets,
 }
 
 /// Manifests with all their inputs.
@@ -59,12 +62,17 @@ impl<'a> LoadedProject<'a> {
         if let Some(deployment) = &required.variables_of {
             fetch_variables(context, deployment, purpose, manifests.inputs_mut()).await?;
         }
-        value_commands::run(&mut manifests, required.commands, args.allow_commands).await?;
+        let permitted = match purpose {
+            BundlePurpose::PlanWithoutSecrets => PermittedCommands::None,
+            _ if args.allow_commands => PermittedCommands::All,
+            _ => PermittedCommands::Confirmed,
+        };
+        value_commands::run(&mut manifests, required.commands, permitted).await?;
 
         let commands = manifests
             .commands_of_secrets(&files.profiles)
             .map_err(|report| diagnostics::refused(context, &manifests, report))?;
-        value_commands::run(&mut manifests, commands, args.allow_commands).await?;
+        value_commands::run(&mut manifests, commands, permitted).await?;
 
         let promoted = match &args.images_from {
             Some(source) => Some(fetch_images(context, source).await?),
@@ -141,15 +149,23 @@ async fn fetch_variables(
     purpose: BundlePurpose,
     inputs: &mut ProjectInputs,
 ) -> Result<(), Failure> {
-    let list = match env::fetch(context, deployment, true).await {
-        Err(Failure::Error(error))
-            if error.code == ErrorCode::PermissionDenied && purpose == BundlePurpose::Plan =>
-        {
-            let current = find_deployment(context, deployment).await?;
-            inputs.current_compose = Some(current.map(|detail| detail.compose).unwrap_or_default());
-            env::fetch(context, deployment, false).await?
+    let mut without_values = async || {
+        let current = find_deployment(context, deployment).await?;
+        inputs.current_compose = Some(current.map(|detail| detail.compose).unwrap_or_default());
+        env::fetch(context, deployment, false).await
+    };
+
+    let list = if purpose == BundlePurpose::PlanWithoutSecrets {
+        without_values().await?
+    } else {
+        match env::fetch(context, deployment, true).await {
+            Err(Failure::Error(error))
+                if error.code == ErrorCode::PermissionDenied && purpose == BundlePurpose::Plan =>
+            {
+                without_values().await?
+            }
+            list => list?,
         }
-        list => list?,
     };
 
     if list.variables.is_empty() {

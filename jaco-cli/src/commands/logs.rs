@@ -141,7 +141,7 @@ where
 
 /// Formats the replica and node of a log line, plus its container or revision if the line is not
 /// read from the engine.
-fn origin(line: &messages::LogsLine) -> String {
+pub(super) fn origin(line: &messages::LogsLine) -> String {
     let note = match (line.failed_revision, line.archived_container.as_str()) {
         (0, "") => String::new(),
         (0, container) => format!(" archived {container}"),

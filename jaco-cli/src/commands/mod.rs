@@ -28,6 +28,7 @@ pub(crate) mod init;
 mod inputs;
 pub(crate) mod logs;
 pub(crate) mod maintenance;
+pub(crate) mod mcp;
 #[cfg(target_os = "linux")]
 pub(crate) mod migrate;
 pub(crate) mod net;

@@ -13,15 +13,31 @@ use super::confirm::ask;
 use crate::printer::plain;
 use crate::{Failure, program};
 
+/// The commands that may run.
+#[derive(Clone, Copy)]
+pub(super) enum PermittedCommands {
+    All,
+    /// Those that the user confirms now, or has confirmed before.
+    Confirmed,
+    None,
+}
+
 /// Runs each command once, in the directory of `jaco.yaml`, and adds its output to the manifests.
 pub(super) async fn run(
     manifests: &mut Manifests,
     commands: Vec<ValueCommand>,
-    allows_all: bool,
+    permitted: PermittedCommands,
 ) -> Result<(), Failure> {
     let project = manifests.directory();
-    if !allows_all {
-        require_consent(&project, &commands)?;
+    match (permitted, commands.first()) {
+        (PermittedCommands::All, _) | (_, None) => {}
+        (PermittedCommands::Confirmed, _) => require_consent(&project, &commands)?,
+        (PermittedCommands::None, Some(command)) => {
+            return Err(refused(format!(
+                "the files need to run `{command}`, which a read-only `jaco mcp` never does; run \
+                 `jaco plan` instead"
+            )));
+        }
     }
 
     let outputs = &mut manifests.inputs_mut().outputs;

@@ -96,6 +96,16 @@ pub(crate) enum OpenStage {
     Awaited(String),
 }
 
+impl Revision {
+    /// Returns false for a revision that was left at its canary or before the end of a hook. A
+    /// rollback to it would skip that stage.
+    pub(crate) fn was_accepted(&self) -> bool {
+        let record = UpdateRecord::of(&self.bundle);
+
+        record.has_passed() && record.canaries.is_empty()
+    }
+}
+
 impl HookKind {
     pub(crate) fn as_str(self) -> &'static str {
         match self {

@@ -1,13 +1,15 @@
-//! The history of a deployment with the commit of each revision.
+//! The history of a deployment with the commit, the hooks and the outcome of each revision.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use super::deployment::{self, History};
 use crate::cluster::ClusterState;
+use crate::cluster::deployment::Deployment;
+use crate::cluster::update::{HookRun, UpdateRecord};
 use crate::error::Error;
-use crate::id::DeploymentName;
+use crate::id::{DeploymentName, ReplicaId, ServiceName};
 use crate::manifest::annotations::SourceCommit;
 
 /// The output of `jaco history`.
@@ -19,6 +21,30 @@ pub struct CommitHistory {
     /// The commits by revision. A scale or rollback has the commit of the files that it uses.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub commits: BTreeMap<u64, SourceCommit>,
+    /// The revisions that were rolled back automatically, or by `jaco rollout abort`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub failed: BTreeSet<u64>,
+    /// The other revisions that were replaced at a canary, or before their hooks had passed.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unfinished: BTreeSet<u64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hooks: Vec<HookRow>,
+}
+
+/// A step of `pre_start`, or a `verify`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HookRow {
+    pub revision: u64,
+    pub service: ServiceName,
+    /// `pre_start` or `verify`.
+    pub kind: String,
+    /// The target for `jaco logs`.
+    pub replica: ReplicaId,
+    pub passed: bool,
+    /// The reason why it failed, if it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
 }
 
 /// Returns the kept revisions of a deployment.
@@ -27,12 +53,52 @@ pub struct CommitHistory {
 ///
 /// `deployment_not_found`.
 pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<CommitHistory, Error> {
-    let revisions = state.deployment(name)?.revisions.values();
-    let commits =
-        revisions.filter_map(|revision| Some((revision.number, revision.bundle.commit()?)));
-
-    Ok(CommitHistory {
+    let deployment = state.deployment(name)?;
+    let mut answer = CommitHistory {
         history: deployment::history(state, name)?,
-        commits: commits.collect(),
-    })
+        commits: BTreeMap::new(),
+        failed: BTreeSet::new(),
+        unfinished: BTreeSet::new(),
+        hooks: hooks(deployment),
+    };
+
+    for (&number, revision) in &deployment.revisions {
+        let commit = revision.bundle.commit();
+        answer.commits.extend(commit.map(|commit| (number, commit)));
+
+        if deployment.has_failed(number) {
+            answer.failed.insert(number);
+        } else if number != deployment.current && !revision.was_accepted() {
+            answer.unfinished.insert(number);
+        }
+    }
+
+    Ok(answer)
+}
+
+/// Lists each hook under the first revision that has it. A later one, such as a scale, can inherit
+/// the hook and record its outcome.
+fn hooks(deployment: &Deployment) -> Vec<HookRow> {
+    let mut runs: BTreeMap<u64, (u64, HookRun)> = BTreeMap::new();
+
+    for revision in deployment.revisions.values() {
+        for run in UpdateRecord::of(&revision.bundle).hooks {
+            let first = runs.get(&run.number).map(|(first, _)| *first);
+            runs.insert(run.number, (first.unwrap_or(revision.number), run));
+        }
+    }
+
+    // A hook that was unnecessary has the number 0, and no container.
+    runs.remove(&0);
+
+    runs.into_values()
+        .map(|(revision, run)| HookRow {
+            revision,
+            kind: run.kind.as_str().to_owned(),
+            replica: run.replica(&deployment.name),
+            passed: run.has_passed(),
+            failure: run.outcome.and_then(Result::err),
+            service: run.service,
+        })
+        .collect()
 }

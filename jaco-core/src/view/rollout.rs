@@ -37,6 +37,9 @@ pub struct RolloutRow {
     /// The stage that it is in, the reason why it failed, or the summary of its responses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
+    /// The percentage of clients for its canary, until that is promoted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canary: Option<u8>,
 }
 
 /// The data of a revision, as it was when an update replaced that revision.
@@ -79,6 +82,7 @@ pub fn report(state: &ClusterState, name: &DeploymentName) -> Result<RolloutRepo
             service: service.clone(),
             status,
             detail: cause.or(stage.map(|stage| &stage.text)).cloned(),
+            canary: deployment.canary_share(service),
         })
     });
 

@@ -6,6 +6,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::node::containers::{desired, diff};
+use jaco_core::view::commits::history;
 use jaco_core::view::rollout::unstoppable_steps;
 use jaco_core::view::status::WaitOutcome;
 use jaco_testkit::builders::{Cluster, seen};
@@ -259,4 +260,24 @@ fn failed_step_of_a_new_service_keeps_a_removed_one() {
 
     assert!(cluster.state.deployments["shop"].is_rolled_back());
     assert_eq!(shop::only(&cluster, "cache").id, cache);
+}
+
+#[test]
+fn history_lists_the_hooks_of_a_failed_revision() {
+    let mut cluster = migrating(SHOP);
+    for state in [Completed, Failed] {
+        run(&mut cluster);
+        end_hook(&mut cluster, state);
+    }
+    run(&mut cluster);
+
+    let history = history(&cluster.state, &"shop".into()).unwrap();
+    let hooks: Vec<_> = history
+        .hooks
+        .iter()
+        .map(|hook| (hook.revision, hook.passed))
+        .collect();
+    assert_eq!(hooks, [(1, true), (1, true), (2, true), (2, false)]);
+    assert_eq!(history.failed, [2].into());
+    assert!(history.unfinished.is_empty());
 }

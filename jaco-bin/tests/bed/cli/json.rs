@@ -122,6 +122,7 @@ const SUCCEED: &[&str] = &[
     "state rotate-key",
     "audit",
     "explain reserved_port",
+    "schema",
     "completion bash",
     "version",
     "stop shop/web",
@@ -133,14 +134,15 @@ const SUCCEED: &[&str] = &[
 /// Commands that print a document and then run until they are interrupted.
 const SERVE: &[&str] = &["console", "forward shop/web 18080:80"];
 
-/// Commands that fail on this cluster. `long::up`, `long::upgrade`, `bed::cluster::recover` and
-/// `bed::cluster::backup` check their output on success.
+/// Commands that fail on this cluster. `long::up`, `long::upgrade`, `bed::cluster::recover`,
+/// `bed::cluster::backup` and `bed::cli::mcp` check their output on success.
 const FAIL: &[&str] = &[
     "up ssh://root@127.0.0.1:9 --yes",
     "down ssh://root@127.0.0.1:9 --yes",
     "cluster upgrade ssh://root@127.0.0.1:9 --yes --url {release}",
     "self-upgrade --url {release}",
     "volume promote shop/data",
+    "mcp missing-folder",
     "cluster recover --force-new-cluster --config {config}",
     "restore --input state.backup --config {config}",
 ];

@@ -7,4 +7,5 @@ mod folder;
 mod go_users;
 mod guides;
 mod json;
+mod mcp;
 mod tour;

@@ -2,7 +2,8 @@
 
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use jaco_client::messages;
+use jaco_client::{Client, messages};
+use jaco_core::cluster::expected_revision;
 use jaco_core::error::{Error, ErrorCode};
 use serde::Deserialize;
 use serde_json::Value;
@@ -12,11 +13,11 @@ use crate::args::Global;
 use crate::connection::{client, with_retries};
 use crate::printer::sorted;
 
-/// Maximum size of a request body, in bytes. Requests contain only short names.
-const MAX_REQUEST: usize = 4 << 10;
+/// Maximum size of a request body, in bytes. The largest holds the value of a variable.
+const MAX_REQUEST: usize = 256 << 10;
 
 /// A change requested by the page.
-#[derive(Debug, Deserialize)]
+#[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
 enum ConsoleAction {
     Restart {
@@ -33,11 +34,40 @@ enum ConsoleAction {
         deployment: String,
         to: u64,
     },
+    Promote(ShownRollout),
+    Abort(ShownRollout),
+    Variable {
+        deployment: String,
+        name: String,
+        /// `None` to remove the variable.
+        value: Option<String>,
+    },
     Drain {
         node: String,
         /// False to make the node schedulable again.
         drain: bool,
     },
+}
+
+/// The update that the page showed when its dialog was opened.
+#[derive(Deserialize)]
+struct ShownRollout {
+    deployment: String,
+    revision: u64,
+}
+
+impl ShownRollout {
+    /// Returns the request for the update, unless a colleague has replaced it in the meantime.
+    async fn request(self, client: &Client) -> Result<messages::NameRequest, Failure> {
+        let request = messages::NameRequest {
+            name: self.deployment,
+            consistent: true,
+        };
+        let report = with_retries(|| client.rollout(request.clone())).await?;
+
+        expected_revision::compare(&report.deployment, report.revision, self.revision)?;
+        Ok(request)
+    }
 }
 
 /// Performs the requested action and returns the same document as the matching CLI command.
@@ -80,6 +110,29 @@ pub(super) async fn act(global: &Global, body: Incoming) -> Result<Value, Failur
                 to: Some(to),
             };
             sorted(&with_retries(|| client.rollback(request.clone())).await?)
+        }
+        ConsoleAction::Promote(shown) => {
+            let request = shown.request(&client).await?;
+            sorted(&with_retries(|| client.promote_rollout(request.clone())).await?)
+        }
+        ConsoleAction::Abort(shown) => {
+            let request = shown.request(&client).await?;
+            sorted(&with_retries(|| client.abort_rollout(request.clone())).await?)
+        }
+        ConsoleAction::Variable {
+            deployment,
+            name,
+            value,
+        } => {
+            let mut request = messages::ChangeVariablesRequest {
+                deployment,
+                ..messages::ChangeVariablesRequest::default()
+            };
+            match value {
+                Some(value) => request.set.extend([(name, value)]),
+                None => request.remove.push(name),
+            }
+            sorted(&with_retries(|| client.change_variables(request.clone())).await?)
         }
         ConsoleAction::Drain { node, drain } => {
             let request = messages::DrainNodeRequest {

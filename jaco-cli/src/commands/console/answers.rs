@@ -1,23 +1,15 @@
-//! The console's read API: documents in the `-o json` format, and service logs.
+//! The documents that the console reads, most of them in the format of `-o json`.
 
-use futures::StreamExt;
-use http_body_util::{BodyExt, StreamBody};
-use hyper::body::{Bytes, Frame};
-use hyper::{Response, StatusCode};
 use jaco_client::{GetQuery, messages};
 use jaco_core::error::{Error, ErrorCode};
 use serde_json::{Value, json};
 
 use super::Console;
-use super::page::{self, PageBody};
 use crate::Failure;
-use crate::commands::logs;
+use crate::commands::history;
 use crate::commands::target::since_argument;
 use crate::connection::poll;
 use crate::printer::sorted;
-
-/// Number of existing lines to send when a log is opened.
-const TAIL: u32 = 300;
 
 impl Console {
     /// Returns the document at the API path `what`.
@@ -40,12 +32,25 @@ impl Console {
                 };
                 sorted(&poll(|| client.audit(request.clone())).await?)
             }
-            ["history", deployment] => {
-                let request = messages::NameRequest {
-                    name: deployment.to_owned(),
-                    consistent: false,
+            ["history", deployment] => sorted(&poll(|| client.history(named(deployment))).await?),
+            ["rollout", deployment] => sorted(&poll(|| client.rollout(named(deployment))).await?),
+            ["changes", deployment, revision] if let Ok(revision) = revision.parse() => {
+                history::redacted_changes(client, deployment, revision).await
+            }
+            ["volumes"] => sorted(&poll(|| client.volumes(now)).await?),
+            ["copies", deployment] => {
+                let request = messages::StatusRequest {
+                    deployment: deployment.to_owned(),
+                    ..messages::StatusRequest::default()
                 };
-                sorted(&poll(|| client.history(request.clone())).await?)
+                sorted(&poll(|| client.volume_status(request.clone())).await?)
+            }
+            ["variables", deployment] => {
+                let request = messages::VariablesRequest {
+                    deployment: deployment.to_owned(),
+                    show_secrets: false,
+                };
+                sorted(&poll(|| client.variables(request.clone())).await?)
             }
             ["deployment", name] => {
                 sorted(&poll(|| client.get_deployment(GetQuery::named(name))).await?)
@@ -57,41 +62,11 @@ impl Console {
             }
         }
     }
+}
 
-    /// Streams a service's log as one JSON document per line. Starts at `since` if it is set, and
-    /// with the last [`TAIL`] lines otherwise.
-    pub(super) async fn logs(
-        &self,
-        deployment: &str,
-        service: &str,
-        since: Option<&str>,
-    ) -> Response<PageBody> {
-        let since = match since_argument(since) {
-            Ok(since) => since,
-            Err(failure) => return page::document(Err(failure)),
-        };
-
-        let request = messages::LogsRequest {
-            deployment: deployment.to_owned(),
-            service: service.to_owned(),
-            follow: true,
-            tail: since.is_empty().then_some(TAIL),
-            since,
-            ..messages::LogsRequest::default()
-        };
-        let lines = match poll(|| self.client.logs(request.clone())).await {
-            Ok(lines) => lines,
-            Err(failure) => return page::document(Err(failure)),
-        };
-
-        let frames = lines.map(|line| {
-            let document = match line {
-                Ok(line) => logs::document(&line),
-                Err(error) => Failure::from(error).document(),
-            };
-            Ok(Frame::data(Bytes::from(format!("{document}\n"))))
-        });
-        let body = StreamBody::new(frames).boxed_unsync();
-        page::response(StatusCode::OK, page::JSON, body)
+fn named(deployment: &str) -> messages::NameRequest {
+    messages::NameRequest {
+        name: deployment.to_owned(),
+        consistent: false,
     }
 }

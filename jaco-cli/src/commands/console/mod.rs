@@ -4,6 +4,7 @@
 mod actions;
 mod answers;
 mod gate;
+mod logs;
 mod page;
 mod usage;
 
@@ -134,9 +135,10 @@ impl Console {
 
         let parts: Vec<&str> = path.split('/').collect();
         match (&head.method, &parts[..]) {
-            (&Method::GET, ["api", "logs", deployment, service, since @ ..]) => {
-                let since = since.first().copied();
-                self.logs(deployment, service, since).await
+            (&Method::GET, ["api", "logs"]) => {
+                logs::stream(&self.client, head.uri.query().unwrap_or_default())
+                    .await
+                    .unwrap_or_else(|failure| page::document(Err(failure)))
             }
             (&Method::GET, ["api", what @ ..]) => page::document(self.read(what).await),
             (&Method::POST, ["api", "act"]) => {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{hooks, rollouts, update_data};
-use crate::cluster::deployment::{APPLY, Deployment, Revision};
+use crate::cluster::deployment::{APPLY, Deployment};
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{HookKind, HookRun, OpenStage, UpdateRecord};
 use crate::error::{Error, ErrorCode};
@@ -125,14 +125,6 @@ fn canaries(deployment: &Deployment, previous: &Deployment) -> BTreeMap<ServiceN
     });
 
     canaries.collect()
-}
-
-/// Returns false for a revision that was left at its canary or before the end of a hook. A rollback
-/// to it would skip that stage.
-pub(super) fn was_accepted(revision: &Revision) -> bool {
-    let record = UpdateRecord::of(&revision.bundle);
-
-    record.has_passed() && record.canaries.is_empty()
 }
 
 /// Rejects a stop or a restart that would replace the old version next to a canary.

@@ -1,6 +1,6 @@
 // Actions that change the cluster, each behind a confirmation dialog.
 
-import { h, render } from "./dom.js";
+import { button, h, render } from "./dom.js";
 import { renew, send } from "./data.js";
 import { prose } from "./format.js";
 
@@ -9,6 +9,12 @@ const notice = document.getElementById("notice");
 
 /// The text and state of the open dialog.
 let question = null;
+
+const NEXT_APPLY = "Running containers do not change. The next apply uses this, if `environment` "
+  + "in jaco.yaml lists `cluster`.";
+
+// The next dialog must not show what was typed into this one.
+dialog.addEventListener("close", () => dialog.open || dialog.replaceChildren());
 
 export function restart(deployment, service) {
   const name = service ? `${deployment}/${service}` : deployment;
@@ -30,8 +36,10 @@ export function scale(deployment, { service, wanted, data_per_replica: isSplit }
       : "The replica count is kept until the deployment is applied with a different count. "
         + "Replicas share the named volumes of their service, which damages a database.",
     verb: "Scale",
-    number: wanted,
-    change: (number) => ({ action: "scale", deployment, service, replicas: number }),
+    fields: [["Replicas", "input", {
+      type: "number", min: 0, max: 1000, value: wanted, required: true,
+    }]],
+    change: (count) => ({ action: "scale", deployment, service, replicas: Number(count) }),
     done: `Scaling ${deployment}/${service}`,
   });
 }
@@ -43,6 +51,51 @@ export function rollback(deployment, revision) {
     verb: "Roll back",
     change: () => ({ action: "rollback", deployment, to: revision }),
     done: `Rolling back ${deployment}`,
+  });
+}
+
+export function promote({ deployment, revision }) {
+  ask({
+    title: `Promote revision ${revision} of ${deployment}?`,
+    text: "The new version replaces all old replicas.",
+    verb: "Promote",
+    change: () => ({ action: "promote", deployment, revision }),
+    done: `Promoting ${deployment}`,
+  });
+}
+
+export function abort({ deployment, revision }) {
+  ask({
+    title: `Abort revision ${revision} of ${deployment}?`,
+    text: "The update stops, even in the middle of a migration. The last healthy revision returns, "
+      + "if there is one. Data in volumes is not changed.",
+    verb: "Abort",
+    change: () => ({ action: "abort", deployment, revision }),
+    done: `Aborted the update of ${deployment}`,
+  });
+}
+
+export function setVariable(deployment, known) {
+  ask({
+    title: `Set a variable of ${deployment}`,
+    text: NEXT_APPLY,
+    verb: "Set",
+    fields: [
+      ["Name", "input", { value: known, readonly: Boolean(known), required: true }],
+      ["Value", "textarea", { rows: 3, required: true }],
+    ],
+    change: (name, value) => ({ action: "variable", deployment, name, value }),
+    done: "Stored the variable for the next apply",
+  });
+}
+
+export function removeVariable(deployment, name) {
+  ask({
+    title: `Remove ${name} from ${deployment}?`,
+    text: NEXT_APPLY,
+    verb: "Remove",
+    change: () => ({ action: "variable", deployment, name }),
+    done: `Removed ${name}`,
   });
 }
 
@@ -62,46 +115,48 @@ function ask(next) {
   question = next;
   draw();
   dialog.showModal();
-  const first = dialog.querySelector("input") ?? dialog.querySelector(".verb");
+  const first = dialog.querySelector(":read-write, .verb");
   first.focus();
   first.select?.();
 }
 
 function draw() {
-  const { title, text, verb, number, error, isSent } = question;
+  const { title, text, verb, fields = [], error, isSent } = question;
   const confirm = () => act(question);
-  const input = number !== undefined && h("label", null, "Replicas ", h("input", {
-    type: "number", min: 0, max: 1000, value: number, disabled: isSent,
-    onkeydown: (event) => {
-      if (event.key === "Enter") {
-        confirm();
-      }
-    },
-  }));
+  const onkeydown = (event) => {
+    if (event.key === "Enter" && event.target.tagName === "INPUT") {
+      confirm();
+    }
+  };
+  // A spelling checker may send a secret to its vendor.
+  const common = { autocomplete: "off", spellcheck: "false", onkeydown };
+
   render(dialog, [
     h("h2", { id: "question-title" }, title),
-    h("p", null, text),
-    input && h("p", null, input),
+    h("p", null, prose(text)),
+    fields.map(([label, tag, properties]) =>
+      h("p", null, h("label", null, label, h(tag, { ...common, ...properties })))),
     error && h("p", { class: "refusal", role: "alert" },
       error.message, error.hint && h("small", null, prose(error.hint))),
-    h("div", { class: "buttons" },
-      h("button", { type: "button", onclick: () => dialog.close() }, "Cancel"),
-      h("button", { type: "button", class: "verb", disabled: isSent, onclick: confirm },
+    h("div", { key: "buttons", class: "buttons" },
+      button("Cancel", () => dialog.close()),
+      h("button", { type: "button", class: "verb", onclick: confirm },
         isSent ? "Sending…" : verb)),
   ]);
 }
 
 async function act(asked) {
-  const input = dialog.querySelector("input");
-  if (asked.isSent || (input && !input.reportValidity())) {
+  const inputs = [...dialog.querySelectorAll("input, textarea")];
+  if (asked.isSent || !inputs.every((input) => input.reportValidity())) {
     return;
   }
   Object.assign(asked, { isSent: true, error: undefined });
-  const change = asked.change(input?.valueAsNumber);
+  const change = asked.change(...inputs.map((input) => input.value));
   draw();
   try {
     const result = await send(change);
-    notify(result.revision ? `${asked.done}: revision ${result.revision}` : asked.done);
+    const done = result.revision ? `${asked.done}: revision ${result.revision}` : asked.done;
+    notify([done, ...result.notices ?? []].join(". "));
     if (question === asked) {
       dialog.close();
     }
@@ -109,8 +164,10 @@ async function act(asked) {
     const unreachable = { message: "The console is not responding: run `jaco console` again." };
     asked.error = error.message && !(error instanceof Error) ? error : unreachable;
     asked.isSent = false;
-    if (question === asked) {
+    if (question === asked && dialog.open) {
       draw();
+    } else {
+      notify(asked.error.message);
     }
   }
   renew();
@@ -120,5 +177,5 @@ function notify(message) {
   notice.textContent = message;
   notice.className = "shown";
   clearTimeout(notify.timer);
-  notify.timer = setTimeout(() => { notice.className = ""; }, 6000);
+  notify.timer = setTimeout(() => { notice.className = ""; }, 4000 + 60 * message.length);
 }

@@ -2,11 +2,14 @@
 
 import * as actions from "./actions.js";
 import { want } from "./data.js";
-import { h } from "./dom.js";
-import { ago, bytes, cores, prose, rate, duration, state, words } from "./format.js";
+import { button, h } from "./dom.js";
+import { ago, bytes, cores, prose, state, words } from "./format.js";
 import { reasons } from "./overview.js";
+import { justFailed, revisions } from "./revisions.js";
 import { may } from "./rights.js";
-import { missing, section, table } from "./table.js";
+import { routes } from "./routes.js";
+import { facts, missing, section, table } from "./table.js";
+import { volumes } from "./volumes.js";
 
 export function deployment(name) {
   const detail = want(`deployment/${name}`, 2);
@@ -19,25 +22,61 @@ export function deployment(name) {
   const status = want("status", 2).data;
   const top = want("top", 2).data;
   const history = want(`history/${name}`, 5).data;
+  const failed = history && justFailed(history);
   const ours = (rows) => (rows ?? []).filter((row) => row.deployment === name);
   return [
     h("div", { key: "title", class: "title" },
       h("h1", null, name), state(detail.data.status),
-      h("span", { class: "muted" }, `revision ${detail.data.applied_revision}`),
-      h("div", { class: "tools" }, may("deploy", name) && h("button", {
-        type: "button", onclick: () => actions.restart(name, ""),
-      }, "Restart all"))),
-    h("div", { key: "why" }, reasons(detail.data)),
+      h("a", { href: `#/revision/${name}/${detail.data.applied_revision}` },
+        `revision ${detail.data.applied_revision}`),
+      h("div", { class: "tools" },
+        h("a", { class: "button", href: `#/logs/${name}` }, "Logs"),
+        may("deploy", name) && [
+          button("Restart all", () => actions.restart(name, "")), updateButtons(detail.data),
+        ])),
+    h("div", { key: "why", class: "reasons" }, reasons(detail.data),
+      failed && h("a", { href: `#/revision/${name}/${failed}` },
+        `Changes and output of revision ${failed}`)),
     section("Services", null, services(detail.data)),
     section("Replicas", null, replicas(ours(status?.replicas), top?.replicas ?? [])),
     ours(top?.routes).length > 0 && section("Routes", null, routes(ours(top.routes), status)),
-    ours(status?.volumes).length > 0 && section("Volumes", null, volumes(ours(status.volumes))),
+    volumes(name),
     history && section("Revisions", null, revisions(history)),
+    variables(name),
   ];
 }
 
+function updateButtons({ name, status }) {
+  const report = want(`rollout/${name}`, 2).data;
+  // An abort would accept half-restored data, which the command explains and a button cannot.
+  if (!report || report.partial_restore || status === "rolling_back") {
+    return null;
+  }
+
+  const open = report.services.filter((row) => ["in_progress", "paused"].includes(row.status));
+  return [
+    open.length > 0 && button("Abort", () => actions.abort(report)),
+    open.some((row) => row.canary && row.status === "in_progress")
+      && button("Promote", () => actions.promote(report)),
+  ];
+}
+
+function variables(deployment) {
+  const rows = want(`variables/${deployment}`, 10).data?.variables;
+  const mayChange = may("deploy", deployment);
+  const add = mayChange && button("Add variable", () => actions.setVariable(deployment));
+
+  return rows && section("Variables", add, table("Variables", [
+    ["Name", (row) => row.name, "name"],
+    ["Value", (row) => h("span", { class: "muted" }, row.value === "" ? "empty" : "hidden")],
+    ["", (row) => mayChange && [
+      button("Change", () => actions.setVariable(deployment, row.name)),
+      button("Remove", () => actions.removeVariable(deployment, row.name)),
+    ], "do"],
+  ], rows, (row) => row.name, "The cluster stores no variables for this deployment."));
+}
+
 function services({ name, services: rows, rollouts = {} }) {
-  const button = (words, onclick) => h("button", { type: "button", onclick }, words);
   return table("Services", [
     ["Name", (row) => row.service, "name"],
     ["Ready", ready],
@@ -73,53 +112,6 @@ function replicas(rows, measured) {
   ], rows, (row) => row.id, "No replicas.");
 }
 
-function volumes(rows) {
-  const notes = (row) => [
-    row.transfer && `${row.transfer.kind} to ${row.transfer.to}`, row.transfer?.error,
-    ...Object.values(row.errors), ...row.set_aside_on.map((it) => `${it} keeps newer data aside`),
-  ].filter(Boolean).map((note) => h("div", { class: "why" }, prose(note)));
-  return table("Volumes", [
-    ["Name", (row) => row.volume, "name"],
-    ["Node", (row) => [row.node ?? "–", notes(row)], "wide"],
-    ["Backup", (row) => ago(row.backup?.at), "number"],
-    ["Size", (row) => bytes(row.backup?.bytes), "number"],
-    ["Tested", (row) => ago(row.tested_at), "number"],
-    ["Standby node", (row) => row.standby_node ?? "–"],
-    ["Standby copy", (row) => ago(row.standby_at), "number"],
-  ], rows, (row) => row.volume, "No volumes.");
-}
-
-export function routes(rows, status) {
-  const named = new Map((status?.routes ?? []).map((row) => [`${row.domain}${row.path}`, row]));
-  const settings = (row) => named.get(`${row.domain}${row.path}`) ?? {};
-  return table("Routes", [
-    ["Route", (row) => `${row.domain}${row.path}`, "name"],
-    ["Service", (row) => h("a", { href: `#/deployment/${row.deployment}` },
-      row.service ? `${row.deployment}/${row.service}` : `redirect ${settings(row).redirect ?? ""}`)],
-    ["Rules", (row) => (settings(row).rules ?? []).join("; ")],
-    ["Requests", (row) => rate(row.requests_per_minute), "number"],
-    ["Errors", (row) => rate(row.errors_per_minute), "number"],
-    ["Median", (row) => duration(row.median_micros), "number"],
-    ["95%", (row) => duration(row.p95_micros), "number"],
-  ], rows, (row) => `${row.domain}${row.path}`, "No routes.");
-}
-
-function revisions({ deployment: name, revisions: rows }) {
-  const images = (row) => Object.entries(row.images)
-    .map(([service, { image }]) => h("div", null, `${service} `, h("code", null, image)));
-  return table("Revisions", [
-    ["Revision", (row) => [
-      row.revision, row.current && h("span", { class: "tag" }, "current"),
-    ], "name"],
-    ["Applied", (row) => ago(row.at)],
-    ["By", (row) => `${row.identity}, ${words(row.cause)}`],
-    ["Images", images, "wide"],
-    ["", (row) => !row.current && may("deploy", name) && h("button", {
-      type: "button", onclick: () => actions.rollback(name, row.revision),
-    }, "Roll back"), "do"],
-  ], rows, (row) => row.revision, "No revisions.");
-}
-
 /// Renders a replica with its state and the reasons for its placement.
 export function replica(id) {
   const detail = want(`replica/${id}`, 2);
@@ -127,7 +119,7 @@ export function replica(id) {
     return missing(detail);
   }
   const row = detail.data;
-  const facts = [
+  const details = [
     ["Service", h("a", { href: `#/deployment/${row.deployment}` },
       `${row.deployment}/${row.service}`)],
     ["Node", row.host],
@@ -143,8 +135,7 @@ export function replica(id) {
         class: "button", href: `#/logs/${row.deployment}/${row.service}`,
       }, "Logs"))),
     row.message && h("p", { key: "why", class: "why" }, prose(row.message)),
-    h("dl", { key: "facts" }, facts.map(([name, value]) =>
-      h("div", null, h("dt", null, name), h("dd", null, value)))),
+    facts(details),
     row.depends_on.length > 0 && section("Dependencies", null, table("Dependencies", [
       ["Service", (gate) => gate.service, "name"],
       ["Condition", (gate) => words(gate.condition)],

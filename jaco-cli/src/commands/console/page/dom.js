@@ -10,6 +10,11 @@ export function h(tag, properties, ...children) {
   return { tag, key, own, properties: rest, children };
 }
 
+/// Describes a button. The key keeps another button from taking its place under the focus.
+export function button(label, onclick) {
+  return h("button", { key: label, type: "button", onclick }, label);
+}
+
 /// Updates the children of `parent` to match `children`.
 export function render(parent, children) {
   const isShown = (child) => child !== null && child !== undefined && child !== false;

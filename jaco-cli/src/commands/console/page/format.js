@@ -2,10 +2,10 @@
 
 import { h } from "./dom.js";
 
-const GOOD = ["active", "completed", "issued", "ready", "running"];
+const GOOD = ["active", "completed", "current", "issued", "ready", "running"];
 const BAD = [
-  "docker_unreachable", "drain_timeout", "failed", "isolation_unavailable", "rolling_back",
-  "unreachable",
+  "docker_unreachable", "drain_timeout", "failed", "isolation_unavailable", "no_backup",
+  "not_scheduled", "rolled_back", "rolling_back", "unreachable",
 ];
 const IDLE = ["stopped"];
 
@@ -33,6 +33,14 @@ export function rate(perMinute) {
     return "0";
   }
   return perMinute < 60 ? `${perMinute}/min` : `${digits(perMinute / 60)}/s`;
+}
+
+/// Renders a rate of errors, and from 1% on also its share of the requests.
+export function errors(perMinute, requests) {
+  const percent = Math.floor((100 * perMinute) / Math.max(requests, perMinute, 1));
+
+  return percent < 1 ? rate(perMinute)
+    : h("strong", { class: "bad" }, `${rate(perMinute)} (${percent}%)`);
 }
 
 export function duration(micros) {
@@ -78,6 +86,11 @@ export function ago(at) {
   return h("time", { datetime: at, title: at }, `${span(Date.now() - Date.parse(at))} ago`);
 }
 
+/// Formats a time of day, with the date unless that is today.
 export function clock(at) {
-  return new Date(at).toLocaleTimeString("en-GB");
+  const time = new Date(at);
+  const isToday = time.toDateString() === new Date().toDateString();
+
+  // Swedish dates are those of ISO 8601.
+  return isToday ? time.toLocaleTimeString("sv") : time.toLocaleString("sv");
 }

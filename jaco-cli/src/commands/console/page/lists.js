@@ -1,9 +1,9 @@
 // The routes page, with certificates, and the audit log page.
 
 import { redraw, want } from "./data.js";
-import { routes } from "./deployment.js";
 import { h } from "./dom.js";
 import { ago, prose, span, state, words } from "./format.js";
+import { routes } from "./routes.js";
 import { missing, section, table } from "./table.js";
 
 /// Maximum number of events shown.

@@ -7,9 +7,10 @@ import { prose, span } from "./format.js";
 import { audit, routing } from "./lists.js";
 import { logs } from "./logs.js";
 import { overview } from "./overview.js";
+import { revision } from "./revisions.js";
 import { own } from "./rights.js";
 
-const PARTS = { "": overview, audit, deployment, logs, replica, routes: routing };
+const PARTS = { "": overview, audit, deployment, logs, replica, revision, routes: routing };
 const MENU = [["", "Overview"], ["routes", "Routes"], ["audit", "Audit log"]];
 
 /// Age after which a response is marked as stale.
@@ -73,7 +74,7 @@ function trouble({ data, error, at }) {
 addEventListener("hashchange", redraw);
 addEventListener("keydown", (event) => {
   const search = document.querySelector("input[type=search]");
-  if (event.key === "/" && search && event.target.tagName !== "INPUT") {
+  if (event.key === "/" && search && !event.target.matches("input, textarea")) {
     event.preventDefault();
     search.focus();
   }

@@ -18,7 +18,7 @@ pub(super) type PageBody = UnsyncBoxBody<Bytes, Infallible>;
 const HTML: &str = "text/html; charset=utf-8";
 const CSS: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
-const PLAIN: &str = "text/plain; charset=utf-8";
+pub(super) const PLAIN: &str = "text/plain; charset=utf-8";
 /// Content type of JSON, also used for newline-delimited JSON.
 pub(super) const JSON: &str = "application/json";
 
@@ -31,13 +31,17 @@ const FILES: &[(&str, &str, &str)] = &[
     ("deployment.js", SCRIPT, include_str!("deployment.js")),
     ("dom.js", SCRIPT, include_str!("dom.js")),
     ("format.js", SCRIPT, include_str!("format.js")),
+    ("lines.js", SCRIPT, include_str!("lines.js")),
     ("lists.js", SCRIPT, include_str!("lists.js")),
     ("logs.js", SCRIPT, include_str!("logs.js")),
     ("main.js", SCRIPT, include_str!("main.js")),
     ("overview.js", SCRIPT, include_str!("overview.js")),
     ("plots.js", SCRIPT, include_str!("plots.js")),
+    ("revisions.js", SCRIPT, include_str!("revisions.js")),
     ("rights.js", SCRIPT, include_str!("rights.js")),
+    ("routes.js", SCRIPT, include_str!("routes.js")),
     ("table.js", SCRIPT, include_str!("table.js")),
+    ("volumes.js", SCRIPT, include_str!("volumes.js")),
 ];
 
 /// Headers of every response: no external resources, no inline scripts, no framing and no

@@ -1,15 +1,18 @@
-// The overview page: findings, usage in the last hour, deployments and nodes.
+// The overview page: findings, recent usage, deployments and nodes.
 
 import * as actions from "./actions.js";
 import { redraw, want } from "./data.js";
-import { h } from "./dom.js";
-import { bytes, cores, prose, rate, state } from "./format.js";
+import { button, h } from "./dom.js";
+import { bytes, cores, errors, prose, rate, state } from "./format.js";
 import { plots } from "./plots.js";
 import { limits, may } from "./rights.js";
+import { site } from "./routes.js";
 import { missing, section, table } from "./table.js";
 
 /// Maximum number of findings shown.
 const SHOWN = 6;
+/// Maximum number of sites shown for a deployment.
+const SITES = 2;
 
 export function overview() {
   const status = want("status", 2);
@@ -19,7 +22,7 @@ export function overview() {
   return [
     limits() && h("p", { key: "limits", class: "note" }, limits()),
     attention(want("doctor", 10).data?.findings ?? []),
-    section("Last hour", "since the console started; CPU and memory averaged over five minutes",
+    section("Usage", "since the console started; CPU and memory averaged over five minutes",
       usage.data ? plots(usage.data.samples, redraw) : missing(usage)),
     section("Deployments", null,
       status.data ? deployments(status.data, top.data?.routes ?? []) : missing(status)),
@@ -66,18 +69,35 @@ export function reasons(deployment) {
 
 function deployments(status, routes) {
   const of = (rows, { name }) => rows.filter((row) => row.deployment === name);
-  const requests = (row) => of(routes, row)
-    .reduce((sum, route) => sum + route.requests_per_minute, 0);
+  const total = (row, what) => of(routes, row)
+    .reduce((sum, route) => sum + route[`${what}_per_minute`], 0);
+  const ifRouted = (content) => (row) => (of(routes, row).length > 0 ? content(row) : "–");
+
   return table("Deployments", [
     ["Name", (row) => h("a", { href: `#/deployment/${row.name}` }, row.name), "name"],
     ["Status", (row) => [state(row.status), reasons(row)], "wide"],
+    ["Sites", (row) => sites(of(status.routes, row))],
     ["Replicas", (row) => counts(of(status.replicas, row))],
-    ["Requests", (row) => (of(routes, row).length > 0 ? rate(requests(row)) : "–"), "number"],
+    ["Requests", ifRouted((row) => rate(total(row, "requests"))), "number"],
+    ["Errors", ifRouted((row) => errors(total(row, "errors"), total(row, "requests"))), "number"],
     ["Revision", (row) => row.applied_revision, "number"],
   ], status.deployments, (row) => row.name, [
     "No deployments. Run ", h("code", null, "jaco deploy"),
     " in a directory with a compose file to create one.",
   ]);
+}
+
+/// Renders a link for each domain, to its shortest path.
+function sites(routes) {
+  const served = routes.filter((route) => !route.redirect)
+    .sort((one, other) => other.path.length - one.path.length);
+  const all = [...new Map(served.map((route) => [route.domain, route])).values()]
+    .sort((one, other) => one.domain.length - other.domain.length);
+
+  return all.length === 0 ? "–" : [
+    all.slice(0, SITES).map((route) => h("div", null, site(route))),
+    all.length > SITES && h("div", { class: "why" }, `and ${all.length - SITES} more`),
+  ];
 }
 
 function nodes({ nodes: rows, replicas }, leader) {
@@ -91,9 +111,8 @@ function nodes({ nodes: rows, replicas }, leader) {
     ["CPU", (row) => used(row.cpu, cores)],
     ["Memory", (row) => used(row.memory, bytes)],
     ["Replicas", here, "number"],
-    ["", (row) => may("admin") && h("button", {
-      type: "button", onclick: () => actions.drain(row.hostname, !isDrained(row)),
-    }, isDrained(row) ? "Undrain" : "Drain"), "do"],
+    ["", (row) => may("admin") && button(isDrained(row) ? "Undrain" : "Drain",
+      () => actions.drain(row.hostname, !isDrained(row))), "do"],
   ], rows, (row) => row.hostname, "No nodes.");
 }
 

@@ -6,7 +6,7 @@ import { rate, span } from "./format.js";
 
 const HOUR = 3600e3;
 /// Minimum time range, so that the first samples are not squeezed against the right edge.
-const SHORTEST = 600e3;
+const SHORTEST = 60e3;
 /// Gap between samples that breaks a line. Samples normally arrive every ten seconds.
 const GAP = 35e3;
 const WIDTH = 1000;

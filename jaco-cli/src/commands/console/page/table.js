@@ -24,6 +24,12 @@ export function section(title, tools, ...content) {
     content);
 }
 
+/// Renders pairs of a name and a value.
+export function facts(pairs) {
+  return h("dl", { key: "facts" }, pairs.map(([name, value]) =>
+    h("div", null, h("dt", null, name), h("dd", null, value))));
+}
+
 /// Renders the placeholder for a response that has not arrived.
 export function missing(answer) {
   // Connection errors are reported only once, at the top of the page.

@@ -107,7 +107,7 @@ pub fn rollback_target(state: &ClusterState, name: &DeploymentName) -> Result<u6
     let mut before = deployment.revisions.range(..deployment.current).rev();
     let found = before.find(|(number, revision)| {
         !deployment.has_failed(**number)
-            && updates::was_accepted(revision)
+            && revision.was_accepted()
             && !repeats_stop(deployment, revision)
             && changes(&revision.spec)
     });

@@ -1,0 +1,242 @@
+//! Updates in the console, in Chromium and by keyboard. `JACO_SCREENSHOTS=<folder>` saves each page
+//! at both widths and in both color schemes.
+
+use std::path::Path;
+
+use anyhow::ensure;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use jaco_testkit::bed::http::Request;
+use jaco_testkit::bed::{Bed, SOON, poll_ok};
+use jaco_testkit::project::Project;
+use serde_json::json;
+
+use crate::support::bed;
+use crate::support::browser::Browser;
+use crate::support::console::Console;
+
+const MARKUP: &str = "<img/src=x><iframe>";
+
+/// A browser tab with the console.
+struct ConsoleTab<'a> {
+    browser: Browser,
+    console: Console<'a>,
+}
+
+impl ConsoleTab<'_> {
+    fn open(&mut self, page: &str) {
+        self.browser
+            .evaluate(&format!("location.hash = '#/{page}'"));
+    }
+
+    fn wait_until(&mut self, condition: &str) {
+        poll_ok(SOON, condition, || {
+            let is_met = self.browser.evaluate(condition) == true;
+            ensure!(is_met, self.browser.evaluate("document.body.innerText"));
+            Ok(())
+        })
+        .unwrap();
+    }
+
+    fn shows(&mut self, text: &str) {
+        self.wait_until(&format!("document.body.innerText.includes({text:?})"));
+    }
+
+    fn press(&mut self, key: char) {
+        let name = if key == '\t' { "Tab" } else { "Enter" };
+        let code = u32::from(key);
+
+        for kind in ["keyDown", "keyUp"] {
+            let event =
+                json!({"type": kind, "key": name, "text": key, "windowsVirtualKeyCode": code});
+            self.browser.call("Input.dispatchKeyEvent", event);
+        }
+    }
+
+    /// Presses Tab until the control with this label has the focus.
+    fn focus(&mut self, label: &str) {
+        let focused = "document.activeElement.ariaLabel ?? document.activeElement.innerText";
+
+        for _ in 0..200 {
+            if self.browser.evaluate(focused) == label {
+                return;
+            }
+            self.press('\t');
+        }
+        panic!("the keyboard cannot reach {label}");
+    }
+
+    fn activate(&mut self, label: &str) {
+        self.shows(label);
+        self.focus(label);
+        self.press('\r');
+    }
+
+    fn insert(&mut self, text: &str) {
+        self.browser.call("Input.insertText", json!({"text": text}));
+    }
+
+    /// Checks that the page fits each width, and that no text has become an element.
+    fn check_layout(&mut self, name: &str) {
+        for (width, scheme) in [
+            (390, "light"),
+            (390, "dark"),
+            (1280, "dark"),
+            (1280, "light"),
+        ] {
+            let size =
+                json!({"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false});
+            let media = json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]});
+            self.browser
+                .call("Emulation.setDeviceMetricsOverride", size);
+            self.browser.call("Emulation.setEmulatedMedia", media);
+
+            if let Some(folder) = std::env::var_os("JACO_SCREENSHOTS") {
+                let options = json!({"captureBeyondViewport": true});
+                let picture = self.browser.call("Page.captureScreenshot", options);
+                let bytes = BASE64_STANDARD.decode(picture["data"].as_str().unwrap());
+                let path = Path::new(&folder).join(format!("{name}-{width}-{scheme}.png"));
+                std::fs::write(path, bytes.unwrap()).unwrap();
+            }
+
+            self.wait_until(&format!("document.documentElement.scrollWidth <= {width}"));
+            self.wait_until("!document.querySelector('img, iframe')");
+        }
+    }
+}
+
+/// Applies a version whose migration prints a line and exits with `code`.
+fn deploy(bed: &Bed, version: u32, code: u32) {
+    let hostile = format!("{MARKUP}{}", "W".repeat(120));
+    let route = |path| json!({"domain": "shop.test", "service": "web", "port": 80, "path": path});
+    let jaco = json!({
+        "deployment": "shop",
+        "acme": "off",
+        "routes": [route(String::new()), route(format!("/{hostile}"))],
+        "services": [{"name": "web", "rollout": {"canary": 10}}],
+    });
+
+    let image = bed.image("web:1");
+    let migration = format!("echo 'migrated to {version} {hostile}'; exit {code}");
+    let start = format!("echo 'INFO {hostile}' >&2; echo 'ERROR (a+b)'; exec sh /start");
+    let compose = json!({
+        "services": {
+            "web": {
+                "image": image,
+                "command": ["sh", "-c", start],
+                "pre_start": [{"command": ["sh", "-c", migration]}],
+                "labels": {"version": format!("{version} {hostile}")},
+            },
+            "db": {"image": bed.image("web:2"), "volumes": ["data:/data", format!("/{hostile}")]},
+        },
+        "volumes": {"data": {}},
+    });
+
+    let project = Project::new("console-updates").unwrap();
+    project.write("jaco.yaml", &jaco.to_string()).unwrap();
+    project.write("compose.yaml", &compose.to_string()).unwrap();
+    let apply = ["apply", &project.path("jaco.yaml"), "--wait"];
+    let applied = bed.host(1).jaco_text(&apply);
+    assert_eq!(applied.is_ok(), code == 0, "{applied:?}");
+}
+
+#[test]
+fn updates_are_handled_in_the_console() {
+    let bed = bed("updates", 1);
+    bed.form_cluster().unwrap();
+    deploy(&bed, 1, 0);
+    deploy(&bed, 2, 1);
+
+    let console = Console::open(bed.host(1), &[]);
+    let mut browser = Browser::start(&bed);
+    browser.visit(&format!("http://{}{}", console.address, console.path));
+    let mut tab = ConsoleTab { browser, console };
+
+    failure_leads_to_its_output(&mut tab);
+    logs_are_searched_and_downloaded(&mut tab);
+    canary_is_promoted_and_aborted(&mut tab, &bed);
+    variable_is_stored_but_not_shown(&mut tab, &bed);
+
+    for (page, text) in [("routes", MARKUP), ("audit", "rollout aborted")] {
+        tab.open(page);
+        tab.shows(text);
+        tab.check_layout(page);
+    }
+}
+
+fn failure_leads_to_its_output(tab: &mut ConsoleTab<'_>) {
+    tab.wait_until("[...document.links].some((link) => link.href === 'http://shop.test/')");
+    tab.shows("Needs attention");
+    tab.check_layout("overview");
+
+    tab.activate("shop");
+    for text in ["no backup", &format!("db:/{MARKUP}"), "~ service web"] {
+        tab.shows(text);
+    }
+    tab.wait_until("document.querySelectorAll('[aria-label=Revisions] button').length === 1");
+    tab.check_layout("deployment");
+
+    tab.activate("Changes and output of revision 2");
+    tab.wait_until("document.querySelector('[role=log]')?.innerText.includes('migrated to 2')");
+    tab.shows("compose.yaml (revision 2)");
+    tab.check_layout("revision");
+}
+
+fn logs_are_searched_and_downloaded(tab: &mut ConsoleTab<'_>) {
+    tab.open("logs/shop");
+    tab.shows(&format!("INFO {MARKUP}"));
+    tab.wait_until("document.querySelectorAll('.lines :is(.bad, .busy)').length === 1");
+    tab.check_layout("logs");
+
+    tab.focus("Search lines");
+    tab.insert("error (a+");
+    tab.wait_until("document.querySelector('.lines').childElementCount === 1");
+
+    let link = tab
+        .browser
+        .evaluate("document.querySelector('[download]').getAttribute('href')");
+    let path = format!("{}{}", tab.console.path, link.as_str().unwrap());
+    let file = tab.console.send(&Request::get(&tab.console.address, &path));
+    assert!(file.text().contains("ERROR (a+b)\n"), "{file:?}");
+    assert!(!file.text().contains("INFO"), "{file:?}");
+}
+
+fn canary_is_promoted_and_aborted(tab: &mut ConsoleTab<'_>, bed: &Bed) {
+    deploy(bed, 4, 0);
+    tab.open("deployment/shop");
+    tab.activate("Promote");
+
+    // A colleague replaces the canary while the dialog is open.
+    deploy(bed, 5, 0);
+    tab.press('\r');
+    tab.shows("is at revision 5");
+    tab.activate("Cancel");
+    tab.shows("unfinished");
+    tab.activate("Abort");
+    tab.press('\r');
+    tab.shows("aborted by");
+
+    deploy(bed, 7, 0);
+    tab.activate("Promote");
+    tab.press('\r');
+    tab.wait_until("document.querySelector('.title .state').innerText === 'active'");
+    assert_eq!(tab.console.read("rollout/shop")["revision"], 7);
+}
+
+fn variable_is_stored_but_not_shown(tab: &mut ConsoleTab<'_>, bed: &Bed) {
+    tab.activate("Add variable");
+    tab.insert("GREETING");
+    tab.press('\t');
+    tab.insert("two\nlines");
+    tab.check_layout("dialog");
+    tab.activate("Set");
+    tab.shows("GREETING");
+
+    let list = ["env", "list", "shop", "--show-secrets"];
+    let stored = bed.host(1).jaco_json(&list).unwrap();
+    assert_eq!(stored["variables"][0]["value"], "two\nlines");
+    assert!(tab.console.read("variables/shop")["variables"][0]["value"].is_null());
+
+    tab.activate("Remove");
+    tab.press('\r');
+    tab.shows("stores no variables");
+}

@@ -1,0 +1,122 @@
+// A box that streams log lines from all nodes.
+
+import { h } from "./dom.js";
+import { clock } from "./format.js";
+
+/// Maximum number of lines kept on the page.
+export const KEPT = 5000;
+/// Number of recent lines remembered to skip duplicates after a reconnect.
+const OVERLAP = 2000;
+/// Terminal escape sequences, such as colors.
+// oxlint-disable-next-line no-control-regex
+const ESCAPES = /\u001b(\[[0-9;?]*[ -/]*[@-~]|\][^\u0007]*\u0007|.)/g;
+
+/// Levels near the start of a line. Many programs write everything to standard error.
+const ERROR = /^.{0,80}?(\b(ERROR|FATAL|CRITICAL|PANIC)\b|(\[|level"?[=:] ?"?)(error|fatal))/;
+const WARNING = /^.{0,80}?(\bWARN(ING)?\b|(\[|level"?[=:] ?"?)warn)/;
+
+/// Returns the address of a log. The keys of `query` are named after the flags of `jaco logs`.
+export function address(query) {
+  return `api/logs?${new URLSearchParams(Object.entries(query).filter(([, value]) => value))}`;
+}
+
+/// Renders the box. It loads its lines again when `query` or `version` changes.
+export function logBox(label, query, version = "") {
+  return h("div", {
+    key: address(query) + version, class: "lines", role: "log", tabindex: 0, "aria-live": "off",
+    "aria-label": label, own: (node) => stream(node, query),
+  });
+}
+
+/// Streams lines into `node` while it is on the page. A followed log resumes after an interruption.
+async function stream(node, query) {
+  const stop = new AbortController();
+  const watch = setInterval(() => node.isConnected || stop.abort(), 500);
+  let latest = [];
+  let next = query;
+
+  while (!stop.signal.aborted) {
+    const seen = new Set(latest.map((line) => JSON.stringify(line)));
+    try {
+      const response = await fetch(address(next), { signal: stop.signal });
+      node.toggleAttribute("data-loaded", Boolean(query.follow));
+      for await (const lines of documents(response.body)) {
+        const fresh = lines.filter((line) => line.stream && !seen.has(JSON.stringify(line)));
+        append(node, fresh.map(element));
+        latest = [...latest, ...fresh].slice(-OVERLAP);
+
+        for (const { message, missing, replica, host } of lines.filter((line) => !line.stream)) {
+          showError(node, message ?? `No log for ${replica} on ${host}: ${missing}`);
+        }
+      }
+    } catch {
+      // The page reports a console that has exited.
+      if (!query.follow) {
+        showError(node, "The connection was lost, so lines may be missing.");
+      }
+    }
+
+    node.toggleAttribute("data-loaded", true);
+    if (!query.follow) {
+      break;
+    }
+    if (latest.length > 0) {
+      // Resume a little earlier, because some replicas may lag behind others.
+      const since = new Date(Date.parse(latest.at(-1).at) - 5000).toISOString();
+      next = { ...query, since, tail: undefined };
+    }
+    await new Promise((done) => setTimeout(done, 1000));
+  }
+  clearInterval(watch);
+}
+
+/// Parses a stream of newline-delimited JSON and yields the documents in batches.
+async function* documents(body) {
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  for (;;) {
+    const { done, value } = await reader.read();
+    const lines = (rest + (value ?? "")).split("\n");
+    rest = done ? "" : lines.pop();
+    yield lines.filter(Boolean).map((line) => JSON.parse(line));
+    if (done) {
+      return;
+    }
+  }
+}
+
+function showError(node, message) {
+  const line = document.createElement("div");
+  line.className = "refusal";
+  line.textContent = message;
+  if (node.lastChild?.textContent !== message) {
+    append(node, [line]);
+  }
+}
+
+function element({ replica, host, at, text, failed_revision: failed }) {
+  const from = document.createElement("span");
+  const of = failed ? `${replica}, failed in revision ${failed}` : replica;
+  from.textContent = `${clock(at)} ${of} `;
+  from.title = `${at} on ${host}`;
+  from.className = `line-${Number(replica.match(/\d+$/) ?? 0) % 6}`;
+
+  const plain = text.replace(ESCAPES, "");
+  const line = document.createElement("div");
+  line.append(from, plain);
+  line.className = ERROR.test(plain) ? "bad" : WARNING.test(plain) ? "busy" : "";
+  return line;
+}
+
+/// Appends lines and keeps the view at the bottom if it was already there.
+function append(node, lines) {
+  const isAtEnd = node.scrollHeight - node.scrollTop - node.clientHeight < 40;
+  node.append(...lines);
+  for (let count = node.childElementCount; count > KEPT; count -= 1) {
+    node.toggleAttribute("data-cut", true);
+    node.firstChild.remove();
+  }
+  if (isAtEnd) {
+    node.scrollTop = node.scrollHeight;
+  }
+}

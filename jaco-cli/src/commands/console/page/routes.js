@@ -1,0 +1,35 @@
+// The table of routes, and links to their sites.
+
+import { h } from "./dom.js";
+import { duration, errors, rate } from "./format.js";
+import { table } from "./table.js";
+
+const name = (row) => `${row.domain}${row.path}`;
+
+/// Renders a route of `status` as a link. A wildcard names no site.
+export function site(route) {
+  if (route.domain.includes("*")) {
+    return name(route);
+  }
+
+  const href = `${route.tls ? "https" : "http"}://${name(route)}`;
+  return h("a", { href, target: "_blank", rel: "noreferrer" }, name(route));
+}
+
+/// Renders the routes of `top`, with their settings from `status`.
+export function routes(rows, status) {
+  const named = new Map((status?.routes ?? []).map((row) => [name(row), row]));
+  const settings = (row) => named.get(name(row));
+  const target = (row) => (row.service
+    ? `${row.deployment}/${row.service}` : `redirect ${settings(row)?.redirect ?? ""}`);
+
+  return table("Routes", [
+    ["Route", (row) => (settings(row) ? site(settings(row)) : name(row)), "name"],
+    ["Service", (row) => h("a", { href: `#/deployment/${row.deployment}` }, target(row))],
+    ["Rules", (row) => (settings(row)?.rules ?? []).join("; ")],
+    ["Requests", (row) => rate(row.requests_per_minute), "number"],
+    ["Errors", (row) => errors(row.errors_per_minute, row.requests_per_minute), "number"],
+    ["Median", (row) => duration(row.median_micros), "number"],
+    ["95%", (row) => duration(row.p95_micros), "number"],
+  ], rows, name, "No routes.");
+}

@@ -1,0 +1,254 @@
+//! The tools that lead from the project's files to a revision.
+//!
+//! `apply` never reads a file. It commits the bundle that `plan` has resolved, and only on top of
+//! the revision that the plan was compared with.
+
+use std::cell::RefCell;
+use std::path::Path;
+use std::time::Duration;
+
+use jaco_client::system::SystemIds;
+use jaco_client::{Client, RolloutError, messages, project};
+use jaco_core::error::Error;
+use jaco_core::manifest::bundle::take_bytes;
+use jaco_core::manifest::host_access::{Allowed, Class, demands};
+use jaco_core::manifest::output::ValidateOutput;
+use jaco_core::manifest::{self, Builds, Bundle, KeyClass};
+use jaco_core::ports::Ids;
+use jaco_core::view::changes::AppliedRevision;
+use jaco_core::view::status::{DeploymentRow, Status};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::tools::{ToolArguments, ToolResult};
+use super::{McpServer, invalid};
+use crate::args::{ComposeFiles, InputArgs};
+use crate::commands::build::{self, ImageReuse};
+use crate::commands::inputs::{BundlePurpose, LoadedProject};
+use crate::connection::{client, with_retries};
+use crate::printer::sorted;
+use crate::{Failure, git};
+
+/// A client that can edit the files could otherwise read any other file, or the token in this
+/// process's environment, from an error message.
+const IS_STRICT: bool = true;
+
+/// The time for which a change waits for its rollout.
+const ROLLOUT_WAIT: Duration = Duration::from_secs(40);
+
+/// The permission of `--allow-apply`.
+pub(super) struct WriteAccess {
+    /// The deployment that the project named when the server started.
+    deployment: String,
+    latest_plan: RefCell<Option<PlannedBundle>>,
+}
+
+struct PlannedBundle {
+    id: String,
+    bundle: Bundle,
+}
+
+impl WriteAccess {
+    pub(super) fn new(deployment: String) -> Self {
+        Self {
+            deployment,
+            latest_plan: RefCell::default(),
+        }
+    }
+
+    fn of(server: &McpServer) -> Result<&Self, Failure> {
+        let writes = server.writes.as_ref();
+
+        writes.ok_or_else(|| invalid("this tool needs `jaco mcp --allow-apply`"))
+    }
+
+    /// Keeps a bundle for `apply` if it may be applied, and returns its ID.
+    fn keep(&self, mut bundle: Bundle, revision: Option<u64>) -> Result<String, Failure> {
+        let spec = manifest::parse(&bundle).map_err(Failure::Manifests)?;
+        if spec.name.as_str() != self.deployment {
+            return Err(invalid(format!(
+                "this server changes only {}, but the files now name {}",
+                self.deployment, spec.name
+            )));
+        }
+
+        for (name, service) in &spec.services {
+            let demands = demands(&spec, service, &Allowed::default());
+            if let Some(demand) = demands.iter().find(|demand| demand.class > Class::Baseline) {
+                return Err(invalid(format!(
+                    "{name} has access to its host ({}), so only `jaco apply` can deploy it",
+                    demand.key
+                )));
+            }
+        }
+
+        let too_old = || invalid("the cluster is too old; run `jaco cluster upgrade` first");
+        bundle.expect_revision(revision.ok_or_else(too_old)?);
+
+        let id = format!("{:.12}", SystemIds.secret());
+        self.latest_plan.replace(Some(PlannedBundle {
+            id: id.clone(),
+            bundle,
+        }));
+        Ok(id)
+    }
+}
+
+/// Check the project's jaco.yaml and compose files, without a cluster. Returns every mistake with
+/// its position, and the keys that JACO ignores.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ValidateTool {}
+
+impl ToolArguments for ValidateTool {
+    async fn call(self, server: &McpServer) -> ToolResult {
+        let environment = server.context.environment.as_deref();
+        let mut manifests = project::read_or_default(None, &[], environment)?;
+        manifests.inputs_mut().is_offline = true;
+        manifests.inputs_mut().commit = git::commit_id(&manifests.directory()).await?;
+
+        let mut output = ValidateOutput::from(manifests.resolve(&[], IS_STRICT, Builds::Assumed));
+        output.keys.retain(|key| key.class != KeyClass::Honoured);
+        sorted(&output)
+    }
+}
+
+/// Show what applying the project's files would change, and where replicas would run. Changes
+/// nothing, and builds no image.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PlanTool {}
+
+impl ToolArguments for PlanTool {
+    async fn call(self, server: &McpServer) -> ToolResult {
+        if let Some(writes) = &server.writes {
+            writes.latest_plan.take();
+        }
+        let (bundle, notices) = resolve(server).await?;
+
+        let mut without_blobs = bundle.clone();
+        take_bytes(&mut without_blobs.contents);
+        let request = messages::PlanRequest {
+            bundle: serde_json::to_vec(&without_blobs).map_err(Error::internal)?,
+            ..messages::PlanRequest::default()
+        };
+        let client = client(&server.context.global)?;
+        let mut plan = with_retries(|| client.plan(request.clone())).await?;
+        plan.forecast.notices.extend(notices);
+
+        let mut document = sorted(&plan)?;
+        if let Some(writes) = &server.writes {
+            match writes.keep(bundle, plan.current_revision) {
+                Ok(id) => document["plan"] = id.into(),
+                Err(reason) => document["cannot_apply"] = reason.document()["message"].take(),
+            }
+        }
+        Ok(document)
+    }
+}
+
+/// Returns the project's bundle, and the notices about it.
+async fn resolve(server: &McpServer) -> Result<(Bundle, Vec<String>), Failure> {
+    let (purpose, reuse) = match server.writes {
+        Some(_) => (BundlePurpose::Apply, ImageReuse::Apply { pull: false }),
+        None => (
+            BundlePurpose::PlanWithoutSecrets,
+            ImageReuse::Plan { pull: false },
+        ),
+    };
+
+    let context = &server.context;
+    let jaco = Path::new(project::JACO);
+    let files = ComposeFiles::default();
+    let project =
+        LoadedProject::load(context, jaco, &files, &InputArgs::default(), purpose).await?;
+    let images = build::current_images(context, &project.manifests, &[], reuse).await?;
+
+    let (bundle, mut notices) = project.resolve(IS_STRICT, &images)?;
+    notices.extend(images.keys().map(|service| {
+        format!("{service} is not built here, so changes of its code need `jaco deploy`")
+    }));
+    Ok((bundle, notices))
+}
+
+/// Deploy the files as they were at the latest `plan`, and wait up to 40 s for the rollout. Fails
+/// if the deployment has changed since. Show the plan to the user first.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ApplyTool {
+    /// The field `plan` of that tool's result. It works once.
+    plan: String,
+}
+
+impl ToolArguments for ApplyTool {
+    const IS_READ_ONLY: bool = false;
+
+    async fn call(self, server: &McpServer) -> ToolResult {
+        let planned = WriteAccess::of(server)?
+            .latest_plan
+            .borrow_mut()
+            .take_if(|planned| planned.id == self.plan)
+            .ok_or_else(|| invalid("this is not the latest plan, or it was used; call `plan`"))?;
+
+        let client = client(&server.context.global)?;
+        let applied = client.deploy(planned.bundle).await?;
+        await_rollout(&client, applied).await
+    }
+}
+
+/// Return the project's deployment to an earlier revision, and wait up to 40 s for the rollout.
+/// Data in volumes is not changed.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RollbackTool {
+    /// The name of the project's deployment.
+    deployment: String,
+    /// A revision from `history`.
+    to: u64,
+}
+
+impl ToolArguments for RollbackTool {
+    const IS_READ_ONLY: bool = false;
+
+    async fn call(self, server: &McpServer) -> ToolResult {
+        let own = &WriteAccess::of(server)?.deployment;
+        if self.deployment != *own {
+            return Err(invalid(format!("this server changes only {own}")));
+        }
+
+        let request = messages::RollbackRequest {
+            deployment: self.deployment,
+            to: Some(self.to),
+        };
+        let client = client(&server.context.global)?;
+        let applied = with_retries(|| client.rollback(request.clone())).await?;
+        await_rollout(&client, applied).await
+    }
+}
+
+async fn await_rollout(client: &Client, mut applied: AppliedRevision) -> ToolResult {
+    let mut latest = Status::default();
+    let follow = client.follow_rollout(&applied, |status| latest.clone_from(status));
+    let outcome = tokio::time::timeout(ROLLOUT_WAIT, follow).await;
+
+    let has_converged = match outcome {
+        Ok(Ok(_)) => true,
+        Err(_) | Ok(Err(RolloutError::Call(_))) => false,
+        Ok(Err(reason)) => {
+            return Err(Failure::NotConverged(format!(
+                "revision {} was applied, but did not converge: {reason}",
+                applied.revision
+            )));
+        }
+    };
+
+    applied.converged = Some(has_converged);
+    let mut document = sorted(&applied)?;
+    if !has_converged {
+        let reasons = latest.deployments.iter().flat_map(DeploymentRow::reasons);
+        document["waiting_for"] = reasons.collect();
+        document["hint"] = json!("the rollout is still in progress; see `status`");
+    }
+    Ok(document)
+}
