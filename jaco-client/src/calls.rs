@@ -149,6 +149,9 @@ calls! {
         /// Returns the images of a deployment that has rolled out.
         running_images = DeployClient::running_images(NameRequest)
             -> view::promotion::RunningImages;
+        /// Compares the images of one or all deployments with their registries.
+        outdated_images = DeployClient::outdated_images(NameRequest)
+            -> view::image_updates::TagList;
         /// Lists the variables of a deployment.
         variables = FileClient::variables(VariablesRequest) -> view::variables::VariableList;
         /// Lists the secrets or configs of the cluster.

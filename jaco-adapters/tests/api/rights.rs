@@ -142,6 +142,7 @@ fn request(rpc: &Rpc) -> Vec<u8> {
         }
         .encode_to_vec(),
         "Deploy/RunningImages"
+        | "Deploy/OutdatedImages"
         | "File/Variables"
         | "File/ChangeVariables"
         | "Deploy/Delete"

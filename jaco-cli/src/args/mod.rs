@@ -110,7 +110,7 @@ pub(crate) enum CliCommand {
     /// Create, list and remove networks shared between deployments
     #[command(subcommand)]
     Network(NetworkCommand),
-    /// List, push and remove images on the nodes
+    /// List, push and remove images on the nodes, and find outdated ones
     #[command(subcommand)]
     Image(ImageCommand),
     /// Manage registry logins for pulling private images
@@ -270,6 +270,11 @@ pub(crate) enum ImageCommand {
     },
     /// List the images on every node
     List,
+    /// Ask the registries which tags now point to another image than the one that runs
+    Outdated {
+        /// Deployment name (default: all)
+        deployment: Option<String>,
+    },
     /// Remove unused images now (only images that JACO pulled or pushed)
     Prune,
 }

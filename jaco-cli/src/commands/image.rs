@@ -1,13 +1,14 @@
-//! `jaco image`: lists, pushes and prunes images on the nodes.
+//! `jaco image`: lists, pushes and prunes images on the nodes, and finds outdated ones.
 
 use jaco_client::messages;
 use jaco_core::images::short;
 use jaco_core::view::image::{ImageList, ImagePush, ImageRow, PushOutcome};
+use jaco_core::view::image_updates::TagList;
 
 use super::push;
 use crate::args::ImageCommand;
 use crate::connection::{client, with_retries};
-use crate::printer::{row, table};
+use crate::printer::{row, table, upper};
 use crate::{Context, Failure};
 
 pub(crate) async fn run(context: &Context, command: ImageCommand) -> Result<(), Failure> {
@@ -17,6 +18,15 @@ pub(crate) async fn run(context: &Context, command: ImageCommand) -> Result<(), 
     }
 
     let client = client(&context.global)?;
+    if let ImageCommand::Outdated { deployment } = command {
+        let request = messages::NameRequest {
+            name: deployment.unwrap_or_default(),
+            consistent: context.global.consistent,
+        };
+        let list = with_retries(|| client.outdated_images(request.clone())).await?;
+        return context.printer.document(&list, render_tags);
+    }
+
     let list: ImageList = match command {
         ImageCommand::List => with_retries(|| client.images(messages::Empty {})).await?,
         _ => with_retries(|| client.prune_images(messages::Empty {})).await?,
@@ -30,6 +40,22 @@ pub(crate) async fn run(context: &Context, command: ImageCommand) -> Result<(), 
         _ if list.images.is_empty() => "Nothing to remove\n".to_owned(),
         _ => format!("Removed:\n{}", render(&list.images)),
     })
+}
+
+fn render_tags(list: &TagList) -> String {
+    let rows = list.images.iter().map(|row| {
+        row![
+            row.deployment,
+            row.image,
+            short(row.running.as_deref().unwrap_or_default()),
+            short(row.latest.as_deref().unwrap_or_default()),
+            upper(&row.state),
+            row.reason.as_deref().unwrap_or_default()
+        ]
+    });
+
+    let header = ["DEPLOYMENT", "IMAGE", "RUNNING", "LATEST", "STATE", "WHY"];
+    table(&header, rows)
 }
 
 fn render_push(pushed: &ImagePush) -> String {

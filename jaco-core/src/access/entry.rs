@@ -6,6 +6,7 @@
 use super::{Author, Rights, Role, denied};
 use crate::cluster::backup::schedule::BackupStep;
 use crate::cluster::command::{Command, Proposal};
+use crate::cluster::image_updates::TagCommand;
 use crate::cluster::state::ClusterState;
 use crate::cluster::variables;
 use crate::cluster::volume_copies::CopyStep;
@@ -66,6 +67,9 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         | Command::Schedule { .. }
         | Command::Incidents { .. }
         | Command::KeyStep(_) => EntryRequirement::Leader,
+        Command::Restart { service, .. } if TagCommand::decode(service.as_ref()).is_some() => {
+            EntryRequirement::Leader
+        }
         Command::Certificate { .. }
         | Command::CertificateDemand { .. }
         | Command::OneOffEnd { .. }

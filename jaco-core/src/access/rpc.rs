@@ -105,6 +105,7 @@ pub const RPCS: &[Rpc] = &[
         true,
         "apply --images-from staging; on that deployment",
     ),
+    rpc("Deploy/OutdatedImages", DEPLOY, true, "image outdated"),
     rpc("Deploy/Missing", DEPLOY, true, "apply"),
     rpc("Deploy/Send", DEPLOY, false, "apply"),
     rpc(

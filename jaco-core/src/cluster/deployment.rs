@@ -31,6 +31,9 @@ pub(super) const ROLLBACK: &str = "rollback to ";
 /// The cause of a revision that was made from files.
 pub(crate) const APPLY: &str = "apply";
 
+/// The cause of a revision that follows a moved tag.
+pub(crate) const IMAGE_UPDATE: &str = "image update";
+
 /// Number of revisions kept for `jaco history` and `jaco rollback`.
 pub const KEPT_REVISIONS: usize = 10;
 
@@ -258,6 +261,11 @@ impl Deployment {
 }
 
 impl Revision {
+    /// Returns true if the revision may bring a new version, unlike a scale, restart or rollback.
+    pub(crate) fn is_update(&self) -> bool {
+        self.cause == APPLY || self.cause == IMAGE_UPDATE
+    }
+
     /// Returns the trace of the apply if it is recent enough to attribute new containers to it.
     pub(crate) fn recent_trace(&self, now: Timestamp) -> Option<&TraceParent> {
         const TRACED_FOR: std::time::Duration = std::time::Duration::from_secs(3600);

@@ -18,6 +18,7 @@ pub mod failed_run;
 pub mod failure_detection;
 pub mod files;
 pub mod format;
+pub(crate) mod image_updates;
 pub mod incidents;
 pub mod kept_data;
 pub mod keys;

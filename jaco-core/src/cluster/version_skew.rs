@@ -75,7 +75,7 @@ fn format_2_feature(command: &Command) -> Option<&'static str> {
     }
 }
 
-/// Returns the first key that adds a stage to the updates of a service.
+/// Returns the first key that adds a stage to the updates of a service, or starts them.
 fn stage_key(service: &ServiceSpec) -> Option<&'static str> {
     let extras = service.extras();
     let keys = [
@@ -83,6 +83,7 @@ fn stage_key(service: &ServiceSpec) -> Option<&'static str> {
         ("`verify`", !extras.verify.is_empty()),
         ("`rollout.canary`", extras.rollout.canary.is_some()),
         ("`backup.on_update`", extras.backup_on_update),
+        ("`update`", extras.image_update.is_some()),
     ];
 
     keys.into_iter()

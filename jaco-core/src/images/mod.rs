@@ -12,6 +12,8 @@ pub mod pruning;
 pub mod push;
 pub(crate) mod reference;
 pub mod registries;
+#[doc(hidden)]
+pub mod updates;
 
 use serde::{Deserialize, Serialize};
 

@@ -10,6 +10,7 @@ use super::compose::{
 };
 use super::extras::ServiceExtras;
 use super::findings::Findings;
+use super::image_update_key;
 use super::jaco::{self, Jaco, Located, Override, PlacementValue, RouteEntry};
 use super::position::At;
 use super::route_rules::{Redirect, RouteRules};
@@ -71,6 +72,11 @@ pub(crate) fn assemble(
     let volumes = std::mem::take(&mut jaco.volumes);
     let sharing = volume_sharing(&jaco);
     let update_keys = validate::updates::keys(&jaco, &compose);
+    let watched: Vec<_> = jaco
+        .overrides
+        .iter()
+        .filter_map(|entry| Some((entry.service.value.clone(), entry.update.clone()?)))
+        .collect();
     let mut spec = deployment(jaco, compose, contents, |size| {
         findings.charge_budget(size, start)
     })?;
@@ -78,6 +84,7 @@ pub(crate) fn assemble(
     volumes.store_timeouts(&mut spec);
     volumes.store_on_update(&mut spec);
     validate::updates::check(&update_keys, &spec, findings);
+    image_update_key::check(&watched, &spec, findings);
     if !has_unknown_mounts {
         validate::volumes::check(&volumes, &spec, findings);
         validate::volumes::check_sharing(&sharing, &spec, findings);
@@ -455,6 +462,7 @@ fn extras(service: &ComposeService, entry: Option<&Override>) -> ServiceExtras {
     ServiceExtras {
         backup_timeouts: BTreeMap::new(),
         backup_on_update: false,
+        image_update: entry.and_then(|entry| Some(entry.update.clone()?.value)),
         pre_start: service.pre_start.clone(),
         verify: entry
             .and_then(|entry| Some(entry.verify.clone()?.value))

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::schedule::Schedule;
 use super::spec::{ContainerSpec, Hook, ServiceSpec};
 use crate::id::ServiceName;
 use crate::images::reference::Digest;
@@ -47,6 +48,21 @@ pub struct ServiceExtras {
     /// True if the volumes of this service are backed up before an update that may change them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub backup_on_update: bool,
+    /// The reaction to a new image under the service's tag.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image_update: Option<ImageUpdatePolicy>,
+}
+
+/// The `update` key of a service. It covers all services with the same image.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ImageUpdatePolicy {
+    /// True for `roll`, false for `notify`.
+    pub rolls: bool,
+    /// The time for which the tag must have pointed to the new image.
+    pub after: Duration,
+    /// The times at which the tag is checked, and an update may begin.
+    pub schedule: Option<Schedule>,
 }
 
 /// An entry of `pre_start`.

@@ -41,9 +41,18 @@ impl DeploymentSpec {
 
     /// Returns a service that has this image. A step with the same image uses its digest.
     pub(crate) fn service_with_image(&self, image: &str) -> Option<&ServiceSpec> {
+        let (_, first) = self.services_with_image(image).next()?;
+
+        Some(first)
+    }
+
+    pub(crate) fn services_with_image(
+        &self,
+        image: &str,
+    ) -> impl Iterator<Item = (&ServiceName, &ServiceSpec)> {
         self.services
-            .values()
-            .find(|service| service.container.image == image)
+            .iter()
+            .filter(move |(_, service)| service.container.image == image)
     }
 
     /// Returns true if the old container of a service stops before its `pre_start` runs, so that

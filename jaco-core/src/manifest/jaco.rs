@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use super::blob_source::{BindKind, ContentSource};
 use super::bounds::{MAX_REPLICAS, MAX_ROUTES, MAX_SERVICES, is_name};
-use super::extras::RolloutSettings;
+use super::extras::{ImageUpdatePolicy, RolloutSettings};
+use super::image_update_key;
 use super::paths::without_slash;
 use super::read::schedule::schedule;
 use super::read::{
@@ -71,6 +72,7 @@ pub(crate) struct Override {
     pub(crate) shares_volumes: Option<Located<bool>>,
     pub(crate) verify: Option<Located<Vec<String>>>,
     pub(crate) rollout: Option<Located<RolloutSettings>>,
+    pub(crate) update: Option<Located<ImageUpdatePolicy>>,
 }
 
 /// The values of `placement`.
@@ -365,6 +367,7 @@ fn service(view: View<'_>) -> Option<Override> {
         group: fields.take("group", group_name),
         verify: fields.take("verify", located(command)),
         rollout: fields.take("rollout", located(rollout)),
+        update: fields.take("update", located(image_update_key::decode)),
         shares_volumes: fields.take("volumes", located(choice(VOLUME_SHARING))),
         service: service?,
     };

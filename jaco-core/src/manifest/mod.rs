@@ -21,6 +21,7 @@ pub mod extras;
 mod findings;
 mod hooks;
 pub mod host_access;
+mod image_update_key;
 pub mod inputs;
 pub mod interpolate;
 mod jaco;

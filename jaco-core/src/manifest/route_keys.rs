@@ -110,7 +110,7 @@ pub(super) fn timeout(view: View<'_>) -> Option<Duration> {
 
 /// Decodes a value, or a mapping that has the value under `key` and the options that `options`
 /// takes.
-fn short_or_long<T, O: Default>(
+pub(super) fn short_or_long<T, O: Default>(
     view: View<'_>,
     key: &'static str,
     value: impl FnOnce(View<'_>) -> Option<T>,

@@ -8,6 +8,7 @@ use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
 use crate::time::{Timestamp, format_duration};
 use crate::view::failing_routes::route_of;
+use crate::view::image_updates::{OUTDATED_PREFIX, UNCHECKED_PREFIX};
 
 /// Maximum number of characters of the first incident in an email's subject.
 const MAX_SUBJECT: usize = 100;
@@ -43,6 +44,8 @@ struct Row<'a> {
 #[serde(rename_all = "snake_case")]
 enum ReportedKind {
     RouteFailing,
+    ImageOutdated,
+    ImageUnchecked,
     #[serde(untagged)]
     Stored(ProblemKind),
 }
@@ -64,21 +67,37 @@ pub(super) fn incident_report(
         .iter()
         .map(|(_, incident, _)| line(incident))
         .collect();
-    let rows = changes.iter().map(|(number, incident, told)| Row {
-        id: *number,
-        state: *told,
-        kind: match route_of(&incident.topic) {
-            Some(_) => ReportedKind::RouteFailing,
-            None => ReportedKind::Stored(incident.topic.kind),
-        },
-        node: incident.topic.node.as_ref(),
-        subject: route_of(&incident.topic).unwrap_or(&incident.topic.subject),
-        problem: &incident.problem,
-        advice: &incident.advice,
-        began_at: incident.began_at,
-        over_at: incident.over_at,
+    let rows = changes.iter().map(|(number, incident, told)| {
+        let (kind, subject) = kind_and_subject(incident);
+
+        Row {
+            id: *number,
+            state: *told,
+            kind,
+            node: incident.topic.node.as_ref(),
+            subject,
+            problem: &incident.problem,
+            advice: &incident.advice,
+            began_at: incident.began_at,
+            over_at: incident.over_at,
+        }
     });
     body(state, kind, &lines.join("\n"), rows.collect(), now)
+}
+
+/// Decodes the newer kinds, which are stored as a prefix of the subject.
+fn kind_and_subject(incident: &Incident) -> (ReportedKind, &str) {
+    let topic = &incident.topic;
+
+    if let Some(route) = route_of(topic) {
+        (ReportedKind::RouteFailing, route)
+    } else if let Some(image) = topic.subject.strip_prefix(OUTDATED_PREFIX) {
+        (ReportedKind::ImageOutdated, image)
+    } else if let Some(image) = topic.subject.strip_prefix(UNCHECKED_PREFIX) {
+        (ReportedKind::ImageUnchecked, image)
+    } else {
+        (ReportedKind::Stored(topic.kind), &topic.subject)
+    }
 }
 
 fn body(

@@ -218,6 +218,17 @@ pub trait DeploymentCalls: Send + Sync + 'static {
         parts: Box<dyn Parts>,
     ) -> Result<ImagePush, Error>;
 
+    /// Returns the digest that each tag has in its registry, or the registry's error.
+    #[doc(hidden)]
+    async fn registry_digests(
+        &self,
+        _images: BTreeSet<String>,
+    ) -> Result<BTreeMap<String, Result<String, String>>, Error> {
+        Err(Error::internal(
+            "this control plane cannot query registries",
+        ))
+    }
+
     /// Returns the layers of an image that each node lacks.
     #[doc(hidden)]
     async fn plan_push(&self, _caller: &Caller, _offer: &ImageOffer) -> Result<PushPlan, Error> {

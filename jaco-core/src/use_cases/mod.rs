@@ -23,6 +23,7 @@ use crate::scheduler::forecast::{self, Forecast, Scenario};
 use crate::view;
 use crate::view::changes::AppliedRevision;
 use crate::view::deployment::DeploymentDetail;
+use crate::view::image_updates::TagList;
 use crate::view::plan::DetailedForecast;
 use crate::view::receipt::MaintenanceSet;
 use crate::view::receipt::RunStarted;
@@ -105,6 +106,32 @@ pub trait UseCases: StateCalls + DeploymentCalls {
             .await?;
         forecast.notices.extend(notices);
         Ok(DetailedForecast { forecast, ..plan })
+    }
+
+    /// Compares the images of one deployment, or of all `visible` ones, with their registries.
+    async fn outdated_images(
+        &self,
+        visible: &ClusterState,
+        only: Option<&DeploymentName>,
+    ) -> Result<TagList, Error> {
+        let deployments = match only {
+            Some(name) => vec![visible.deployment(name)?],
+            None => visible.deployments.values().collect(),
+        };
+        let images = deployments
+            .iter()
+            .flat_map(|deployment| deployment.spec().used_tags())
+            .filter(|tag| tag.running.is_some())
+            .map(|tag| tag.image.to_owned())
+            .collect();
+        let results = self.registry_digests(images).await?;
+
+        let rows = deployments
+            .iter()
+            .flat_map(|deployment| view::image_updates::rows(visible, deployment, &results));
+        Ok(TagList {
+            images: rows.collect(),
+        })
     }
 
     /// Sets the replica count of a service in a new revision.

@@ -158,9 +158,12 @@ pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Proble
     problems.extend(certificates(state));
     problems.extend(receivers(state));
     for deployment in state.deployments.values().filter(|it| !it.deleting) {
-        let copies = super::volume_copies::problems(state, deployment).into_iter();
-        problems
-            .extend(copies.map(|(topic, problem, advice)| Problem::new(topic, problem, advice)));
+        problems.extend(
+            super::volume_copies::problems(state, deployment)
+                .into_iter()
+                .chain(super::image_updates::problems(state, deployment))
+                .map(|(topic, problem, advice)| Problem::new(topic, problem, advice)),
+        );
         problems.extend(rollout(deployment));
         problems.extend(exhausted_replicas(state, deployment));
         problems.extend(lost_data(state, deployment));

@@ -19,6 +19,7 @@ pub mod file;
 pub mod image;
 #[doc(hidden)]
 pub mod image_transfer;
+pub mod image_updates;
 pub mod keys;
 pub mod log_sources;
 pub mod logs;

@@ -5,7 +5,7 @@ use super::restores::RestoreOptions;
 use super::snapshots::Retention;
 use super::store::StoreSettings;
 use super::transfers::{plan_restore, refused};
-use crate::cluster::deployment::{APPLY, Deployment};
+use crate::cluster::deployment::Deployment;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{DataStage, UpdateRecord};
 use crate::cluster::update_action::RollbackRisks;
@@ -25,7 +25,7 @@ pub(crate) fn target(deployment: &Deployment, wanted: Option<u64>) -> Result<Dat
         None => deployment
             .revisions
             .get(&data.revision)
-            .is_some_and(|revision| revision.cause == APPLY),
+            .is_some_and(|revision| revision.is_update()),
     };
     let saved = Vec::from_iter(deployment.undo_points().map(|data| data.base.to_string()));
     let mut chosen = deployment.undo_points().filter(is_chosen);

@@ -148,6 +148,17 @@ fn kept_local_data(
     all
 }
 
+/// Returns a path at which a service keeps data that no snapshot can include.
+pub(crate) fn uncopied_path(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    name: &ServiceName,
+) -> Option<String> {
+    let service = spec.services.get_key_value(name)?;
+
+    Some(kept_local_data(state, spec, service).pop_first()?.path)
+}
+
 fn is_volatile(path: &str) -> bool {
     let folder = normal(path) + "/";
     folder.ends_with(".sock/")

@@ -3,3 +3,4 @@
 mod digests_props;
 mod layers;
 mod pruning_props;
+mod updates;

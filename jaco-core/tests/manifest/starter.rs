@@ -185,3 +185,34 @@ fn unclear_domain_is_commented_out_or_named_explicitly() {
         assert_eq!(routes_for(&compose, "a.test=web:81"), ["a.test web:81"]);
     }
 }
+
+#[test]
+fn watchtower_becomes_update() {
+    let enabled = "labels: [com.centurylinklabs.watchtower.enable=true]";
+    let disabled = "labels: {com.centurylinklabs.watchtower.enable: false}";
+    let monitored = "labels: [com.centurylinklabs.watchtower.monitor-only=true]";
+
+    for (tower, web, expected) in [
+        ("command: --interval 30 --cleanup", "", Some("roll")),
+        ("", disabled, None),
+        ("", monitored, Some("notify")),
+        ("", "volumes: [/data]", Some("notify")),
+        ("", "pull_policy: never", None),
+        ("command: other-container", "", Some("notify")),
+        ("environment: [WATCHTOWER_LABEL_ENABLE=1]", "", None),
+        ("command: --label-enable", enabled, Some("roll")),
+    ] {
+        let compose = format!(
+            "services:\n  web: {{image: a, {web}}}\n  tower: {{image: b/watchtower, {tower}}}\n"
+        );
+        let text = begin(&compose, None).text;
+
+        let mode = text.split("update: ").nth(1);
+        assert_eq!(
+            mode.and_then(|rest| rest.split(' ').next()),
+            expected,
+            "{compose}"
+        );
+        assert!(text.contains("name: tower\n    replicas: 0"), "{text}");
+    }
+}

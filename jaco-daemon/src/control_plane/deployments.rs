@@ -1,6 +1,6 @@
 //! API calls that change the state, such as applying manifests.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -163,6 +163,13 @@ impl DeploymentCalls for LocalControlPlane {
         parts: Box<dyn Parts>,
     ) -> Result<ImagePush, Error> {
         self.push(image, parts).await
+    }
+
+    async fn registry_digests(
+        &self,
+        images: BTreeSet<String>,
+    ) -> Result<BTreeMap<String, Result<String, String>>, Error> {
+        Ok(self.require_member()?.images.registry_digests(images).await)
     }
 
     async fn plan_push(&self, caller: &Caller, offer: &ImageOffer) -> Result<PushPlan, Error> {

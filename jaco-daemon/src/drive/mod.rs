@@ -2,8 +2,8 @@
 //!
 //! Each pass of a driver takes a snapshot of the state, calls `jaco_core` for a decision, acts
 //! through ports and reports the result. This module wires each driver to its ports. Every member
-//! runs all of them, but `scheduler`, `responses`, `membership`, `certs` and `notify` act only on
-//! the leader. A member that starts with a full disk runs only `dns`, `mesh` and `ingress`.
+//! runs all of them, but those of `start_leader_loops` act only on the leader. A member that starts
+//! with a full disk runs only `dns`, `mesh` and `ingress`.
 //!
 //! A driver implements `Reconciler`. Its `LoopSpec` sets what wakes it and how long a pass may run
 //! without progress. The supervisor retries a failed pass with back-off, and requests a restart of
@@ -45,6 +45,7 @@ mod clock;
 mod dns;
 mod firewall;
 mod heartbeat;
+mod image_updates;
 mod ingress;
 mod keys;
 mod leases;
@@ -184,6 +185,12 @@ fn start_leader_loops(
         watch: None,
     };
     supervisor.spawn_loop(member, notify);
+
+    let image_update = image_updates::ImageUpdateLoop {
+        member: member.clone(),
+        images: Arc::clone(&node.images),
+    };
+    supervisor.spawn_loop(member, image_update);
 }
 
 fn start_container_loops(

@@ -1,11 +1,12 @@
 //! Tracks the images that this node has pulled, and removes those that are no longer needed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::{StreamExt, stream};
 use jaco_core::id::NodeName;
 use jaco_core::images::building::{BUILD_TIMEOUT, NodeBuild};
 use jaco_core::images::layers::{ImageOffer, LayeredImage};
@@ -26,6 +27,7 @@ use crate::supervisor::report_progress;
 
 /// Name of the file in the data directory that records pulled images.
 const FILE: &str = "images.json";
+const CONCURRENT_LOOKUPS: usize = 16;
 
 fn explained(image: &str, error: RuntimeError) -> RuntimeError {
     match error {
@@ -136,6 +138,24 @@ impl ImageService {
         let login = self.login(image);
         let digest = self.runtime.registry_digest(image, login.as_ref()).await;
         digest.map_err(|error| explained(image, error))
+    }
+
+    /// Returns the digest or the error for each image.
+    pub(crate) async fn registry_digests(
+        &self,
+        images: BTreeSet<String>,
+    ) -> BTreeMap<String, Result<String, String>> {
+        let look_up = |image: String| async move {
+            let digest = self.registry_digest(&image).await;
+            report_progress();
+            (image, digest.map_err(|error| error.to_string()))
+        };
+
+        stream::iter(images)
+            .map(look_up)
+            .buffer_unordered(CONCURRENT_LOOKUPS)
+            .collect()
+            .await
     }
 
     /// Pulls an image and records it for later cleanup.

@@ -48,7 +48,7 @@ pub struct Daemon {
 
 impl Daemon {
     /// The names of the daemon's supervised loops.
-    pub const LOOPS: [&str; 27] = [
+    pub const LOOPS: [&str; 28] = [
         "audit",
         "backups",
         "blobs",
@@ -59,6 +59,7 @@ impl Daemon {
         "engine_events",
         "firewall",
         "heartbeat",
+        "image_updates",
         "images",
         "ingress",
         "keys",

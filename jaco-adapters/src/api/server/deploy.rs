@@ -83,6 +83,18 @@ impl Deploy for Api {
         answer(&running_images(&state, &name).map_err(refuse)?)
     }
 
+    async fn outdated_images(
+        &self,
+        request: Request<proto::NameRequest>,
+    ) -> JsonReply<view::image_updates::TagList> {
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
+        let only = non_empty(request.name);
+
+        let list = self.control_plane.outdated_images(&state, only.as_ref());
+        answer(&list.await.map_err(refuse)?)
+    }
+
     async fn missing(&self, request: Request<proto::ContentList>) -> Reply<proto::ContentList> {
         let (caller, request) = self.authenticated(request)?;
         let proto::ContentList { deployment, hashes } = request;

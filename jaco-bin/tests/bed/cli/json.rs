@@ -125,6 +125,7 @@ const SUCCEED: &[&str] = &[
     "schema",
     "completion bash",
     "version",
+    "image outdated",
     "stop shop/web",
     "start shop/web",
     "delete shop",

@@ -160,3 +160,40 @@ fn regression_prune_removes_only_unused_cluster_images() {
         assert!(is_here.is_ok(), "{image} was removed");
     }
 }
+
+#[test]
+fn moved_tag_rolls_out_and_a_broken_one_stays_back() {
+    let bed = bed("moved", 1);
+    bed.form_cluster().unwrap();
+    let host = bed.host(1);
+    let project = Project::new("moved").unwrap();
+    deploy_web(&bed, &project, 1);
+    apply(host, &project);
+    let state = || host.jaco_json(&["image", "outdated"]).unwrap()["images"][0]["state"].clone();
+    assert_eq!(state(), "current");
+
+    // A tag is checked as soon as it gets the key, so the test need not wait for a schedule.
+    let set = |keys: &str| {
+        let jaco = format!("deployment: web\nservices: [{{name: web, {keys}}}]\n");
+        project.write("jaco.yaml", &jaco).unwrap();
+        host.jaco_json(&["apply", &project.path("jaco.yaml")])
+            .unwrap()
+    };
+    let roll = "update: {mode: roll, after: 0s}";
+    let runs_second = || {
+        let status = host.jaco_json(&["status", "web"]).unwrap();
+        status["deployments"][0]["status"] == "active" && versions(&bed) == ["2".into()].into()
+    };
+
+    bed.registry().move_tag("web:1", "2").unwrap();
+    assert_eq!(state(), "outdated");
+    set(roll);
+    poll_until(SOON, "the new image runs", runs_second).unwrap();
+    assert_eq!(set(roll)["changed"], false);
+
+    set("");
+    bed.registry().move_tag("web:1", "broken").unwrap();
+    set(roll);
+    poll_until(SOON, "the image is skipped", || state() == "skipped").unwrap();
+    poll_until(SOON, "the former image runs", runs_second).unwrap();
+}

@@ -45,6 +45,7 @@ mod events;
 mod failed_runs;
 mod files;
 mod hooks;
+mod image_updates;
 mod incidents;
 mod keys;
 mod lost_volumes;
@@ -58,6 +59,7 @@ mod registries;
 mod retries;
 mod rollouts;
 mod schedule;
+mod tag_records;
 mod tokens;
 mod transfers;
 mod update_actions;
@@ -73,6 +75,7 @@ use std::sync::Arc;
 
 use super::command::{Applied, Command, Entry, Observed, Outcome};
 use super::deployment::Observation;
+use super::image_updates::TagCommand;
 use super::state::{ClusterState, CompletedWrite};
 use super::variables::{is_reserved, stored as stored_variables};
 use crate::access::Author;
@@ -325,7 +328,10 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
         Command::Restart {
             deployment,
             service,
-        } => deploy::restart(state, caller, deployment, service.as_ref()),
+        } => match TagCommand::decode(service.as_ref()).filter(|_| state.has_format_2()) {
+            Some(command) => image_updates::run(state, caller, deployment, command),
+            None => deploy::restart(state, caller, deployment, service.as_ref()),
+        },
         Command::Maintenance { deployment, mode } => {
             maintenance::set(state, &caller.identity, deployment, mode.as_ref())
         }

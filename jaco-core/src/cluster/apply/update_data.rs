@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::copy_records::change;
-use crate::cluster::deployment::{APPLY, Deployment, Replica};
+use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{DataStage, HookKind, HookRun};
 use crate::cluster::volume_copies::{CopyKind, Transfer, TransferStage, VolumeSnapshot};
@@ -24,8 +24,7 @@ pub(super) fn begin(
     hooks: &[HookRun],
 ) -> Result<Option<DataStage>, Error> {
     let spec = deployment.spec();
-    let is_apply = deployment.revision().cause == APPLY;
-    let is_replacement = is_apply || deployment.is_rolled_back();
+    let is_replacement = deployment.revision().is_update() || deployment.is_rolled_back();
     if is_replacement && let Some(partial) = previous.partial_restore() {
         return Err(partial.refusal(&spec.name));
     }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{hooks, rollouts, update_data};
-use crate::cluster::deployment::{APPLY, Deployment};
+use super::{hooks, rollouts, tag_records, update_data};
+use crate::cluster::deployment::Deployment;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{HookKind, HookRun, OpenStage, UpdateRecord};
 use crate::error::{Error, ErrorCode};
@@ -47,6 +47,7 @@ pub(super) fn begin(
     }
 
     deployment.change_update(deployment.current, |stored| *stored = record);
+    tag_records::inherit(deployment, previous);
     state.deployments.insert(name.clone(), changed);
     Ok(())
 }
@@ -111,7 +112,7 @@ fn canaries(deployment: &Deployment, previous: &Deployment) -> BTreeMap<ServiceN
     let canaries = deployment.rollouts.keys().filter_map(|name| {
         let share = spec.services.get(name)?.extras().rollout.canary?;
         let is_new =
-            deployment.revision().cause == APPLY && spec.changes_service(previous.spec(), name);
+            deployment.revision().is_update() && spec.changes_service(previous.spec(), name);
         let continues = !deployment.is_rolled_back() && previous.canary_share(name).is_some();
         let is_return =
             deployment.ran_whole.is_some() && deployment.previous_version(name).is_none();

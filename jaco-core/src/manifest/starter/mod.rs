@@ -16,6 +16,7 @@ mod route;
 mod service;
 mod text;
 mod traefik;
+mod watchtower;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -166,6 +167,7 @@ pub(crate) fn write(
         text += "routes:\n";
         text.extend(routes.iter().map(StarterRoute::to_yaml));
     }
+    let updates = watchtower::settings(&services);
     let mut entries = String::new();
     for service in &services {
         let name = service.name;
@@ -180,6 +182,7 @@ pub(crate) fn write(
         if with_own_volumes.contains(name) {
             settings += "    volumes: shared # between its replicas, as in compose; or per-node\n";
         }
+        settings.extend(updates.get(name).copied());
         if !settings.is_empty() {
             let _ = write!(entries, "  - name: {}\n{settings}", scalar(name));
         }

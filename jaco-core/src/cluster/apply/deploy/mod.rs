@@ -375,7 +375,7 @@ pub fn service_not_found(spec: &DeploymentSpec, service: &ServiceName) -> Error 
 }
 
 /// Creates a revision and sets it as current.
-fn create_revision(
+pub(super) fn create_revision(
     state: &mut ClusterState,
     caller: &EntryCaller,
     (event, cause): (EventType, &str),

@@ -1,0 +1,34 @@
+//! Passes the record of watched tags from one revision to the next.
+
+use std::collections::BTreeSet;
+
+use crate::cluster::deployment::Deployment;
+
+/// Number of rolled-back digests that a deployment remembers.
+const MAX_SKIPPED: usize = 128;
+
+/// Replaces the record in a new revision's bundle, which is outdated or comes from a client.
+pub(super) fn inherit(deployment: &mut Deployment, previous: Option<&Deployment>) {
+    let mut records = previous.map(Deployment::tag_records).unwrap_or_default();
+    let spec = deployment.spec();
+    let watched: BTreeSet<&str> = spec.watched_tags().map(|tag| tag.image).collect();
+    let running: BTreeSet<&str> = spec.used_tags().filter_map(|tag| tag.running).collect();
+
+    if let Some(previous) = previous.filter(|_| deployment.is_rolled_back()) {
+        let replaced = previous
+            .spec()
+            .used_tags()
+            .filter(|tag| tag.policy.is_some() || watched.contains(tag.image))
+            .filter_map(|tag| tag.running);
+        records.skipped.extend(replaced.map(str::to_owned));
+    }
+
+    records.tags.retain(|image, _| watched.contains(&**image));
+    records
+        .skipped
+        .retain(|digest| !running.contains(&**digest));
+    let surplus = records.skipped.len().saturating_sub(MAX_SKIPPED);
+    records.skipped.drain(..surplus);
+
+    deployment.store_tag_records(&records);
+}

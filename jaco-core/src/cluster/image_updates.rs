@@ -1,0 +1,178 @@
+//! The record of the tags that a deployment watches, and the leader's commands about them. See
+//! `docs/adr/0045-image-updates.md`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::command::Command;
+use super::deployment::Deployment;
+use crate::id::{DeploymentName, ServiceName, SpecHash};
+use crate::images::reference::Digest;
+use crate::manifest::extras::ImageUpdatePolicy;
+use crate::manifest::spec::DeploymentSpec;
+use crate::time::Timestamp;
+
+/// The key in `Bundle::variables` of the current revision that holds the record.
+const RECORD_KEY: &str = "jaco=tags";
+/// The start of a service name that holds a step, as for an `UpdateAction`.
+const STEP_PREFIX: &str = "@images:";
+
+/// The record of one deployment. Each revision inherits it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TagRecords {
+    pub(crate) tags: BTreeMap<String, TagRecord>,
+    /// The digests that were rolled back, oldest first.
+    pub(crate) skipped: Vec<String>,
+}
+
+/// The results of the checks of one tag.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TagRecord {
+    pub(crate) checked_at: Timestamp,
+    /// The digest that ran then. If another runs now, it may be newer than `latest`.
+    pub(crate) running: String,
+    pub(crate) latest: String,
+    /// The first check that returned `latest`.
+    pub(crate) latest_since: Timestamp,
+    /// The first check that returned anything but `running`.
+    pub(crate) outdated_since: Option<Timestamp>,
+    /// The first of the consecutive checks that failed, and the reason of the last.
+    pub(crate) failure: Option<(Timestamp, String)>,
+}
+
+/// An image of a deployment.
+pub(crate) struct UsedTag<'a> {
+    pub(crate) image: &'a str,
+    /// `None` unless it is pinned to a digest of its registry.
+    pub(crate) running: Option<&'a str>,
+    pub(crate) policy: Option<ImageUpdatePolicy>,
+}
+
+/// A command of the leader. It is rejected unless `revision` is still current.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TagCommand {
+    pub(crate) revision: u64,
+    pub(crate) step: TagStep,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum TagStep {
+    /// Records the digest of each tag, or the registry's error.
+    Checked(BTreeMap<String, Result<String, String>>),
+    /// Creates a revision in which these services have a new digest. Each hash is that of the
+    /// manifests, without the cluster's secrets.
+    Roll(BTreeMap<ServiceName, (Digest, SpecHash)>),
+}
+
+impl TagCommand {
+    pub(crate) fn encode(&self, deployment: &DeploymentName) -> Command {
+        let json = serde_json::to_string(self).expect("plain data can be serialized");
+
+        Command::Restart {
+            deployment: deployment.clone(),
+            service: Some(ServiceName::new(format!("{STEP_PREFIX}{json}"))),
+        }
+    }
+
+    /// Decodes the service of a `Command::Restart`.
+    pub(crate) fn decode(service: Option<&ServiceName>) -> Option<Self> {
+        serde_json::from_str(service?.as_str().strip_prefix(STEP_PREFIX)?).ok()
+    }
+}
+
+impl TagRecords {
+    /// Returns the record of a tag, unless another image has been deployed since its last check.
+    pub(crate) fn of(&self, tag: &UsedTag<'_>) -> Option<&TagRecord> {
+        let record = self.tags.get(tag.image)?;
+
+        (tag.running == Some(&record.running)).then_some(record)
+    }
+
+    pub(crate) fn record_check(
+        &mut self,
+        tag: &UsedTag<'_>,
+        result: &Result<String, String>,
+        now: Timestamp,
+    ) {
+        let Some(running) = tag.running else {
+            return;
+        };
+        // A check in the future was recorded with a wrong clock.
+        let known = self.of(tag).filter(|record| record.checked_at <= now);
+        let mut record = known.cloned().unwrap_or_else(|| TagRecord {
+            checked_at: now,
+            running: running.to_owned(),
+            latest: running.to_owned(),
+            latest_since: now,
+            outdated_since: None,
+            failure: None,
+        });
+
+        record.checked_at = now;
+        let failing_since = record.failure.take().map_or(now, |(since, _)| since);
+        match result {
+            Err(reason) => record.failure = Some((failing_since, reason.clone())),
+            Ok(digest) if *digest != record.latest => {
+                record.latest.clone_from(digest);
+                record.latest_since = now;
+            }
+            Ok(_) => {}
+        }
+
+        let is_outdated = record.latest != running && !self.skipped.contains(&record.latest);
+        record.outdated_since = is_outdated.then(|| record.outdated_since.unwrap_or(now));
+        self.tags.insert(tag.image.to_owned(), record);
+    }
+}
+
+impl DeploymentSpec {
+    /// Returns each image once. A service with `update` stands for the others with its image.
+    pub(crate) fn used_tags(&self) -> impl Iterator<Item = UsedTag<'_>> {
+        let mut tags = BTreeMap::new();
+
+        for service in self.services.values() {
+            let tag = UsedTag {
+                image: &service.container.image,
+                running: match &service.container.digest {
+                    Some(Digest::Index(digest)) => Some(digest),
+                    _ => None,
+                },
+                policy: service.extras().image_update,
+            };
+            if tag.policy.is_some() || !tags.contains_key(tag.image) {
+                tags.insert(tag.image, tag);
+            }
+        }
+
+        tags.into_values()
+    }
+
+    pub(crate) fn watched_tags(&self) -> impl Iterator<Item = UsedTag<'_>> {
+        self.used_tags().filter(|tag| tag.policy.is_some())
+    }
+}
+
+impl Deployment {
+    pub(crate) fn tag_records(&self) -> TagRecords {
+        let stored = self.revision().bundle.variables.get(RECORD_KEY);
+
+        stored
+            .and_then(|json| serde_json::from_str(json).ok())
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn store_tag_records(&mut self, records: &TagRecords) {
+        if *records == self.tag_records() {
+            return;
+        }
+
+        let json = serde_json::to_string(records).expect("plain data can be serialized");
+        let revision = Arc::make_mut(&mut self.revisions[&self.current]);
+        Arc::make_mut(&mut revision.bundle)
+            .variables
+            .insert(RECORD_KEY.to_owned(), json);
+    }
+}
