@@ -183,14 +183,16 @@ fn open_mesh_key(sealed: &str, sealer: &dyn Sealer) -> io::Result<Zeroizing<Vec<
 pub(crate) fn forget(files: &dyn FileSystem, config: &Config) -> io::Result<()> {
     files.remove_durably(&config.data_dir.join(CA_FILE))?;
     files.remove_durably(&config.data_dir.join(FILE))?;
-    files.remove_durably(&config.data_dir.join(MESH_KEY))?;
     clear(files, config)?;
     files.remove(&config.state_key)
 }
 
-/// Deletes data from an interrupted attempt to become a member, so that it is not loaded as the log
-/// of another cluster.
+/// Deletes data from an interrupted attempt to join or leave, so that it is not loaded as that of
+/// another cluster.
 pub fn clear(files: &dyn FileSystem, config: &Config) -> io::Result<()> {
+    // It is encrypted with the former state key.
+    files.remove_durably(&config.data_dir.join(MESH_KEY))?;
+
     for directory in [LOG_DIR, CONTENTS_DIR, CONTAINER_LOGS_DIR, UPLOADS_DIR] {
         files.remove(&config.data_dir.join(directory))?;
     }

@@ -1,7 +1,8 @@
 //! Starting and stopping a daemon inside a program.
 
 use jaco_core::error::ErrorCode;
-use jaco_daemon::StopReason;
+use jaco_daemon::{Daemon, StopReason};
+use jaco_testkit::fakes::FakeMachine;
 use tokio::runtime::Handle;
 
 use crate::support::{Shop, pass_a_minute};
@@ -46,4 +47,24 @@ async fn full_disk_refuses_calls_and_keeps_the_routes() {
 
     shop.machine.disk.free();
     assert_eq!(daemon.supervise(|| {}).await, StopReason::DiskRecovered);
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_of_an_interrupted_removal_is_discarded() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = FakeMachine::config(directory.path());
+    let key = config.data_dir.join("mesh.key");
+    let daemon = Daemon::start(FakeMachine::default().ports(), config)
+        .await
+        .unwrap();
+
+    let of_former_cluster = "ab".repeat(60);
+    std::fs::write(&key, &of_former_cluster).unwrap();
+    daemon
+        .control_plane()
+        .form("next".to_owned())
+        .await
+        .unwrap();
+
+    assert_ne!(std::fs::read_to_string(key).unwrap(), of_former_cluster);
 }

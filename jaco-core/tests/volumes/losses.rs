@@ -392,3 +392,18 @@ fn late_backup_request_does_not_accept_a_loss() {
     cluster.settle();
     assert!(replicas(&cluster, "db").is_empty());
 }
+
+#[test]
+fn late_report_does_not_replace_a_newer_standby_copy() {
+    let (mut cluster, node, _) = with_standby();
+    let record = cluster.state.volume_copies.record(&"shop".into(), VOLUME);
+    let mut older = record.unwrap().standby.clone().unwrap();
+    older.snapshot.at = older.snapshot.at - Duration::from_secs(3);
+    let event = CopyEvent::Replicated([(VOLUME.to_owned(), older)].into());
+
+    assert!(report(&mut cluster, &node, event.clone()).is_err());
+
+    // This one comes from a node whose clock was set back.
+    wait(&mut cluster, 60);
+    assert!(report(&mut cluster, &node, event).is_ok());
+}

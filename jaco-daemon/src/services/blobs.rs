@@ -213,7 +213,9 @@ impl BlobService {
         }
 
         let others = state.nodes.values().filter(|node| node.member != status.me);
-        let from = &state.node(&self.member.name)?.cluster_address;
+        // A node that has just been removed returns an error that sends the client to another.
+        let own = state.nodes.get(&self.member.name);
+        let from = &own.ok_or(ConsensusError::NoLeader)?.cluster_address;
         let hashes = &hashes;
         let mut copies = FuturesUnordered::new();
         for node in others {

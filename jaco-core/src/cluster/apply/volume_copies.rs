@@ -15,7 +15,7 @@ use crate::cluster::lost_volumes::is_missing;
 use crate::cluster::node::Node;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{
-    CopyEvent, CopyKind, CopyRecord, CopyStep, FormerCopy, Transfer,
+    CopyEvent, CopyKind, CopyRecord, CopyStep, FormerCopy, StandbyCopy, Transfer,
 };
 use crate::cluster::volumes::VolumeId;
 use crate::error::Error;
@@ -124,6 +124,10 @@ fn report(
                 if !is_free || copy.from != *node || !holds(state, deployment, volume, node) {
                     return Err(outdated());
                 }
+                if has_format_2 && is_overtaken(state, deployment, volume, copy) {
+                    return Err(outdated());
+                }
+
                 state.node(&copy.node)?;
                 change(state, deployment, volume, |record| {
                     record.standby = Some(copy.clone());
@@ -300,4 +304,23 @@ pub(super) fn before_node_removal(state: &mut ClusterState, node: &Node) {
             record.lost_with = Some(gone.clone());
         }
     });
+}
+
+/// Returns true for a report that arrives after that of a newer copy, which has deleted its
+/// snapshot. Beyond the delay of a message, an earlier time means that a clock was set back.
+fn is_overtaken(
+    state: &ClusterState,
+    deployment: &DeploymentName,
+    volume: &str,
+    copy: &StandbyCopy,
+) -> bool {
+    const MAX_DELAY: Duration = Duration::from_secs(30);
+
+    let recent = state.clock - MAX_DELAY..state.clock + MAX_DELAY;
+    let record = state.volume_copies.record(deployment, volume);
+
+    record
+        .and_then(|record| record.standby.as_ref())
+        .filter(|recorded| recorded.from == copy.from && recent.contains(&recorded.snapshot.at))
+        .is_some_and(|recorded| copy.snapshot.at < recorded.snapshot.at)
 }
