@@ -43,15 +43,17 @@ pub const JACO: &str = "jaco.yaml";
 
 /// Reads `jaco.yaml` and its compose files. If `compose` is empty, finds them as `jaco apply` does.
 pub fn read(jaco: &Path, compose: &[PathBuf]) -> Result<Manifests, Error> {
-    read_environment(jaco, compose, None)
+    read_environment(jaco, compose, None, false)
 }
 
 /// Reads the manifests like [`read`]. For the environment `staging`, also reads `jaco.staging.yaml`
-/// and, if it exists, `compose.staging.yaml`.
+/// and, if it exists, `compose.staging.yaml`. If `is_strict` is set, the manifests cannot lead to
+/// a file outside the project.
 pub fn read_environment(
     jaco: &Path,
     compose: &[PathBuf],
     environment: Option<&str>,
+    is_strict: bool,
 ) -> Result<Manifests, Error> {
     if !jaco.exists() {
         let message = format!(
@@ -60,7 +62,7 @@ pub fn read_environment(
         );
         return Err(Error::new(ErrorCode::ValidationFailed, message));
     }
-    with_compose(source(jaco)?, jaco, compose, environment)
+    with_compose(source(jaco)?, jaco, compose, environment, is_strict)
 }
 
 /// Reads the manifests like [`read`], but tolerates a missing `jaco.yaml` if no path is specified.
@@ -69,12 +71,13 @@ pub fn read_or_default(
     jaco: Option<&Path>,
     compose: &[PathBuf],
     environment: Option<&str>,
+    is_strict: bool,
 ) -> Result<Manifests, Error> {
     let default = Path::new(JACO);
     if jaco.is_some() || environment.is_some() || default.exists() {
-        return read_environment(jaco.unwrap_or(default), compose, environment);
+        return read_environment(jaco.unwrap_or(default), compose, environment, is_strict);
     }
-    with_compose(minimal_jaco("unnamed"), default, compose, None)
+    with_compose(minimal_jaco("unnamed"), default, compose, None, is_strict)
 }
 
 /// Reads only the compose files, for generating a `jaco.yaml`. If they have no `name`, the
@@ -86,6 +89,7 @@ pub fn read_for_init(compose: &[PathBuf]) -> Result<Manifests, Error> {
         Path::new(JACO),
         compose,
         None,
+        false,
     )
 }
 
@@ -181,8 +185,10 @@ fn with_compose(
     jaco: &Path,
     compose: &[PathBuf],
     environment: Option<&str>,
+    is_strict: bool,
 ) -> Result<Manifests, Error> {
-    let inputs = with_overlay(jaco, environment)?;
+    let mut inputs = with_overlay(jaco, environment)?;
+    inputs.is_strict = is_strict;
     let discovered = match compose {
         [] => match &compose_files(
             &jaco_source,
@@ -198,6 +204,19 @@ fn with_compose(
         .split_first()
         .or(discovered.split_first())
         .expect("discover() returns at least one file");
+
+    let overlay = environment
+        .and_then(|name| compose_overlay(first, name))
+        .filter(|path| path != first && !others.contains(path));
+
+    if is_strict {
+        let named = [&[jaco.to_owned()], compose].concat();
+        let jaco_overlay = environment.and_then(|name| overlay_of(jaco, name));
+        require_inside(
+            &named,
+            discovered.iter().chain(&overlay).chain(&jaco_overlay),
+        )?;
+    }
 
     let from_stdin = first == Path::new("-");
     let compose = if from_stdin {
@@ -215,9 +234,6 @@ fn with_compose(
         source(first)?
     };
 
-    let overlay = environment
-        .and_then(|name| compose_overlay(first, name))
-        .filter(|path| path != first && !others.contains(path));
     let overrides = others.iter().chain(&overlay).map(|path| source(path));
     Ok(Manifests {
         jaco: jaco_source,
@@ -226,6 +242,33 @@ fn with_compose(
         from_stdin,
         inputs,
     })
+}
+
+/// Checks that neither a link nor `COMPOSE_FILE` leads out of the directories that the user has
+/// chosen: the current one, and those of the `named` files.
+fn require_inside<'a>(
+    named: &'a [PathBuf],
+    found: impl Iterator<Item = &'a PathBuf>,
+) -> Result<(), Error> {
+    let chosen: Vec<PathBuf> = named
+        .iter()
+        .filter_map(|path| path.parent())
+        .chain([Path::new(".")])
+        .filter_map(|directory| directory.canonicalize().ok())
+        .collect();
+
+    for path in named.iter().chain(found) {
+        let is_outside = |real: PathBuf| !chosen.iter().any(|inside| real.starts_with(inside));
+        if path.canonicalize().is_ok_and(is_outside) {
+            let message = format!(
+                "{} leads outside the project; --strict does not allow this",
+                path.display()
+            );
+            return Err(Error::new(ErrorCode::ValidationFailed, message));
+        }
+    }
+
+    Ok(())
 }
 
 impl Manifests {

@@ -71,6 +71,13 @@ impl ConsoleTab<'_> {
         self.press('\r');
     }
 
+    /// Activates a button, and then its namesake in the dialog.
+    fn confirm(&mut self, label: &str) {
+        self.activate(label);
+        self.wait_until("document.activeElement.innerText === 'Cancel'");
+        self.activate(label);
+    }
+
     fn insert(&mut self, text: &str) {
         self.browser.call("Input.insertText", json!({"text": text}));
     }
@@ -207,17 +214,15 @@ fn canary_is_promoted_and_aborted(tab: &mut ConsoleTab<'_>, bed: &Bed) {
 
     // A colleague replaces the canary while the dialog is open.
     deploy(bed, 5, 0);
-    tab.press('\r');
+    tab.activate("Promote");
     tab.shows("is at revision 5");
     tab.activate("Cancel");
     tab.shows("unfinished");
-    tab.activate("Abort");
-    tab.press('\r');
+    tab.confirm("Abort");
     tab.shows("aborted by");
 
     deploy(bed, 7, 0);
-    tab.activate("Promote");
-    tab.press('\r');
+    tab.confirm("Promote");
     tab.wait_until("document.querySelector('.title .state').innerText === 'active'");
     assert_eq!(tab.console.read("rollout/shop")["revision"], 7);
 }
@@ -236,7 +241,6 @@ fn variable_is_stored_but_not_shown(tab: &mut ConsoleTab<'_>, bed: &Bed) {
     assert_eq!(stored["variables"][0]["value"], "two\nlines");
     assert!(tab.console.read("variables/shop")["variables"][0]["value"].is_null());
 
-    tab.activate("Remove");
-    tab.press('\r');
+    tab.confirm("Remove");
     tab.shows("stores no variables");
 }

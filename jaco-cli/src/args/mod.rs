@@ -270,7 +270,7 @@ pub(crate) enum ImageCommand {
     },
     /// List the images on every node
     List,
-    /// Ask the registries which tags now point to another image than the one that runs
+    /// Ask the registries which tags have moved since their images were deployed
     Outdated {
         /// Deployment name (default: all)
         deployment: Option<String>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
 
-use jaco_client::messages;
+use jaco_client::{messages, project};
 use jaco_core::error::Error;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::view::brief::brief;
@@ -26,9 +26,10 @@ pub(crate) async fn run(context: &Context, args: &Apply) -> Result<(), Failure> 
 
 /// Applies the deployment, printing its progress, and returns the resulting revision.
 pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevision, Failure> {
+    let environment = context.environment.as_deref();
     let project = LoadedProject::load(
         context,
-        &args.jaco,
+        project::read_environment(&args.jaco, &args.files.compose, environment, args.strict)?,
         &args.files,
         &args.inputs,
         BundlePurpose::Apply,

@@ -62,7 +62,7 @@ pub(crate) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
 /// command can be repeated.
 fn check_domain(context: &Context, profiles: &[String], text: &str) -> Result<(), Failure> {
     let mut manifests =
-        project::read_environment(Path::new(JACO), &[], context.environment.as_deref())?;
+        project::read_environment(Path::new(JACO), &[], context.environment.as_deref(), false)?;
     manifests.inputs_mut().is_offline = true;
     let resolved = manifests.resolve(profiles, false, Builds::Assumed);
     let (Some(spec), Some(choice)) = (resolved.spec, DomainChoice::parse(text)) else {

@@ -2,10 +2,9 @@
 //! output of commands, the commit and promoted images.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use jaco_client::messages;
-use jaco_client::project::{self, Manifests};
+use jaco_client::project::Manifests;
 use jaco_core::error::ErrorCode;
 use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::manifest::inputs::ProjectInputs;
@@ -41,14 +40,11 @@ pub(super) struct LoadedProject<'a> {
 impl<'a> LoadedProject<'a> {
     pub(super) async fn load(
         context: &'a Context,
-        jaco: &Path,
+        mut manifests: Manifests,
         files: &'a ComposeFiles,
         args: &InputArgs,
         purpose: BundlePurpose,
     ) -> Result<Self, Failure> {
-        let mut manifests =
-            project::read_environment(jaco, &files.compose, context.environment.as_deref())?;
-
         let directory = manifests.directory();
         let commit = match git::commit_id(&directory).await? {
             Some(id) => Some(git::describe(&directory, id).await),

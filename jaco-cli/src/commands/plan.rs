@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use jaco_client::{GetQuery, messages};
+use jaco_client::{GetQuery, messages, project};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::scheduler::forecast::Forecast;
@@ -70,9 +70,10 @@ async fn encoded_bundle(
     jaco: &Path,
     args: &PlanArgs,
 ) -> Result<(Vec<u8>, Vec<String>), Failure> {
+    let environment = context.environment.as_deref();
     let project = LoadedProject::load(
         context,
-        jaco,
+        project::read_environment(jaco, &args.files.compose, environment, args.strict)?,
         &args.files,
         &args.inputs,
         BundlePurpose::Plan,

@@ -17,6 +17,7 @@ pub(crate) async fn run(context: &Context, args: &Validate) -> Result<(), Failur
         args.jaco.as_deref(),
         &args.files.compose,
         context.environment.as_deref(),
+        args.strict,
     )?;
     manifests.inputs_mut().is_offline = true;
     manifests.inputs_mut().commit = git::commit_id(&manifests.directory()).await?;

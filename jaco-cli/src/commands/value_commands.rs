@@ -69,7 +69,8 @@ fn require_consent(project: &Path, commands: &[ValueCommand]) -> Result<(), Fail
     let lines: Vec<String> = new.iter().map(ToString::to_string).collect();
     if !std::io::stdin().is_terminal() {
         return Err(refused(format!(
-            "the files need to run `{}`; pass --allow-commands, or confirm once on a terminal",
+            "the files need to run `{}`; pass --allow-commands, or confirm once with `jaco plan` \
+             on a terminal",
             lines.join("`, `")
         )));
     }

@@ -6,7 +6,7 @@
 //!
 //! Example, with `after: 24h`: a check on Monday at 06:00 finds a new digest, and the next ones
 //! return the same. On Tuesday at 06:00 the update is due, but the deployment is under maintenance.
-//! When that ends at 07:30, the leader checks once more, and creates the revision.
+//! When that ends at 07:30, the leader checks again, and creates the revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -221,6 +221,7 @@ fn awaits_turn(state: &ClusterState, now: Timestamp) -> bool {
 
         revision.cause == IMAGE_UPDATE
             && now.since(revision.at) < TURN
+            && deployment.update().canaries.is_empty()
             && deployment.rollouts.values().any(Rollout::is_moving)
     })
 }

@@ -8,7 +8,7 @@ use super::findings::Findings;
 use super::read::schedule::schedule;
 use super::read::{Fields, Located, View, choice};
 use super::route_keys::short_or_long;
-use super::spec::{DeploymentSpec, MountSource, PullPolicy, ServiceSpec};
+use super::spec::{DeploymentSpec, Healthcheck, MountSource, PullPolicy, ServiceKind, ServiceSpec};
 use super::volume_keys::at_least;
 use crate::images::reference::built_for;
 
@@ -69,6 +69,26 @@ pub(super) fn check(
                 findings.invalid(key.at, &key.path, message);
             }
         }
+
+        if let Some(risk) = unattended_risk(service).filter(|_| policy.rolls) {
+            findings.notice(key.at, &key.path, format!("{name} {risk}"));
+        }
+    }
+}
+
+fn unattended_risk(service: &ServiceSpec) -> Option<&'static str> {
+    let extras = service.extras();
+    let is_checked = matches!(
+        service.container.healthcheck,
+        Some(Healthcheck::Test { .. })
+    );
+
+    if extras.rollout.canary.is_some() && extras.rollout.promote_after.is_none() {
+        Some("holds each new image at its canary until you promote it; set `rollout.for`")
+    } else if service.kind == ServiceKind::Service && !is_checked && extras.verify.is_empty() {
+        Some("has no `healthcheck` or `verify`, so a broken image can roll out at a quiet time")
+    } else {
+        None
     }
 }
 

@@ -30,6 +30,8 @@ pub struct ProjectInputs {
     pub outputs: BTreeMap<ValueCommand, String>,
     /// If true, a missing input is a notice instead of an error, and no bundle results.
     pub is_offline: bool,
+    /// If true, no stage of the resolution gets the contents of a file outside the project.
+    pub is_strict: bool,
 }
 
 /// The inputs that the `environment:` of a `jaco.yaml` asks for.

@@ -30,7 +30,8 @@ pub struct HostAccess {
 }
 
 /// Returns the host access of each service, assuming that the nodes have empty allow lists.
-fn host_access(spec: &DeploymentSpec) -> Vec<HostAccess> {
+#[doc(hidden)]
+pub fn host_access(spec: &DeploymentSpec) -> Vec<HostAccess> {
     let services = spec.services.iter().map(|(name, service)| {
         let demands = demands(spec, service, &Allowed::default());
         HostAccess {

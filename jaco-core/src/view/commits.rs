@@ -11,6 +11,7 @@ use crate::cluster::update::{HookRun, UpdateRecord};
 use crate::error::Error;
 use crate::id::{DeploymentName, ReplicaId, ServiceName};
 use crate::manifest::annotations::SourceCommit;
+use crate::manifest::output::host_access;
 
 /// The output of `jaco history`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +28,9 @@ pub struct CommitHistory {
     /// The other revisions that were replaced at a canary, or before their hooks had passed.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unfinished: BTreeSet<u64>,
+    /// The revisions in which a service has access to its host.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub with_host_access: BTreeSet<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hooks: Vec<HookRow>,
 }
@@ -37,7 +41,7 @@ pub struct CommitHistory {
 pub struct HookRow {
     pub revision: u64,
     pub service: ServiceName,
-    /// `pre_start` or `verify`.
+    /// The key that defines it: `pre_start` or `verify`.
     pub kind: String,
     /// The target for `jaco logs`.
     pub replica: ReplicaId,
@@ -59,12 +63,16 @@ pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<CommitHist
         commits: BTreeMap::new(),
         failed: BTreeSet::new(),
         unfinished: BTreeSet::new(),
+        with_host_access: BTreeSet::new(),
         hooks: hooks(deployment),
     };
 
     for (&number, revision) in &deployment.revisions {
         let commit = revision.bundle.commit();
         answer.commits.extend(commit.map(|commit| (number, commit)));
+        if !host_access(&revision.spec).is_empty() {
+            answer.with_host_access.insert(number);
+        }
 
         if deployment.has_failed(number) {
             answer.failed.insert(number);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::check::{CheckKind, CheckRow, NetworkCheck};
 use super::{cert, failing, failing_routes, node_loss, replica, rollbacks};
 use crate::cluster::consensus::ConsensusStatus;
-use crate::cluster::deployment::{Deployment, ReplicaState};
+use crate::cluster::deployment::{Deployment, IMAGE_UPDATE, ReplicaState};
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::lost_volumes;
 use crate::cluster::node::{Isolation, MeshBackend, Node, NodeStatus};
@@ -369,9 +369,34 @@ fn rollout(deployment: &Deployment) -> Option<Problem> {
 
     let advice = match deployment.partial_restore() {
         Some(partial) => partial.advice(name),
-        None => "fix the cause, then apply again".to_owned(),
+        None => retry_advice(deployment),
     };
     Some(Problem::new(topic, problem, advice))
+}
+
+/// Returns the next step after a failed rollout.
+fn retry_advice(deployment: &Deployment) -> String {
+    let previous = deployment.revisions.get(&(deployment.current - 1));
+    let reverted = previous.filter(|revision| deployment.has_failed(revision.number));
+    let mut advice = "fix the cause, then apply again".to_owned();
+    let Some(reverted) = reverted else {
+        return advice;
+    };
+
+    if reverted.cause == IMAGE_UPDATE {
+        advice += " with --pull, since all images of that update are skipped";
+    }
+    if deployment
+        .undo_points()
+        .any(|data| data.revision == reverted.number)
+    {
+        advice += &format!(
+            "; if the old version does not work with the data, `jaco rollback {} --data` restores \
+             the snapshot from before the update",
+            deployment.name
+        );
+    }
+    advice
 }
 
 /// Reports the routes that answer most requests with a server error.

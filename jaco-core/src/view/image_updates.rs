@@ -122,7 +122,8 @@ fn compare(
     }
 }
 
-/// Returns the topic, the problem and the advice for each watched tag that needs an operator.
+/// Returns the topic, the problem and the advice for the watched tags that need an operator. A
+/// deployment has one problem of each kind, so that its images cannot crowd out outages.
 pub(super) fn problems(
     state: &ClusterState,
     deployment: &Deployment,
@@ -133,12 +134,7 @@ pub(super) fn problems(
 
     for tag in deployment.spec().watched_tags() {
         let image = tag.image;
-        let topic = |prefix| {
-            Topic::of(
-                ProblemKind::RolloutFailed,
-                &format!("{prefix}{name} {image}"),
-            )
-        };
+        let topic = |prefix| Topic::of(ProblemKind::RolloutFailed, &format!("{prefix}{name}"));
 
         if let Some((reason, advice)) = unchecked(state, &tag, &records) {
             let problem = format!("{image} of {name} is not checked for updates: {reason}");
@@ -147,13 +143,24 @@ pub(super) fn problems(
         if let Some(detail) = outdated(state, deployment, &tag, &records) {
             let problem = format!("the registry has another image for {image} of {name}{detail}");
             let advice = format!(
-                "see `jaco image outdated {name}`; `jaco apply --pull` deploys every moved tag now"
+                "see `jaco image outdated {name}`; `jaco apply --pull` deploys every moved tag now, \
+                 even those that wait or were rolled back"
             );
             problems.push((topic(OUTDATED_PREFIX), problem, advice));
         }
     }
 
+    problems.sort_by(|one, other| one.0.cmp(&other.0));
     problems
+        .chunk_by(|one, other| one.0 == other.0)
+        .map(|alike| {
+            let (topic, mut problem, advice) = alike[0].clone();
+            if alike.len() > 1 {
+                problem += &format!(" (one of {} images)", alike.len());
+            }
+            (topic, problem, advice)
+        })
+        .collect()
 }
 
 fn unchecked<'a>(
@@ -187,7 +194,7 @@ fn outdated(
         return (state.clock >= due_at).then(String::new);
     }
 
-    // A tag that moves once during the wait is no problem.
+    // A tag that moves once during the wait is not a problem.
     if state.clock < next_window(policy, due_at + policy.after) + TOLERANCE {
         return None;
     }

@@ -336,7 +336,10 @@ fn condition(
         let services = deployment.spec().services.keys();
         for service in services.filter(|service| deployment.is_stopped(service)) {
             let detail = details.entry(service.to_string());
-            detail.or_insert_with(|| "stopped".to_owned());
+            let detail = detail.or_insert_with(|| "stopped".to_owned());
+            if detail.starts_with(ROLLED_BACK) {
+                *detail += "; it is stopped again, as in the last healthy revision";
+            }
         }
         for service in global_without_node(deployment) {
             let detail = details.entry(service.to_string());

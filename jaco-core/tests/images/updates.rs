@@ -170,6 +170,9 @@ fn image_that_was_rolled_back_stays_back() {
     let mut shop = WatchedShop::new(ROLL, compose);
     shop.publish("b", 25);
     shop.end_hooks(ReplicaState::Failed);
+    let diagnosis = doctor::examine(&shop.cluster.state, &Default::default());
+    assert!(format!("{diagnosis:?}").contains("again with --pull"));
+
     shop.apply(false);
     shop.wait(100);
     assert_eq!(shop.digest("web"), "a");
@@ -268,10 +271,13 @@ fn restless_tag_and_failing_registry_are_reported() {
 
 #[test]
 fn notify_reports_until_the_image_is_applied() {
-    let mut shop = WatchedShop::new("services: [{name: web, update: notify}]", PLAIN);
+    let mut shop = WatchedShop::new(
+        "services: [{name: web, update: notify}, {name: db, update: notify}]",
+        PLAIN,
+    );
     shop.publish("b", 48);
     assert_eq!(shop.revision(), 1);
-    assert!(shop.problems().contains("has another image"));
+    assert!(shop.problems().ends_with("of shop (one of 2 images)"));
 
     shop.apply(true);
     assert_eq!(shop.problems(), "");

@@ -304,6 +304,30 @@ fn data_from_outside_the_project_is_reported() {
 }
 
 #[test]
+fn strict_errors_quote_no_file_outside_the_project() {
+    let mut project = Project::default()
+        .file("../env", "A=hidden\n")
+        .file("../base.yaml", "services: {w: {hidden: 1}}\n");
+    project.strict = true;
+
+    for (settings, service) in [
+        ("environment: ../env", "image: '${UNSET:?$A}'"),
+        ("", "extends: {file: ../base.yaml, service: w}"),
+    ] {
+        let compose = format!("services: {{w: {{{service}}}}}");
+        let report = project
+            .resolve(&format!("{JACO}{settings}"), &compose)
+            .report;
+
+        let text = format!("{report:?}");
+        assert!(
+            text.contains("--strict") && !text.contains("hidden"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn reference_lists_deployment_limits() {
     let page = include_str!("../../../docs/reference/limits.md");
     for (what, limit) in [

@@ -198,12 +198,14 @@ fn watchtower_becomes_update() {
         ("", monitored, Some("notify")),
         ("", "volumes: [/data]", Some("notify")),
         ("", "pull_policy: never", None),
-        ("command: other-container", "", Some("notify")),
+        ("command: log-viewer", "", Some("notify")),
+        ("entrypoint: [a, --monitor-only]", "", Some("notify")),
         ("environment: [WATCHTOWER_LABEL_ENABLE=1]", "", None),
         ("command: --label-enable", enabled, Some("roll")),
     ] {
         let compose = format!(
-            "services:\n  web: {{image: a, {web}}}\n  tower: {{image: b/watchtower, {tower}}}\n"
+            "services:\n  web: {{image: a, healthcheck: {{test: b}}, {web}}}\n  \
+             tower: {{image: b/watchtower, {tower}}}\n"
         );
         let text = begin(&compose, None).text;
 

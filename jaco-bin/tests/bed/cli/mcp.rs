@@ -132,10 +132,17 @@ fn reader_gets_no_secret(host: &Host, project: &Project, write: &dyn Fn(&str)) {
         }
     }
 
-    let outside = Project::new("outside").unwrap();
-    outside.write("env", "A=1").unwrap();
-    write(&format!("env_file: {}", outside.path("env")));
-    reader.assert_refused("plan", &none, "violations");
+    let outside = Project::new("mcp-outside").unwrap();
+    outside.write("env", &format!("A={SECRET}")).unwrap();
+    let from_outside = format!("deployment: shop\nenvironment: {}", outside.path("env"));
+    project.write("jaco.yaml", &from_outside).unwrap();
+    write("user: '${UNSET:?$A}'");
+    reader.assert_refused("plan", &none, "outside the project");
+
+    let link = project.path("compose.override.yaml");
+    std::os::unix::fs::symlink(outside.path("env"), &link).unwrap();
+    reader.assert_refused("validate", &none, "leads outside the project");
+    std::fs::remove_file(link).unwrap();
 
     let with_command = "deployment: shop\nenvironment: [{command: [touch, ran]}]\n";
     project.write("jaco.yaml", with_command).unwrap();
@@ -161,8 +168,18 @@ fn writer_applies_only_its_plan(host: &Host, project: &Project, write: &dyn Fn(&
     let other = json!({"deployment": "other", "to": 1});
     writer.assert_refused("rollback", &other, "changes only shop");
 
+    let on_host = "cap_add: [SYS_TIME]\n    scale: 0";
+    write(on_host);
+    apply(host, project);
+    let to_host = json!({"deployment": "shop", "to": 4});
+    writer.assert_refused("rollback", &to_host, "access to its host");
+
+    let foreign = JACO.replace("shop", "other");
+    project.write("jaco.yaml", &foreign).unwrap();
+    writer.assert_refused("plan", &json!({}), "changes only shop");
+
     for (jaco, keys, reason) in [
-        (JACO, "cap_add: [NET_ADMIN, SYS_TIME]", "access to its host"),
+        (JACO, on_host, "access to its host"),
         ("deployment: other", "", "changes only shop"),
     ] {
         project.write("jaco.yaml", jaco).unwrap();

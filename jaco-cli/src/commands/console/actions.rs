@@ -3,7 +3,6 @@
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use jaco_client::{Client, messages};
-use jaco_core::cluster::expected_revision;
 use jaco_core::error::{Error, ErrorCode};
 use serde::Deserialize;
 use serde_json::Value;
@@ -65,7 +64,12 @@ impl ShownRollout {
         };
         let report = with_retries(|| client.rollout(request.clone())).await?;
 
-        expected_revision::compare(&report.deployment, report.revision, self.revision)?;
+        if report.revision != self.revision {
+            return Err(Failure::NotConverged(format!(
+                "{} is at revision {} by now; cancel, and look at that first",
+                report.deployment, report.revision
+            )));
+        }
         Ok(request)
     }
 }

@@ -11,12 +11,11 @@ use jaco_client::system::SystemIds;
 use jaco_client::{Client, RolloutError, messages, project};
 use jaco_core::error::Error;
 use jaco_core::manifest::bundle::take_bytes;
-use jaco_core::manifest::host_access::{Allowed, Class, demands};
-use jaco_core::manifest::output::ValidateOutput;
+use jaco_core::manifest::output::{ValidateOutput, host_access};
 use jaco_core::manifest::{self, Builds, Bundle, KeyClass};
 use jaco_core::ports::Ids;
 use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::status::{DeploymentRow, Status};
+use jaco_core::view::status::{DeploymentRow, Status, first_failure_reason};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
@@ -63,24 +62,26 @@ impl WriteAccess {
         writes.ok_or_else(|| invalid("this tool needs `jaco mcp --allow-apply`"))
     }
 
+    fn require_own(&self, deployment: &str) -> Result<(), Failure> {
+        let own = &self.deployment;
+        if deployment == own {
+            return Ok(());
+        }
+
+        Err(invalid(format!(
+            "this server changes only {own}, not {deployment}"
+        )))
+    }
+
     /// Keeps a bundle for `apply` if it may be applied, and returns its ID.
     fn keep(&self, mut bundle: Bundle, revision: Option<u64>) -> Result<String, Failure> {
         let spec = manifest::parse(&bundle).map_err(Failure::Manifests)?;
-        if spec.name.as_str() != self.deployment {
+        self.require_own(spec.name.as_str())?;
+        if let Some(access) = host_access(&spec).first() {
             return Err(invalid(format!(
-                "this server changes only {}, but the files now name {}",
-                self.deployment, spec.name
+                "{} has access to its host, so only `jaco apply` can deploy it",
+                access.service
             )));
-        }
-
-        for (name, service) in &spec.services {
-            let demands = demands(&spec, service, &Allowed::default());
-            if let Some(demand) = demands.iter().find(|demand| demand.class > Class::Baseline) {
-                return Err(invalid(format!(
-                    "{name} has access to its host ({}), so only `jaco apply` can deploy it",
-                    demand.key
-                )));
-            }
         }
 
         let too_old = || invalid("the cluster is too old; run `jaco cluster upgrade` first");
@@ -104,7 +105,7 @@ pub(super) struct ValidateTool {}
 impl ToolArguments for ValidateTool {
     async fn call(self, server: &McpServer) -> ToolResult {
         let environment = server.context.environment.as_deref();
-        let mut manifests = project::read_or_default(None, &[], environment)?;
+        let mut manifests = project::read_or_default(None, &[], environment, IS_STRICT)?;
         manifests.inputs_mut().is_offline = true;
         manifests.inputs_mut().commit = git::commit_id(&manifests.directory()).await?;
 
@@ -160,9 +161,18 @@ async fn resolve(server: &McpServer) -> Result<(Bundle, Vec<String>), Failure> {
 
     let context = &server.context;
     let jaco = Path::new(project::JACO);
+    let environment = context.environment.as_deref();
+    let manifests = project::read_environment(jaco, &[], environment, IS_STRICT)?;
+
+    // An error could quote the variables of whichever deployment the files name.
+    let required = manifests.required_inputs().map_err(Failure::Manifests)?;
+    if let Some((writes, deployment)) = server.writes.as_ref().zip(required.variables_of) {
+        writes.require_own(&deployment)?;
+    }
+
     let files = ComposeFiles::default();
     let project =
-        LoadedProject::load(context, jaco, &files, &InputArgs::default(), purpose).await?;
+        LoadedProject::load(context, manifests, &files, &InputArgs::default(), purpose).await?;
     let images = build::current_images(context, &project.manifests, &[], reuse).await?;
 
     let (bundle, mut notices) = project.resolve(IS_STRICT, &images)?;
@@ -182,8 +192,6 @@ pub(super) struct ApplyTool {
 }
 
 impl ToolArguments for ApplyTool {
-    const IS_READ_ONLY: bool = false;
-
     async fn call(self, server: &McpServer) -> ToolResult {
         let planned = WriteAccess::of(server)?
             .latest_plan
@@ -209,19 +217,27 @@ pub(super) struct RollbackTool {
 }
 
 impl ToolArguments for RollbackTool {
-    const IS_READ_ONLY: bool = false;
-
     async fn call(self, server: &McpServer) -> ToolResult {
-        let own = &WriteAccess::of(server)?.deployment;
-        if self.deployment != *own {
-            return Err(invalid(format!("this server changes only {own}")));
+        WriteAccess::of(server)?.require_own(&self.deployment)?;
+        let client = client(&server.context.global)?;
+        let query = messages::NameRequest {
+            name: self.deployment.clone(),
+            consistent: true,
+        };
+
+        // An older daemon lacks this call, and would not report access to the host either.
+        with_retries(|| client.rollout(query.clone())).await?;
+        let history = with_retries(|| client.history(query.clone())).await?;
+        if history.with_host_access.contains(&self.to) {
+            return Err(invalid(
+                "a service of that revision has access to its host; use `jaco rollback`",
+            ));
         }
 
         let request = messages::RollbackRequest {
             deployment: self.deployment,
             to: Some(self.to),
         };
-        let client = client(&server.context.global)?;
         let applied = with_retries(|| client.rollback(request.clone())).await?;
         await_rollout(&client, applied).await
     }
@@ -237,7 +253,7 @@ async fn await_rollout(client: &Client, mut applied: AppliedRevision) -> ToolRes
         Err(_) | Ok(Err(RolloutError::Call(_))) => false,
         Ok(Err(reason)) => {
             return Err(Failure::NotConverged(format!(
-                "revision {} was applied, but did not converge: {reason}",
+                "revision {} was applied, but did not converge: {reason}; see `logs`",
                 applied.revision
             )));
         }
@@ -247,7 +263,7 @@ async fn await_rollout(client: &Client, mut applied: AppliedRevision) -> ToolRes
     let mut document = sorted(&applied)?;
     if !has_converged {
         let reasons = latest.deployments.iter().flat_map(DeploymentRow::reasons);
-        document["waiting_for"] = reasons.collect();
+        document["waiting_for"] = reasons.chain(first_failure_reason(&latest)).collect();
         document["hint"] = json!("the rollout is still in progress; see `status`");
     }
     Ok(document)

@@ -59,8 +59,9 @@ impl ToolArguments for LogsTool {
             until: time_field(range.until),
             pattern: self.grep.unwrap_or_default(),
             previous: self.previous.unwrap_or_default(),
-            // One more shows whether there are earlier lines.
-            tail: Some(count + 1),
+            // The surplus shows whether there are earlier lines. One would not do, since Docker
+            // counts each 16 KiB of a line.
+            tail: Some(count + MAX_LINES),
             ..messages::LogsRequest::default()
         };
         let client = client(&server.context.global)?;

@@ -40,7 +40,6 @@ const INSTRUCTIONS: &str = "JACO runs compose files on a cluster of Docker hosts
 
 struct McpServer {
     context: Context,
-    /// `None` without `--allow-apply`.
     writes: Option<WriteAccess>,
     tools: Vec<McpTool>,
     calls: Semaphore,

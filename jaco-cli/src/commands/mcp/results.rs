@@ -16,20 +16,22 @@ const MAX_TEXT_BYTES: usize = 4 << 10;
 const MAX_FIELDS: usize = 32;
 
 /// The patterns of credentials. The groups `before` and `after` are kept.
-const CREDENTIALS: [&str; 5] = [
+const CREDENTIALS: [&str; 6] = [
     r"(?<before>://[^\s/:@]*:)[^\s/]+(?<after>@)",
-    r#"(?i)(?<before>\b(?:authorization|cookie)["']?\s*[:=]\s*["']?)[^"'\n]+"#,
+    r#"(?i)(?<before>\b(?:authorization|cookie)["']?\s*[:=]\s*(?:\[?["'])?)[^"'\n]+"#,
     // In prose, "token: …" and "secret: …" rarely introduce a value.
     r#"(?xi)(?<before>
-          (?:password|passwd|[_-](?:pass|secret|token|key))\\?["']?\ ?[:=]\ ?
+          (?:password|passwd|[_-](?:pass|secret|token|key|key_base))\\?["']?\ ?[:=]\ ?
         | (?:secret|token|apikey)(?:\\?["']\ ?:|\ ?=)\ ?
        )(?:\\?"[^"]*"|'[^']*'|[^\s&,;]+)"#,
     r"\beyJ[\w-]{8,}\.[\w-]+\.[\w-]*",
     r"(?s)(?<before>PRIVATE KEY-----).+",
+    // A log line that could be one line of such a key.
+    r"(?<before>\] +)[A-Za-z0-9+/]{64,76}$",
 ];
 
 static TERMINAL_COLOR: LazyLock<Regex> = LazyLock::new(|| compile(r"\x1b\[[0-9;]*m"));
-static MASKS: LazyLock<[Regex; 5]> = LazyLock::new(|| CREDENTIALS.map(compile));
+static MASKS: LazyLock<[Regex; 6]> = LazyLock::new(|| CREDENTIALS.map(compile));
 
 fn compile(pattern: &str) -> Regex {
     Regex::new(pattern).expect("the tests use every pattern")
@@ -131,6 +133,9 @@ mod tests {
             "Cookie: a=b; session=s3cret",
             "GET /reset?token=s3cret&next=1",
             "AWS_SECRET_ACCESS_KEY=s3cret",
+            "SECRET_KEY_BASE=s3cret",
+            r#"{"Authorization":["Basic s3cret"]}"#,
+            &format!("[web-1] s3cret{}", "A".repeat(58)),
             "X-Api-Key: s3cret",
             "GENERATED ROOT PASSWORD: s3cret",
             r#"{"accessToken": "my s3cret"}"#,

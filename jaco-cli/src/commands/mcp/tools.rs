@@ -23,8 +23,6 @@ use crate::printer::sorted;
 pub(super) type ToolResult = Result<Value, Failure>;
 
 pub(super) trait ToolArguments: DeserializeOwned + JsonSchema + 'static {
-    const IS_READ_ONLY: bool = true;
-
     async fn call(self, server: &McpServer) -> ToolResult;
 }
 
@@ -42,13 +40,23 @@ pub(super) fn offered(allows_apply: bool) -> Vec<McpTool> {
         tool::<HistoryTool>("history"),
         tool::<TopTool>("top"),
         tool::<ValidateTool>("validate"),
-        tool::<PlanTool>("plan"),
         tool::<ExplainTool>("explain"),
     ];
-    if allows_apply {
-        tools.extend([tool::<ApplyTool>("apply"), tool::<RollbackTool>("rollback")]);
+    let plan = tool::<PlanTool>("plan");
+    if !allows_apply {
+        tools.push(plan);
+        return tools;
     }
 
+    // A plan now reads secrets and runs commands, so a client should ask before it too.
+    for mut guarded in [
+        plan,
+        tool::<ApplyTool>("apply"),
+        tool::<RollbackTool>("rollback"),
+    ] {
+        guarded.definition.annotations = Some(ToolAnnotations::new().read_only(false));
+        tools.push(guarded);
+    }
     tools
 }
 
@@ -56,13 +64,14 @@ fn tool<T: ToolArguments>(name: &'static str) -> McpTool {
     let mut schema = input_schema::<T>();
     let description = schema.remove("description").unwrap_or_default();
     let description = description.as_str().unwrap_or_default().replace('\n', " ");
-    let annotations = ToolAnnotations::new()
-        .read_only(T::IS_READ_ONLY)
-        .destructive(!T::IS_READ_ONLY);
+    let annotations = ToolAnnotations::new().read_only(true);
 
     McpTool {
         definition: Tool::new(name, description, schema).with_annotations(annotations),
-        call: |server, arguments| {
+        call: |server, mut arguments| {
+            // Some models fill in every optional argument.
+            arguments.retain(|_, value| value != "");
+
             Box::pin(async move {
                 serde_json::from_value::<T>(arguments.into())
                     .map_err(|error| invalid(format!("invalid arguments: {error}")))?

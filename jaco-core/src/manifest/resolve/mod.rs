@@ -97,7 +97,8 @@ pub struct Resolved {
 pub fn resolve(request: &ResolveRequest<'_>, files: &dyn ProjectFiles) -> Resolved {
     let findings = Findings::default();
     let mut keys = Vec::new();
-    let files = RecordingFiles::new(files, &request.jaco.name, &request.compose.name);
+    let mut files = RecordingFiles::new(files, &request.jaco.name, &request.compose.name);
+    files.is_strict |= request.strict;
     let parts = resolve_parts(request, &files, &findings, &mut keys);
     let (report, mut notices) = findings.into_parts();
     notices.retain(|notice| !builds::is_built(request.builds, &notice.path));
@@ -456,16 +457,20 @@ fn resolve_parts(
         &inactive,
         &reading,
         findings,
-    )?;
-    choices.warn_about_unused_binds(findings);
+    );
+    if spec.is_some() {
+        choices.warn_about_unused_binds(findings);
+    }
     for message in files.messages() {
         let refusal = || format!("{message}; --strict does not allow this");
         if request.strict {
             findings.invalid_file(documents.file, refusal());
-        } else {
+        } else if spec.is_some() {
             findings.notice_file(documents.file, message);
         }
     }
+
+    let spec = spec?;
     if !variables.are_known() {
         return Some((spec, None));
     }

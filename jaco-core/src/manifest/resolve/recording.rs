@@ -15,6 +15,8 @@ pub(super) struct RecordingFiles<'a> {
     inside: [String; 2],
     /// The same directories with symlinks resolved.
     real_inside: Vec<String>,
+    /// If true, files outside the project cannot be read, since an error could quote them.
+    pub(super) is_strict: bool,
     outside: RefCell<BTreeSet<String>>,
     variables: RefCell<BTreeSet<String>>,
 }
@@ -31,6 +33,7 @@ impl<'a> RecordingFiles<'a> {
             files,
             real_inside: inside.iter().filter_map(|it| files.real_path(it)).collect(),
             inside,
+            is_strict: files.inputs().is_some_and(|inputs| inputs.is_strict),
             outside: RefCell::default(),
             variables: RefCell::default(),
         }
@@ -56,16 +59,22 @@ impl<'a> RecordingFiles<'a> {
 
     /// Records a path if it leads outside the project.
     pub(super) fn record(&self, path: &str) {
+        self.outside
+            .borrow_mut()
+            .extend(self.describe_outside(path));
+    }
+
+    fn describe_outside(&self, path: &str) -> Option<String> {
         let clean = paths::join("", path);
-        let outside = if self.inside.iter().any(|directory| is_in(&clean, directory)) {
+
+        if self.inside.iter().any(|directory| is_in(&clean, directory)) {
             self.files
                 .real_path(path)
                 .filter(|real| !self.real_inside.iter().any(|it| is_in(real, it)))
                 .map(|real| format!("{clean} is a link to {real}, which"))
         } else {
             Some(clean)
-        };
-        self.outside.borrow_mut().extend(outside);
+        }
     }
 }
 
@@ -83,7 +92,15 @@ fn is_in(path: &str, directory: &str) -> bool {
 
 impl ProjectFiles for RecordingFiles<'_> {
     fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
-        self.files.read(path).inspect(|_| self.record(path))
+        // An optional file that does not exist is not an error, wherever it would be.
+        let bytes = self.files.read(path)?;
+        if self.is_strict && self.describe_outside(path).is_some() {
+            let reason = "it is outside the project; --strict does not allow this";
+            return Err(FileError::Other(reason.to_owned()));
+        }
+
+        self.record(path);
+        Ok(bytes)
     }
 
     fn list(&self, path: &str) -> Result<Vec<ListedFile>, FileError> {

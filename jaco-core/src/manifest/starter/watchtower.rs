@@ -1,7 +1,7 @@
 //! Translates the labels and settings of Watchtower into `update`.
 //!
-//! A service gets `roll` only if it is certain that Watchtower would replace it, and it has no
-//! volumes. In doubt it gets `notify`.
+//! A service gets `roll` only if it is certain that Watchtower would replace it, and it has a
+//! health check and no volumes. In doubt it gets `notify`.
 
 use std::collections::BTreeMap;
 
@@ -33,9 +33,10 @@ pub(super) fn settings<'a>(services: &[StarterService<'a>]) -> BTreeMap<&'a str,
     let options: Vec<String> = towers.iter().flat_map(|tower| options(tower)).collect();
 
     let covers_all = !towers.is_empty() && !options.iter().any(|option| option == "label-enable");
-    let is_restricted = options
-        .iter()
-        .any(|option| !HARMLESS.iter().any(|start| option.starts_with(start)));
+    let is_restricted = towers.iter().any(|tower| is_unusual(tower))
+        || options
+            .iter()
+            .any(|option| !HARMLESS.iter().any(|start| option.starts_with(start)));
     let is_watched = |service: &&StarterService<'_>| {
         flag(service, "enable").unwrap_or(covers_all || flag(service, "monitor-only") == Some(true))
     };
@@ -77,6 +78,16 @@ pub(super) fn settings<'a>(services: &[StarterService<'a>]) -> BTreeMap<&'a str,
     });
 
     updates.take(MAX_WATCHED_SERVICES).chain(stopped).collect()
+}
+
+/// Returns true if Watchtower names containers, has arguments elsewhere, or may not run at all.
+fn is_unusual(tower: &StarterService<'_>) -> bool {
+    let is_name = |word: &str| !word.starts_with('-') && word.parse::<u64>().is_err();
+
+    tower.command().any(is_name)
+        || ["entrypoint", "deploy", "scale"]
+            .iter()
+            .any(|key| tower.node.get(key).is_some())
 }
 
 /// Returns the arguments and variables that are not turned off, spelled like `label-enable`.
@@ -123,9 +134,11 @@ fn follows_tag(image: &str, service: &StarterService<'_>) -> bool {
         && !matches!(pull_policy, Some("never" | "build"))
 }
 
-/// Returns true for a service without volumes, and without labels for hooks, scopes or the like.
+/// Returns true for a service with a health check, and without volumes or labels for hooks,
+/// scopes or the like.
 fn is_plain(service: &StarterService<'_>) -> bool {
-    service.node.items("volumes").is_empty()
+    service.node.get("healthcheck").is_some()
+        && service.node.items("volumes").is_empty()
         && service.node.items("volumes_from").is_empty()
         && service
             .labels_below(LABELS)

@@ -15,6 +15,7 @@ const NEXT_APPLY = "Running containers do not change. The next apply uses this, 
 
 // The next dialog must not show what was typed into this one.
 dialog.addEventListener("close", () => dialog.open || dialog.replaceChildren());
+addEventListener("hashchange", () => dialog.close());
 
 export function restart(deployment, service) {
   const name = service ? `${deployment}/${service}` : deployment;
@@ -78,7 +79,7 @@ export function abort({ deployment, revision }) {
 export function setVariable(deployment, known) {
   ask({
     title: `Set a variable of ${deployment}`,
-    text: NEXT_APPLY,
+    text: `This replaces any value of that name. ${NEXT_APPLY}`,
     verb: "Set",
     fields: [
       ["Name", "input", { value: known, readonly: Boolean(known), required: true }],
@@ -115,7 +116,8 @@ function ask(next) {
   question = next;
   draw();
   dialog.showModal();
-  const first = dialog.querySelector(":read-write, .verb");
+  // The first button is Cancel, so that holding Enter confirms nothing.
+  const first = dialog.querySelector(":read-write, button");
   first.focus();
   first.select?.();
 }
@@ -124,7 +126,7 @@ function draw() {
   const { title, text, verb, fields = [], error, isSent } = question;
   const confirm = () => act(question);
   const onkeydown = (event) => {
-    if (event.key === "Enter" && event.target.tagName === "INPUT") {
+    if (event.key === "Enter" && !event.repeat && event.target.tagName === "INPUT") {
       confirm();
     }
   };

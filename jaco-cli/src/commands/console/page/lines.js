@@ -4,7 +4,10 @@ import { h } from "./dom.js";
 import { clock } from "./format.js";
 
 /// Maximum number of lines kept on the page.
-export const KEPT = 5000;
+const KEPT = 5000;
+/// A tail that overfills the box, so that it reports earlier lines. Docker counts each 16 KiB of a
+/// line.
+export const FULL_TAIL = KEPT + 500;
 /// Number of recent lines remembered to skip duplicates after a reconnect.
 const OVERLAP = 2000;
 /// Terminal escape sequences, such as colors.
@@ -30,16 +33,18 @@ export function logBox(label, query, version = "") {
 
 /// Streams lines into `node` while it is on the page. A followed log resumes after an interruption.
 async function stream(node, query) {
-  const stop = new AbortController();
-  const watch = setInterval(() => node.isConnected || stop.abort(), 500);
+  // A browser has six connections for all tabs, so a hidden one gives up its own.
+  const isPaused = () => query.follow && document.hidden;
+  let stop;
+  const watch = setInterval(() => (node.isConnected && !isPaused()) || stop.abort(), 500);
   let latest = [];
   let next = query;
 
-  while (!stop.signal.aborted) {
+  do {
+    stop = new AbortController();
     const seen = new Set(latest.map((line) => JSON.stringify(line)));
     try {
       const response = await fetch(address(next), { signal: stop.signal });
-      node.toggleAttribute("data-loaded", Boolean(query.follow));
       for await (const lines of documents(response.body)) {
         const fresh = lines.filter((line) => line.stream && !seen.has(JSON.stringify(line)));
         append(node, fresh.map(element));
@@ -56,17 +61,19 @@ async function stream(node, query) {
       }
     }
 
-    node.toggleAttribute("data-loaded", true);
     if (!query.follow) {
+      node.toggleAttribute("data-loaded", true);
       break;
     }
     if (latest.length > 0) {
       // Resume a little earlier, because some replicas may lag behind others.
       const since = new Date(Date.parse(latest.at(-1).at) - 5000).toISOString();
-      next = { ...query, since, tail: undefined };
+      next = { ...query, since, tail: FULL_TAIL };
     }
-    await new Promise((done) => setTimeout(done, 1000));
-  }
+    do {
+      await new Promise((done) => setTimeout(done, 1000));
+    } while (isPaused());
+  } while (node.isConnected);
   clearInterval(watch);
 }
 

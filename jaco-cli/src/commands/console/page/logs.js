@@ -2,15 +2,16 @@
 
 import { redraw } from "./data.js";
 import { h } from "./dom.js";
-import { KEPT, address, logBox } from "./lines.js";
+import { FULL_TAIL, address, logBox } from "./lines.js";
 
 /// Number of existing lines of each replica with which the live log begins.
 const TAIL = 300;
 /// Time without typing after which a search begins, in milliseconds.
 const SEARCH_AFTER = 400;
 
+const LIVE = `Last ${TAIL} lines, then live`;
 const RANGES = {
-  "Live": { follow: true },
+  [LIVE]: { follow: true },
   "Last 15 minutes": { since: "15m" },
   "Last hour": { since: "1h" },
   "Last day": { since: "24h" },
@@ -24,7 +25,7 @@ let view = {};
 export function logs(deployment, service) {
   const target = service ? `${deployment}/${service}` : deployment;
   if (view.target !== target) {
-    view = { target, range: "Live", search: "" };
+    view = { target, range: LIVE, search: "" };
   }
 
   const query = { target, ...RANGES[view.range], grep: pattern(view.search) };
@@ -36,8 +37,7 @@ export function logs(deployment, service) {
         class: "button", download: `${target.replace("/", "-")}.log`,
         href: address({ ...query, follow: false, download: true }),
       }, "Download"))),
-    // One line more than the box keeps makes it report that there are earlier ones.
-    logBox("Log", { ...query, tail: query.follow ? TAIL : KEPT + 1 }),
+    logBox("Log", { ...query, tail: query.follow ? TAIL : FULL_TAIL }),
   ];
 }
 

@@ -21,7 +21,7 @@ export function overview() {
   const cluster = want("cluster", 4);
   return [
     limits() && h("p", { key: "limits", class: "note" }, limits()),
-    attention(want("doctor", 10).data?.findings ?? []),
+    attention(want("doctor", 10).data?.findings ?? [], top.data?.nodes ?? []),
     section("Usage", "since the console started; CPU and memory averaged over five minutes",
       usage.data ? plots(usage.data.samples, redraw) : missing(usage)),
     section("Deployments", null,
@@ -31,7 +31,7 @@ export function overview() {
   ];
 }
 
-function attention(findings) {
+function attention(findings, members) {
   if (findings.length === 0) {
     return null;
   }
@@ -42,13 +42,23 @@ function attention(findings) {
     same.nodes.push(...[node].filter(Boolean));
     problems.set(problem + advice, same);
   }
+
+  const down = members.filter(isDown).map((row) => row.hostname);
+  const isOutage = ({ nodes: where, problem }) => problem.startsWith("route ")
+    || (where.length > 0 && where.every((node) => down.includes(node)));
+  const sorted = [...problems.values()].sort((one, other) => isOutage(other) - isOutage(one));
+
   const rest = problems.size - SHOWN;
   return section("Needs attention", null, h("ul", { class: "findings" },
-    [...problems.values()].slice(0, SHOWN).map(({ nodes: where, problem, advice }) => h("li", null,
-      h("strong", null, where.length > 0 && `${where.join(", ")}: `, prose(problem)),
-      h("span", null, prose(advice)))),
+    sorted.slice(0, SHOWN).map((item) => h("li", { class: isOutage(item) && "bad" },
+      h("strong", null, item.nodes.length > 0 && `${item.nodes.join(", ")}: `, prose(item.problem)),
+      h("span", null, prose(item.advice)))),
     rest > 0 && h("li", null, h("span", null, `and ${rest} more; run `,
       h("code", null, "jaco doctor"), " to see all"))));
+}
+
+function isDown(node) {
+  return node.status.endsWith("unreachable");
 }
 
 /// Counts replicas by state, such as `3 running, 1 starting`.
@@ -108,8 +118,8 @@ function nodes({ nodes: rows, replicas }, leader) {
       row.hostname, row.hostname === leader && h("span", { class: "tag" }, "leader"),
     ], "name"],
     ["Status", (row) => [state(row.status), drained(row), trouble(row)], "wide"],
-    ["CPU", (row) => used(row.cpu, cores)],
-    ["Memory", (row) => used(row.memory, bytes)],
+    ["CPU", (row) => (isDown(row) ? "–" : used(row.cpu, cores))],
+    ["Memory", (row) => (isDown(row) ? "–" : used(row.memory, bytes))],
     ["Replicas", here, "number"],
     ["", (row) => may("admin") && button(isDrained(row) ? "Undrain" : "Drain",
       () => actions.drain(row.hostname, !isDrained(row))), "do"],

@@ -73,7 +73,8 @@ function plot(title, lines, top, format, { times, end, length, redraw }) {
   const moment = pointed !== null && times.length > 0
     && h("b", null, `${span(end - times[at])} ago`);
   return h("figure", null,
-    h("figcaption", null, h("h3", null, title), h("span", { class: "top" }, format(top))),
+    h("figcaption", null, h("h3", null, title),
+      h("span", { class: "top" }, `0 to ${format(top)}`)),
     h("svg", {
       viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true",
       onpointermove: point, onpointerleave: leave,
