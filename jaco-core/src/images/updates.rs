@@ -40,6 +40,7 @@ const TURN: Duration = Duration::from_secs(600);
 
 /// The leader's next piece of work.
 #[derive(Debug)]
+#[non_exhaustive]
 pub enum TagWork {
     Check(TagCheck),
     Roll(Box<Command>),

@@ -82,6 +82,7 @@ impl WatchedShop {
                 let images = check.images.iter().cloned();
                 Some(check.outcome(images.map(|image| (image, self.registry.clone())).collect()))
             }
+            other => panic!("{other:?}"),
         }
     }
 

@@ -43,11 +43,11 @@ impl Reconciler for ImageUpdateLoop {
             .unwrap_or_else(|panic| resume_unwind(panic));
 
         let command = match work {
-            None => return Ok(POLL_INTERVAL),
             Some(TagWork::Roll(command)) => *command,
             Some(TagWork::Check(check)) => {
                 check.outcome(self.images.registry_digests(check.images.clone()).await)
             }
+            _ => return Ok(POLL_INTERVAL),
         };
 
         if member.write_as_leader(command).await {

@@ -3,25 +3,21 @@
 //! `apply` never reads a file. It commits the bundle that `plan` has resolved, and only on top of
 //! the revision that the plan was compared with.
 
-use std::cell::RefCell;
 use std::path::Path;
 use std::time::Duration;
 
-use jaco_client::system::SystemIds;
 use jaco_client::{Client, RolloutError, messages, project};
 use jaco_core::error::Error;
 use jaco_core::manifest::bundle::take_bytes;
-use jaco_core::manifest::output::{ValidateOutput, host_access};
-use jaco_core::manifest::{self, Builds, Bundle, KeyClass};
-use jaco_core::ports::Ids;
+use jaco_core::manifest::output::ValidateOutput;
+use jaco_core::manifest::{Builds, Bundle, KeyClass};
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::status::{DeploymentRow, Status, first_failure_reason};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::tools::{ToolArguments, ToolResult};
-use super::{McpServer, invalid};
+use super::session::{McpSession, ToolArguments, ToolResult, WriteAccess, invalid};
 use crate::args::{ComposeFiles, InputArgs};
 use crate::commands::build::{self, ImageReuse};
 use crate::commands::inputs::{BundlePurpose, LoadedProject};
@@ -36,66 +32,6 @@ const IS_STRICT: bool = true;
 /// The time for which a change waits for its rollout.
 const ROLLOUT_WAIT: Duration = Duration::from_secs(40);
 
-/// The permission of `--allow-apply`.
-pub(super) struct WriteAccess {
-    /// The deployment that the project named when the server started.
-    deployment: String,
-    latest_plan: RefCell<Option<PlannedBundle>>,
-}
-
-struct PlannedBundle {
-    id: String,
-    bundle: Bundle,
-}
-
-impl WriteAccess {
-    pub(super) fn new(deployment: String) -> Self {
-        Self {
-            deployment,
-            latest_plan: RefCell::default(),
-        }
-    }
-
-    fn of(server: &McpServer) -> Result<&Self, Failure> {
-        let writes = server.writes.as_ref();
-
-        writes.ok_or_else(|| invalid("this tool needs `jaco mcp --allow-apply`"))
-    }
-
-    fn require_own(&self, deployment: &str) -> Result<(), Failure> {
-        let own = &self.deployment;
-        if deployment == own {
-            return Ok(());
-        }
-
-        Err(invalid(format!(
-            "this server changes only {own}, not {deployment}"
-        )))
-    }
-
-    /// Keeps a bundle for `apply` if it may be applied, and returns its ID.
-    fn keep(&self, mut bundle: Bundle, revision: Option<u64>) -> Result<String, Failure> {
-        let spec = manifest::parse(&bundle).map_err(Failure::Manifests)?;
-        self.require_own(spec.name.as_str())?;
-        if let Some(access) = host_access(&spec).first() {
-            return Err(invalid(format!(
-                "{} has access to its host, so only `jaco apply` can deploy it",
-                access.service
-            )));
-        }
-
-        let too_old = || invalid("the cluster is too old; run `jaco cluster upgrade` first");
-        bundle.expect_revision(revision.ok_or_else(too_old)?);
-
-        let id = format!("{:.12}", SystemIds.secret());
-        self.latest_plan.replace(Some(PlannedBundle {
-            id: id.clone(),
-            bundle,
-        }));
-        Ok(id)
-    }
-}
-
 /// Check the project's jaco.yaml and compose files, without a cluster. Returns every mistake with
 /// its position, and the keys that JACO ignores.
 #[derive(Deserialize, JsonSchema)]
@@ -103,8 +39,8 @@ impl WriteAccess {
 pub(super) struct ValidateTool {}
 
 impl ToolArguments for ValidateTool {
-    async fn call(self, server: &McpServer) -> ToolResult {
-        let environment = server.context.environment.as_deref();
+    async fn call(self, session: &McpSession) -> ToolResult {
+        let environment = session.context.environment.as_deref();
         let mut manifests = project::read_or_default(None, &[], environment, IS_STRICT)?;
         manifests.inputs_mut().is_offline = true;
         manifests.inputs_mut().commit = git::commit_id(&manifests.directory()).await?;
@@ -122,11 +58,11 @@ impl ToolArguments for ValidateTool {
 pub(super) struct PlanTool {}
 
 impl ToolArguments for PlanTool {
-    async fn call(self, server: &McpServer) -> ToolResult {
-        if let Some(writes) = &server.writes {
-            writes.latest_plan.take();
+    async fn call(self, session: &McpSession) -> ToolResult {
+        if let Some(writes) = &session.writes {
+            writes.discard_plan();
         }
-        let (bundle, notices) = resolve(server).await?;
+        let (bundle, notices) = resolve(session).await?;
 
         let mut without_blobs = bundle.clone();
         take_bytes(&mut without_blobs.contents);
@@ -134,12 +70,12 @@ impl ToolArguments for PlanTool {
             bundle: serde_json::to_vec(&without_blobs).map_err(Error::internal)?,
             ..messages::PlanRequest::default()
         };
-        let client = client(&server.context.global)?;
+        let client = client(&session.context.global)?;
         let mut plan = with_retries(|| client.plan(request.clone())).await?;
         plan.forecast.notices.extend(notices);
 
         let mut document = sorted(&plan)?;
-        if let Some(writes) = &server.writes {
+        if let Some(writes) = &session.writes {
             match writes.keep(bundle, plan.current_revision) {
                 Ok(id) => document["plan"] = id.into(),
                 Err(reason) => document["cannot_apply"] = reason.document()["message"].take(),
@@ -150,8 +86,8 @@ impl ToolArguments for PlanTool {
 }
 
 /// Returns the project's bundle, and the notices about it.
-async fn resolve(server: &McpServer) -> Result<(Bundle, Vec<String>), Failure> {
-    let (purpose, reuse) = match server.writes {
+async fn resolve(session: &McpSession) -> Result<(Bundle, Vec<String>), Failure> {
+    let (purpose, reuse) = match session.writes {
         Some(_) => (BundlePurpose::Apply, ImageReuse::Apply { pull: false }),
         None => (
             BundlePurpose::PlanWithoutSecrets,
@@ -159,14 +95,14 @@ async fn resolve(server: &McpServer) -> Result<(Bundle, Vec<String>), Failure> {
         ),
     };
 
-    let context = &server.context;
+    let context = &session.context;
     let jaco = Path::new(project::JACO);
     let environment = context.environment.as_deref();
     let manifests = project::read_environment(jaco, &[], environment, IS_STRICT)?;
 
     // An error could quote the variables of whichever deployment the files name.
     let required = manifests.required_inputs().map_err(Failure::Manifests)?;
-    if let Some((writes, deployment)) = server.writes.as_ref().zip(required.variables_of) {
+    if let Some((writes, deployment)) = session.writes.as_ref().zip(required.variables_of) {
         writes.require_own(&deployment)?;
     }
 
@@ -192,15 +128,11 @@ pub(super) struct ApplyTool {
 }
 
 impl ToolArguments for ApplyTool {
-    async fn call(self, server: &McpServer) -> ToolResult {
-        let planned = WriteAccess::of(server)?
-            .latest_plan
-            .borrow_mut()
-            .take_if(|planned| planned.id == self.plan)
-            .ok_or_else(|| invalid("this is not the latest plan, or it was used; call `plan`"))?;
+    async fn call(self, session: &McpSession) -> ToolResult {
+        let bundle = WriteAccess::of(session)?.take_plan(&self.plan)?;
 
-        let client = client(&server.context.global)?;
-        let applied = client.deploy(planned.bundle).await?;
+        let client = client(&session.context.global)?;
+        let applied = client.deploy(bundle).await?;
         await_rollout(&client, applied).await
     }
 }
@@ -217,9 +149,9 @@ pub(super) struct RollbackTool {
 }
 
 impl ToolArguments for RollbackTool {
-    async fn call(self, server: &McpServer) -> ToolResult {
-        WriteAccess::of(server)?.require_own(&self.deployment)?;
-        let client = client(&server.context.global)?;
+    async fn call(self, session: &McpSession) -> ToolResult {
+        WriteAccess::of(session)?.require_own(&self.deployment)?;
+        let client = client(&session.context.global)?;
         let query = messages::NameRequest {
             name: self.deployment.clone(),
             consistent: true,

@@ -10,8 +10,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::results::{MAX_RESULT_BYTES, clean};
-use super::tools::{ToolArguments, ToolResult};
-use super::{McpServer, invalid};
+use super::session::{McpSession, ToolArguments, ToolResult, invalid};
 use crate::commands::logs::origin;
 use crate::commands::target::{TimeFlags, target, time_field};
 use crate::connection::{client, with_retries};
@@ -42,7 +41,7 @@ pub(super) struct LogsTool {
 }
 
 impl ToolArguments for LogsTool {
-    async fn call(self, server: &McpServer) -> ToolResult {
+    async fn call(self, session: &McpSession) -> ToolResult {
         let count = self.lines.unwrap_or(DEFAULT_LINES);
         if !(1..=MAX_LINES).contains(&count) {
             return Err(invalid(format!(
@@ -64,7 +63,7 @@ impl ToolArguments for LogsTool {
             tail: Some(count + MAX_LINES),
             ..messages::LogsRequest::default()
         };
-        let client = client(&server.context.global)?;
+        let client = client(&session.context.global)?;
         let mut stream = pin!(with_retries(|| client.logs(request.clone())).await?);
 
         let mut newest_first = VecDeque::new();

@@ -6,7 +6,7 @@ use regex_lite::Regex;
 use rmcp::model::{CallToolResult, ContentBlock};
 use serde_json::{Value, json};
 
-use super::tools::ToolResult;
+use super::session::ToolResult;
 use crate::Failure;
 use crate::printer::plain;
 
@@ -23,7 +23,7 @@ const CREDENTIALS: [&str; 6] = [
     r#"(?xi)(?<before>
           (?:password|passwd|[_-](?:pass|secret|token|key|key_base))\\?["']?\ ?[:=]\ ?
         | (?:secret|token|apikey)(?:\\?["']\ ?:|\ ?=)\ ?
-       )(?:\\?"[^"]*"|'[^']*'|[^\s&,;]+)"#,
+       )(?:\\?"[^"]*"|'[^']*'|\[redacted\]|[^\s&,;]+)"#,
     r"\beyJ[\w-]{8,}\.[\w-]+\.[\w-]*",
     r"(?s)(?<before>PRIVATE KEY-----).+",
     // A log line that could be one line of such a key.

@@ -9,26 +9,19 @@ use rmcp::model::{JsonObject, Tool, ToolAnnotations};
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::changes::{ApplyTool, PlanTool, RollbackTool, ValidateTool};
 use super::logs::LogsTool;
-use super::{McpServer, invalid};
+use super::session::{McpSession, ToolArguments, ToolResult, invalid};
 use crate::Failure;
 use crate::commands::{explain, history, target};
 use crate::connection::{client, with_retries};
 use crate::printer::sorted;
 
-pub(super) type ToolResult = Result<Value, Failure>;
-
-pub(super) trait ToolArguments: DeserializeOwned + JsonSchema + 'static {
-    async fn call(self, server: &McpServer) -> ToolResult;
-}
-
 pub(super) struct McpTool {
     pub(super) definition: Tool,
-    pub(super) call: fn(&McpServer, JsonObject) -> LocalBoxFuture<'_, ToolResult>,
+    pub(super) call: fn(&McpSession, JsonObject) -> LocalBoxFuture<'_, ToolResult>,
 }
 
 pub(super) fn offered(allows_apply: bool) -> Vec<McpTool> {
@@ -68,14 +61,14 @@ fn tool<T: ToolArguments>(name: &'static str) -> McpTool {
 
     McpTool {
         definition: Tool::new(name, description, schema).with_annotations(annotations),
-        call: |server, mut arguments| {
+        call: |session, mut arguments| {
             // Some models fill in every optional argument.
             arguments.retain(|_, value| value != "");
 
             Box::pin(async move {
                 serde_json::from_value::<T>(arguments.into())
                     .map_err(|error| invalid(format!("invalid arguments: {error}")))?
-                    .call(server)
+                    .call(session)
                     .await
             })
         },
@@ -118,14 +111,14 @@ struct StatusTool {
 }
 
 impl ToolArguments for StatusTool {
-    async fn call(self, server: &McpServer) -> ToolResult {
+    async fn call(self, session: &McpSession) -> ToolResult {
         let (deployment, service) = target::target(self.target.as_deref());
         let request = messages::StatusRequest {
             deployment,
             service,
             consistent: false,
         };
-        let client = client(&server.context.global)?;
+        let client = client(&session.context.global)?;
         let mut status = with_retries(|| client.status(request.clone())).await?;
 
         // A long list loses its end.
@@ -145,8 +138,8 @@ impl ToolArguments for StatusTool {
 struct DoctorTool {}
 
 impl ToolArguments for DoctorTool {
-    async fn call(self, server: &McpServer) -> ToolResult {
-        let client = client(&server.context.global)?;
+    async fn call(self, session: &McpSession) -> ToolResult {
+        let client = client(&session.context.global)?;
 
         sorted(&with_retries(|| client.diagnose(messages::ReadRequest::default())).await?)
     }
@@ -161,8 +154,8 @@ struct WhyTool {
 }
 
 impl ToolArguments for WhyTool {
-    async fn call(self, server: &McpServer) -> ToolResult {
-        let client = client(&server.context.global)?;
+    async fn call(self, session: &McpSession) -> ToolResult {
+        let client = client(&session.context.global)?;
 
         sorted(&with_retries(|| client.get_replica(GetQuery::named(&self.replica))).await?)
     }
@@ -179,8 +172,8 @@ struct HistoryTool {
 }
 
 impl ToolArguments for HistoryTool {
-    async fn call(self, server: &McpServer) -> ToolResult {
-        let client = client(&server.context.global)?;
+    async fn call(self, session: &McpSession) -> ToolResult {
+        let client = client(&session.context.global)?;
         if let Some(revision) = self.revision {
             return history::redacted_changes(&client, &self.deployment, revision).await;
         }
@@ -200,8 +193,8 @@ impl ToolArguments for HistoryTool {
 struct TopTool {}
 
 impl ToolArguments for TopTool {
-    async fn call(self, server: &McpServer) -> ToolResult {
-        let client = client(&server.context.global)?;
+    async fn call(self, session: &McpSession) -> ToolResult {
+        let client = client(&session.context.global)?;
 
         sorted(&with_retries(|| client.top(messages::ReadRequest::default())).await?)
     }
@@ -216,7 +209,7 @@ struct ExplainTool {
 }
 
 impl ToolArguments for ExplainTool {
-    async fn call(self, _: &McpServer) -> ToolResult {
+    async fn call(self, _: &McpSession) -> ToolResult {
         let code = explain::error_code(&self.code)?;
 
         Ok(json!({"code": code, "page": code.page()}))
