@@ -50,6 +50,7 @@ async fn full_disk_refuses_calls_and_keeps_the_routes() {
 }
 
 #[tokio::test(start_paused = true)]
+#[expect(clippy::disallowed_methods, reason = "the test plants the file")]
 async fn key_of_an_interrupted_removal_is_discarded() {
     let directory = tempfile::tempdir().unwrap();
     let config = FakeMachine::config(directory.path());

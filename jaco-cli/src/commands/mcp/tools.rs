@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 use super::changes::{ApplyTool, PlanTool, RollbackTool, ValidateTool};
 use super::logs::LogsTool;
 use super::session::{McpSession, ToolArguments, ToolResult, invalid};
-use crate::Failure;
 use crate::commands::{explain, history, target};
 use crate::connection::{client, with_retries};
 use crate::printer::sorted;

@@ -94,9 +94,11 @@ impl ProjectFiles for RecordingFiles<'_> {
     fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
         // An optional file that does not exist is not an error, wherever it would be.
         let bytes = self.files.read(path)?;
-        if self.is_strict && self.describe_outside(path).is_some() {
-            let reason = "it is outside the project; --strict does not allow this";
-            return Err(FileError::Other(reason.to_owned()));
+        if self.is_strict
+            && let Some(outside) = self.describe_outside(path)
+        {
+            let reason = format!("{outside} is outside the project; --strict does not allow this");
+            return Err(FileError::Other(reason));
         }
 
         self.record(path);
