@@ -80,7 +80,9 @@ function poll() {
 }
 
 async function read(path, answer) {
-  answer.asked = Date.now();
+  // `renew` may reset `asked` before the response arrives.
+  const began = Date.now();
+  answer.asked = began;
   answer.isPending = true;
   try {
     const response = await fetch(`api/${path}`);
@@ -93,7 +95,7 @@ async function read(path, answer) {
   } catch {
     answer.error = { hasEnded: true };
   }
-  answer.took = Date.now() - answer.asked;
+  answer.took = Date.now() - began;
   answer.isPending = false;
   redraw();
 }
