@@ -62,7 +62,9 @@ impl CaughtUp {
         });
         for (id, follower) in &status.followers {
             if follower.lag <= CAUGHT_UP_LAG {
-                self.0.entry(*id).or_insert(now);
+                // A clock that steps back would otherwise delay the promotion by that step.
+                let since = self.0.entry(*id).or_insert(now);
+                *since = now.min(*since);
             }
         }
     }
@@ -321,7 +323,12 @@ fn members(
         name: node.name.clone(),
         voter: status.voters.contains(&node.member),
         reachable: !is_silent(status, node.member, limit),
-        caught_up_for: caught_up.duration(node.member, now),
+        // A node that is elected during a change of voters can end up leading as a learner.
+        caught_up_for: if node.member == status.me {
+            voters::PROMOTE_AFTER
+        } else {
+            caught_up.duration(node.member, now)
+        },
     };
     state.nodes.values().map(member).collect()
 }

@@ -336,3 +336,26 @@ fn leader_hands_over_before_its_removal_if_needed() {
             .contains("no other node is ready")
     );
 }
+
+#[test]
+fn learners_are_promoted_after_the_clock_steps_back() {
+    let mut group = Group::of(&[1], &[2, 3]);
+    group.caught_up = CaughtUp::default();
+    group.look(NOW + Duration::from_secs(3_600));
+    group.look(Timestamp(0));
+
+    for action in group.plan(&Cluster::of(3).state) {
+        group.execute(&action);
+    }
+    assert_eq!(group.status.voters, BTreeSet::from([1, 2, 3]));
+}
+
+#[test]
+fn leader_that_is_a_learner_gets_its_vote_back() {
+    let mut group = Group::of(&[2], &[1, 3]);
+
+    for action in group.plan(&Cluster::of(3).state) {
+        group.execute(&action);
+    }
+    assert_eq!(group.status.voters, BTreeSet::from([1, 2, 3]));
+}
