@@ -4,8 +4,17 @@
 
 use std::path::Path;
 
+use tonic_prost_build::Builder;
+
 const ROOT: &str = "proto";
 const FILES: &[&str] = &["jaco/v1/jaco.proto", "jaco/internal/v1/internal.proto"];
+const TEXT_FIELDS: &[&str] = &[
+    "ApplyRequest.bundle",
+    "ImagePiece.data",
+    "PlanRequest.bundle",
+    "RehearseRequest.bundle",
+    "SetFileRequest.data",
+];
 
 /// Reads the sections with JSON responses as (client, rpc, response type).
 macro_rules! calls {
@@ -35,7 +44,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed={ROOT}");
     let paths = FILES.iter().map(|file| Path::new(ROOT).join(file));
     let mut descriptors = protox::compile(paths, [ROOT])?;
-    let mut builder = tonic_prost_build::configure();
+    let mut builder = with_json_requests(tonic_prost_build::configure());
     let public = descriptors
         .file
         .iter_mut()
@@ -58,6 +67,21 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     builder.compile_fds(descriptors)?;
     Ok(())
+}
+
+/// Derives JSON decoders for the public messages, for the HTTP API. There, `bytes` are text.
+fn with_json_requests(mut builder: Builder) -> Builder {
+    let text = "#[serde(deserialize_with = \"crate::transport::json_calls::text_as_bytes\")] \
+                #[schemars(with = \"String\")]";
+    for field in TEXT_FIELDS {
+        builder = builder.field_attribute(format!(".jaco.v1.{field}"), text);
+    }
+
+    builder.message_attribute(
+        ".jaco.v1",
+        "#[derive(serde::Deserialize, schemars::JsonSchema)] \
+         #[serde(default, deny_unknown_fields)]",
+    )
 }
 
 fn answer_type(service: &str, method: &str) -> Option<&'static str> {

@@ -92,6 +92,7 @@ Priority: optional
 Installed-Size: $(du -sk --apparent-size --exclude=DEBIAN "$tree" | cut -f1)
 Depends: libc6 (>= ${libc#GLIBC_}), libgcc-s1, nftables, iptables, iproute2, passwd
 Recommends: docker.io | docker-ce | moby-engine, ca-certificates
+Suggests: git, openssh-client
 Description: container orchestrator for a handful of Docker hosts
  JACO makes one cluster out of Docker hosts and runs compose files on it.
 CONTROL

@@ -6,6 +6,7 @@ Summary: Container orchestrator for a handful of Docker hosts
 License: Apache-2.0
 Requires: nftables, iptables, iproute, shadow-utils
 Recommends: (docker-ce or moby-engine or docker), ca-certificates
+Suggests: git-core
 
 %description
 JACO makes one cluster out of Docker hosts and runs compose files on it.

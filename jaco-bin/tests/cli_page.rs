@@ -13,7 +13,7 @@ const GROUPS: [(&str, &str, &str); 8] = [
         "deploying",
         "Deploying",
         "deploy init validate plan apply scale restart stop start maintenance rollout rollback \
-         delete",
+         delete preview source",
     ),
     (
         "inspecting",
@@ -27,7 +27,7 @@ const GROUPS: [(&str, &str, &str); 8] = [
         "volume env secret config backup restore image registry",
     ),
     ("networks", "Networks and certificates", "network net cert"),
-    ("access", "Access", "token context"),
+    ("access", "Access", "token context api"),
     (
         "cluster",
         "Cluster and hosts",

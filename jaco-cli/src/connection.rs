@@ -103,8 +103,18 @@ fn server_client(global: &Global, addresses: &str) -> Result<Client, Failure> {
         Error::new(ErrorCode::ValidationFailed, message).with("field", "--token")
     })?;
 
+    // The domain of `jaco api expose` has a public certificate, not one of the cluster's CA.
+    let exposed = addresses
+        .strip_prefix("https://")
+        .map(|rest| match rest.trim_end_matches('/') {
+            host if host.contains(':') => host.to_owned(),
+            host => format!("{host}:443"),
+        });
+    let addresses = exposed.as_deref().unwrap_or(addresses);
+
     let ca = match &global.ca_cert {
         Some(path) => Some(read_ca(path)?),
+        None if exposed.is_some() => None,
         None => global
             .known_ca
             .clone()

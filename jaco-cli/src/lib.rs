@@ -31,6 +31,7 @@ mod ssh;
 mod systemd;
 
 pub use args::Cli;
+pub use commands::console::SharedConsole;
 pub use completion::complete;
 pub use exit::Failure;
 
@@ -160,7 +161,11 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Network(command) => commands::network::run(context, command).await,
         CliCommand::Top { slow: false } => commands::top::run(context).await,
         CliCommand::Top { slow: true } => commands::top::slow(context).await,
-        CliCommand::Console { port } => commands::console::run(context, port).await,
+        CliCommand::Console(args) if args.link => commands::api::link(context, args).await,
+        CliCommand::Console(args) => commands::console::run(context, args.port).await,
+        CliCommand::Api(command) => commands::api::run(context, command).await,
+        CliCommand::Preview(command) => commands::preview::run(context, command).await,
+        CliCommand::Source(command) => commands::source::run(context, command).await,
         CliCommand::Mcp {
             directory,
             allow_apply,

@@ -109,6 +109,27 @@ calls! {
         cancel_transfer = VolumeClient::cancel(VolumeRequest) -> view::volume_copies::CopyStatus;
         /// Revokes an operator token.
         revoke_token = TokenClient::revoke(RevokeTokenRequest) -> view::receipt::TokenRevoked;
+        /// Creates or updates a rehearsal.
+        rehearse = PreviewClient::rehearse(RehearseRequest) -> view::changes::AppliedRevision;
+        /// Sets the git branch that a deployment follows.
+        add_source = SourceClient::add(SourceRequest) -> view::sources::SourceList;
+        /// Removes the source of a deployment.
+        remove_source = SourceClient::remove(NameRequest) -> view::sources::SourceList;
+        /// Applies the branch of a deployment, even if its files were rolled back.
+        sync_source = SourceClient::sync_now(NameRequest) -> view::sources::SourceList;
+        /// Stops applying the commits of a deployment.
+        pause_source = SourceClient::pause(NameRequest) -> view::sources::SourceList;
+        /// Applies the commits of a deployment again.
+        resume_source = SourceClient::resume(NameRequest) -> view::sources::SourceList;
+        /// Serves the API on a public domain.
+        expose_api = ExposureClient::expose(ExposeRequest) -> view::exposure::ExposureStatus;
+        /// Stops serving the API on its public domain.
+        hide_api = ExposureClient::hide(Empty) -> view::exposure::ExposureStatus;
+        /// Issues a single-use link to the shared console.
+        issue_link = ExposureClient::issue_link(LinkRequest) -> view::exposure::ConsoleLink;
+        /// Turns the nodes' history of usage on or off.
+        keep_history = ClusterClient::keep_history(KeepHistoryRequest)
+            -> view::usage_history::UsageHistory;
     }
     // Calls with a single JSON response that change nothing, and therefore need no write ID.
     reads {
@@ -174,6 +195,15 @@ calls! {
         own_rights = TokenClient::own(Empty) -> view::cluster::OwnRights;
         /// Returns the audit log.
         audit = AuditClient::list(AuditRequest) -> view::cluster::AuditLog;
+        /// Lists the previews of one or all deployments.
+        previews = PreviewClient::list(NameRequest) -> view::previews::PreviewList;
+        /// Lists the git sources of one or all deployments.
+        sources = SourceClient::list(NameRequest) -> view::sources::SourceList;
+        /// Returns the public domain of the API.
+        exposure = ExposureClient::status(ReadRequest) -> view::exposure::ExposureStatus;
+        /// Returns the usage of up to a week.
+        usage_history = ClusterClient::usage_history(UsageRequest)
+            -> view::usage_history::UsageHistory;
     }
     // Calls with a stream of JSON responses.
     streams {

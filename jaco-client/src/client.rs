@@ -209,13 +209,36 @@ impl Client {
             return Err(invalid("server", "missing server address".to_owned()));
         }
 
+        Self::over(channels, &addresses.join(", ")).with_token(token)
+    }
+
+    /// Creates a client for a server of this process, without TLS.
+    #[doc(hidden)]
+    pub fn loopback(port: u16) -> Self {
+        Self::over([connect::loopback(port)], "this node")
+    }
+
+    /// Returns a client with another token, on the same connections.
+    #[doc(hidden)]
+    pub fn with_token(&self, token: &str) -> Result<Self, Error> {
         let bearer = format!("Bearer {token}")
             .parse()
-            .map_err(|_| invalid("token", "may contain only letters and digits".to_owned()))?;
+            .map_err(|_| Error::invalid("token", "token: may contain only letters and digits"))?;
+
         Ok(Self {
             bearer: Some(bearer),
-            ..Self::over(channels, &addresses.join(", "))
+            ..self.with_own_writes()
         })
+    }
+
+    /// Returns a client whose writes never count as retries of this one's.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_own_writes(&self) -> Self {
+        Self {
+            write_ids: Arc::default(),
+            ..self.clone()
+        }
     }
 
     /// Creates a client for a joining host, which has only the hash of the cluster's CA.

@@ -30,6 +30,8 @@ mod failover;
 pub mod files;
 mod images;
 #[doc(hidden)]
+pub mod openapi;
+#[doc(hidden)]
 #[cfg_attr(unix, path = "platform/unix.rs")]
 #[cfg_attr(windows, path = "platform/windows.rs")]
 pub mod platform;

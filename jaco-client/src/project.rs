@@ -5,9 +5,10 @@ use std::io::{ErrorKind, Read};
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 
 use jaco_core::error::{Error, ErrorCode, Report};
-use jaco_core::id::is_dns_label;
+use jaco_core::id::{DeploymentName, PREVIEW_ENVIRONMENT, REHEARSAL_PREFIX, is_dns_label};
 use jaco_core::manifest::bounds::{MAX_CONTENTS, MAX_MANIFEST};
 use jaco_core::manifest::inputs::{ProjectInputs, RequiredInputs, ValueCommand};
+use jaco_core::manifest::project_files::COMPOSE_NAMES;
 use jaco_core::manifest::resolve::{commands_of_secrets, named_deployment, required_inputs};
 use jaco_core::manifest::{
     Build, Builds, Bundle, ResolveRequest, Resolved, Source, Starter, builds, compose_files,
@@ -17,14 +18,6 @@ use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
 
 use crate::files::file_error;
 use crate::platform;
-
-/// Compose file names to look for next to `jaco.yaml`, in order of preference.
-const COMPOSE_NAMES: [&str; 4] = [
-    "compose.yaml",
-    "compose.yml",
-    "docker-compose.yaml",
-    "docker-compose.yml",
-];
 
 const MAX_ENVIRONMENT_NAME: usize = 40;
 
@@ -63,6 +56,35 @@ pub fn read_environment(
         return Err(Error::new(ErrorCode::ValidationFailed, message));
     }
     with_compose(source(jaco)?, jaco, compose, environment, is_strict)
+}
+
+/// Reads the manifests of the preview `name`, and returns them with its deployment's name. They may
+/// come from a pull request, so they cannot lead to a file outside the project.
+pub fn read_preview(
+    jaco: &Path,
+    compose: &[PathBuf],
+    name: &str,
+) -> Result<(DeploymentName, Manifests), Error> {
+    let environment = Some(PREVIEW_ENVIRONMENT);
+    let overlay = overlay_of(jaco, PREVIEW_ENVIRONMENT);
+    require_inside(&[jaco.to_owned()], overlay.iter())?;
+
+    let source = source(jaco)?;
+    let parent = named_deployment(&source, &LocalFiles::in_directory_of(&source.name))?;
+    let deployment = DeploymentName::new(parent).preview(name);
+    deployment.check_preview()?;
+    if deployment.is_rehearsal() {
+        let message = format!("a name that begins with {REHEARSAL_PREFIX} is reserved");
+        return Err(Error::invalid("preview", message));
+    }
+
+    let mut inputs = with_overlay(jaco, overlay.and(environment))?;
+    inputs.is_strict = true;
+    inputs.preview = Some(name.to_owned());
+    Ok((
+        deployment,
+        with_inputs(source, jaco, compose, environment, inputs)?,
+    ))
 }
 
 /// Reads the manifests like [`read`], but tolerates a missing `jaco.yaml` if no path is specified.
@@ -189,6 +211,17 @@ fn with_compose(
 ) -> Result<Manifests, Error> {
     let mut inputs = with_overlay(jaco, environment)?;
     inputs.is_strict = is_strict;
+
+    with_inputs(jaco_source, jaco, compose, environment, inputs)
+}
+
+fn with_inputs(
+    jaco_source: Source,
+    jaco: &Path,
+    compose: &[PathBuf],
+    environment: Option<&str>,
+    inputs: ProjectInputs,
+) -> Result<Manifests, Error> {
     let discovered = match compose {
         [] => match &compose_files(
             &jaco_source,
@@ -209,7 +242,7 @@ fn with_compose(
         .and_then(|name| compose_overlay(first, name))
         .filter(|path| path != first && !others.contains(path));
 
-    if is_strict {
+    if inputs.is_strict {
         let named = [&[jaco.to_owned()], compose].concat();
         let jaco_overlay = environment.and_then(|name| overlay_of(jaco, name));
         require_inside(

@@ -10,18 +10,40 @@ macro_rules! calls {
         use crate::transport::convert::{document, invalid, to_status};
         use crate::transport::MAX_MESSAGE;
         use crate::transport::json::Json;
+        use crate::transport::json_calls::JsonCall;
         use crate::transport::proto::v1 as proto;
         use crate::transport::proto::v1::audit_client::AuditClient;
         use crate::transport::proto::v1::cluster_client::ClusterClient;
         use crate::transport::proto::v1::deploy_client::DeployClient;
+        use crate::transport::proto::v1::exposure_client::ExposureClient;
         use crate::transport::proto::v1::file_client::FileClient;
         use crate::transport::proto::v1::notify_client::NotifyClient;
+        use crate::transport::proto::v1::preview_client::PreviewClient;
+        use crate::transport::proto::v1::source_client::SourceClient;
         use crate::transport::proto::v1::token_client::TokenClient;
         use crate::transport::proto::v1::volume_client::VolumeClient;
         use crate::transport::proto::v1::watch_client::WatchClient;
+        use jaco_core::access::rpc::Rpc;
         use jaco_core::{cluster, view};
 
         $($section! { $($rows)* })*
+
+        /// Returns the calls that the exposed domain serves as JSON.
+        pub fn json_calls() -> impl Iterator<Item = (&'static Rpc, &'static JsonCall)> {
+            let all = READS.iter().chain([&GET]).chain(WRITES);
+
+            all.filter_map(|call| Some((call.rpc().filter(|rpc| rpc.is_exposed())?, call)))
+        }
+    };
+}
+
+macro_rules! json_call {
+    ($(#[$doc:meta])* $client:ident :: $rpc:ident($request:ident) -> $answer:ty) => {
+        JsonCall::new::<proto::$request>(
+            [stringify!($client), stringify!($rpc)],
+            stringify!($($doc)*),
+            |types| types.subschema_for::<$answer>(),
+        )
     };
 }
 
@@ -30,6 +52,9 @@ macro_rules! documents {
         $(#[$doc:meta])*
         $name:ident = $client:ident :: $rpc:ident($request:ident) -> $answer:ty;
     )*) => {
+        static WRITES: &[JsonCall] =
+            &[$(json_call!($(#[$doc])* $client::$rpc($request) -> $answer)),*];
+
         impl Client {$(
             $(#[$doc])*
             pub async fn $name(
@@ -53,6 +78,9 @@ macro_rules! reads {
         $(#[$doc:meta])*
         $name:ident = $client:ident :: $rpc:ident($request:ident) -> $answer:ty;
     )*) => {
+        static READS: &[JsonCall] =
+            &[$(json_call!($(#[$doc])* $client::$rpc($request) -> $answer)),*];
+
         impl Client {$(
             $(#[$doc])*
             pub async fn $name(&self, message: proto::$request) -> Result<$answer, CallError> {
@@ -143,6 +171,12 @@ macro_rules! messages {
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident = $kind:literal -> $answer:ty;)*) => {
+        static GET: JsonCall = JsonCall::new::<proto::GetRequest>(
+            ["DeployClient", "get"],
+            stringify!(doc = "Returns one object or all objects of a kind."),
+            |types| schemars::json_schema!({"anyOf": [$(types.subschema_for::<$answer>()),*]}),
+        );
+
         impl Client {$(
             $(#[$doc])*
             pub async fn $name(&self, query: GetQuery) -> Result<$answer, CallError> {

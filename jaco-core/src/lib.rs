@@ -21,6 +21,8 @@ pub mod node;
 pub mod notify;
 mod path_spellings;
 pub mod ports;
+#[doc(hidden)]
+pub mod previews;
 pub mod provision;
 pub mod random;
 pub mod release;
@@ -29,6 +31,8 @@ pub mod scheduler;
 #[doc(hidden)]
 pub mod secret;
 mod serde_text;
+#[doc(hidden)]
+pub mod sources;
 pub mod time;
 pub mod trace;
 pub mod typed_time;

@@ -13,6 +13,7 @@ mod manifest;
 mod migration;
 mod node;
 mod notify_props;
+mod previews;
 mod provision;
 mod release;
 mod scheduler;

@@ -67,7 +67,7 @@ pub(crate) async fn begin(
         .without_log(identity, Arc::clone(&keyring))
         .map(|adapters| ClusterLink::new(ports, identity, last, keyring, adapters));
     match link.and_then(|link| NodeComponents::new(ports, config, identity, &link)) {
-        Ok(node) => drive::start_front_ends(supervisor, &node, store),
+        Ok(node) => drive::start_front_ends(supervisor, &node, store, None),
         Err(error) => {
             let error = format!("{error:#}");
             tracing::error!(subsystem = "ingress", error, "failed to start the ingress");

@@ -38,7 +38,10 @@ const LAYERS: [(&str, &str); 7] = [
         "changes",
         "cluster::apply cluster::backup::restore cluster::precheck",
     ),
-    ("decisions", "images node notify scheduler view"),
+    (
+        "decisions",
+        "images node notify previews scheduler sources view",
+    ),
     (
         "interfaces",
         "context embed migration ports provision renamed use_cases",

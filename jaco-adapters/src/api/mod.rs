@@ -2,6 +2,8 @@
 
 pub mod exec;
 #[cfg(target_os = "linux")]
+pub mod exposed;
+#[cfg(target_os = "linux")]
 pub mod node;
 #[cfg(target_os = "linux")]
 mod node_images;

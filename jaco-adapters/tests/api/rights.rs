@@ -38,7 +38,7 @@ fn root() -> Author {
     Caller::local(NodeName::new("n1"), 0, "root".to_owned()).author
 }
 
-fn daemon() -> Arc<Daemon> {
+pub(super) fn daemon() -> Arc<Daemon> {
     let mut cluster = Cluster::of(3);
     for name in ["mine", "other"] {
         let spec = deployment(name, [("hush", service(1, "1"))]);
@@ -143,6 +143,9 @@ fn request(rpc: &Rpc) -> Vec<u8> {
         .encode_to_vec(),
         "Deploy/RunningImages"
         | "Deploy/OutdatedImages"
+        | "Source/SyncNow"
+        | "Source/Pause"
+        | "Source/Resume"
         | "File/Variables"
         | "File/ChangeVariables"
         | "Deploy/Delete"

@@ -199,6 +199,17 @@ impl DeploymentCalls for Daemon {
         unimplemented_call()
     }
 
+    async fn rehearse(
+        &self,
+        caller: &Caller,
+        _: DeploymentName,
+        _: Option<Bundle>,
+        _: bool,
+    ) -> Result<AppliedRevision, Error> {
+        self.deploy(caller, Bundle::default(), DeployOptions::default())
+            .await
+    }
+
     async fn set_file(&self, _: &Caller, _: FileKind, _: String, _: Vec<u8>) -> Result<(), Error> {
         unimplemented_call()
     }

@@ -10,6 +10,7 @@ use jaco_testkit::bed::Host;
 
 use crate::support::bed;
 use crate::support::stack::{Stack, Step};
+use crate::support::team::Team;
 
 fn go_through_life(name: &str) {
     let bed = bed(name, 3);
@@ -173,4 +174,14 @@ fn haproxy_with_flask_and_redis() {
 #[ignore = "needs a Debian root: make test-apps"]
 fn prometheus_with_exporters() {
     go_through_life("prometheus");
+}
+
+#[test]
+#[ignore = "run by `make test-apps`"]
+fn django_goes_from_a_branch_to_production() {
+    jaco_testkit::bed::install("openssh-server").unwrap();
+    let team = Team::form(bed("djangogit", 3));
+
+    team.run("django", "main");
+    team.expire_preview_without_its_node("django");
 }

@@ -13,6 +13,7 @@ use serde_json::json;
 use crate::support::bed;
 use crate::support::browser::Browser;
 use crate::support::console::Console;
+use crate::support::team::Team;
 
 const MARKUP: &str = "<img/src=x><iframe>";
 
@@ -31,14 +32,14 @@ impl ConsoleTab<'_> {
     fn wait_until(&mut self, condition: &str) {
         poll_ok(SOON, condition, || {
             let is_met = self.browser.evaluate(condition) == true;
-            ensure!(is_met, self.browser.evaluate("document.body.innerText"));
+            ensure!(is_met, self.browser.evaluate("document.body?.innerText"));
             Ok(())
         })
         .unwrap();
     }
 
     fn shows(&mut self, text: &str) {
-        self.wait_until(&format!("document.body.innerText.includes({text:?})"));
+        self.wait_until(&format!("document.body?.innerText.includes({text:?})"));
     }
 
     fn press(&mut self, key: char) {
@@ -243,4 +244,52 @@ fn variable_is_stored_but_not_shown(tab: &mut ConsoleTab<'_>, bed: &Bed) {
 
     tab.confirm("Remove");
     tab.shows("stores no variables");
+}
+
+#[test]
+fn team_shares_a_console_without_a_terminal() {
+    let team = Team::form(bed("sharedui", 1));
+    team.run("exposed", "share");
+    let mut tab = ConsoleTab {
+        browser: Browser::start(&team.bed),
+        console: Console::open(team.bed.host(1), &[]),
+    };
+
+    tab.browser.visit(&team.read("link"));
+    tab.shows("This link works once");
+    tab.check_layout("login");
+    tab.activate("Sign in");
+    tab.shows("reviewer (via local) · deploy");
+    tab.activate("Week");
+    tab.wait_until("document.querySelector('path.line-0')?.getAttribute('d').length > 0");
+    tab.check_layout("shared-overview");
+
+    tab.open("deployment/shop");
+    tab.shows(MARKUP);
+    tab.check_layout("shared-deployment");
+    tab.confirm("Pause");
+    tab.shows("Resume");
+    tab.confirm("Close");
+    tab.wait_until("!document.querySelector('[aria-label=Previews]')");
+
+    tab.open("replica/shop-web-1");
+    tab.shows("Placement");
+    tab.wait_until("!document.body.innerText.includes('Terminal')");
+    tab.activate("Sign out");
+    tab.shows("You are not signed in");
+
+    tab.browser.visit(&format!(
+        "http://{}{}",
+        tab.console.address, tab.console.path
+    ));
+    tab.open("replica/shop-web-1");
+    tab.activate("Terminal");
+    tab.activate("Open a shell");
+    tab.wait_until("document.activeElement.ariaLabel === 'Command'");
+    tab.insert(&format!("echo '{MARKUP}' $((6 * 7))"));
+    tab.press('\r');
+    tab.shows(&format!("{MARKUP} 42"));
+    tab.check_layout("terminal");
+    tab.activate("Ctrl-D");
+    tab.shows("The shell has ended");
 }

@@ -12,6 +12,7 @@ mod keys;
 mod leader;
 mod machines;
 mod mcp;
+mod openapi;
 mod packages;
 mod postgres;
 mod slow_engine;

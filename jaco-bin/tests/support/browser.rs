@@ -232,5 +232,6 @@ fn resolver_rules(bed: &Bed) -> String {
     let rule = |host: &Host| format!("MAP *.test:{} {}:443", node_port(host), host.address());
     let nodes: Vec<String> = bed.hosts().iter().map(rule).collect();
     let (nodes, first) = (nodes.join(", "), bed.host(1).address());
-    format!("{nodes}, MAP *.test {first}, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
+    let names = format!("MAP *.test {first}, MAP *.example.com {first}");
+    format!("{nodes}, {names}, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
 }

@@ -12,6 +12,7 @@ pub mod releases;
 pub mod replaced;
 pub mod ssh;
 pub mod stack;
+pub mod team;
 pub mod traffic;
 pub mod transcript;
 

@@ -24,6 +24,12 @@ pub(crate) enum ClusterCommand {
     Upgrade(ClusterUpgrade),
     /// Replace the CA that signs the nodes' certificates
     RotateCa,
+    /// Make every node keep a week of usage for the console, or remove it
+    History {
+        /// The new setting
+        #[arg(value_parser = ["on", "off"])]
+        setting: String,
+    },
     /// Continue with only this node after permanently losing the others (last resort)
     Recover {
         /// Confirm that the other members are permanently lost

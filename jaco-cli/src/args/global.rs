@@ -25,8 +25,8 @@ pub(crate) struct Global {
     /// Use this context instead of the local daemon [env: JACO_CONTEXT]
     #[arg(long, global = true, value_name = "NAME", conflicts_with_all = ["server", "socket"])]
     pub(crate) context: Option<String>,
-    /// Connect to this node's API (host:port) instead of the local daemon; comma-separated
-    /// addresses are tried in order [env: JACO_SERVER]
+    /// Connect to this node's API (host:port), or the URL of `jaco api expose`, instead of the
+    /// local daemon; comma-separated addresses are tried in order [env: JACO_SERVER]
     #[arg(long, global = true)]
     pub(crate) server: Option<String>,
     /// Operator token for --server; not needed on a node of that cluster

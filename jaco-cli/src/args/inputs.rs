@@ -1,5 +1,7 @@
 //! Arguments that `jaco apply`, `jaco deploy` and `jaco plan` share.
 
+use std::path::PathBuf;
+
 use clap::Args;
 
 #[derive(Debug, Default, Args)]
@@ -13,4 +15,15 @@ pub(crate) struct InputArgs {
     /// Fail unless the deployment is at this revision; 0 means that it must not exist
     #[arg(long, value_name = "REVISION")]
     pub(crate) if_revision: Option<u64>,
+}
+
+#[derive(Debug, Default, Args)]
+pub(crate) struct ComposeFiles {
+    /// Compose file, or - for standard input (default: the compose file next to jaco.yaml, plus its
+    /// override file); repeat to merge later files over earlier ones
+    #[arg(long)]
+    pub(crate) compose: Vec<PathBuf>,
+    /// Compose profile to enable; can be repeated (default: COMPOSE_PROFILES in .env)
+    #[arg(long = "profile")]
+    pub(crate) profiles: Vec<String>,
 }

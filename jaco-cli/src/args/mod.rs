@@ -1,5 +1,6 @@
 //! Command-line arguments. See `docs/reference/cli/index.md`.
 
+mod api;
 mod backup;
 mod cluster;
 pub(crate) mod environment;
@@ -7,7 +8,9 @@ mod exec;
 mod global;
 mod inputs;
 mod past;
+mod preview;
 mod rollout;
+mod source;
 mod up;
 mod upgrade;
 mod values;
@@ -19,6 +22,7 @@ use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use values::{scaling, seconds};
 
+pub(crate) use api::{ApiCommand, ConsoleArgs, ExposeArgs};
 pub(crate) use backup::BucketArgs;
 pub(crate) use backup::{
     BackupArgs, BackupCommand, BackupScheduleArgs, BackupScheduleCommand, RestoreArgs,
@@ -26,9 +30,11 @@ pub(crate) use backup::{
 pub(crate) use cluster::{ClusterCommand, NodeCommand, StateCommand};
 pub(crate) use exec::{CopyArgs, Exec, Forward, RunArgs};
 pub(crate) use global::{Format, Global};
-pub(crate) use inputs::InputArgs;
+pub(crate) use inputs::{ComposeFiles, InputArgs};
 pub(crate) use past::{Audit, HistoryArgs, Logs};
+pub(crate) use preview::{PreviewCommand, PreviewUp};
 pub(crate) use rollout::{RollbackArgs, RolloutCommand};
+pub(crate) use source::{AddSource, FollowedSource, SourceCommand};
 pub(crate) use up::{Down, Up};
 pub(crate) use upgrade::{ClusterUpgrade, SelfUpgrade};
 pub(crate) use values::{LabelChange, Scaling, domain};
@@ -66,6 +72,12 @@ pub(crate) enum CliCommand {
     Init(Init),
     /// Create or update a deployment from its files
     Apply(Apply),
+    /// Run a branch next to production, under its own names and for a limited time
+    #[command(subcommand)]
+    Preview(PreviewCommand),
+    /// Let the cluster deploy a git branch whenever it changes
+    #[command(subcommand)]
+    Source(SourceCommand),
     /// Validate deployment files without contacting a cluster
     Validate(Validate),
     /// Show deployments, replicas and routes
@@ -85,11 +97,7 @@ pub(crate) enum CliCommand {
         slow: bool,
     },
     /// Open a web console on this machine, using your own rights
-    Console {
-        /// Port to serve the console on (default: any free port)
-        #[arg(long)]
-        port: Option<u16>,
-    },
+    Console(ConsoleArgs),
     /// Serve tools for an AI assistant on standard input and output (Model Context Protocol)
     Mcp {
         /// Directory of the project to validate, plan and apply
@@ -200,6 +208,9 @@ pub(crate) enum CliCommand {
     /// Manage access to clusters from other machines, such as a laptop or a CI runner
     #[command(subcommand)]
     Context(ContextCommand),
+    /// Serve the API and the console on a public domain, for hosted CI and colleagues
+    #[command(subcommand)]
+    Api(ApiCommand),
     /// List certificates, or renew one now
     #[command(subcommand)]
     Cert(CertCommand),
@@ -301,17 +312,6 @@ pub(crate) enum NetworkCommand {
     },
 }
 
-#[derive(Debug, Default, Args)]
-pub(crate) struct ComposeFiles {
-    /// Compose file, or - for standard input (default: the compose file next to jaco.yaml, plus its
-    /// override file); repeat to merge later files over earlier ones
-    #[arg(long)]
-    pub(crate) compose: Vec<PathBuf>,
-    /// Compose profile to enable; can be repeated (default: COMPOSE_PROFILES in .env)
-    #[arg(long = "profile")]
-    pub(crate) profiles: Vec<String>,
-}
-
 #[derive(Debug, Args)]
 pub(crate) struct Init {
     #[command(flatten)]
@@ -396,6 +396,15 @@ pub(crate) struct PlanArgs {
     /// Resolve image tags again, as `apply --pull` does
     #[arg(long, conflicts_with = "images_from")]
     pub(crate) pull: bool,
+    /// Build the images, and try the update and its rollback on a copy with the newest backups
+    #[arg(long, conflicts_with_all = ["lose", "if_revision"])]
+    pub(crate) rehearse: bool,
+    /// Rehearse with the `image` of services with `build:` instead of building them
+    #[arg(long, requires = "rehearse")]
+    pub(crate) no_build: bool,
+    /// Maximum time for each stage of the rehearsal
+    #[arg(long, default_value = "1h", value_parser = seconds, requires = "rehearse")]
+    pub(crate) timeout: u64,
 }
 
 #[derive(Debug, Args)]
@@ -617,6 +626,10 @@ pub(crate) struct IssueToken {
     /// Limit the token to these deployments, comma-separated (default: all)
     #[arg(long = "deployment", value_delimiter = ',')]
     pub(crate) deployments: Vec<String>,
+    /// Limit the token to the previews of these deployments, comma-separated
+    #[arg(long, value_name = "DEPLOYMENTS", value_delimiter = ',')]
+    #[arg(conflicts_with_all = ["allow_host", "allow_privileged"])]
+    pub(crate) previews_of: Vec<String>,
     /// Limit its routes to these domains, comma-separated; *.example.com covers all names below
     #[arg(long = "domain", value_delimiter = ',', requires = "deployments")]
     pub(crate) domains: Vec<String>,

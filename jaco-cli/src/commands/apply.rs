@@ -11,7 +11,7 @@ use jaco_core::view::changes::{AppliedRevision, Change, ChangeAction};
 use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::status::Status;
 
-use super::build::{self, ImageReuse};
+use super::build::{self, BuildSettings, ImageReuse};
 use super::follow::{awaits_promotion, converge};
 use super::inputs::{BundlePurpose, LoadedProject, print_notices};
 use super::logs;
@@ -42,7 +42,14 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
         None if args.build && args.dry_run => {
             build::current_images(context, manifests, profiles, ImageReuse::AsIfBuilt).await?
         }
-        None if args.build => build::images(context, manifests, args).await?,
+        None if args.build => {
+            let settings = BuildSettings {
+                if_revision: args.inputs.if_revision,
+                on: args.on.as_deref(),
+                ..BuildSettings::local(&args.files, args.strict)
+            };
+            build::images(context, manifests, settings).await?
+        }
         None => {
             let reuse = ImageReuse::Apply { pull: args.pull };
             build::current_images(context, manifests, profiles, reuse).await?

@@ -15,7 +15,7 @@ use jaco_core::view::deployment::RevisionRow;
 use jaco_core::view::image_transfer::ImageEvent;
 
 use super::push;
-use crate::args::Apply;
+use crate::args::ComposeFiles;
 use crate::build_context::BuildContext;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure, archive, diagnostics, docker, printer};
@@ -55,14 +55,35 @@ impl ImageReuse {
     }
 }
 
+/// The flags that affect a build.
+#[derive(Clone, Copy)]
+pub(super) struct BuildSettings<'a> {
+    pub(super) profiles: &'a [String],
+    pub(super) strict: bool,
+    pub(super) if_revision: Option<u64>,
+    /// The node that builds, or `None` for the local Docker.
+    pub(super) on: Option<&'a str>,
+}
+
+impl<'a> BuildSettings<'a> {
+    pub(super) fn local(files: &'a ComposeFiles, strict: bool) -> Self {
+        Self {
+            profiles: &files.profiles,
+            strict,
+            if_revision: None,
+            on: None,
+        }
+    }
+}
+
 /// Builds all images and returns their names by service. Builds nothing if the manifests are
 /// invalid.
 pub(super) async fn images(
     context: &Context,
     manifests: &Manifests,
-    args: &Apply,
+    args: BuildSettings<'_>,
 ) -> Result<BTreeMap<String, String>, Failure> {
-    let profiles = &args.files.profiles;
+    let profiles = args.profiles;
     let resolved = manifests.resolve(profiles, args.strict, Builds::Assumed);
     let Some(spec) = resolved.spec else {
         return Err(diagnostics::refused(context, manifests, resolved.report));
@@ -72,14 +93,14 @@ pub(super) async fn images(
         .map_err(|report| diagnostics::refused(context, manifests, report))?;
 
     // The log decides this later. Checking now saves an outdated pipeline its build.
-    if let Some(expected @ 1..) = args.inputs.if_revision {
+    if let Some(expected @ 1..) = args.if_revision {
         let current = current_revision(context, &spec.name).await?;
         expected_revision::compare(&spec.name, current.map_or(0, |row| row.revision), expected)?;
     }
 
     // Find the mistakes of all builds before the first one starts.
     let mut on_node = BTreeMap::new();
-    if let Some(node) = &args.on {
+    if let Some(node) = args.on {
         check_for_node(&builds)?;
         for build in &builds {
             on_node.insert(&build.service, (node, BuildContext::list(build)?));

@@ -27,6 +27,7 @@ pub(crate) async fn run(context: &Context, command: ClusterCommand) -> Result<()
         }
         ClusterCommand::Status => status(context).await,
         ClusterCommand::Upgrade(args) => upgrade::run(context, args).await,
+        ClusterCommand::History { setting } => keep_history(context, &setting).await,
         ClusterCommand::RotateCa => rotate::run(context, RotatedKey::Ca).await,
         // `--force-new-cluster` is a required confirmation, so it is always true here.
         #[cfg(target_os = "linux")]
@@ -111,4 +112,16 @@ fn backup(status: &ClusterStatus) -> String {
         (None, Some(age)) => format!("\nlast backup {} ago\n", format_duration(age)),
         (None, None) => String::new(),
     }
+}
+
+async fn keep_history(context: &Context, setting: &str) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let request = messages::KeepHistoryRequest {
+        on: setting == "on",
+    };
+
+    let history = with_retries(|| client.keep_history(request)).await?;
+    context
+        .printer
+        .document(&history, |_| format!("The history of usage is {setting}\n"))
 }

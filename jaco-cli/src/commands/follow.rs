@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::hook_output::HookOutput;
+use super::logs;
 use crate::connection::{client, print_retry};
 use crate::printer::Printer;
 use crate::{Context, Failure};
@@ -91,6 +92,20 @@ pub(super) async fn converge(
         Ok(Err(reason)) => Ok(Err(NotConverged::Ended(reason))),
         Err(_) => Ok(Err(timed_out(&latest.borrow(), seconds))),
     }
+}
+
+/// Waits like [`converge`], and fails with the last lines of the failed containers.
+pub(super) async fn require_converged(
+    context: &Context,
+    applied: &AppliedRevision,
+    seconds: u64,
+) -> Result<Status, Failure> {
+    let outcome = converge(context, applied, seconds).await?;
+    if outcome.is_err() {
+        logs::show_failed(context, &applied.deployment, applied.revision).await;
+    }
+
+    outcome.map_err(|reason| Failure::NotConverged(brief(&reason.to_string())))
 }
 
 fn is_updating(status: &Status, applied: &AppliedRevision) -> bool {

@@ -1,5 +1,6 @@
 //! Command implementations, one module per command or command group.
 
+pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod audit;
 pub(crate) mod backup;
@@ -39,14 +40,17 @@ pub(crate) mod notify;
 pub(crate) mod offline;
 pub(crate) mod plan;
 mod plan_markdown;
+pub(crate) mod preview;
 mod push;
 mod push_progress;
 pub(crate) mod registry;
+mod rehearsal;
 pub(crate) mod revisions;
 pub(crate) mod rollout;
 pub(crate) mod rotate;
 #[cfg(target_os = "linux")]
 pub(crate) mod self_upgrade;
+pub(crate) mod source;
 pub(crate) mod status;
 pub(crate) mod stop;
 mod target;

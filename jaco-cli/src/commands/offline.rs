@@ -98,7 +98,7 @@ pub(crate) async fn restore(context: &Context, args: &args::RestoreArgs) -> Resu
         "1. Keep the former members and their containers shut down: {}\n2. Start JACO on this \
          host: systemctl enable --now jaco.socket jaco\n3. Restore volumes (jaco volume restore), \
          then add hosts (jaco node issue-join-token)\n4. Schedule backups again (jaco backup \
-         schedule)",
+         schedule), and resume any git sources (jaco source resume)",
         names.join(", ")
     ));
     context.printer.note(&if tokens.is_empty() {

@@ -1,6 +1,7 @@
 //! `jaco plan` previews an apply or the loss of a node. `jaco why` explains the state, crashes and
 //! placement of a replica.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,14 +12,33 @@ use jaco_core::scheduler::forecast::Forecast;
 use jaco_core::time::format_duration;
 use jaco_core::view::plan::DetailedForecast;
 use jaco_core::view::replica::ReplicaDetail;
+use serde::Serialize;
 
-use super::build::{self, ImageReuse};
+use super::build::{self, BuildSettings, ImageReuse};
 use super::inputs::{BundlePurpose, LoadedProject, print_notices};
+use super::rehearsal::{RehearsalReport, RehearsedUpdate};
 use super::{apply, plan_markdown};
 use crate::args::{Format, PlanArgs};
 use crate::connection::{client, with_retries};
 use crate::printer::upper;
 use crate::{Context, Failure};
+
+/// The files of a plan.
+#[derive(Default)]
+struct PlannedFiles {
+    /// The JSON of the bundle.
+    bundle: Vec<u8>,
+    blobs: BTreeMap<String, Vec<u8>>,
+    notices: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct PlanOutput<'a> {
+    #[serde(flatten)]
+    plan: &'a DetailedForecast,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rehearsal: Option<RehearsalReport>,
+}
 
 pub(crate) async fn run(context: &Context, args: &PlanArgs) -> Result<(), Failure> {
     let reads_files = args.lose.is_none()
@@ -29,9 +49,13 @@ pub(crate) async fn run(context: &Context, args: &PlanArgs) -> Result<(), Failur
         .jaco
         .as_deref()
         .or(reads_files.then_some(Path::new("jaco.yaml")));
-    let (bundle, mut notices) = match jaco {
-        Some(jaco) => encoded_bundle(context, jaco, args).await?,
-        None => (Vec::new(), Vec::new()),
+    let PlannedFiles {
+        bundle,
+        blobs,
+        mut notices,
+    } = match jaco {
+        Some(jaco) => read_files(context, jaco, args).await?,
+        None => PlannedFiles::default(),
     };
 
     let client = client(&context.global)?;
@@ -50,37 +74,64 @@ pub(crate) async fn run(context: &Context, args: &PlanArgs) -> Result<(), Failur
     }
     print_notices(context, &forecast.notices);
 
-    if context.global.format != Format::Markdown {
-        return context.printer.document(&plan, format_plan);
+    let mut text = format_plan(&plan);
+    let mut rehearsal = None;
+    if let Some(parent) = forecast.deployment.as_ref().filter(|_| args.rehearse) {
+        let update = RehearsedUpdate {
+            parent,
+            request: &request,
+            blobs: &blobs,
+            timeout: args.timeout,
+        };
+        text += &rehearsal.insert(update.run(context).await?).render();
     }
 
-    notices.extend_from_slice(&forecast.notices);
-    let subject = forecast
-        .deployment
-        .as_ref()
-        .map_or(request.lose.as_str(), |name| name.as_str());
-    context.printer.document(&plan, |plan| {
-        plan_markdown::render(subject, &format_plan(plan), &notices)
-    })
+    if context.global.format == Format::Markdown {
+        notices.extend_from_slice(&forecast.notices);
+        let subject = forecast
+            .deployment
+            .as_ref()
+            .map_or(request.lose.as_str(), |name| name.as_str());
+        text = plan_markdown::render(subject, &text, &notices);
+    }
+
+    let output = PlanOutput {
+        plan: &plan,
+        rehearsal,
+    };
+    context.printer.document(&output, |_| text)?;
+    match output.rehearsal.and_then(|report| report.failure) {
+        Some(reason) => Err(Failure::NotConverged(reason)),
+        None => Ok(()),
+    }
 }
 
-/// Returns the JSON of the bundle, and the notices about it.
-async fn encoded_bundle(
+async fn read_files(
     context: &Context,
     jaco: &Path,
     args: &PlanArgs,
-) -> Result<(Vec<u8>, Vec<String>), Failure> {
+) -> Result<PlannedFiles, Failure> {
+    let purpose = if args.rehearse {
+        BundlePurpose::Apply
+    } else {
+        BundlePurpose::Plan
+    };
     let environment = context.environment.as_deref();
     let project = LoadedProject::load(
         context,
         project::read_environment(jaco, &args.files.compose, environment, args.strict)?,
         &args.files,
         &args.inputs,
-        BundlePurpose::Plan,
+        purpose,
     )
     .await?;
     let images = match project.promoted_builds()? {
         Some(images) => images,
+        None if args.no_build => BTreeMap::new(),
+        None if args.rehearse => {
+            let settings = BuildSettings::local(&args.files, args.strict);
+            build::images(context, &project.manifests, settings).await?
+        }
         None => {
             let reuse = ImageReuse::Plan { pull: args.pull };
             build::current_images(context, &project.manifests, &args.files.profiles, reuse).await?
@@ -88,16 +139,16 @@ async fn encoded_bundle(
     };
 
     let (mut bundle, mut notices) = project.resolve(args.strict, &images)?;
-    if args.inputs.images_from.is_none() {
+    if args.inputs.images_from.is_none() && !args.rehearse {
         let unbuilt = |service| format!("{service} was not built, so its code is not compared");
         notices.extend(images.keys().map(unbuilt));
     }
 
-    take_bytes(&mut bundle.contents);
-    Ok((
-        serde_json::to_vec(&bundle).map_err(Error::internal)?,
+    Ok(PlannedFiles {
+        blobs: take_bytes(&mut bundle.contents),
+        bundle: serde_json::to_vec(&bundle).map_err(Error::internal)?,
         notices,
-    ))
+    })
 }
 
 fn format_plan(plan: &DetailedForecast) -> String {

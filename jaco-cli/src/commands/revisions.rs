@@ -46,6 +46,8 @@ pub(crate) async fn rollback(
     let client = client(&context.global)?;
     let request = messages::RollbackRequest { deployment, to };
     let applied: AppliedRevision = with_retries(|| client.rollback(request.clone())).await?;
+    super::source::note_pause(context, &client, &request.deployment).await;
+
     context.printer.document(&applied, |applied| {
         let go = format!("Rolled back to revision: {}\n", applied.revision);
         go_output::either(revision(applied), go)

@@ -89,6 +89,7 @@ pub(crate) async fn rollback_data(context: &Context, args: RollbackArgs) -> Resu
         overwrite: args.risks.overwrite,
     };
     let applied = with_retries(|| client.rollback_data(request.clone())).await?;
+    super::source::note_pause(context, &client, &request.deployment).await;
     context
         .printer
         .note("The restore continues if you interrupt this command; `jaco volume cancel` ends it.");

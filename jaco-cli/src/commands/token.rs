@@ -56,11 +56,20 @@ pub(super) async fn issue(
         .domains
         .iter()
         .map(|domain| Rights::domain_entry(domain));
+    let previews = args
+        .previews_of
+        .iter()
+        .map(|parent| Rights::previews_entry(parent));
     let request = messages::IssueTokenRequest {
         name: args.name,
         allow_privileged: args.allow_privileged,
         role: args.role,
-        deployments: args.deployments.into_iter().chain(domains).collect(),
+        deployments: args
+            .deployments
+            .into_iter()
+            .chain(previews)
+            .chain(domains)
+            .collect(),
         allow_host: args.allow_host,
         ttl_seconds: args.ttl,
     };

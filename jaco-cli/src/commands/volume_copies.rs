@@ -377,6 +377,13 @@ pub(super) async fn move_all(context: &Context, node: &str) -> Result<(), Failur
         let Some(row) = rows.find(|row| is_here(row) && tried.insert(row.name())) else {
             return outcome;
         };
+        if row.deployment.is_preview() {
+            let name = row.deployment;
+            context.printer.note(&format!(
+                "{name} stays on {node}; `jaco preview down {name}` removes it"
+            ));
+            continue;
+        }
 
         let request = messages::VolumeRequest {
             deployment: row.deployment.to_string(),

@@ -168,6 +168,15 @@ pub async fn is_revoked(address: &str, client: &ArcSwap<ClientConfig>) -> bool {
     )
 }
 
+/// Creates a channel without TLS, whose streams block no others.
+pub(crate) fn loopback(port: u16) -> Channel {
+    endpoint(&format!("127.0.0.1:{port}"))
+        .expect("an address and a port are a valid authority")
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(MAX_WINDOW)
+        .connect_lazy()
+}
+
 /// Creates a channel to the local daemon.
 pub fn unix(path: PathBuf) -> Channel {
     let endpoint = Endpoint::from_static("http://localhost");

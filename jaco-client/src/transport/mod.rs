@@ -8,6 +8,8 @@ pub mod convert;
 #[doc(hidden)]
 pub mod exec;
 pub mod json;
+#[doc(hidden)]
+pub mod json_calls;
 mod log_lines;
 mod node_pki;
 pub mod pki;

@@ -6,7 +6,9 @@
 use super::{Author, Rights, Role, denied};
 use crate::cluster::backup::schedule::BackupStep;
 use crate::cluster::command::{Command, Proposal};
+use crate::cluster::extension_command::ExtensionCommand;
 use crate::cluster::image_updates::TagCommand;
+use crate::cluster::sources::SourceAction;
 use crate::cluster::state::ClusterState;
 use crate::cluster::variables;
 use crate::cluster::volume_copies::CopyStep;
@@ -42,6 +44,10 @@ pub use EntryRequirement as Need;
 
 /// Returns the author or right that `command` requires.
 pub fn need(command: &Command) -> EntryRequirement<'_> {
+    if let Some((deployment, extension)) = ExtensionCommand::of(command) {
+        return need_of_extension(deployment, &extension);
+    }
+
     let deploy = |name| EntryRequirement::Role(Role::Deploy, Some(name));
     match command {
         Command::Once { command, .. } => need(command),
@@ -114,6 +120,26 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
             EntryRequirement::Role(Role::Deploy, None)
         }
         Command::FileSet { .. } | Command::FileRemove { .. } => EntryRequirement::DeployAll,
+    }
+}
+
+fn need_of_extension<'a>(
+    deployment: &'a DeploymentName,
+    command: &ExtensionCommand,
+) -> EntryRequirement<'a> {
+    match command {
+        ExtensionCommand::ExpirePreviews | ExtensionCommand::SourcePolled { .. } => {
+            EntryRequirement::Leader
+        }
+        ExtensionCommand::LogIn { .. } | ExtensionCommand::LogOut { .. } => {
+            EntryRequirement::Member
+        }
+        ExtensionCommand::AddSource { .. }
+        | ExtensionCommand::SteerSource(SourceAction::Remove)
+        | ExtensionCommand::Expose(_)
+        | ExtensionCommand::KeepHistory(_) => EntryRequirement::Role(Role::Admin, None),
+        ExtensionCommand::SteerSource(_) => EntryRequirement::Role(Role::Deploy, Some(deployment)),
+        ExtensionCommand::IssueLink { .. } => EntryRequirement::Role(Role::Read, None),
     }
 }
 

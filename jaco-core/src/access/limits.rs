@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::error::{Error, ErrorCode};
+use crate::error::Error;
 use crate::manifest::bounds::MAX_CONTENTS;
 
 const MAX_JOIN_TOKEN_TTL_SECONDS: u64 = 30 * 86_400;
@@ -12,7 +12,7 @@ const MAX_FILE_BYTES: usize = 1 << 20;
 /// Checks the lifetime of a join token.
 pub fn join_token_ttl(seconds: u64) -> Result<Duration, Error> {
     if !(1..=MAX_JOIN_TOKEN_TTL_SECONDS).contains(&seconds) {
-        return Err(invalid(
+        return Err(Error::invalid(
             "ttl",
             "join token TTL must be between 1 second and 30 days",
         ));
@@ -23,7 +23,7 @@ pub fn join_token_ttl(seconds: u64) -> Result<Duration, Error> {
 /// Checks the lifetime of an operator token.
 pub fn token_ttl(seconds: u64) -> Result<Duration, Error> {
     if !(1..=MAX_TOKEN_TTL_SECONDS).contains(&seconds) {
-        return Err(invalid(
+        return Err(Error::invalid(
             "ttl",
             "token TTL must be between 1 second and 10 years",
         ));
@@ -35,7 +35,7 @@ pub fn token_ttl(seconds: u64) -> Result<Duration, Error> {
 pub fn check_file_size(bytes: usize) -> Result<(), Error> {
     if bytes > MAX_FILE_BYTES {
         let message = format!("size must be at most {MAX_FILE_BYTES} bytes, got {bytes}");
-        return Err(invalid("data", message));
+        return Err(Error::invalid("data", message));
     }
     Ok(())
 }
@@ -44,13 +44,9 @@ pub fn check_file_size(bytes: usize) -> Result<(), Error> {
 pub fn check_upload_size(bytes: usize) -> Result<(), Error> {
     if bytes > MAX_CONTENTS {
         let message = format!("upload exceeds {MAX_CONTENTS} bytes");
-        return Err(invalid("contents", message));
+        return Err(Error::invalid("contents", message));
     }
     Ok(())
-}
-
-fn invalid(field: &str, message: impl Into<String>) -> Error {
-    Error::new(ErrorCode::ValidationFailed, message).with("field", field)
 }
 
 #[cfg(test)]

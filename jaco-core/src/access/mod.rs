@@ -90,6 +90,17 @@ impl Caller {
         }
     }
 
+    /// Creates the caller for a node that acts on its own behalf.
+    pub fn member(node: NodeName) -> Self {
+        Self {
+            identity: Identity::system(),
+            author: Author::Member(node),
+            rights: Rights::of(Role::Read),
+            write_id: None,
+            trace: None,
+        }
+    }
+
     /// Creates the caller for the token with the given hash.
     ///
     /// # Errors
@@ -151,7 +162,12 @@ pub(crate) fn denied(
         .values()
         .filter(|token| token.is_active(state.clock) && token.rights.has(role, deployment));
     let holders: BTreeSet<&str> = holders.map(|token| token.identity.as_str()).collect();
-    let holders: Vec<&str> = holders.into_iter().take(10).collect();
+    // Sessions of the console and git sources have tokens that no client can use.
+    let holders: Vec<&str> = holders
+        .into_iter()
+        .filter(|name| !name.ends_with(')') && !name.starts_with("git:"))
+        .take(10)
+        .collect();
     let place = deployment.map(|name| format!(" on deployment \"{name}\""));
     let message = format!(
         "\"{identity}\" needs the role \"{role}\"{} to do this",

@@ -3,13 +3,25 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{DeploymentName, NodeName};
 
 /// The role of a token. Each role includes the rights of the preceding ones.
 #[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
@@ -50,9 +62,11 @@ impl fmt::Display for Role {
 /// Marks an entry of [`Rights::deployments`] as a domain. No deployment has such a name, and older
 /// versions refuse to issue a token with one.
 const DOMAIN_PREFIX: &str = "domain:";
+/// Marks an entry that covers only the previews of a deployment.
+const PREVIEWS_PREFIX: &str = "previews:";
 
 /// The rights of a token or caller.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Rights {
     /// Defaults to `deploy` for tokens issued by versions that had no roles.
     #[serde(default)]
@@ -117,10 +131,31 @@ impl Rights {
             })
     }
 
-    /// Returns true if these rights apply to `deployment`.
+    /// Returns the entry of [`Self::deployments`] that covers only the previews of `parent`.
+    pub fn previews_entry(parent: &str) -> String {
+        format!("{PREVIEWS_PREFIX}{parent}")
+    }
+
+    /// Returns the parent in a [`Self::previews_entry`].
+    pub(crate) fn previewed_by(entry: &DeploymentName) -> Option<DeploymentName> {
+        entry
+            .as_str()
+            .strip_prefix(PREVIEWS_PREFIX)
+            .map(DeploymentName::new)
+    }
+
+    /// Returns true if these rights apply to `deployment`. Those to a parent include its previews.
     pub fn covers(&self, deployment: &DeploymentName) -> bool {
-        let listed = self.deployments.as_ref();
-        listed.is_none_or(|listed| listed.contains(deployment))
+        let Some(listed) = &self.deployments else {
+            return true;
+        };
+        let Some(parent) = deployment.parent() else {
+            return listed.contains(deployment);
+        };
+
+        listed.contains(&parent)
+            || !deployment.is_rehearsal()
+                && listed.contains(&*Self::previews_entry(parent.as_str()))
     }
 
     /// Returns true if these rights allow deploying to all deployments. Cluster secrets and configs

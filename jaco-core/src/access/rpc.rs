@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use super::{Role, workloads};
+use crate::error::{Error, ErrorCode};
 
 /// The credential that an API call requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +27,13 @@ pub struct Rpc {
     pub is_scoped: bool,
     /// The `jaco` command that makes this call.
     pub command: &'static str,
+}
+
+impl Rpc {
+    /// Returns true if the domain of `jaco api expose` serves this call.
+    pub fn is_exposed(&self) -> bool {
+        matches!(self.need, Need::Role(role) if role < Role::Admin)
+    }
 }
 
 const fn rpc(path: &'static str, need: Need, is_scoped: bool, command: &'static str) -> Rpc {
@@ -78,6 +86,8 @@ pub const RPCS: &[Rpc] = &[
     rpc("Cluster/Diagnose", READ, true, "doctor"),
     rpc("Cluster/Top", READ, true, "top"),
     rpc("Cluster/SlowPaths", READ, true, "top --slow"),
+    rpc("Cluster/UsageHistory", READ, true, "console"),
+    rpc("Cluster/KeepHistory", ADMIN, false, "cluster history"),
     rpc("Cluster/Backup", ADMIN, false, "backup"),
     rpc("Cluster/BackupSchedule", ADMIN, false, "backup schedule"),
     rpc(
@@ -97,7 +107,7 @@ pub const RPCS: &[Rpc] = &[
     rpc("Cluster/LogOutOfRegistry", ADMIN, false, "registry logout"),
     rpc("Cluster/Images", ADMIN, false, "image list"),
     rpc("Cluster/PruneImages", ADMIN, false, "image prune"),
-    rpc("Deploy/Apply", DEPLOY, true, "apply"),
+    rpc("Deploy/Apply", DEPLOY, true, "apply, preview up"),
     rpc("Deploy/ApplyChecked", DEPLOY, true, "apply --if-revision 7"),
     rpc(
         "Deploy/RunningImages",
@@ -129,7 +139,7 @@ pub const RPCS: &[Rpc] = &[
         "deploy --on <node>; also requires `--allow-host`",
     ),
     rpc("Deploy/Plan", READ, true, "plan"),
-    rpc("Deploy/Delete", DEPLOY, true, "delete"),
+    rpc("Deploy/Delete", DEPLOY, true, "delete, preview down"),
     rpc("Deploy/Rollback", DEPLOY, true, "rollback"),
     rpc("Deploy/RollbackData", DEPLOY, true, "rollback --data"),
     rpc("Deploy/Rollout", READ, true, "rollout status"),
@@ -219,12 +229,40 @@ pub const RPCS: &[Rpc] = &[
     rpc("Audit/List", READ, true, "audit"),
     rpc("Audit/Follow", READ, true, "audit --follow"),
     rpc("Logs/Stream", READ, true, "logs"),
+    rpc("Preview/List", READ, true, "preview list"),
+    rpc("Preview/Rehearse", DEPLOY, true, "plan --rehearse"),
+    rpc("Source/List", READ, true, "source list"),
+    rpc("Source/Add", ADMIN, false, "source add"),
+    rpc("Source/Remove", ADMIN, false, "source remove"),
+    rpc("Source/SyncNow", DEPLOY, true, "source sync"),
+    rpc("Source/Pause", DEPLOY, true, "source pause"),
+    rpc("Source/Resume", DEPLOY, true, "source resume"),
+    rpc("Exposure/Status", ADMIN, false, "api status"),
+    rpc("Exposure/Expose", ADMIN, false, "api expose"),
+    rpc("Exposure/Hide", ADMIN, false, "api hide"),
+    rpc("Exposure/IssueLink", READ, false, "console --link"),
 ];
 
 /// Looks up the call for a path such as `/jaco.v1.Cluster/Init`. Unlisted calls must be rejected.
 pub fn of_path(path: &str) -> Option<&'static Rpc> {
     let path = path.strip_prefix("/jaco.v1.")?;
     RPCS.iter().find(|rpc| rpc.path == path)
+}
+
+/// Checks a call that arrived on the domain of `jaco api expose`. A token that leaks from a
+/// laptop must not let the internet administer the cluster.
+///
+/// # Errors
+///
+/// `permission_denied` for an admin's call or token.
+pub fn check_exposed(rpc: &Rpc, role: Role) -> Result<(), Error> {
+    if rpc.is_exposed() && role < Role::Admin {
+        return Ok(());
+    }
+
+    let message = "this address serves only tokens and calls of the roles read and deploy; \
+                   admins use a node's own API port, its socket or SSH";
+    Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "a node's own address"))
 }
 
 /// Generates `docs/reference/rights.md`.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::time::Timestamp;
@@ -19,7 +20,7 @@ const MIN_LOOP_SPAN: Duration = Duration::from_secs(20);
 const LOOP_ENDS_AFTER: Duration = Duration::from_secs(5 * 60);
 
 /// A container that exited unexpectedly or became unhealthy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaCrash {
     /// The time at which the node reported it.
     pub at: Timestamp,

@@ -357,6 +357,12 @@ impl ClusterState {
         Err(Error::new(ErrorCode::TokenRevoked, message).with("name", &token.identity))
     }
 
+    /// Returns the active token with this name, and its hash.
+    pub(crate) fn active_token(&self, name: &Identity) -> Option<(&String, &OperatorToken)> {
+        let mut tokens = self.tokens.iter();
+        tokens.find(|(_, token)| token.identity == *name && token.is_active(self.clock))
+    }
+
     /// Returns the part of the state that a caller with these rights can see: its deployments and
     /// everything that belongs to them.
     pub fn visible_to(self: &Arc<Self>, rights: &Rights) -> Arc<Self> {
@@ -370,7 +376,10 @@ impl ClusterState {
             .values()
             .flat_map(|it| files::used(it.spec()));
         let used: BTreeSet<String> = used.map(|(kind, name)| files::key(kind, name)).collect();
-        seen.files = filter_keys(&seen.files, |key| used.contains(key));
+        seen.files = filter_keys(&seen.files, |key| {
+            used.contains(key)
+                || files::record_name(key).is_some_and(|name| rights.covers(&name.into()))
+        });
         seen.registries = OrdMap::new();
         seen.notifications = Notifications::default();
         seen.backup_schedule = None;

@@ -77,6 +77,9 @@ pub(crate) struct HookRun {
     /// The number of its one-off container.
     pub(crate) number: u64,
     pub(crate) outcome: Option<Result<(), String>>,
+    /// The time for which its container ran.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) millis: Option<u64>,
 }
 
 /// The keys that run a container during an update.

@@ -9,14 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::files::{ClusterFiles, FileVersion};
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, is_dns_label};
+use crate::id::{DeploymentName, PREVIEW_ENVIRONMENT};
 use crate::manifest::variable_sources::MAX_VARIABLES;
 
 const PREFIX: &str = "variables/";
 /// Maximum size of the variables of one deployment as JSON, in bytes.
 const MAX_BYTES: usize = 256 << 10;
 const MAX_NAME: usize = 128;
-const MAX_DEPLOYMENT_NAME: usize = 40;
 /// Maximum number of mistakes in one error.
 const MAX_MISTAKES: usize = 20;
 
@@ -96,9 +95,13 @@ fn invalid(message: String) -> Error {
     Error::new(ErrorCode::ValidationFailed, message).with("field", "variables")
 }
 
-/// Returns true if a deployment can have this name. Variables can be set before it exists.
+/// Returns true if variables can have this owner: a deployment, even before it exists, or all
+/// previews of one, as `shop.preview`.
 pub fn is_deployment_name(name: &str) -> bool {
-    is_dns_label(name, MAX_DEPLOYMENT_NAME)
+    match name.split_once('.') {
+        Some((parent, PREVIEW_ENVIRONMENT)) => DeploymentName::new(parent).is_ordinary(),
+        _ => DeploymentName::new(name).is_ordinary(),
+    }
 }
 
 /// Returns true for the name of a `FileSet` that writes variables, and for the key of their record.

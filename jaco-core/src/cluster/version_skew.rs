@@ -5,12 +5,13 @@
 use serde_json::Value;
 
 use super::command::Command;
+use super::extension_command::ExtensionCommand;
 use super::format::FORMAT_2_SINCE;
 use super::state::ClusterState;
 use super::update_action::UpdateAction;
 use super::variables;
 use super::voter_label::VOTER_LABEL;
-use crate::access::{Author, entry};
+use crate::access::{Author, Rights, entry};
 use crate::error::{Error, ErrorCode};
 use crate::id::is_address;
 use crate::manifest::spec::{DeploymentSpec, ServiceKind, ServiceSpec};
@@ -70,6 +71,14 @@ fn format_2_feature(command: &Command) -> Option<&'static str> {
     match command.plain() {
         Command::Apply { bundle, .. } if bundle.has_expected_revision() => Some("`--if-revision`"),
         Command::FileSet { name, .. } if variables::is_reserved(name) => Some("`jaco env`"),
+        Command::Apply { spec, .. } if spec.name.is_preview() => Some("a preview"),
+        Command::TokenIssue { rights, .. } => {
+            let mut entries = rights.deployments.iter().flatten();
+            entries
+                .find_map(Rights::previewed_by)
+                .map(|_| "`--previews-of`")
+        }
+        _ if ExtensionCommand::of(command).is_some() => Some("this command"),
         Command::Apply { spec, .. } => spec.services.values().find_map(stage_key),
         _ => UpdateAction::of(command).map(|_| "this command"),
     }
@@ -84,6 +93,7 @@ fn stage_key(service: &ServiceSpec) -> Option<&'static str> {
         ("`rollout.canary`", extras.rollout.canary.is_some()),
         ("`backup.on_update`", extras.backup_on_update),
         ("`update`", extras.image_update.is_some()),
+        ("`previews`", extras.previews.is_some()),
     ];
 
     keys.into_iter()

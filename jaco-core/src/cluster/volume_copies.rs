@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use imbl::OrdMap;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::backup::destination::Destination;
@@ -67,7 +68,7 @@ pub struct CopyRecord {
 }
 
 /// The contents of a volume at one moment, stored in a repository.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VolumeSnapshot {
     pub id: String,
     /// The snapshot has everything that was written before this time.
@@ -95,7 +96,9 @@ pub struct StandbyCopy {
 }
 
 /// The recurring kinds of copy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum CopyKind {
     Backup,
@@ -114,7 +117,7 @@ pub enum FormerCopy {
 }
 
 /// A completed transfer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Arrival {
     pub transfer: u64,
     pub kind: TransferKind,
@@ -144,7 +147,7 @@ pub struct Transfer {
 }
 
 /// The source of a transfer's data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TransferKind {
     /// The volumes on another node.
@@ -156,7 +159,9 @@ pub enum TransferKind {
 }
 
 /// The stages of a transfer, in order. Only a move has all of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum TransferStage {
     /// `from` copies the volumes while they are in use.

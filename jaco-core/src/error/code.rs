@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The gRPC status with which an error code is returned.
@@ -33,7 +34,7 @@ macro_rules! codes {
     ($($name:ident $text:literal $status:ident $hint:literal;)*) => {
         /// A stable error code. Each has a page in `docs/errors/`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[derive(Serialize, Deserialize)]
+        #[derive(Serialize, Deserialize, JsonSchema)]
         #[serde(rename_all = "snake_case")]
         pub enum ErrorCode { $($name,)* }
 

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ErrorCode;
 
 /// A rejected request or a failure, serialized as `{code, message, details}`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error, JsonSchema)]
 #[error("{code}: {message}")]
 pub struct Error {
     pub code: ErrorCode,
@@ -20,6 +21,22 @@ pub struct Error {
 }
 
 impl Error {
+    /// Creates a `validation_failed` error about one field of a request.
+    pub fn invalid(field: &str, message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::ValidationFailed, message).with("field", field)
+    }
+
+    /// Fails with the messages of all rules that do not hold.
+    pub(crate) fn unless_all_hold(field: &str, rules: &[(bool, &str)]) -> Result<(), Self> {
+        let broken = rules.iter().filter(|(holds, _)| !holds);
+        let messages: Vec<&str> = broken.map(|(_, message)| *message).collect();
+
+        if messages.is_empty() {
+            return Ok(());
+        }
+        Err(Self::invalid(field, messages.join("; ")))
+    }
+
     /// Creates an error without details.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {

@@ -15,12 +15,13 @@ pub mod registries;
 #[doc(hidden)]
 pub mod updates;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use reference::{Digest, PinnedImage, Reference, short};
 
 /// An image in a node's Docker engine.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LocalImage {
     /// The image id, as `sha256:…`.
     pub id: String,

@@ -2,12 +2,13 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::id::DeploymentName;
 
 /// The digest that an image's tag resolved to at apply time. Every node runs exactly this image.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Digest {
     /// The digest of the image index in its registry, from which any node can pull it.
@@ -40,7 +41,7 @@ pub fn short(digest: &str) -> &str {
 }
 
 /// An image name from a manifest, with the digest that it resolved to.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PinnedImage {
     /// The name as written in the manifest.
     #[serde(default)]

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use imbl::OrdMap;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, ErrorCode};
@@ -25,7 +26,9 @@ const MAX_PASSWORD: usize = 16 << 10;
 pub type RegistryCredentials = OrdMap<RegistryName, RegistryCredential>;
 
 /// A registry, as `host[:port][/namespace]` in lower case and without a scheme.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
 pub struct RegistryName(String);
 
 /// The login for a registry.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -20,9 +21,10 @@ const COMMIT: &str = "jaco=commit";
 const PROMOTED_IMAGES: &str = "jaco=promoted-images";
 const SECRET_VALUES: &str = "jaco=secret-values";
 const PLACEHOLDERS: &str = "jaco=placeholders";
+const REOPEN: &str = "jaco=reopen";
 
 /// The commit that the files of a revision came from.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct SourceCommit {
     pub id: String,
@@ -131,7 +133,26 @@ impl Bundle {
         self.variables.contains_key(PLACEHOLDERS)
     }
 
-    fn annotate(&mut self, key: &str, value: &impl Serialize) {
+    /// Allows the apply to create a preview that was closed recently.
+    pub fn reopen_preview(&mut self) {
+        self.annotate(REOPEN, &true);
+    }
+
+    pub(crate) fn reopens_preview(&self) -> bool {
+        self.variables.contains_key(REOPEN)
+    }
+
+    /// Removes an entry that concerns only this apply, and returns it.
+    pub(crate) fn take_annotation<T: DeserializeOwned>(
+        &mut self,
+        key: &str,
+    ) -> Result<Option<T>, Error> {
+        let value = self.annotation(key);
+        self.variables.remove(key);
+        value
+    }
+
+    pub(crate) fn annotate(&mut self, key: &str, value: &impl Serialize) {
         self.variables
             .insert(key.to_owned(), json!(value).to_string());
     }

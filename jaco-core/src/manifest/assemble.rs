@@ -70,6 +70,7 @@ pub(crate) fn assemble(
     });
     let start = document?.at;
     let volumes = std::mem::take(&mut jaco.volumes);
+    let previews = jaco.previews.take();
     let sharing = volume_sharing(&jaco);
     let update_keys = validate::updates::keys(&jaco, &compose);
     let watched: Vec<_> = jaco
@@ -88,6 +89,9 @@ pub(crate) fn assemble(
     if !has_unknown_mounts {
         validate::volumes::check(&volumes, &spec, findings);
         validate::volumes::check_sharing(&sharing, &spec, findings);
+        if let Some(previews) = previews {
+            previews.store(&mut spec, findings);
+        }
     }
     if findings.has_violations() {
         return None;
@@ -462,6 +466,7 @@ fn extras(service: &ComposeService, entry: Option<&Override>) -> ServiceExtras {
     ServiceExtras {
         backup_timeouts: BTreeMap::new(),
         backup_on_update: false,
+        previews: None,
         image_update: entry.and_then(|entry| Some(entry.update.clone()?.value)),
         pre_start: service.pre_start.clone(),
         verify: entry

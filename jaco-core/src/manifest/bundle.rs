@@ -73,6 +73,7 @@ const HASH_LENGTH: usize = 64;
 /// Decodes and validates a bundle on the daemon, without trusting the client's checks.
 pub fn parse(bundle: &Bundle) -> Result<DeploymentSpec, Report> {
     let findings = Findings::default();
+    findings.accepts_previews.set(true);
     let jaco = findings.open("jaco.yaml");
     let compose = findings.open("compose.yaml");
     for (hash, content) in &bundle.contents {

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::route_rules::BasicAuth;
 use super::schedule::Schedule;
-use super::spec::{ContainerSpec, Hook, ServiceSpec};
+use super::spec::{ContainerSpec, DeploymentSpec, Hook, ServiceSpec};
 use crate::id::ServiceName;
 use crate::images::reference::Digest;
 
@@ -51,6 +52,59 @@ pub struct ServiceExtras {
     /// The reaction to a new image under the service's tag.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image_update: Option<ImageUpdatePolicy>,
+    /// The `previews` key of the deployment. Only its first service has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previews: Option<PreviewPolicy>,
+}
+
+/// The rules for the previews of a deployment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PreviewPolicy {
+    /// The domain below which each preview gets its names.
+    pub zone: String,
+    /// The lifetime of a preview after its last apply.
+    pub ttl: Duration,
+    pub max: usize,
+    /// The memory limit of each container, in bytes.
+    pub memory: u64,
+    /// True if containers may connect to addresses outside the cluster.
+    pub egress: bool,
+    pub basic_auth: Option<BasicAuth>,
+    /// The volumes that start as a copy of a backup, by compose key.
+    pub data: BTreeMap<String, PreviewData>,
+}
+
+/// An entry of `previews.data`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PreviewData {
+    /// The command that removes private data from the copy, or empty for none.
+    pub scrub: Vec<String>,
+    /// The service whose image runs it, or `None` for the only one that mounts the volume.
+    pub service: Option<ServiceName>,
+}
+
+impl PreviewData {
+    pub(crate) fn scrub_service<'a>(
+        &self,
+        spec: &'a DeploymentSpec,
+        key: &'a str,
+    ) -> Option<&'a ServiceSpec> {
+        let mut users = spec
+            .mounting(key)
+            .filter(|(name, _)| self.service.as_ref().is_none_or(|wanted| wanted == *name));
+        let (_, first) = users.next()?;
+
+        users.next().is_none().then_some(first)
+    }
+}
+
+impl DeploymentSpec {
+    /// Returns the rules for previews, if the deployment allows any.
+    pub fn preview_policy(&self) -> Option<PreviewPolicy> {
+        self.services.values().next()?.extras().previews
+    }
 }
 
 /// The `update` key of a service. It covers all services with the same image.

@@ -59,6 +59,8 @@ pub(crate) struct Findings {
     is_stopped: Cell<bool>,
     /// Set if an unset variable is shown in the settings of proxies, instead of as a notice.
     pub(crate) shows_unset_variables: bool,
+    /// Set if `deployment` may name a preview, which users do not write themselves.
+    pub(crate) accepts_previews: Cell<bool>,
 }
 
 impl Findings {

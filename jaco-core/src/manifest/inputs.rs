@@ -19,6 +19,8 @@ pub struct Source {
 pub struct ProjectInputs {
     /// The file to merge over `jaco.yaml`, such as `jaco.staging.yaml`.
     pub overlay: Option<Source>,
+    /// The name of the preview to describe instead of the deployment, such as `pr-12`.
+    pub preview: Option<String>,
     /// The value of `${JACO_COMMIT}`.
     pub commit: Option<String>,
     /// The variables of `jaco env set`, or their placeholders.

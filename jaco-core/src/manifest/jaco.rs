@@ -9,6 +9,7 @@ use super::bounds::{MAX_REPLICAS, MAX_ROUTES, MAX_SERVICES, is_name};
 use super::extras::{ImageUpdatePolicy, RolloutSettings};
 use super::image_update_key;
 use super::paths::without_slash;
+use super::preview_key::{self, PreviewKey};
 use super::read::schedule::schedule;
 use super::read::{
     Fields, View, boolean, choice, count, integer, list, located, map, non_empty, port, string,
@@ -20,7 +21,7 @@ use super::variable_sources;
 use super::volume_keys::{VolumeSettings, at_least, command};
 use super::yaml::scalar::parse_bool;
 use super::yaml::{At, YamlNode};
-use crate::id::{ANY_DOMAIN, is_address, is_dns_label, is_domain};
+use crate::id::{ANY_DOMAIN, DeploymentName, MAX_DEPLOYMENT_NAME, is_address, is_domain};
 
 pub(crate) use super::read::Located;
 
@@ -34,6 +35,7 @@ pub(crate) struct Jaco {
     pub(crate) routes: Vec<RouteEntry>,
     pub(crate) overrides: Vec<Override>,
     pub(crate) volumes: VolumeSettings,
+    pub(crate) previews: Option<PreviewKey>,
 }
 
 /// One entry of `routes`.
@@ -119,9 +121,6 @@ pub(crate) fn binds(document: &YamlNode) -> Vec<BindChoice> {
     choices.collect()
 }
 
-/// Maximum length of a deployment name.
-const MAX_NAME: usize = 40;
-
 /// Decodes a `jaco.yaml` document.
 pub(crate) fn jaco(view: View<'_>, contents: &dyn ContentSource) -> Option<Jaco> {
     let mut fields = view.fields()?;
@@ -138,6 +137,7 @@ pub(crate) fn jaco(view: View<'_>, contents: &dyn ContentSource) -> Option<Jaco>
         }),
         overrides: fields.take_or_default("services", services),
         volumes: VolumeSettings::decode(&mut fields),
+        previews: fields.take("previews", preview_key::decode),
     };
     fields.take("environment", variable_sources::sources);
     fields.close_without_extensions();
@@ -150,12 +150,14 @@ fn services(view: View<'_>) -> Option<Vec<Override>> {
 
 pub(super) fn deployment_name(view: View<'_>) -> Option<String> {
     let name = string(view)?;
-    if is_dns_label(&name, MAX_NAME) {
+    let typed = DeploymentName::new(&name);
+    if typed.is_ordinary() || view.findings.accepts_previews.get() && typed.check_preview().is_ok()
+    {
         return Some(name);
     }
     view.invalid(format!(
-        "deployment name {name:?} must be a DNS label of at most {MAX_NAME} characters: \
-         lower-case letters, digits and inner hyphens"
+        "deployment name {name:?} must be a DNS label of at most {MAX_DEPLOYMENT_NAME} \
+         characters: lower-case letters, digits and inner hyphens"
     ))
 }
 

@@ -2,8 +2,17 @@
 
 use super::inputs::ProjectInputs;
 
-/// Reads the files that `jaco.yaml` and the compose file refer to. Only the client uses this; a
-/// daemon receives everything in a bundle.
+/// Compose file names to look for next to `jaco.yaml`, in order of preference.
+#[doc(hidden)]
+pub const COMPOSE_NAMES: [&str; 4] = [
+    "compose.yaml",
+    "compose.yml",
+    "docker-compose.yaml",
+    "docker-compose.yml",
+];
+
+/// Reads the files that `jaco.yaml` and the compose file refer to. They are on the client's
+/// disk, or in the commit of a source.
 ///
 /// Paths arrive joined with the directory of the manifest that contains them, so relative ones
 /// start at the working directory. `~` is the user's home directory. Nothing is written, and a

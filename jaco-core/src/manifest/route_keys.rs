@@ -194,7 +194,7 @@ fn addresses(view: View<'_>) -> Option<Vec<Block>> {
     Some(cidr::without_covered(entries.into_iter().flatten()))
 }
 
-fn basic_auth(view: View<'_>) -> Option<BasicAuth> {
+pub(super) fn basic_auth(view: View<'_>) -> Option<BasicAuth> {
     let options = |fields: &mut Fields<'_>| fields.take("realm", realm);
     let (secret, realm) = short_or_long(view, "secret", secret_name, options)?;
     Some(BasicAuth {

@@ -9,6 +9,7 @@ use crate::id::NodeName;
 use crate::time::{Timestamp, format_duration};
 use crate::view::failing_routes::route_of;
 use crate::view::image_updates::{OUTDATED_PREFIX, UNCHECKED_PREFIX};
+use crate::view::sources::{DRIFT_PREFIX, FAILING_PREFIX};
 
 /// Maximum number of characters of the first incident in an email's subject.
 const MAX_SUBJECT: usize = 100;
@@ -46,6 +47,8 @@ enum ReportedKind {
     RouteFailing,
     ImageOutdated,
     ImageUnchecked,
+    SourceFailing,
+    SourceDrift,
     #[serde(untagged)]
     Stored(ProblemKind),
 }
@@ -95,6 +98,10 @@ fn kind_and_subject(incident: &Incident) -> (ReportedKind, &str) {
         (ReportedKind::ImageOutdated, image)
     } else if let Some(image) = topic.subject.strip_prefix(UNCHECKED_PREFIX) {
         (ReportedKind::ImageUnchecked, image)
+    } else if let Some(name) = topic.subject.strip_prefix(FAILING_PREFIX) {
+        (ReportedKind::SourceFailing, name)
+    } else if let Some(name) = topic.subject.strip_prefix(DRIFT_PREFIX) {
+        (ReportedKind::SourceDrift, name)
     } else {
         (ReportedKind::Stored(topic.kind), &topic.subject)
     }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 
@@ -18,6 +19,7 @@ use crate::access::Caller;
 use crate::cluster::backup::destination::Destination;
 use crate::cluster::backup::schedule::BackupPlan;
 use crate::cluster::incidents::ReceiverKind;
+use crate::cluster::sources::GitSource;
 use crate::cluster::{ClusterState, Command, Outcome};
 use crate::error::Error;
 use crate::id::{DeploymentName, NodeName, ReceiverName, ReplicaId, ServiceName};
@@ -35,6 +37,7 @@ use crate::view::image::{ImageList, ImagePush};
 use crate::view::image_transfer::PushPlan;
 use crate::view::receipt::CertificateImported;
 use crate::view::receiver::ReceiverTests;
+use crate::view::usage_history::UsageHistory;
 use crate::view::volume::{VolumeList, VolumeRow};
 use crate::view::volume_copies::SnapshotList;
 use crate::volumes::Wanted;
@@ -81,6 +84,15 @@ pub trait StateCalls: Send + Sync + 'static {
     /// Returns the bytes of a blob. A daemon that lacks it asks the other members.
     async fn fetch_blob(&self, hash: &str) -> Option<Vec<u8>> {
         self.contents([hash.to_owned()].into()).await.remove(hash)
+    }
+
+    /// Returns the usage of the last `range`, as this node has recorded it.
+    async fn usage_history(
+        &self,
+        _caller: &Caller,
+        _range: Duration,
+    ) -> Result<UsageHistory, Error> {
+        Ok(UsageHistory::default())
     }
 
     /// Runs a command in a replica's container on any node.
@@ -207,6 +219,28 @@ pub trait DeploymentCalls: Send + Sync + 'static {
         bundle: Bundle,
         options: DeployOptions,
     ) -> Result<AppliedRevision, Error>;
+
+    /// Creates or updates the rehearsal `name`, with new files of its parent or the current ones.
+    async fn rehearse(
+        &self,
+        _caller: &Caller,
+        _name: DeploymentName,
+        _bundle: Option<Bundle>,
+        _pull: bool,
+    ) -> Result<AppliedRevision, Error> {
+        Err(Error::internal("this control plane cannot rehearse"))
+    }
+
+    /// Checks that a branch can be read, and makes a deployment follow it.
+    async fn add_source(
+        &self,
+        _caller: &Caller,
+        _name: &DeploymentName,
+        _source: GitSource,
+        _credential: Option<Secret>,
+    ) -> Result<(), Error> {
+        Err(Error::internal("this control plane cannot read git"))
+    }
 
     /// Returns the hashes of the image chunks that this node has cached from earlier pushes.
     async fn uploaded(&self) -> Result<BTreeSet<String>, Error>;
@@ -457,7 +491,7 @@ pub struct Admission {
 pub struct JoinTokenRequest {
     pub node: Option<NodeName>,
     pub sans: Vec<String>,
-    pub ttl: std::time::Duration,
+    pub ttl: Duration,
 }
 
 /// A newly issued join token.

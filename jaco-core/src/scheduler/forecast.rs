@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::order::stage_notices;
@@ -40,7 +41,7 @@ pub struct Scenario {
 }
 
 /// The predicted outcome of a scenario.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Forecast {
     /// The deployment that would change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -71,14 +72,14 @@ pub struct Forecast {
 }
 
 /// A replica that would be placed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Placed {
     pub replica: ReplicaId,
     pub node: NodeName,
 }
 
 /// A service that would have too few replicas.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Shortfall {
     pub deployment: DeploymentName,
     pub service: ServiceName,

@@ -25,7 +25,7 @@ pub(crate) fn awaited_service<'a>(
     }
     let services = &deployment.spec().services;
     let service = services.get(name)?;
-    if let Some(dependency) = awaited_dependency(deployment, service) {
+    if let Some(dependency) = awaited_dependency(deployment, name, service) {
         return Some(dependency);
     }
 
@@ -37,22 +37,31 @@ pub(crate) fn awaited_service<'a>(
         // A member that waits for a dependency yields its turn, as that may be a later member.
         let goes_first = *other < name
             && deployment.is_rolling_out(other)
-            && awaited_dependency(deployment, spec).is_none();
+            && awaited_dependency(deployment, other, spec).is_none();
         goes_first || !is_intact(state, deployment, (other, spec), now)
     })?;
     Some(awaited)
 }
 
-/// Returns a dependency with `restart: true` whose rollout has not completed.
+/// Returns a dependency whose rollout has not completed, if it has `restart: true` or if both
+/// services are being restarted.
 fn awaited_dependency<'a>(
     deployment: &'a Deployment,
+    name: &ServiceName,
     service: &ServiceSpec,
 ) -> Option<&'a ServiceName> {
-    let dependencies = service.extras().restarts_with;
-    let mut rollouts = deployment.rollouts.iter();
-    let (name, _) =
-        rollouts.find(|(name, rollout)| rollout.is_moving() && dependencies.contains(*name))?;
-    Some(name)
+    let restarts_with = service.extras().restarts_with;
+    let restarts = deployment
+        .rollouts
+        .get(name)
+        .is_some_and(|own| own.restarts);
+
+    let (dependency, _) = deployment.rollouts.iter().find(|(other, rollout)| {
+        let restarts_first =
+            restarts && rollout.restarts && service.depends_on.contains_key(*other);
+        rollout.is_moving() && (restarts_first || restarts_with.contains(*other))
+    })?;
+    Some(dependency)
 }
 
 /// Returns true if a service has all its replicas, and each is stable and on a live node.

@@ -1,5 +1,10 @@
 //! API operations that combine several reads and writes of the control plane.
 
+#[doc(hidden)]
+pub mod exposure;
+mod offload;
+#[doc(hidden)]
+pub mod sources;
 pub mod variables;
 
 use std::collections::BTreeMap;
@@ -30,15 +35,7 @@ use crate::view::receipt::RunStarted;
 use crate::view::revision_diff::{self, RevisionDiff, RevisionRange};
 use crate::volumes::undo;
 
-/// An executor for long computations, which would otherwise delay consensus.
-#[async_trait]
-pub trait Offload: Sync {
-    /// Runs `work` and returns its result.
-    async fn offload<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> Result<T, Error> + Send + 'static,
-    ) -> Result<T, Error>;
-}
+pub use offload::Offload;
 
 /// The input of `jaco plan`.
 #[derive(Clone, Default)]
@@ -333,6 +330,10 @@ fn check_bundle(
     let bundle = decode_bundle(bytes)?;
     let spec = parse(&bundle)?;
     caller.require(state, Role::Read, Some(&spec.name))?;
+    if spec.name.is_preview() {
+        return Err(Error::invalid("deployment", "a preview cannot be planned"));
+    }
+
     admits(state, &spec, &caller.rights)?;
     precheck::check_revision(state, &spec, &caller.rights)?;
     Ok((bundle, spec))

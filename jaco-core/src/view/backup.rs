@@ -1,5 +1,6 @@
 //! Views of the backup schedule and its results.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cidr;
@@ -10,7 +11,7 @@ use crate::time::Timestamp;
 use crate::web_url::WebUrl;
 
 /// The output of `jaco backup schedule`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScheduledBackups {
     /// `None` if no schedule is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -20,7 +21,7 @@ pub struct ScheduledBackups {
 }
 
 /// The settings of the backup schedule.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScheduleRow {
     pub destination: String,
     /// The interval, or `None` if the schedule uses a cron expression.
@@ -35,7 +36,7 @@ pub struct ScheduleRow {
 }
 
 /// The newest backup of a member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberBackup {
     pub node: NodeName,
     /// The file name, or `None` until the first backup has passed its test restore.

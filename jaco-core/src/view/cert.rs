@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::certs::on_demand::DemandRoutes;
@@ -19,7 +20,7 @@ const IMPORTED_AS: &str = "imported_as";
 const ON_DEMAND: &str = "on_demand";
 
 /// The status of one domain's certificate.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertRow {
     pub domain: Domain,
     /// Empty for an imported name that is not the domain of a route.
@@ -55,7 +56,7 @@ impl CertRow {
 }
 
 /// The output of `jaco cert list`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertList {
     pub certs: Vec<CertRow>,
 }

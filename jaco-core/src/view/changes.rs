@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -11,9 +12,9 @@ use crate::manifest::extras::EXTRAS_LABEL;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 
 /// A difference between two revisions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Change {
-    /// One of `service`, `route`, `port` or `volume policy`.
+    /// One of `service`, `route`, `port`, `volume policy` or `setting`.
     pub kind: String,
     pub name: String,
     pub action: ChangeAction,
@@ -26,7 +27,7 @@ pub struct Change {
 }
 
 /// The kind of change made to a service, route, port or volume policy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeAction {
     Added,
@@ -38,7 +39,7 @@ pub enum ChangeAction {
 pub use ChangeAction as Action;
 
 /// The output of `jaco apply`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AppliedRevision {
     pub deployment: crate::id::DeploymentName,
     pub revision: u64,
@@ -98,6 +99,8 @@ pub fn changes(old: Option<&DeploymentSpec>, new: &DeploymentSpec) -> Vec<Change
     found.extend(compare("port", &before, &ports(new)));
     let before = old.map(policies).unwrap_or_default();
     found.extend(compare("volume policy", &before, &policies(new)));
+    let before = old.map(settings).unwrap_or_default();
+    found.extend(compare("setting", &before, &settings(new)));
     found
 }
 
@@ -155,12 +158,21 @@ fn named_services(services: &BTreeMap<crate::id::ServiceName, ServiceSpec>) -> I
         flat.remove("spec_hash");
         flat.remove("manifest_hash");
         flat.remove("ports");
+        flat.remove("previews");
         flat
     };
     services
         .iter()
         .map(|(name, service)| (name.to_string(), flat(service)))
         .collect()
+}
+
+fn settings(spec: &DeploymentSpec) -> ItemsByName {
+    let previews = spec
+        .preview_policy()
+        .map(|policy| ("previews".to_owned(), fields(&policy)));
+
+    previews.into_iter().collect()
 }
 
 fn routes(spec: &DeploymentSpec) -> ItemsByName {

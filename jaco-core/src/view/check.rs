@@ -1,11 +1,12 @@
 //! The results of the network self-test.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::id::NodeName;
 
 /// The output of `jaco net check`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NetworkCheck {
     /// True if every check passed.
     pub ok: bool,
@@ -14,7 +15,7 @@ pub struct NetworkCheck {
 }
 
 /// The result of one check on one node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CheckRow {
     /// The node that ran the check.
     pub node: NodeName,
@@ -27,7 +28,7 @@ pub struct CheckRow {
 }
 
 /// The kind of a network check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CheckKind {
     /// The node returns its check results.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::doctor;
@@ -20,7 +21,7 @@ use crate::scheduler::drain;
 use crate::time::Timestamp;
 
 /// The output of `jaco cluster status`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterStatus {
     pub initialized: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -52,7 +53,7 @@ pub struct ClusterStatus {
 }
 
 /// A member in the output of `jaco cluster status`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberRow {
     pub hostname: NodeName,
     pub address: String,
@@ -61,7 +62,7 @@ pub struct MemberRow {
 }
 
 /// The voting status of a member, which is known only on the leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Suffrage {
     Voter,
@@ -70,14 +71,14 @@ pub enum Suffrage {
 }
 
 /// The output of `jaco node list`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct NodeInventory {
     pub nodes: Vec<InventoryRow>,
 }
 
 /// A node in the output of `jaco node list`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct InventoryRow {
     #[serde(flatten)]
@@ -94,7 +95,7 @@ pub struct NodeList {
 }
 
 /// The state and resources of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeRow {
     pub hostname: NodeName,
     pub address: String,
@@ -128,7 +129,7 @@ impl NodeRow {
 }
 
 /// The replicas that are still on a draining node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DrainRow {
     /// Replicas that still have to move or, for a global service, stop.
     pub remaining: Vec<ReplicaId>,
@@ -137,7 +138,7 @@ pub struct DrainRow {
 }
 
 /// The state of a node's mesh interface.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MeshState {
     Kernel,
@@ -146,7 +147,7 @@ pub enum MeshState {
 }
 
 /// The state of a node's container isolation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum IsolationState {
     Pending,
@@ -155,7 +156,7 @@ pub enum IsolationState {
 }
 
 /// The reserved, total and recently used amount of a resource.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Usage {
     pub reserved: u64,
     pub capacity: u64,
@@ -171,7 +172,7 @@ pub struct TokenList {
 }
 
 /// An operator token in the output of `jaco token list`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TokenRow {
     pub name: Identity,
     #[serde(flatten)]
@@ -184,14 +185,14 @@ pub struct TokenRow {
 }
 
 /// A [`TokenList`] with the domains of each token.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct DetailedTokenList {
     pub tokens: Vec<DetailedTokenRow>,
 }
 
 /// A token with the domains that its routes are limited to.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct DetailedTokenRow {
     #[serde(flatten)]
@@ -216,7 +217,7 @@ impl From<TokenList> for DetailedTokenList {
 }
 
 /// The identity and rights of the caller.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OwnRights {
     pub name: Identity,
     #[serde(flatten)]
@@ -224,7 +225,7 @@ pub struct OwnRights {
 }
 
 /// The output of `jaco audit`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditLog {
     pub events: Vec<Event>,
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::deployment::{self, History};
@@ -14,7 +15,7 @@ use crate::manifest::annotations::SourceCommit;
 use crate::manifest::output::host_access;
 
 /// The output of `jaco history`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct CommitHistory {
     #[serde(flatten)]
@@ -36,7 +37,7 @@ pub struct CommitHistory {
 }
 
 /// A step of `pre_start`, or a `verify`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct HookRow {
     pub revision: u64,

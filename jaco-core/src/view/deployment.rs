@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::status::{DeploymentRow, ServiceProgress, progress, status};
@@ -13,7 +14,7 @@ use crate::images::PinnedImage;
 use crate::time::Timestamp;
 
 /// The output of `jaco get deployment`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct DeploymentDetail {
     #[serde(flatten)]
     pub row: DeploymentRow,
@@ -25,7 +26,7 @@ pub struct DeploymentDetail {
 }
 
 /// The output of `jaco history`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct History {
     pub deployment: DeploymentName,
     /// The kept revisions, newest first.
@@ -33,7 +34,7 @@ pub struct History {
 }
 
 /// A revision in the output of `jaco history`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RevisionRow {
     pub revision: u64,
     pub current: bool,

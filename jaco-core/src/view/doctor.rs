@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::check::{CheckKind, CheckRow, NetworkCheck};
@@ -28,14 +29,14 @@ use crate::time::format_duration;
 const BACKUP_DUE: Duration = Duration::from_secs(7 * 86_400);
 
 /// The output of `jaco doctor`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Diagnosis {
     /// The cluster-wide findings, followed by those of each node.
     pub findings: Vec<Finding>,
 }
 
 /// A problem that needs the operator's attention.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
     /// The affected node, or `None` for a cluster-wide problem.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -157,7 +158,16 @@ pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Proble
     problems.extend(backup(state));
     problems.extend(certificates(state));
     problems.extend(receivers(state));
-    for deployment in state.deployments.values().filter(|it| !it.deleting) {
+    for (topic, problem, advice) in super::sources::problems(state) {
+        problems.push(Problem::new(topic, problem, advice));
+    }
+
+    // A broken pull request must not wake an operator.
+    let watched = state
+        .deployments
+        .values()
+        .filter(|deployment| !deployment.deleting && !deployment.name.is_preview());
+    for deployment in watched {
         problems.extend(
             super::volume_copies::problems(state, deployment)
                 .into_iter()
@@ -313,7 +323,12 @@ fn backup_on(state: &ClusterState, node: &Node) -> Option<Problem> {
 fn certificates(state: &ClusterState) -> impl Iterator<Item = Problem> {
     let rows = cert::declared(state).into_iter();
     rows.filter_map(|row| {
+        let owner = state
+            .certs
+            .get(&row.domain)
+            .map(|certificate| &certificate.deployment);
         let advice = match row.imported_as() {
+            None if owner.is_some_and(|owner| owner.is_preview()) => return None,
             // A wildcard is reported once, not for every domain that it covers.
             Some(name) if name != row.domain.as_str() => return None,
             Some(name) => format!(

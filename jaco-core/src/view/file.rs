@@ -1,5 +1,6 @@
 //! Views of cluster secrets and configs, without their contents.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::file_users;
@@ -11,13 +12,13 @@ use crate::manifest::spec::FileKind;
 use crate::time::Timestamp;
 
 /// The output of `jaco secret list` and `jaco config list`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FileList {
     pub files: Vec<FileRow>,
 }
 
 /// A cluster secret or config and its versions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FileRow {
     pub name: String,
     /// The deployments that use it.
@@ -27,7 +28,7 @@ pub struct FileRow {
 }
 
 /// A version of a cluster secret or config.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VersionRow {
     pub version: u64,
     /// The size in bytes.

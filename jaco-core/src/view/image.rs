@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::id::NodeName;
@@ -9,7 +10,7 @@ use crate::images::LocalImage;
 use crate::time::Timestamp;
 
 /// The output of `jaco image list`, or the images removed by `jaco image prune`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageList {
     /// The images, ordered by node.
     pub images: Vec<ImageRow>,
@@ -26,7 +27,7 @@ pub struct ImagePush {
 }
 
 /// The outcome of pushing an image to a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PushOutcome {
     Loaded,
@@ -38,7 +39,7 @@ pub enum PushOutcome {
 }
 
 /// An image on one node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageRow {
     /// The node that has the image.
     pub node: NodeName,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::image::{ImagePush, PushOutcome};
@@ -11,7 +12,7 @@ use crate::images::layers::{ImageOffer, ImagesByNode, LayeredImage, PushScope};
 
 /// The layers that each node lacks.
 #[doc(hidden)]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PushPlan {
     /// The nodes that receive nothing.
     pub settled: BTreeMap<NodeName, PushOutcome>,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::deployment::Deployment;
@@ -22,14 +23,14 @@ pub(crate) const UNCHECKED_PREFIX: &str = "unchecked ";
 const UNPINNED: &str = "the running image is not pinned to a digest of a registry";
 
 /// The output of `jaco image outdated`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct TagList {
     pub images: Vec<TagRow>,
 }
 
 /// An image of a deployment, compared with its tag in the registry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct TagRow {
     pub deployment: DeploymentName,
@@ -44,7 +45,7 @@ pub struct TagRow {
 }
 
 /// The result of that comparison.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum TagState {

@@ -1,16 +1,18 @@
 //! Views of key rotations, and of the secrets that a compromised node could read.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::certs::import;
 use crate::cluster::ClusterState;
+use crate::cluster::files::RECORD_PREFIX;
 use crate::cluster::keys::{waits_for_ca, waits_for_state_key};
 use crate::cluster::node::Node;
 use crate::id::{DeploymentName, Domain, NodeName, ReceiverName, ServiceName};
 use crate::images::registries::RegistryName;
 
 /// A key rotation in progress.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Rotation {
     /// The key being rotated.
     pub key: RotatedKey,
@@ -19,7 +21,7 @@ pub struct Rotation {
 }
 
 /// A cluster key that can be rotated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RotatedKey {
     Ca,
@@ -27,7 +29,7 @@ pub enum RotatedKey {
 }
 
 /// The secrets that any member can read, and that leak if one is compromised.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ExposedSecrets {
     /// Services whose environment is not empty.
     pub environments: Vec<(DeploymentName, ServiceName)>,
@@ -47,7 +49,7 @@ pub struct ExposedSecrets {
 }
 
 /// Everything that a compromised node could read.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeExposure {
     #[serde(flatten)]
     pub secrets: ExposedSecrets,
@@ -134,5 +136,11 @@ pub fn exposed(state: &ClusterState) -> ExposedSecrets {
 /// Returns the cluster's secrets and configs, such as `secret/api-key`. Every member can read them,
 /// even if no deployment uses them.
 pub fn exposed_files(state: &ClusterState) -> Vec<String> {
-    state.files.keys().cloned().collect()
+    let with_blobs = state
+        .files
+        .iter()
+        .filter(|(_, file)| file.newest().is_some());
+    with_blobs
+        .map(|(key, _)| key.trim_start_matches(RECORD_PREFIX).to_owned())
+        .collect()
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::addresses::Scope;
@@ -12,7 +13,7 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
 
 /// The output of `jaco get network <deployment>/<network>`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NetworkDetail {
     pub deployment: DeploymentName,
     pub network: NetworkName,
@@ -28,7 +29,7 @@ pub struct NetworkDetail {
 }
 
 /// An allocated address and the replica that holds it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AddressRow {
     pub address: Ipv4Addr,
     pub service: ServiceName,
@@ -79,13 +80,13 @@ pub fn detail(state: &ClusterState, scope: &Scope) -> Result<NetworkDetail, Erro
 }
 
 /// The output of `jaco network list`: the shared networks.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SharedNetworks {
     pub networks: Vec<SharedNetwork>,
 }
 
 /// A network that deployments can join as `external`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SharedNetwork {
     pub name: String,
     /// The subnet as `a.b.c.0/24`, which is the same on every node.

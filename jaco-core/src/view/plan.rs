@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{ClusterState, expected_revision};
@@ -10,7 +11,7 @@ use crate::manifest::spec::DeploymentSpec;
 use crate::scheduler::forecast::Forecast;
 
 /// The output of `jaco plan`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct DetailedForecast {
     #[serde(flatten)]

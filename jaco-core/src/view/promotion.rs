@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::status::{WaitOutcome, status, wait_outcome};
@@ -15,7 +16,7 @@ use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{Build, Bundle};
 
 /// The images of a revision that has rolled out completely.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RunningImages {
     pub deployment: DeploymentName,
     pub revision: u64,
@@ -23,7 +24,7 @@ pub struct RunningImages {
     images: BTreeMap<ServiceName, RunningImage>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 struct RunningImage {
     image: String,
     digest: Option<Digest>,

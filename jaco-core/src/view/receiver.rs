@@ -1,5 +1,6 @@
 //! Views of notification receivers, without their addresses.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::incidents::ReceiverKind;
@@ -8,13 +9,13 @@ use crate::id::{Identity, ReceiverName};
 use crate::time::Timestamp;
 
 /// The output of `jaco notify list`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReceiverList {
     pub receivers: Vec<ReceiverRow>,
 }
 
 /// A receiver in the output of `jaco notify list`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReceiverRow {
     pub name: ReceiverName,
     pub kind: ReceiverKind,
@@ -31,13 +32,13 @@ pub struct ReceiverRow {
 }
 
 /// The output of `jaco notify test`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReceiverTests {
     pub receivers: Vec<ReceiverTest>,
 }
 
 /// The result of sending a test message to one receiver.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReceiverTest {
     pub name: ReceiverName,
     /// The delivery error, if it failed.

@@ -1,5 +1,6 @@
 //! Views of the cluster's registry logins, without their passwords.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::state::ClusterState;
@@ -8,13 +9,13 @@ use crate::images::registries::RegistryName;
 use crate::time::Timestamp;
 
 /// The output of `jaco registry list`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RegistryList {
     pub registries: Vec<RegistryRow>,
 }
 
 /// The stored login for one registry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RegistryRow {
     pub registry: RegistryName,
     pub username: String,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::node_loss;
@@ -31,7 +32,7 @@ pub(super) const RESTARTS_IN_A_ROW: &str = "restarts_in_a_row";
 const HOOK: &str = "hook";
 
 /// A replica in the output of `jaco status`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaRow {
     pub id: ReplicaId,
     pub deployment: DeploymentName,
@@ -136,7 +137,7 @@ pub fn counts(state: &ClusterState) -> BTreeMap<(String, ReplicaState), u64> {
 }
 
 /// The output of `jaco get replica`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaDetail {
     #[serde(flatten)]
     pub row: ReplicaRow,
@@ -155,7 +156,7 @@ pub struct ReplicaDetail {
 }
 
 /// A dependency of a replica, and its current status.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GateRow {
     pub service: ServiceName,
     pub condition: String,
@@ -164,7 +165,7 @@ pub struct GateRow {
 }
 
 /// The reason why one node was or was not chosen for a replica.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlacementRow {
     pub node: NodeName,
     pub chosen: bool,

@@ -2,20 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::stages;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
-use crate::cluster::update::DataStage;
+use crate::cluster::update::{DataStage, HookKind};
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 use crate::time::Timestamp;
 use crate::volumes::undo;
 
 /// The output of `jaco rollout status`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct RolloutReport {
     pub deployment: DeploymentName,
@@ -26,10 +27,25 @@ pub struct RolloutReport {
     /// The error with which an apply is refused, while the data is half restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partial_restore: Option<Error>,
+    /// The steps of `pre_start` that have ended in this revision.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<StepRow>,
+}
+
+/// A step of `pre_start` that has ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct StepRow {
+    pub service: ServiceName,
+    /// The position among the steps of its service, from 1.
+    pub number: usize,
+    pub passed: bool,
+    /// The time for which its container ran, if it started.
+    pub millis: Option<u64>,
 }
 
 /// A service that the current revision changes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct RolloutRow {
     pub service: ServiceName,
@@ -43,7 +59,7 @@ pub struct RolloutRow {
 }
 
 /// The data of a revision, as it was when an update replaced that revision.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct SavedData {
     pub revision: u64,
@@ -95,6 +111,7 @@ pub fn report(state: &ClusterState, name: &DeploymentName) -> Result<RolloutRepo
             .map(|data| saved_data(deployment, &data))
             .collect(),
         partial_restore: deployment.partial_restore().map(|data| data.refusal(name)),
+        steps: steps(deployment),
     })
 }
 
@@ -143,4 +160,23 @@ fn saved_data(deployment: &Deployment, data: &DataStage) -> SavedData {
         }
     }
     saved
+}
+
+fn steps(deployment: &Deployment) -> Vec<StepRow> {
+    let rows = deployment.update().hooks.into_iter().filter_map(|run| {
+        // A step that an earlier revision has made unnecessary has no container.
+        let is_own = run.number > 0;
+        let outcome = run
+            .outcome
+            .filter(|_| is_own && run.kind == HookKind::PreStart)?;
+
+        Some(StepRow {
+            service: run.service,
+            number: run.step + 1,
+            passed: outcome.is_ok(),
+            millis: run.millis,
+        })
+    });
+
+    rows.collect()
 }

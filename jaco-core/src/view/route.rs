@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::route_rules;
@@ -16,7 +17,7 @@ use crate::node::ingress::{RESPONSE_TIMEOUT, login_servers};
 use crate::node::network::mesh;
 
 /// A route in the output of `jaco status` and `jaco get routes`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RouteRow {
     pub domain: Domain,
     pub path: String,
@@ -33,7 +34,7 @@ pub struct RouteRow {
 }
 
 /// The output of `jaco get route`, for a domain or a published port.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DomainDetail {
     pub domain: Domain,
     /// The routes, in match order.
@@ -41,7 +42,7 @@ pub struct DomainDetail {
 }
 
 /// A route of a domain, with its replica counts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DomainRoute {
     pub path: String,
     pub catch_all: bool,
@@ -134,7 +135,7 @@ pub fn detail(
             let reached = active()
                 .filter(|r| r.is_serving() && mesh::reaches(state, node, &r.node))
                 .count();
-            let is_forwarded = route.rules.redirect.is_none();
+            let is_forwarded = deployment.spec().services.contains_key(&route.service);
             let notes = note(node, ready, reached).filter(|_| is_forwarded);
             let notes = notes.into_iter().chain(closed.clone());
             let notes = notes.chain(login_servers::problem(state, &route));

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::route;
@@ -20,7 +21,7 @@ const MAX_PATHS: usize = 50;
 const MIN_HEX_LENGTH: usize = 16;
 
 /// The output of `jaco top --slow`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SlowPaths {
     /// The paths, by descending total time.
     pub paths: Vec<SlowPath>,
@@ -30,7 +31,7 @@ pub struct SlowPaths {
 }
 
 /// The slow requests of the last hour that have the same route, method and path.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SlowPath {
     pub domain: Domain,
     pub method: String,

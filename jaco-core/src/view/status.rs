@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::cert::{self, CertRow};
 use super::replica::{self, ReplicaRow};
 use super::route::{self, RouteRow};
-use super::{failing_routes, rollbacks, stages};
+use super::{failing_routes, rollbacks, sources, stages};
 use crate::cluster::deployment::{Deployment, Phase, ReplicaState};
 use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::state::ClusterState;
@@ -27,7 +28,7 @@ const PAUSED: &str = "rollout paused: ";
 const AWAITS_TURN: &str = "its rollout waits for ";
 
 /// The output of `jaco status`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Status {
     pub deployments: Vec<DeploymentRow>,
     pub replicas: Vec<ReplicaRow>,
@@ -41,7 +42,7 @@ pub struct Status {
 }
 
 /// A scheduled service in the output of `jaco status`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScheduledJobRow {
     pub deployment: DeploymentName,
     pub service: ServiceName,
@@ -53,25 +54,25 @@ pub struct ScheduledJobRow {
 }
 
 /// The output of `jaco get deployments`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeploymentList {
     pub deployments: Vec<DeploymentRow>,
 }
 
 /// The output of `jaco get replicas`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaList {
     pub replicas: Vec<ReplicaRow>,
 }
 
 /// The output of `jaco get routes`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RouteList {
     pub routes: Vec<RouteRow>,
 }
 
 /// A deployment in the output of `jaco status`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeploymentRow {
     pub name: DeploymentName,
     pub applied_revision: u64,
@@ -96,6 +97,7 @@ impl DeploymentRow {
         details.sort_by_key(|(subject, why)| {
             let is_route = subject.starts_with(failing_routes::LABEL_PREFIX);
             (
+                *subject == sources::LABEL,
                 why.starts_with(ROLLED_BACK),
                 is_route,
                 why.starts_with("waiting for"),
@@ -143,7 +145,7 @@ impl DeploymentRow {
 }
 
 /// The status of a deployment. See `docs/reference/states.md`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DeploymentStatus {
     Pending,
@@ -154,7 +156,7 @@ pub enum DeploymentStatus {
 }
 
 /// The progress of one service toward its desired state.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceProgress {
     pub service: ServiceName,
     pub wanted: usize,
@@ -253,7 +255,9 @@ fn schedules(deployment: &Deployment) -> impl Iterator<Item = ScheduledJobRow> {
 }
 
 fn row(state: &ClusterState, deployment: &Deployment) -> DeploymentRow {
-    let (status, status_details) = condition(state, deployment);
+    let (status, mut status_details) = condition(state, deployment);
+    status_details.extend(sources::status_detail(state, &deployment.name));
+
     let rollouts = deployment.rollouts.iter();
     DeploymentRow {
         name: deployment.name.clone(),

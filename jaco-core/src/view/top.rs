@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{NodeRow, nodes};
@@ -16,7 +17,7 @@ use crate::cluster::traffic::{Responses, Traffic};
 use crate::id::{DeploymentName, Domain, NodeName, ReplicaId, ServiceName};
 
 /// The output of `jaco top`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Top {
     pub nodes: Vec<NodeRow>,
     /// The replicas, by descending CPU usage.
@@ -29,7 +30,7 @@ pub struct Top {
 }
 
 /// The resource usage of a replica.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaUsage {
     pub id: ReplicaId,
     pub host: NodeName,
@@ -43,7 +44,7 @@ pub struct ReplicaUsage {
 }
 
 /// The traffic of a route, summed over all nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RouteUsage {
     pub domain: Domain,
     pub path: String,

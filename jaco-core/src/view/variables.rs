@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::ClusterState;
@@ -10,7 +11,7 @@ use crate::id::DeploymentName;
 use crate::manifest::placeholders::placeholder;
 
 /// The output of `jaco env`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct VariableList {
     pub deployment: DeploymentName,
@@ -20,7 +21,7 @@ pub struct VariableList {
 }
 
 /// A variable of a deployment.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct VariableRow {
     pub name: String,

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::volumes::VolumeId;
 use crate::id::{DeploymentName, NodeName, ReplicaId};
 
 /// The output of `jaco volume list`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VolumeList {
     pub volumes: Vec<VolumeRow>,
     /// The nodes that could not be queried, each with the reason.
@@ -17,7 +18,7 @@ pub struct VolumeList {
 }
 
 /// A volume on one node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VolumeRow {
     pub deployment: DeploymentName,
     /// The volume's key in the compose file. For a relative bind this is its path, and for an

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::audit::EventType;
@@ -29,7 +30,7 @@ const STANDBY_SLACK: Duration = Duration::from_secs(120);
 const WARNING_TIME: Duration = Duration::from_secs(3_600);
 
 /// The output of `jaco volume status`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CopyStatus {
     /// The store for backups, if one is set and the caller may see it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -41,7 +42,7 @@ pub struct CopyStatus {
 }
 
 /// The copies of one volume.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CopyRow {
     pub deployment: DeploymentName,
     /// The volume's key in the compose file.
@@ -75,7 +76,7 @@ pub struct CopyRow {
 }
 
 /// A transfer in progress.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TransferRow {
     pub kind: TransferKind,
     pub to: NodeName,
@@ -85,14 +86,14 @@ pub struct TransferRow {
 }
 
 /// The output of `jaco volume store`.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VolumeStoreSet {
     pub destination: String,
     pub password: String,
 }
 
 /// The output of `jaco volume store`, with the options that the daemon has honoured.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct StoreReceipt {
     #[serde(flatten)]

@@ -51,7 +51,7 @@ impl RestoreOptions {
         volume.labels.remove(OPTIONS_LABEL);
     }
 
-    pub(super) fn store(&self, volume: &mut VolumeSpec) {
+    pub(crate) fn store(&self, volume: &mut VolumeSpec) {
         Self::strip(volume);
         if *self != Self::default() {
             let json = serde_json::to_string(self).expect("plain data can be serialized");

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::ClusterState;
@@ -16,7 +17,7 @@ use crate::manifest::spec::{Content, FileKind, MountSource};
 use crate::time::Timestamp;
 
 /// The output of `jaco volume snapshots`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotList {
     /// The snapshots by the Docker name of their volume, oldest first.
     pub volumes: BTreeMap<String, Vec<VolumeSnapshot>>,

@@ -590,6 +590,11 @@ fn tests(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Vec<C
 fn check(spec: &DeploymentSpec, key: &str, policy: &BackupPolicy) -> Option<VolumeCheck> {
     let (_, service) = hook_service(spec, key, policy).filter(|_| !policy.check.is_empty())?;
 
+    Some(check_in(service, key, &policy.check))
+}
+
+/// Returns the container that runs `command` as a service would, with only one of its volumes.
+pub(crate) fn check_in(service: &ServiceSpec, key: &str, command: &[String]) -> VolumeCheck {
     let container = &service.container;
     let mounts = container
         .mounts
@@ -601,13 +606,13 @@ fn check(spec: &DeploymentSpec, key: &str, policy: &BackupPolicy) -> Option<Volu
             _ => None,
         });
 
-    Some(VolumeCheck {
+    VolumeCheck {
         image: container.reference(),
-        command: policy.check.clone(),
+        command: command.to_vec(),
         user: container.user.clone(),
         environment: container.environment.clone(),
         mounts: mounts.collect(),
-    })
+    }
 }
 
 /// The outcome for a volume that a transfer has created on this node.

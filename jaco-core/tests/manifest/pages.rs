@@ -37,6 +37,7 @@ fn jaco_yaml_page_lists_every_key() {
     let decoders = [
         include_str!("../../src/manifest/jaco.rs"),
         include_str!("../../src/manifest/image_update_key.rs"),
+        include_str!("../../src/manifest/preview_key.rs"),
         include_str!("../../src/manifest/route_keys.rs"),
         include_str!("../../src/manifest/volume_keys.rs"),
         include_str!("../../src/manifest/read/schedule.rs"),

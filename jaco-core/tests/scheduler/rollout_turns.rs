@@ -118,6 +118,16 @@ fn dependents_restart_after_their_dependency() {
     }
 }
 
+#[test]
+fn restarts_follow_the_order_of_depends_on() {
+    let mut cluster = running("", &chain(1));
+    cluster.must(restart("plain"));
+    cluster.must(restart("web"));
+    converge(&mut cluster, |_| {});
+
+    assert!(only(&cluster, "web").placed_at < only(&cluster, "plain").placed_at);
+}
+
 fn assert_dependents_stop_first(cluster: &Cluster) {
     let serves = |name| replicas(cluster, name).iter().any(Replica::is_serving);
     let has_stopped = |name| replicas(cluster, name).iter().all(Replica::is_stopped);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::files::bind;
+use jaco_core::cluster::sources::GitSource;
 use jaco_core::cluster::{ClusterState, Command, Entry, Outcome, Proposal, apply, precheck};
 use jaco_core::error::Error;
 use jaco_core::id::{DeploymentName, ServiceName};
@@ -20,8 +21,11 @@ use jaco_core::node::ingress::{htpasswd, login_servers};
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_runtime::{Archive, ImageEvents};
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
+use jaco_core::previews;
 use jaco_core::scheduler::update_notices;
+use jaco_core::secret::Secret;
 use jaco_core::time::Timestamp;
+use jaco_core::use_cases::sources;
 use jaco_core::view;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::image::ImagePush;
@@ -99,6 +103,11 @@ impl DeploymentCalls for LocalControlPlane {
             .state(!options.dry_run || bundle.needs_checked_apply())
             .await?;
         caller.require(&state, Role::Deploy, Some(&spec.name))?;
+        let of_preview = spec
+            .name
+            .is_preview()
+            .then(|| previews::prepare(&state, &caller.rights, &mut bundle, &mut spec))
+            .transpose()?;
         precheck::check_revision(&state, &spec, &caller.rights)?;
 
         digests::pin_promoted(&bundle, &mut spec)?;
@@ -127,8 +136,13 @@ impl DeploymentCalls for LocalControlPlane {
         };
         let (spec, changes) = self.ports.compute.run(compare).await?;
 
-        notices.extend(update_notices(&state, &spec));
-        notices.extend(self.data_notices(&state, &spec).await);
+        if let Some(of_preview) = of_preview {
+            notices.extend(of_preview);
+        } else {
+            notices.extend(update_notices(&state, &spec));
+            notices.extend(previews::parent_notices(&state, &spec));
+            notices.extend(self.data_notices(&state, &spec).await);
+        }
         let users = membership.blobs.read(htpasswd::blobs(&spec)).await;
         notices.extend(htpasswd::notices_of(&spec, &users));
 
@@ -150,6 +164,50 @@ impl DeploymentCalls for LocalControlPlane {
         };
 
         AppliedRevision::new(outcome, changes, notices)
+    }
+
+    async fn rehearse(
+        &self,
+        caller: &Caller,
+        name: DeploymentName,
+        bundle: Option<Bundle>,
+        pull: bool,
+    ) -> Result<AppliedRevision, Error> {
+        self.apply_rehearsal(caller, name, bundle, pull).await
+    }
+
+    async fn add_source(
+        &self,
+        caller: &Caller,
+        name: &DeploymentName,
+        source: GitSource,
+        credential: Option<Secret>,
+    ) -> Result<(), Error> {
+        let membership = self.require_member()?;
+        let bytes = credential.as_deref().map(str::as_bytes);
+        let size = bytes.map(|bytes| bytes.len() as u64);
+        source.check(name, size)?;
+
+        let git = self.ports.git.as_ref();
+        git.ok_or_else(|| Error::invalid("source", "this daemon has no git client"))?
+            .head(&source, bytes)
+            .await
+            .map_err(|failure| Error::invalid("url", format!("{} {failure}", self.node())))?;
+
+        let state = self.state(false).await?;
+        let hash = match bytes {
+            Some(bytes) => Some(
+                membership
+                    .blobs
+                    .store_one(&state, &caller.identity, bytes.to_vec())
+                    .await?,
+            ),
+            None => None,
+        };
+        membership
+            .write(caller, sources::add(name, source, hash.zip(size)))
+            .await
+            .map(drop)
     }
 
     async fn uploaded(&self) -> Result<BTreeSet<String>, Error> {

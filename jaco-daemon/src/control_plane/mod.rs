@@ -11,6 +11,7 @@ mod layer_archives;
 mod layer_pushes;
 mod notify;
 mod one_off;
+mod rehearsals;
 mod snapshots;
 mod state;
 mod volumes;
@@ -115,7 +116,13 @@ impl LocalControlPlane {
         };
         storage.server.serve(supervisor, apis).await?;
         identity::publish_ca(&*self.ports.files, &self.config, &identity);
-        drive::start(supervisor, &node, &storage);
+        drive::start(
+            supervisor,
+            &node,
+            &storage,
+            &self.ports,
+            Arc::clone(&daemon) as _,
+        );
 
         // A member must not run with a state that has stopped following the log.
         let log = Arc::clone(&storage.log);

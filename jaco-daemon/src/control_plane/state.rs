@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
+use jaco_core::access::Caller;
 use jaco_core::cluster::ClusterState;
 use jaco_core::error::Error;
 use jaco_core::id::{NodeName, ReplicaId};
@@ -14,8 +15,10 @@ use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::control_plane::StateCalls;
 use jaco_core::ports::{NodeApi, NodeError, RuntimeError};
+use jaco_core::view::usage_history::{self, UsageHistory};
 
 use super::LocalControlPlane;
+use crate::services::usage_files::UsageFiles;
 
 /// A node that does not accept a connection within this time is considered unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -80,6 +83,20 @@ impl StateCalls for LocalControlPlane {
             .read([hash.to_owned()].into())
             .await
             .remove(hash)
+    }
+
+    async fn usage_history(&self, caller: &Caller, range: Duration) -> Result<UsageHistory, Error> {
+        if !usage_history::is_recorded(&*self.state(false).await?) {
+            return Ok(UsageHistory::default());
+        }
+
+        let files = UsageFiles::new(&self.ports.files, &self.config.data_dir);
+        let now = self.ports.clock.now();
+        let rights = caller.rights.clone();
+        self.ports
+            .compute
+            .run(move || Ok(files.read(range, now, &rights)))
+            .await
     }
 
     async fn exec(

@@ -2,20 +2,24 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddrV4;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
+use jaco_core::cluster::exposure::API_DEPLOYMENT;
 use jaco_core::manifest::spec::Content;
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
 use jaco_core::node::health::supervision::COMPUTE_DEADLINE;
 use jaco_core::node::ingress::{self, RouteTable};
-use jaco_core::ports::{BlobStore, IngressProxy};
+use jaco_core::ports::{BlobStore, ControlPlane, IngressProxy};
 
 use crate::member::LocalMember;
+use crate::ports::ExposedServer;
 use crate::signals::Signals;
-use crate::supervisor::{LoopSpec, Reconciler};
+use crate::supervisor::{LoopSpec, Reconciler, Supervisor};
 
 /// The delay before looking again for a blob that the blob driver is still fetching.
 const BLOB_RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -30,8 +34,35 @@ pub(super) struct IngressLoop {
     /// The users and error pages of the routes, by hash.
     pub(super) blobs: BTreeMap<String, Arc<Content>>,
     pub(super) was_cut_off: bool,
+    pub(super) exposed: Option<ExposedListener>,
     /// Listener failures that have already been logged, as (address, reason).
     pub(super) failed: Vec<(String, String)>,
+}
+
+/// The listener behind the domain of `jaco api expose`. It opens when it is first needed.
+pub(crate) struct ExposedListener {
+    pub(super) server: Arc<dyn ExposedServer>,
+    pub(super) supervisor: Arc<Supervisor>,
+    pub(super) control_plane: Arc<dyn ControlPlane>,
+    pub(super) secret: String,
+    pub(super) address: Option<SocketAddrV4>,
+}
+
+impl ExposedListener {
+    fn connect(&mut self, table: &mut RouteTable) -> io::Result<()> {
+        let address = match self.address {
+            Some(address) => address,
+            None => self.server.serve(
+                &self.supervisor,
+                Arc::clone(&self.control_plane),
+                self.secret.clone(),
+            )?,
+        };
+
+        self.address = Some(address);
+        ingress::exposed_api::connect(table, address, &self.secret);
+        Ok(())
+    }
 }
 
 impl IngressLoop {
@@ -73,6 +104,12 @@ impl Reconciler for IngressLoop {
         let is_cut_off = ingress::is_cut_off(state, hears_leader, self.member.clock.now());
         let mut table = ingress::table(state, &self.member.name);
         let is_complete = self.load_blobs(&mut table).await;
+        if state.deployments.contains_key(API_DEPLOYMENT)
+            && let Some(exposed) = &mut self.exposed
+            && let Err(error) = exposed.connect(&mut table)
+        {
+            tracing::error!(subsystem = "ingress", %error, "failed to serve the exposed API");
+        }
 
         if is_cut_off {
             table = table.without_tls();

@@ -54,35 +54,76 @@ mod membership;
 mod mesh;
 mod network;
 mod notify;
+mod previews;
 mod published;
 mod rate_limits;
 mod responses;
 mod resync;
 mod runtime;
 mod scheduler;
+mod sources;
 mod usage;
+mod usage_history;
 mod volume_copies;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::node::health::engine_watch::EngineWatch;
-use jaco_core::ports::BlobStore;
+use jaco_core::ports::{BlobStore, ControlPlane};
 use jaco_core::time::Timestamp;
 
 use crate::components::NodeComponents;
+use crate::ports::DaemonPorts;
+use crate::services::usage_files::UsageFiles;
 use crate::storage::MemberStorage;
 use crate::supervisor::{Supervisor, TaskSet, without_deadline};
 use resync::Resync;
 
 /// Starts every loop of a member.
-pub(crate) fn start(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage: &MemberStorage) {
-    start_front_ends(supervisor, node, Some(Arc::clone(&storage.blobs.store)));
+pub(crate) fn start(
+    supervisor: &Arc<Supervisor>,
+    node: &NodeComponents,
+    storage: &MemberStorage,
+    ports: &DaemonPorts,
+    control_plane: Arc<dyn ControlPlane>,
+) {
+    let exposed = ports
+        .exposed
+        .clone()
+        .map(|server| ingress::ExposedListener {
+            server,
+            supervisor: Arc::clone(supervisor),
+            control_plane: Arc::clone(&control_plane),
+            secret: ports.ids.secret(),
+            address: None,
+        });
+
+    start_front_ends(
+        supervisor,
+        node,
+        Some(Arc::clone(&storage.blobs.store)),
+        exposed,
+    );
     start_leader_loops(supervisor, node, storage);
     start_container_loops(supervisor, node, storage);
     start_reporting_loops(supervisor, node, storage);
     start_storage_loops(supervisor, storage);
     start_copy_loops(supervisor, node, storage);
+
+    if let Some(git) = ports.git.clone() {
+        let source = sources::SourceLoop {
+            poller: Arc::new(sources::SourcePoller {
+                member: node.member.clone(),
+                control_plane,
+                git,
+                compute: Arc::clone(&ports.compute),
+            }),
+            times: Default::default(),
+            tasks: TaskSet::new(supervisor, "source_poll"),
+        };
+        supervisor.spawn_loop(&node.member, source);
+    }
 }
 
 /// Starts the loops that serve clients and containers. They work without a writable disk.
@@ -90,6 +131,7 @@ pub(crate) fn start_front_ends(
     supervisor: &Arc<Supervisor>,
     node: &NodeComponents,
     store: Option<Arc<dyn BlobStore>>,
+    exposed: Option<ingress::ExposedListener>,
 ) {
     let member = &node.member;
     let dns = dns::DnsLoop {
@@ -120,6 +162,7 @@ pub(crate) fn start_front_ends(
         store,
         blobs: Default::default(),
         was_cut_off: false,
+        exposed,
         failed: Vec::new(),
     };
     supervisor.spawn_loop(member, ingress);
@@ -274,6 +317,15 @@ fn start_container_loops(
     };
     supervisor.spawn_loop(member, volume);
 
+    let preview = previews::PreviewLoop {
+        member: member.clone(),
+        store: Arc::clone(&node.ports.volumes.store),
+        helpers: Arc::clone(&node.ports.volumes.helpers),
+        volumes: Arc::clone(&node.volumes),
+        may_have_volumes: true,
+    };
+    supervisor.spawn_loop(member, preview);
+
     let volumes = Arc::clone(&node.volumes);
     // No deadline: recovery retries for as long as Docker is down.
     let recovery = without_deadline(async move { volumes.clean_up().await });
@@ -319,6 +371,12 @@ fn start_reporting_loops(
         earlier: None,
     };
     supervisor.spawn_loop(member, usage);
+
+    let history = usage_history::HistoryLoop {
+        member: member.clone(),
+        files: UsageFiles::new(&member.files, &node.config.data_dir),
+    };
+    supervisor.spawn_loop(member, history);
 
     let rate_limit = rate_limits::RateLimitLoop {
         node: member.name.clone(),
@@ -387,6 +445,8 @@ fn start_copy_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage
     let copier = volume_copies::Copier {
         member: member.clone(),
         store: node.store(storage),
+        runtime: Arc::clone(&node.ports.containers.runtime),
+        images: Arc::clone(&node.images),
         helpers: Arc::clone(&node.ports.volumes.helpers),
         guard: Arc::clone(&node.ports.volumes.guard),
         volumes: Arc::clone(&node.volumes),

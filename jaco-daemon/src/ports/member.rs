@@ -1,7 +1,7 @@
 //! The ports of a cluster member: its storage, and its connections to the other members.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -86,6 +86,17 @@ pub trait MemberServer: Send + Sync + 'static {
 
     /// Starts the listeners with [`Supervisor::spawn_forever`].
     async fn serve(&self, supervisor: &Arc<Supervisor>, apis: MemberApis) -> anyhow::Result<()>;
+}
+
+/// The server to which the ingress forwards the requests for the domain of `jaco api expose`.
+pub trait ExposedServer: Send + Sync + 'static {
+    /// Starts to listen, and returns the address. The ingress sends `secret` with each request.
+    fn serve(
+        &self,
+        supervisor: &Arc<Supervisor>,
+        control_plane: Arc<dyn ControlPlane>,
+        secret: String,
+    ) -> io::Result<SocketAddrV4>;
 }
 
 /// The interfaces that a member serves, and their listen addresses.

@@ -19,6 +19,7 @@ mod node;
 use std::sync::Arc;
 
 use derive_new::new;
+use jaco_core::ports::git::GitClient;
 use jaco_core::ports::{Clock, DataDisk, Ids};
 
 pub use backups::{BackupError, BackupMedia};
@@ -26,7 +27,9 @@ pub use cryptography::{Cryptography, DecryptedArchive, OwnerCheck};
 pub use executor::{Executor, TokioExecutor};
 pub use file_system::{FileOwnership, FileSystem, HostFileSystem};
 pub use host::{Compute, LocalHost};
-pub use member::{BlobStores, MemberAdapters, MemberApis, MemberServer, StoragePorts};
+pub use member::{
+    BlobStores, ExposedServer, MemberAdapters, MemberApis, MemberServer, StoragePorts,
+};
 pub use node::{
     ContainerPorts, HealthPorts, IngressPorts, NetworkPorts, NodeAdapters, NodePorts, Tracer,
     VolumePorts,
@@ -50,4 +53,10 @@ pub struct DaemonPorts {
     /// By default, the files of the host.
     #[new(value = "Arc::new(HostFileSystem)")]
     pub files: Arc<dyn FileSystem>,
+    /// Without it, the daemon follows no git sources.
+    #[new(default)]
+    pub git: Option<Arc<dyn GitClient>>,
+    /// Without it, the domain of `jaco api expose` has no upstream on this node.
+    #[new(default)]
+    pub exposed: Option<Arc<dyn ExposedServer>>,
 }

@@ -22,6 +22,7 @@ pub(crate) mod store_files;
 mod tests;
 pub(crate) mod unnamed_volumes;
 pub(crate) mod uploads;
+pub(crate) mod usage_files;
 pub(crate) mod volume_locks;
 pub(crate) mod volume_presence;
 pub(crate) mod volumes;

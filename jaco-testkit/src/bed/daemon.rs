@@ -48,7 +48,7 @@ pub struct Daemon {
 
 impl Daemon {
     /// The names of the daemon's supervised loops.
-    pub const LOOPS: [&str; 28] = [
+    pub const LOOPS: [&str; 31] = [
         "audit",
         "backups",
         "blobs",
@@ -69,12 +69,15 @@ impl Daemon {
         "mesh",
         "network",
         "notify",
+        "previews",
         "published",
         "rate_limits",
         "responses",
         "runtime",
         "scheduler",
+        "sources",
         "usage",
+        "usage_history",
         "volume_copies",
         "volumes",
     ];

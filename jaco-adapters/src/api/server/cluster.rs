@@ -2,6 +2,7 @@
 //! diagnostics.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use jaco_client::transport::convert::{JsonReply, answer, invalid};
 use jaco_core::access::limits;
@@ -28,6 +29,7 @@ use jaco_core::view::receipt::{
 use jaco_core::view::registry::RegistryList;
 use jaco_core::view::slow_paths::{SlowPaths, slow_paths};
 use jaco_core::view::top::Top;
+use jaco_core::view::usage_history::{self, UsageHistory};
 use tonic::{Request, Response, async_trait};
 
 use super::archives::Messages;
@@ -271,6 +273,35 @@ impl Cluster for Api {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
         answer(&view::top::top(&state))
+    }
+
+    async fn usage_history(
+        &self,
+        request: Request<proto::UsageRequest>,
+    ) -> JsonReply<UsageHistory> {
+        let (caller, request) = self.authenticated(request)?;
+        let range = Duration::from_secs(request.seconds);
+
+        answer(
+            &self
+                .control_plane
+                .usage_history(&caller, range)
+                .await
+                .map_err(refuse)?,
+        )
+    }
+
+    async fn keep_history(
+        &self,
+        request: Request<proto::KeepHistoryRequest>,
+    ) -> JsonReply<UsageHistory> {
+        let (caller, request) = self.authenticated(request)?;
+        self.write(&caller, usage_history::set_recorded(request.on))
+            .await?;
+
+        let mut history = UsageHistory::default();
+        history.is_recorded = request.on;
+        answer(&history)
     }
 
     async fn slow_paths(&self, request: Request<proto::ReadRequest>) -> JsonReply<SlowPaths> {

@@ -9,11 +9,10 @@ use http_body_util::Limited;
 use jaco_client::transport::convert::{WRITE_ID, to_status};
 use jaco_core::access::logins::Logins;
 use jaco_core::access::rpc::{self, Need};
-use jaco_core::access::{Author, Caller, Rights, Role};
+use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::Command;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
-use jaco_core::id::Identity;
 use jaco_core::node::health::backlog::carries_manifests;
 use jaco_core::ports::{Clock, ControlPlane};
 use jaco_core::secret::Secret;
@@ -59,6 +58,12 @@ impl ApiGate {
             let message = format!("unknown RPC {path}; client and daemon versions may differ");
             return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "path"));
         };
+        let check_listener = |role| match self.auth_mode {
+            Authentication::Exposed => rpc::check_exposed(rpc, role),
+            Authentication::Local | Authentication::Remote => Ok(()),
+        };
+        check_listener(Role::Read)?;
+
         match (self.auth_mode, rpc.need) {
             (_, Need::JoinToken) => Ok(None),
             (Authentication::Local, _) => {
@@ -74,15 +79,16 @@ impl ApiGate {
                 };
                 Ok(Some(Caller::local(self.control_plane.node(), uid, user)))
             }
-            (Authentication::Remote, Need::Socket) => {
+            (_, Need::Socket) => {
                 let message = format!("`jaco {}` can only be run on the host itself", rpc.command);
                 Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "unix socket"))
             }
-            (Authentication::Remote, Need::Role(role)) => {
+            (_, Need::Role(role)) => {
                 let caller = self
                     .login(request, incoming::peer(&request.extensions))
                     .await?;
                 let state = self.control_plane.state(false).await?;
+                check_listener(caller.rights.role)?;
                 caller.require(&state, role, None)?;
                 Ok(Some(caller))
             }
@@ -93,7 +99,9 @@ impl ApiGate {
         let now = SystemClock.now();
         let header = request.headers.get(http::header::AUTHORIZATION);
         let header = header.and_then(|value| value.to_str().ok());
-        let secret = header.and_then(|header| header.strip_prefix("Bearer "));
+        let secret = header
+            .and_then(|header| header.split_once(' '))
+            .and_then(|(scheme, secret)| scheme.eq_ignore_ascii_case("bearer").then_some(secret));
         let found = match secret {
             Some(secret) => self.caller_with(secret, from, now).await,
             None => Err(Error::new(
@@ -157,13 +165,7 @@ impl ApiGate {
     fn record(&self, address: Option<IpAddr>, count: u32) {
         let control_plane = Arc::clone(&self.control_plane);
         let node = control_plane.node();
-        let daemon = Caller {
-            identity: Identity::new("system"),
-            author: Author::Member(node.clone()),
-            rights: Rights::of(Role::Read),
-            write_id: None,
-            trace: None,
-        };
+        let daemon = Caller::member(node.clone());
         let command = Command::LoginFailed {
             node,
             address,

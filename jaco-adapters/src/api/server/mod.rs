@@ -5,6 +5,7 @@ mod backlog;
 mod cluster;
 mod deploy;
 mod exec;
+mod exposure;
 mod files;
 mod gate;
 mod images;
@@ -12,6 +13,8 @@ mod logs;
 mod nodes;
 mod notify;
 mod permits;
+mod previews;
+mod sources;
 mod streams;
 mod tokens;
 mod traced;
@@ -35,9 +38,12 @@ use crate::transport::proto::v1::audit_server::AuditServer;
 use crate::transport::proto::v1::cluster_server::ClusterServer;
 use crate::transport::proto::v1::deploy_server::DeployServer;
 use crate::transport::proto::v1::exec_server::ExecServer;
+use crate::transport::proto::v1::exposure_server::ExposureServer;
 use crate::transport::proto::v1::file_server::FileServer;
 use crate::transport::proto::v1::logs_server::LogsServer;
 use crate::transport::proto::v1::notify_server::NotifyServer;
+use crate::transport::proto::v1::preview_server::PreviewServer;
+use crate::transport::proto::v1::source_server::SourceServer;
 use crate::transport::proto::v1::token_server::TokenServer;
 use crate::transport::proto::v1::volume_server::VolumeServer;
 use crate::transport::proto::v1::watch_server::WatchServer;
@@ -53,6 +59,8 @@ pub enum Authentication {
     Local,
     /// TLS, where a bearer token identifies the caller.
     Remote,
+    /// The domain of `jaco api expose`, which takes bearer tokens other than an admin's.
+    Exposed,
 }
 
 /// The implementation of all services of one listener.
@@ -90,6 +98,9 @@ pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
         .add_service(FileServer::new(api.clone()))
         .add_service(NotifyServer::new(api.clone()))
         .add_service(VolumeServer::new(api.clone()))
+        .add_service(ExposureServer::new(api.clone()))
+        .add_service(PreviewServer::new(api.clone()))
+        .add_service(SourceServer::new(api.clone()))
         .add_service(LogsServer::new(api))
 }
 

@@ -2,6 +2,7 @@
 
 mod backup;
 mod cryptography;
+mod exposed;
 mod host;
 mod listeners;
 mod node;
@@ -10,6 +11,7 @@ mod telemetry;
 
 use std::sync::Arc;
 
+use jaco_adapters::git::GitProgram;
 use jaco_adapters::system::{DataDirectory, SystemClock, SystemIds};
 use jaco_daemon::config::Config;
 use jaco_daemon::ports::DaemonPorts;
@@ -27,7 +29,7 @@ pub(super) use telemetry::spans;
 ///
 /// Copies of volumes need the program `jaco` in the directory of the running program.
 pub fn ports(config: &Config) -> DaemonPorts {
-    DaemonPorts::new(
+    let mut ports = DaemonPorts::new(
         Arc::new(SystemClock),
         Arc::new(SystemIds),
         Arc::new(LinuxHost::new(config)),
@@ -35,5 +37,12 @@ pub fn ports(config: &Config) -> DaemonPorts {
         Arc::new(host::ManifestThreads),
         Arc::new(SystemCryptography),
         Arc::new(storage::RaftAdapters(Arc::new(config.clone()))),
-    )
+    );
+
+    ports.git = Some(Arc::new(GitProgram::new(
+        &config.data_dir,
+        &config.runtime_dir,
+    )));
+    ports.exposed = Some(Arc::new(exposed::LoopbackServer));
+    ports
 }

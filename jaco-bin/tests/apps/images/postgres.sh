@@ -2,6 +2,7 @@
 take '/usr/lib/postgresql/15/bin/postgres' /usr/lib/postgresql/15/bin/initdb \
     /usr/lib/postgresql/15/bin/pg_isready /usr/lib/postgresql/15/lib/plpgsql.so \
     /usr/lib/postgresql/15/lib/dict_snowball.so /usr/share/postgresql/15 /usr/share/zoneinfo/UTC
+take /usr/lib/postgresql/15/bin/{pg_ctl,pg_dump,pg_dumpall,psql}
 folder postgres /var/lib/postgresql/data 700
 folder postgres /var/run/postgresql
 

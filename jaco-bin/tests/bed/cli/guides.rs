@@ -165,14 +165,14 @@ fn leave_swarm(bed: &Bed, reader: &Reader) {
 fn ci_guide_deploys_with_one_secret() {
     let bed = bed("pipeline", 1);
     bed.form_cluster().unwrap();
-    let [export] = &blocks("ci.md", "sh")[..] else {
+    let [_, export] = &blocks("ci.md", "sh")[..] else {
         panic!("the guide creates the secret differently");
     };
     let export = export.trim().strip_prefix("jaco ").unwrap();
     let words: Vec<&str> = export.split(' ').collect();
     let line = bed.host(1).jaco_text(&words).unwrap();
 
-    let [workflow, compose] = &blocks("ci.md", "yaml")[..] else {
+    let [workflow, _, compose] = &blocks("ci.md", "yaml")[..] else {
         panic!("the guide has other files");
     };
     let registry = bed.registry().address();
@@ -193,7 +193,7 @@ fn ci_guide_deploys_with_one_secret() {
     let steps = workflow
         .lines()
         .filter_map(|line| line.trim().strip_prefix("- run: "));
-    let steps: Vec<&str> = steps.collect();
+    let steps: Vec<&str> = steps.filter(|step| step.starts_with("jaco ")).collect();
     assert!(!steps.is_empty(), "{workflow}");
     for step in steps {
         let mut shell = Command::new("bash");

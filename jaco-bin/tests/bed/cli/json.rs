@@ -126,6 +126,12 @@ const SUCCEED: &[&str] = &[
     "completion bash",
     "version",
     "image outdated",
+    "preview down shop.pr-1",
+    "preview list",
+    "source list",
+    "cluster history on",
+    "api status",
+    "api hide",
     "stop shop/web",
     "start shop/web",
     "delete shop",
@@ -136,7 +142,7 @@ const SUCCEED: &[&str] = &[
 const SERVE: &[&str] = &["console", "forward shop/web 18080:80"];
 
 /// Commands that fail on this cluster. `long::up`, `long::upgrade`, `bed::cluster::recover`,
-/// `bed::cluster::backup` and `bed::cli::mcp` check their output on success.
+/// `bed::cluster::backup`, `bed::cli::team` and `bed::cli::mcp` check their output on success.
 const FAIL: &[&str] = &[
     "up ssh://root@127.0.0.1:9 --yes",
     "down ssh://root@127.0.0.1:9 --yes",
@@ -144,6 +150,13 @@ const FAIL: &[&str] = &[
     "self-upgrade --url {release}",
     "volume promote shop/data",
     "mcp missing-folder",
+    "preview up pr-1 --jaco shop/jaco.yaml",
+    "api expose no-domain",
+    "source add shop file:///shop",
+    "source sync shop",
+    "source pause shop",
+    "source resume shop",
+    "source remove shop",
     "cluster recover --force-new-cluster --config {config}",
     "restore --input state.backup --config {config}",
 ];

@@ -8,4 +8,5 @@ mod go_users;
 mod guides;
 mod json;
 mod mcp;
+mod team;
 mod tour;

@@ -1,15 +1,14 @@
 //! Changes that the console can make after the user confirms them.
 
-use http_body_util::{BodyExt, Limited};
-use hyper::body::Incoming;
 use jaco_client::{Client, messages};
-use jaco_core::error::{Error, ErrorCode};
+use jaco_core::id::DeploymentName;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::page::{self, BrowserBody};
 use crate::Failure;
-use crate::args::Global;
-use crate::connection::{client, with_retries};
+use crate::commands::preview::named;
+use crate::connection::with_retries;
 use crate::printer::sorted;
 
 /// Maximum size of a request body, in bytes. The largest holds the value of a variable.
@@ -40,6 +39,15 @@ enum ConsoleAction {
         name: String,
         /// `None` to remove the variable.
         value: Option<String>,
+    },
+    ClosePreview {
+        deployment: DeploymentName,
+    },
+    PauseSource {
+        deployment: DeploymentName,
+    },
+    ResumeSource {
+        deployment: DeploymentName,
     },
     Drain {
         node: String,
@@ -75,16 +83,10 @@ impl ShownRollout {
 }
 
 /// Performs the requested action and returns the same document as the matching CLI command.
-pub(super) async fn act(global: &Global, body: Incoming) -> Result<Value, Failure> {
-    let invalid = |reason: String| Error::new(ErrorCode::ValidationFailed, reason);
-    let body = Limited::new(body, MAX_REQUEST)
-        .collect()
-        .await
-        .map_err(|error| invalid(error.to_string()))?
-        .to_bytes();
-    let action = serde_json::from_slice(&body).map_err(|error| invalid(error.to_string()))?;
+pub(super) async fn act(client: &Client, body: impl BrowserBody) -> Result<Value, Failure> {
+    let action = page::read_json(body, MAX_REQUEST).await?;
 
-    let client = client(global)?;
+    let client = client.with_own_writes();
     match action {
         ConsoleAction::Restart {
             deployment,
@@ -137,6 +139,16 @@ pub(super) async fn act(global: &Global, body: Incoming) -> Result<Value, Failur
                 None => request.remove.push(name),
             }
             sorted(&with_retries(|| client.change_variables(request.clone())).await?)
+        }
+        ConsoleAction::ClosePreview { deployment } => {
+            deployment.check_preview()?;
+            sorted(&with_retries(|| client.delete(named(&deployment))).await?)
+        }
+        ConsoleAction::PauseSource { deployment } => {
+            sorted(&with_retries(|| client.pause_source(named(&deployment))).await?)
+        }
+        ConsoleAction::ResumeSource { deployment } => {
+            sorted(&with_retries(|| client.resume_source(named(&deployment))).await?)
         }
         ConsoleAction::Drain { node, drain } => {
             let request = messages::DrainNodeRequest {

@@ -6,7 +6,8 @@ mod answers;
 mod gate;
 mod logs;
 mod page;
-mod usage;
+mod shared;
+mod terminal;
 
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
@@ -16,38 +17,42 @@ use std::time::Duration;
 use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Method, Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use jaco_client::system::SystemIds;
 use jaco_client::{Client, messages};
+use jaco_core::access::Rights;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::ports::Ids;
 use jaco_core::view::cluster::OwnRights;
+use jaco_core::view::usage_history::{StoredUsage, UsageHistory};
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::args::Global;
 use crate::clock::now;
 use crate::connection::{self, client, with_retries};
 use crate::{Context, Failure};
 use gate::ConsoleGate;
 use page::PageBody;
-use usage::Recorder;
+use terminal::Terminals;
+
+pub use shared::SharedConsole;
 
 /// Maximum time to wait for request headers. Browsers send them immediately.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay after `accept` fails, which usually means that file descriptors ran out.
 const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
+/// The interval and the range of the console's own samples of usage.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+const SAMPLED_RANGE: Duration = Duration::from_secs(3_600);
 
 /// State shared by all requests.
 struct Console {
-    global: Global,
-    /// Client for reads. Each action creates its own client, because identical calls on one client
-    /// are deduplicated into a single write.
     client: Client,
     gate: ConsoleGate,
-    usage: Mutex<Recorder>,
+    usage: Mutex<UsageHistory>,
+    terminals: Terminals,
 }
 
 pub(crate) async fn run(context: &Context, port: Option<u16>) -> Result<(), Failure> {
@@ -67,10 +72,10 @@ pub(crate) async fn run(context: &Context, port: Option<u16>) -> Result<(), Fail
     let secret = SystemIds.secret();
     let url = format!("http://{address}/{secret}/");
     let console = Arc::new(Console {
-        global: context.global.clone(),
         client,
         gate: ConsoleGate::new(address.port(), &secret),
-        usage: Mutex::default(),
+        usage: Mutex::new(UsageHistory::new(SAMPLED_RANGE, SAMPLE_INTERVAL)),
+        terminals: Terminals::default(),
     });
 
     let document = json!({ "url": url, "name": own.name });
@@ -91,15 +96,19 @@ pub(crate) async fn run(context: &Context, port: Option<u16>) -> Result<(), Fail
     }
 }
 
-/// Samples usage for the plots, even while no page is open.
+/// Samples usage even while no page is open, in case the nodes keep no history.
 async fn record(console: Arc<Console>) {
-    let mut ticks = tokio::time::interval(usage::INTERVAL);
+    let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
     loop {
         ticks.tick().await;
         let request = messages::ReadRequest { consistent: false };
         let top = connection::poll(|| console.client.top(request)).await;
         match top {
-            Ok(top) => console.usage.lock().record(now(), &top),
+            Ok(top) => {
+                let mut usage = console.usage.lock();
+                usage.add(StoredUsage::of(&top, now()), &Rights::every());
+                usage.begin_at(now() - SAMPLED_RANGE);
+            }
             // A failed sample leaves a gap in the plots.
             Err(failure) => tracing::debug!(%failure, "failed to read usage"),
         }
@@ -135,17 +144,19 @@ impl Console {
 
         let parts: Vec<&str> = path.split('/').collect();
         match (&head.method, &parts[..]) {
-            (&Method::GET, ["api", "logs"]) => {
-                logs::stream(&self.client, head.uri.query().unwrap_or_default())
-                    .await
-                    .unwrap_or_else(|failure| page::document(Err(failure)))
-            }
-            (&Method::GET, ["api", what @ ..]) => page::document(self.read(what).await),
-            (&Method::POST, ["api", "act"]) => {
-                page::document(actions::act(&self.global, body).await)
-            }
             (&Method::GET, [file]) => page::file(file),
-            _ => page::text(StatusCode::NOT_FOUND, "not found"),
+            (&Method::GET, ["api", "session"]) => {
+                page::document(Ok(json!({"shared": false, "signed_in": true})))
+            }
+            (&Method::GET, ["api", "usage"]) => page::document(Ok(json!(*self.usage.lock()))),
+            (&Method::POST, ["api", "terminal", id, replica]) => {
+                let opened = self.terminals.open(&self.client, id, replica).await;
+                opened.unwrap_or_else(|failure| page::document(Err(failure)))
+            }
+            (&Method::POST, ["api", "terminal", id]) => {
+                page::document(self.terminals.send(id, body).await)
+            }
+            _ => answers::answer(&self.client, &head, &parts, body).await,
         }
     }
 }

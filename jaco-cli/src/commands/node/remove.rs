@@ -119,9 +119,15 @@ fn advice(exposure: &NodeExposure, volume_store: Option<String>) -> String {
     }
 
     for (kind, name) in cluster_files.iter().filter_map(|file| file.split_once('/')) {
-        text += &format!(
-            "It had access to the {kind} {name}: replace it with `jaco {kind} set {name}`.\n"
-        );
+        text += &match kind {
+            "source" => format!(
+                "It had access to the git credentials of {name}: revoke them, then run `jaco \
+                 source add` with new ones.\n"
+            ),
+            _ => format!(
+                "It had access to the {kind} {name}: replace it with `jaco {kind} set {name}`.\n"
+            ),
+        };
     }
     for name in imported_certificates {
         text += &format!(

@@ -7,7 +7,7 @@ use crate::cluster::audit::{Event, EventType};
 use crate::cluster::backup::schedule::BackupStep;
 use crate::cluster::command::Command;
 use crate::cluster::state::ClusterState;
-use crate::id::Identity;
+use crate::id::{DeploymentName, Identity};
 
 /// Window in which repeated connections to a forwarded port share one audit event.
 const REPEATED_WITHIN: Duration = Duration::from_secs(600);
@@ -32,6 +32,22 @@ pub(super) fn record(
     while state.audit.len() > state.audit_retention {
         state.audit.pop_front();
     }
+}
+
+/// Appends the event for a setting that has no type of its own.
+pub(super) fn record_setting(
+    state: &mut ClusterState,
+    by: &Identity,
+    deployment: Option<&DeploymentName>,
+    setting: &str,
+    value: &dyn Display,
+) {
+    let mut payload: Vec<(&str, &dyn Display)> = vec![("setting", &setting), ("value", value)];
+    if let Some(deployment) = deployment {
+        payload.push(("deployment", deployment));
+    }
+
+    record(state, by, EventType::ConfigSet, &payload);
 }
 
 /// Drops the event of a forwarded connection if an identical one was recorded recently.

@@ -38,6 +38,7 @@ pub(super) fn begin(deployment: &mut Deployment, earlier: &[HookRun]) -> Vec<Hoo
                 spec_hash: hook.spec_hash.clone(),
                 number: deployment.last_one_off + 1,
                 outcome: None,
+                millis: None,
             };
 
             if let Some(known) = known_run(deployment, earlier, &run) {
@@ -129,6 +130,8 @@ pub(super) fn record_outcome(deployment: &mut Deployment, replica: &Replica, now
         _ if cannot_pull && now >= replica.placed_at + PULL_LIMIT => Err(reason),
         _ => return,
     };
+    let times = replica.observed.started_at.zip(replica.observed.since);
+    let millis = times.map(|(start, end)| end.0.saturating_sub(start.0));
 
     for number in Vec::from_iter(deployment.revisions.keys().copied()) {
         deployment.change_update(number, |record| {
@@ -138,6 +141,7 @@ pub(super) fn record_outcome(deployment: &mut Deployment, replica: &Replica, now
                 .find(|run| run.key() == replica.service)
             {
                 run.outcome.get_or_insert_with(|| outcome.clone());
+                run.millis = run.millis.or(millis);
             }
         });
     }

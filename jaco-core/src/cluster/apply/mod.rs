@@ -37,11 +37,13 @@
 mod addresses;
 mod backups;
 mod certs;
+mod console_logins;
 mod copy_findings;
 mod copy_records;
 mod crashes;
 mod deploy;
 mod events;
+mod extensions;
 mod failed_runs;
 mod files;
 mod hooks;
@@ -54,11 +56,14 @@ mod membership;
 mod migration;
 mod networks;
 mod one_offs;
+mod previews;
 mod records;
 mod registries;
 mod retries;
 mod rollouts;
 mod schedule;
+mod source_drift;
+mod sources;
 mod tag_records;
 mod tokens;
 mod transfers;
@@ -89,6 +94,8 @@ pub use deploy::{admits, rollback_target, service_not_found};
 pub(crate) use files::users as file_users;
 pub(crate) use membership::replace_all as replace_members;
 pub(crate) use networks::users as network_users;
+pub(crate) use previews::end_all as end_previews;
+pub(crate) use sources::pause_all as pause_sources;
 pub use tokens::check_join;
 pub(crate) use tokens::revoke_all as revoke_all_tokens;
 pub use volumes::is_granted;
@@ -174,6 +181,11 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
         && let Some((deployment, action)) = UpdateAction::of(command)
     {
         return update_actions::run(state, caller, deployment, action);
+    }
+    if state.has_format_2()
+        && let Some(applied) = extensions::run(state, caller, command)
+    {
+        return applied;
     }
 
     let identity = &caller.identity;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::events::record;
 use super::records::{change_replica, forget_replica, release_unused_subnets, update_node};
-use super::{addresses, deploy, one_offs, rollouts, usage, volumes};
+use super::{addresses, deploy, one_offs, previews, rollouts, usage, volumes};
 use crate::cluster::addresses::AddressKeeper;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome, Step};
@@ -277,5 +277,8 @@ fn finish(state: &mut ClusterState, name: &DeploymentName) {
         state.deployments.remove(name);
         release_unused_subnets(state, name);
         volumes::forget_unnamed(state, name);
+        if name.is_preview() {
+            previews::forget_volumes(state, name);
+        }
     }
 }

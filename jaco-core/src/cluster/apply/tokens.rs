@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::console_logins;
 use super::events::record;
 use crate::access::entry::EntryCaller;
 use crate::access::{Rights, Role};
@@ -67,8 +68,11 @@ pub(super) fn issue(
                 format!("a token must be limited to between 1 and {MAX_DEPLOYMENTS} deployments");
             return invalid("deployment", message);
         }
-        let is_deployment = |name: &&DeploymentName| !crate::id::is_dns_label(name.as_str(), 40);
-        if let Some(wrong) = bound.and_then(|bound| bound.iter().find(is_deployment)) {
+        let is_invalid = |entry: &&DeploymentName| {
+            let parent = Rights::previewed_by(entry).filter(|_| state.supports_format_2());
+            !parent.as_ref().unwrap_or(entry).is_ordinary()
+        };
+        if let Some(wrong) = bound.and_then(|bound| bound.iter().find(is_invalid)) {
             return invalid(
                 "deployment",
                 format!("\"{wrong}\" is not a valid deployment name"),
@@ -147,12 +151,7 @@ pub(super) fn revoke(
     force: bool,
 ) -> Applied {
     let now = state.clock;
-    let active = |token: &OperatorToken| token.is_active(now);
-    let hash = state
-        .tokens
-        .iter()
-        .find(|(_, token)| active(token) && token.identity == *name)
-        .map(|(hash, _)| hash.clone());
+    let hash = state.active_token(name).map(|(hash, _)| hash.clone());
     let Some(hash) = hash else {
         let message = format!("no active token is named \"{name}\"");
         return Err(Error::new(ErrorCode::TokenInvalid, message).with("name", name));
@@ -164,6 +163,8 @@ pub(super) fn revoke(
     if let Some(token) = state.tokens.get_mut(&hash) {
         token.revoked_at = Some(now);
     }
+    console_logins::end_where(state, |login| login.identity == *name);
+
     let payload: &[(&str, &dyn std::fmt::Display)] = &[("name", name)];
     record(state, &caller.identity, EventType::TokenRevoke, payload);
     Ok(Outcome::Done)

@@ -251,10 +251,11 @@ pub(super) fn end_stage(
     let transfer = transfer.filter(|it| it.stage == stage && it.actor() == Some(node));
     let mut transfer = transfer.cloned().ok_or_else(outdated)?;
     let is_move = transfer.kind == TransferKind::Move;
+    let is_optional = is_move || transfer.deployment.is_preview();
     let last_failure = transfer.failure.take();
     match (outcome, stage) {
         // Until its volumes are overwritten, the service is better off running again.
-        (Err(reason), _) if is_move || stage < TransferStage::Finishing => {
+        (Err(reason), _) if is_optional || stage < TransferStage::Finishing => {
             let reason = failure(None, reason, URGENT_BACKOFF, state.clock).reason;
             abandon(state, id, &format!("{node}: {reason}"));
             return Ok(());

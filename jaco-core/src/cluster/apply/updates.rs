@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{hooks, rollouts, tag_records, update_data};
+use super::{hooks, rollouts, source_drift, tag_records, update_data};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{HookKind, HookRun, OpenStage, UpdateRecord};
@@ -48,6 +48,7 @@ pub(super) fn begin(
 
     deployment.change_update(deployment.current, |stored| *stored = record);
     tag_records::inherit(deployment, previous);
+    source_drift::after_revision(state, deployment);
     state.deployments.insert(name.clone(), changed);
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Derives the first state of a restored cluster from the state in a backup.
 
-use crate::cluster::apply::{replace_members, revoke_all_tokens};
+use crate::cluster::apply::{end_previews, pause_sources, replace_members, revoke_all_tokens};
 use crate::cluster::command::NewNode;
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
@@ -26,6 +26,9 @@ pub fn restored(
     state.backup_schedule = None;
     state.restored_at = Some(state.clock);
     let member = replace_members(&mut state, node)?;
+
+    pause_sources(&mut state);
+    end_previews(&mut state)?;
     Ok((state, member))
 }
 

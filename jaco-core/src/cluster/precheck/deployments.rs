@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{domains, host};
+use super::{domains, host, reserved};
 use crate::access::entry::{EntryRequirement, need};
 use crate::access::{Rights, Role};
 use crate::cluster::command::Command;
@@ -51,6 +51,9 @@ pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) ->
         && rights.has(role, deployment)
     {
         version_skew::check_members(state, command)?;
+        if let Some(name) = deployment {
+            reserved::check(name, command)?;
+        }
     }
 
     if let Some((deployment, UpdateAction::RollBackData(to, _))) = UpdateAction::of(command) {
@@ -163,11 +166,13 @@ pub fn check_revision(
     if !rights.allow_host {
         host::check(state, spec, spec.services.keys())?;
     }
-    if rights.deployments.is_some() {
+    // These rules were checked for the parent of a preview.
+    if rights.deployments.is_some() && !spec.name.is_preview() {
         check_shared_networks(state, spec)?;
         check_network_count(state, spec)?;
         domains::check(state, spec, current_spec(state, &spec.name), rights)?;
         check_login_secrets(state, spec)?;
+        check_preview_logins(state, spec)?;
     }
     check_port_count(state, spec)
 }
@@ -221,6 +226,22 @@ fn check_login_secrets(state: &ClusterState, spec: &DeploymentSpec) -> Result<()
     let message = format!(
         "\"{}\" uses the cluster secret \"{name}\" only for basic_auth; mounting it requires a \
          token for all deployments",
+        spec.name
+    );
+    Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "deploy, all deployments"))
+}
+
+/// Rejects a secret in `previews.basic_auth` that the deployment did not have.
+fn check_preview_logins(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
+    let secret = |spec: &DeploymentSpec| Some(spec.preview_policy()?.basic_auth?.secret);
+    let had = current_spec(state, &spec.name).and_then(secret);
+    let Some(name) = secret(spec).filter(|name| Some(name) != had.as_ref()) else {
+        return Ok(());
+    };
+
+    let message = format!(
+        "the previews of \"{}\" did not use the cluster secret \"{name}\" before; granting it \
+         requires a token for all deployments",
         spec.name
     );
     Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "deploy, all deployments"))

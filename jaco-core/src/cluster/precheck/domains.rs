@@ -21,7 +21,13 @@ pub(super) fn check(
     let others = ForeignDomains::of(state, rights);
     let listed: Vec<&str> = rights.domains().collect();
 
-    for domain in domains(spec).filter(|domain| !had.contains(domain)) {
+    let of_previews = |spec: &DeploymentSpec| Some(format!("*.{}", spec.preview_policy()?.zone));
+    let new_zone = of_previews(spec).filter(|_| of_previews(spec) != current.and_then(of_previews));
+
+    for domain in domains(spec)
+        .filter(|domain| !had.contains(domain))
+        .chain(new_zone.as_deref())
+    {
         let reason = if others.login_servers.contains(domain) && !listed.contains(&domain) {
             "another deployment sends its logins there"
         } else if rights.lists_domain(domain) {

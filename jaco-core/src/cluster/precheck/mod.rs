@@ -6,6 +6,7 @@
 mod deployments;
 mod domains;
 mod host;
+mod reserved;
 
 use std::time::Duration;
 

@@ -103,6 +103,19 @@ fn report_other_environment(
     let differs = |name: &&String| variables.get(name).is_some_and(|own| own != values[*name]);
 
     let reason = match base {
+        Some(base)
+            if base.owns_env_file(path)
+                && loader.findings.accepts_previews.get()
+                && !values.is_empty() =>
+        {
+            let message = format!(
+                "{path} has the variables of {}; replace it in compose.preview.yaml with \
+                 `env_file: !override [...]`, or list it there if previews may read it",
+                base.name
+            );
+            loader.findings.invalid(file.at, &file.key, message);
+            return;
+        }
         Some(base) if base.owns_env_file(path) && !values.is_empty() => {
             format!("{path} has the variables of {}", base.name)
         }

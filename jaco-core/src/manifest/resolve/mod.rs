@@ -40,6 +40,7 @@ use super::variable_sources::VariableSource;
 use super::yaml::{self, YamlEntry, YamlNode};
 use super::{merge, paths, placeholders};
 use crate::error::{Error, ErrorCode, Report};
+use crate::id::{DeploymentName, PREVIEW_ENVIRONMENT};
 use crate::manifest::project_files::ProjectFiles;
 use binds::BindOverrides;
 use loader::Loader;
@@ -154,7 +155,9 @@ pub fn required_inputs(jaco: &Source, files: &dyn ProjectFiles) -> Result<Requir
     for source in variables::listed_sources(&document, &findings) {
         match source.value {
             VariableSource::File(_) => continue,
-            VariableSource::Cluster => required.variables_of = name_in(&document, &findings),
+            VariableSource::Cluster => {
+                required.variables_of = name_in(&document, &findings).map(owner_of_variables);
+            }
             VariableSource::Command(command) => required.commands.push(command),
         }
         is_needed = true;
@@ -164,6 +167,15 @@ pub fn required_inputs(jaco: &Source, files: &dyn ProjectFiles) -> Result<Requir
         return Err(findings.into_parts().0);
     }
     Ok(required)
+}
+
+/// All previews of a deployment have the same variables.
+fn owner_of_variables(name: String) -> String {
+    let parent = DeploymentName::new(&name).parent();
+
+    parent.map_or(name, |parent| {
+        parent.preview(PREVIEW_ENVIRONMENT).to_string()
+    })
 }
 
 /// Returns the deployment that `jaco.yaml` and its overlay name.
@@ -483,7 +495,7 @@ fn resolve_parts(
         findings.invalid_file(documents.file, message);
     }
 
-    let jaco = match inputs.and_then(|inputs| inputs.overlay.as_ref()) {
+    let jaco = match inputs.filter(|inputs| inputs.overlay.is_some() || inputs.preview.is_some()) {
         Some(_) => overlay::to_text(documents.jaco.as_ref()?),
         None => request.jaco.text.clone(),
     };

@@ -44,30 +44,48 @@ pub(super) fn load(
     findings: &Findings,
 ) -> MergedJaco {
     let document = yaml::parse(&jaco.text, file, findings);
-    let Some(source) = files.inputs().and_then(|inputs| inputs.overlay.as_ref()) else {
-        return MergedJaco {
-            document,
-            base: None,
-        };
+    let source = files.inputs().and_then(|inputs| inputs.overlay.as_ref());
+    let preview = files.inputs().and_then(|inputs| inputs.preview.as_deref());
+    let overlay = match (source, preview) {
+        (Some(source), _) => yaml::parse(&source.text, findings.open(&source.name), findings),
+        (None, Some(_)) => yaml::parse("{}", file, findings),
+        (None, None) => {
+            return MergedJaco {
+                document,
+                base: None,
+            };
+        }
     };
-    let overlay = yaml::parse(&source.text, findings.open(&source.name), findings);
-    let Some((document, overlay)) = document.zip(overlay) else {
+    let Some((mut document, mut overlay)) = document.zip(overlay) else {
         return MergedJaco {
             document: None,
             base: None,
         };
     };
 
-    let locate = |path| paths::join(paths::parent(&jaco.name), path);
+    let locate = |path: &str| paths::join(paths::parent(&jaco.name), path);
     let env_files = listed_paths(&document).chain([".env"]).map(locate);
-    let base = BaseDeployment {
+    let mut base = BaseDeployment {
         name: text_of(&document, "deployment")
             .unwrap_or(&jaco.name)
             .to_owned(),
         env_files: env_files.collect(),
         shared_env_files: listed_paths(&overlay).map(locate).collect(),
     };
-    check(&document, &overlay, &base.name, findings);
+
+    match preview {
+        Some(name) => {
+            findings.accepts_previews.set(true);
+            turn_into_preview(
+                &mut document,
+                &mut overlay,
+                &format!("{}.{name}", base.name),
+            );
+            base.shared_env_files
+                .extend(listed_paths(&document).map(locate));
+        }
+        None => check(&document, &overlay, &base.name, findings),
+    }
 
     let mut merged = mapping_with(document, overlay, |key, lower, upper| match key {
         "services" => merge_services(lower, upper),
@@ -78,6 +96,26 @@ pub(super) fn load(
     MergedJaco {
         document: Some(merged),
         base: Some(base),
+    }
+}
+
+/// Renames the deployment, and replaces its variables with those of `previews.environment`. The
+/// daemon makes all other changes, since it cannot trust a client to.
+fn turn_into_preview(document: &mut YamlNode, overlay: &mut YamlNode, name: &str) {
+    let at = document.get("deployment").unwrap_or(document).at;
+    if let Some(keys) = overlay.as_mapping_mut() {
+        keys.remove("deployment");
+    }
+    let Some(keys) = document.as_mapping_mut() else {
+        return;
+    };
+
+    keys.set("deployment", at, YamlNode::text(name, at));
+    keys.remove("environment");
+    if let Some(previews) = keys.remove("previews")
+        && let Some(sources) = previews.value.get("environment")
+    {
+        keys.set("environment", sources.at, sources.clone());
     }
 }
 

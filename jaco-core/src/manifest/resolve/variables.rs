@@ -18,6 +18,7 @@ const PROFILES: &str = "COMPOSE_PROFILES";
 const FILES: &str = "COMPOSE_FILE";
 const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 const COMMIT: &str = "JACO_COMMIT";
+const PREVIEW: &str = "JACO_PREVIEW";
 const LOAD_ENV_HINT: &str =
     "it is set in .env, which jaco.yaml does not load: add `environment: .env` to jaco.yaml";
 
@@ -48,10 +49,12 @@ impl FileVariables {
         let inputs = files.inputs();
 
         let commit = inputs.and_then(|inputs| Some((COMMIT.to_owned(), inputs.commit.clone()?)));
-        let mut variables = Self::default().or(commit.into_iter().collect());
+        let preview = inputs.and_then(|inputs| Some((PREVIEW.to_owned(), inputs.preview.clone()?)));
+        let is_preview = preview.is_some();
+        let mut variables = Self::default().or(commit.into_iter().chain(preview).collect());
 
         let sources = listed_sources(jaco, findings);
-        if sources.is_empty() {
+        if sources.is_empty() && !is_preview {
             let unused = read_quietly(files.unrecorded(), &locate(".env")).unwrap_or_default();
             for name in [PROFILES, FILES] {
                 if unused.contains_key(name) {
@@ -153,6 +156,9 @@ impl FileVariables {
         match name {
             _ if self.unused.contains_key(name) => format!("; {LOAD_ENV_HINT}"),
             COMMIT => format!("; run jaco in a Git repository, or export {COMMIT}"),
+            _ if self.get(PREVIEW).is_some() => {
+                "; a preview reads only `previews.environment`".to_owned()
+            }
             "PWD" => "; use ./ for the project's directory".to_owned(),
             "HOME" => "; use ~/ for your home directory".to_owned(),
             _ => String::new(),

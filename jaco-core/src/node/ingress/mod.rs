@@ -31,6 +31,8 @@ pub mod balance;
 pub mod compression;
 pub mod cors;
 pub mod error_pages;
+#[doc(hidden)]
+pub mod exposed_api;
 pub mod handshakes;
 pub mod htpasswd;
 pub mod listeners;

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
+use jaco_core::ports::ContainerRuntime;
 use jaco_core::ports::NodeApi;
 use jaco_core::ports::node_api::Dial;
 use jaco_core::ports::volume_copies::{VolumeHelpers, WorkerMounts};
@@ -12,6 +13,7 @@ use super::overdue::OverdueCommands;
 use super::slots::WorkerSlots;
 use crate::member::LocalMember;
 use crate::services::blobs::BlobService;
+use crate::services::images::ImageService;
 use crate::services::repositories::NodeRepositories;
 use crate::services::snapshot_store::StoreService;
 use crate::services::volume_locks::VolumeLocks;
@@ -21,6 +23,8 @@ use crate::services::volumes::VolumeService;
 pub(crate) struct Copier {
     pub(crate) member: LocalMember,
     pub(crate) store: StoreService,
+    pub(crate) runtime: Arc<dyn ContainerRuntime>,
+    pub(crate) images: Arc<ImageService>,
     pub(crate) helpers: Arc<dyn VolumeHelpers>,
     pub(crate) guard: Arc<dyn VolumeGuard>,
     pub(crate) volumes: Arc<VolumeService>,

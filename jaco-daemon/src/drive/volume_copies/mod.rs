@@ -6,6 +6,7 @@ mod commands;
 mod copier;
 mod leftovers;
 mod overdue;
+mod scrub;
 mod slots;
 mod stage;
 mod standby;

@@ -25,6 +25,8 @@ pub(crate) struct WorkerSlots {
     pub(super) standby: WorkerQueue,
     /// For the stages during which the service still runs. Later ones do not wait.
     pub(super) transfers: WorkerQueue,
+    /// For the restores and scrubs of previews, which count for their parent.
+    pub(super) previews: WorkerQueue,
 }
 
 impl WorkerSlots {
@@ -33,6 +35,7 @@ impl WorkerSlots {
             backups: WorkerQueue::new(Arc::clone(executor), 1, HEAD_START),
             standby: WorkerQueue::new(Arc::clone(executor), 2, HEAD_START),
             transfers: WorkerQueue::new(Arc::clone(executor), MAX_PER_NODE, HEAD_START),
+            previews: WorkerQueue::new(Arc::clone(executor), 2, HEAD_START),
         }
     }
 }

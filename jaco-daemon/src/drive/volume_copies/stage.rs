@@ -36,6 +36,9 @@ struct SnapshotLoad {
 impl Copier {
     pub(super) async fn stage(&self, task: &CopyTask, id: u64, transfer: &Transfer) -> CopyResult {
         let _slot = match transfer.stage {
+            _ if let Some(parent) = task.deployment.parent() => {
+                Some(self.slots.previews.acquire(&parent).await)
+            }
             TransferStage::Sending | TransferStage::Loading => {
                 Some(self.slots.transfers.acquire(&task.deployment).await)
             }
@@ -55,6 +58,7 @@ impl Copier {
             (TransferStage::Loading | TransferStage::Finishing, _) => {
                 let loaded = self.load(task, id, transfer).await;
                 loaded.map_err(|error| with_advice(error, transfer))?;
+                self.scrub(transfer).await?;
                 transfer.snapshots.clone()
             }
             (_, TransferKind::Move) => self.send(task, transfer).await?,

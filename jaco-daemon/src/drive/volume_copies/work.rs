@@ -226,7 +226,11 @@ impl Copier {
 
     /// Returns the task's repositories in the store.
     pub(super) fn in_store(&self, task: &CopyTask) -> Result<DeploymentRepositories, CopyError> {
-        let mut store = self.store.open(&task.deployment)?;
+        // A preview has no backups of its own, and only reads those of its parent.
+        let parent = task.deployment.parent();
+        let mut store = self
+            .store
+            .open(parent.as_ref().unwrap_or(&task.deployment))?;
         store.is_patient = true;
         Ok(store)
     }

@@ -48,10 +48,34 @@ export function scale(deployment, { service, wanted, data_per_replica: isSplit }
 export function rollback(deployment, revision) {
   ask({
     title: `Roll ${deployment} back to revision ${revision}?`,
-    text: "It is rolled out again as a new revision. Data in volumes is not changed.",
+    text: "It is rolled out again as a new revision. Data in volumes is not changed. "
+      + "A git source is paused.",
     verb: "Roll back",
     change: () => ({ action: "rollback", deployment, to: revision }),
     done: `Rolling back ${deployment}`,
+  });
+}
+
+export function closePreview(deployment) {
+  ask({
+    title: `Close ${deployment}?`,
+    text: "Its containers and volumes are removed, and its name is blocked for an hour.",
+    verb: "Close",
+    change: () => ({ action: "close_preview", deployment }),
+    done: `Closed ${deployment}`,
+  });
+}
+
+export function pauseSource(deployment, pauses) {
+  const verb = pauses ? "Pause" : "Resume";
+  ask({
+    title: `${verb} the source of ${deployment}?`,
+    text: pauses
+      ? "New commits are not deployed until it is resumed."
+      : "The branch is deployed at once if its files have changed.",
+    verb,
+    change: () => ({ action: `${verb.toLowerCase()}_source`, deployment }),
+    done: `${verb}d the source of ${deployment}`,
   });
 }
 

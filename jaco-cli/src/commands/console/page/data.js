@@ -52,8 +52,8 @@ export function renew() {
 }
 
 /// Sends a change and returns the response. Throws the error document if it is rejected.
-export async function send(change) {
-  const response = await fetch("api/act", { method: "POST", body: JSON.stringify(change) });
+export async function send(change, path = "act") {
+  const response = await fetch(`api/${path}`, { method: "POST", body: JSON.stringify(change) });
   const body = await response.json();
   if (!response.ok) {
     throw body;

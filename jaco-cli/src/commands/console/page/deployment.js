@@ -2,12 +2,14 @@
 
 import * as actions from "./actions.js";
 import { want } from "./data.js";
+import { previews, source } from "./delivery.js";
 import { button, h } from "./dom.js";
 import { ago, bytes, cores, prose, state, words } from "./format.js";
 import { reasons } from "./overview.js";
 import { justFailed, revisions } from "./revisions.js";
 import { may } from "./rights.js";
 import { routes } from "./routes.js";
+import { session } from "./session.js";
 import { facts, missing, section, table } from "./table.js";
 import { volumes } from "./volumes.js";
 
@@ -40,6 +42,8 @@ export function deployment(name) {
     section("Services", null, services(detail.data)),
     section("Replicas", null, replicas(ours(status?.replicas), top?.replicas ?? [])),
     ours(top?.routes).length > 0 && section("Routes", null, routes(ours(top.routes), status)),
+    source(name),
+    previews(name),
     volumes(name),
     history && section("Revisions", null, revisions(history)),
     variables(name),
@@ -133,7 +137,9 @@ export function replica(id) {
     h("div", { key: "title", class: "title" }, h("h1", null, id), state(row.state),
       h("div", { class: "tools" }, h("a", {
         class: "button", href: `#/logs/${row.deployment}/${row.service}`,
-      }, "Logs"))),
+      }, "Logs"),
+      session()?.shared === false && may("deploy", row.deployment)
+        && h("a", { class: "button", href: `#/terminal/${id}` }, "Terminal"))),
     row.message && h("p", { key: "why", class: "why" }, prose(row.message)),
     facts(details),
     row.depends_on.length > 0 && section("Dependencies", null, table("Dependencies", [

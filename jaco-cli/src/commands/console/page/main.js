@@ -9,8 +9,12 @@ import { logs } from "./logs.js";
 import { overview } from "./overview.js";
 import { revision } from "./revisions.js";
 import { own } from "./rights.js";
+import { login, session, sessionError, signOutButton, signedOut } from "./session.js";
+import { terminal } from "./terminal.js";
 
-const PARTS = { "": overview, audit, deployment, logs, replica, revision, routes: routing };
+const PARTS = {
+  "": overview, audit, deployment, logs, replica, revision, routes: routing, terminal,
+};
 const MENU = [["", "Overview"], ["routes", "Routes"], ["audit", "Audit log"]];
 
 /// Age after which a response is marked as stale.
@@ -24,10 +28,16 @@ function draw() {
   begin();
   const place = location.hash.replace(/^#\/?/, "");
   const [part, ...names] = place.split("/");
+  if (part === "login" || session()?.signed_in === false) {
+    render(top, h("a", { class: "brand", href: "#/" }, "JACO"));
+    render(main, [sessionError(), part === "login" ? login(...names) : signedOut()]);
+    return;
+  }
+
   const cluster = want("cluster", 4);
   render(top, head(cluster, part));
   const content = PARTS[part]?.(...names) ?? h("p", { class: "empty" }, "Page not found.");
-  render(main, [trouble(cluster), h("div", { key: place }, content)]);
+  render(main, [sessionError(), trouble(cluster), h("div", { key: place }, content)]);
   const name = cluster.data?.name ?? "JACO";
   document.title = [names.join("/"), name].filter(Boolean).join(" · ");
   if (shown !== place) {
@@ -45,6 +55,7 @@ function head({ data }, part) {
     }, label))),
     rights && h("span", { class: "who", title: "Identity and role used by this page" },
       `${rights.name} · ${rights.role}`),
+    signOutButton(),
   ];
 }
 
@@ -53,6 +64,9 @@ function trouble({ data, error, at }) {
   const banner = (...words) => h("p", { key: "trouble", class: "trouble", role: "status" }, words);
   const old = at && Date.now() - at > STALE_AFTER
     && ` The data shown is ${span(Date.now() - at)} old.`;
+  if (error?.hasEnded && session()?.shared) {
+    return banner("The cluster is not responding.", old);
+  }
   if (error?.hasEnded) {
     return banner("This console has exited. Run ", h("code", null, "jaco console"),
       " again and open the address that it prints.", old);

@@ -3,17 +3,29 @@
 use std::convert::Infallible;
 
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Full};
-use hyper::body::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::{Body, Bytes};
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{Response, StatusCode};
-use jaco_core::error::ErrorCode;
+use jaco_core::error::{Error, ErrorCode};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::Failure;
 
 /// A response body, either buffered or streamed.
 pub(super) type PageBody = UnsyncBoxBody<Bytes, Infallible>;
+
+/// The body of a request, from either console's server.
+pub trait BrowserBody:
+    Body<Data = Bytes, Error: std::error::Error + Send + Sync + 'static> + Send
+{
+}
+
+impl<T> BrowserBody for T where
+    T: Body<Data = Bytes, Error: std::error::Error + Send + Sync + 'static> + Send
+{
+}
 
 const HTML: &str = "text/html; charset=utf-8";
 const CSS: &str = "text/css; charset=utf-8";
@@ -28,6 +40,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("style.css", CSS, include_str!("style.css")),
     ("actions.js", SCRIPT, include_str!("actions.js")),
     ("data.js", SCRIPT, include_str!("data.js")),
+    ("delivery.js", SCRIPT, include_str!("delivery.js")),
     ("deployment.js", SCRIPT, include_str!("deployment.js")),
     ("dom.js", SCRIPT, include_str!("dom.js")),
     ("format.js", SCRIPT, include_str!("format.js")),
@@ -40,7 +53,9 @@ const FILES: &[(&str, &str, &str)] = &[
     ("revisions.js", SCRIPT, include_str!("revisions.js")),
     ("rights.js", SCRIPT, include_str!("rights.js")),
     ("routes.js", SCRIPT, include_str!("routes.js")),
+    ("session.js", SCRIPT, include_str!("session.js")),
     ("table.js", SCRIPT, include_str!("table.js")),
+    ("terminal.js", SCRIPT, include_str!("terminal.js")),
     ("volumes.js", SCRIPT, include_str!("volumes.js")),
 ];
 
@@ -58,6 +73,20 @@ const HEADERS: [(&str, &str); 6] = [
     ("cross-origin-opener-policy", "same-origin"),
     ("cache-control", "no-store"),
 ];
+
+/// Reads a request of at most `limit` bytes.
+pub(super) async fn read_json<T: DeserializeOwned>(
+    body: impl BrowserBody,
+    limit: usize,
+) -> Result<T, Error> {
+    let invalid = |reason: String| Error::new(ErrorCode::ValidationFailed, reason);
+    let body = Limited::new(body, limit)
+        .collect()
+        .await
+        .map_err(|error| invalid(error.to_string()))?;
+
+    serde_json::from_slice(&body.to_bytes()).map_err(|error| invalid(error.to_string()))
+}
 
 /// Creates a response with the standard headers.
 pub(super) fn response(
@@ -84,7 +113,7 @@ fn buffered(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> R
 }
 
 /// Creates a plain-text response, such as the reason for a rejection.
-pub(super) fn text(status: StatusCode, message: &'static str) -> Response<PageBody> {
+pub(super) fn text(status: StatusCode, message: impl Into<Bytes>) -> Response<PageBody> {
     buffered(status, PLAIN, message)
 }
 

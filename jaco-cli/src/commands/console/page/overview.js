@@ -1,10 +1,11 @@
 // The overview page: findings, recent usage, deployments and nodes.
 
 import * as actions from "./actions.js";
-import { redraw, want } from "./data.js";
+import { want } from "./data.js";
+import { previews } from "./delivery.js";
 import { button, h } from "./dom.js";
 import { bytes, cores, errors, prose, rate, state } from "./format.js";
-import { plots } from "./plots.js";
+import { usage } from "./plots.js";
 import { limits, may } from "./rights.js";
 import { site } from "./routes.js";
 import { missing, section, table } from "./table.js";
@@ -17,15 +18,14 @@ const SITES = 2;
 export function overview() {
   const status = want("status", 2);
   const top = want("top", 2);
-  const usage = want("usage", 10);
   const cluster = want("cluster", 4);
   return [
     limits() && h("p", { key: "limits", class: "note" }, limits()),
     attention(want("doctor", 10).data?.findings ?? [], top.data?.nodes ?? []),
-    section("Usage", "since the console started; CPU and memory averaged over five minutes",
-      usage.data ? plots(usage.data.samples, redraw) : missing(usage)),
+    usage(),
     section("Deployments", null,
       status.data ? deployments(status.data, top.data?.routes ?? []) : missing(status)),
+    previews(),
     section("Nodes", null,
       top.data ? nodes(top.data, cluster.data?.leader) : missing(top)),
   ];

@@ -1,26 +1,50 @@
-// Line charts of the samples that the console collected in the last hour. The legend shows the
-// values at the pointer, or else the latest ones.
+// Line charts of the usage that the nodes have recorded, or else the local console. The legend
+// shows the values at the pointer, or else the latest ones.
 
+import { redraw, want } from "./data.js";
 import { h } from "./dom.js";
-import { rate, span } from "./format.js";
+import { prose, rate, span } from "./format.js";
+import { session } from "./session.js";
+import { missing, section } from "./table.js";
 
-const HOUR = 3600e3;
+/// The ranges of the history, in seconds.
+const RANGES = { Hour: 3600, Day: 86400, Week: 604800 };
 /// Minimum time range, so that the first samples are not squeezed against the right edge.
 const SHORTEST = 60e3;
-/// Gap between samples that breaks a line. Samples normally arrive every ten seconds.
-const GAP = 35e3;
+/// Number of steps between two samples at which a line breaks.
+const GAP = 3.5;
 const WIDTH = 1000;
 const HEIGHT = 100;
 
 /// The time under the pointer, shared by all plots.
 let pointed = null;
+let range = RANGES.Hour;
 
-/// Renders all plots. Calls `redraw` when the pointer moves.
-export function plots(samples, redraw) {
+export function usage() {
+  const history = want(`usage/${range}`, 60);
+  if (history.data?.is_recorded || range !== RANGES.Hour) {
+    const choices = Object.entries(RANGES).map(([name, seconds]) => h("button", {
+      key: name, type: "button", "aria-pressed": String(seconds === range),
+      onclick: () => { range = seconds; redraw(); },
+    }, name));
+    return section("Usage", choices, history.data ? plots(history.data) : missing(history));
+  }
+
+  const hint = "`jaco cluster history on` keeps a week";
+  if (session()?.shared !== false) {
+    return section("Usage", h("span", null, prose(hint)));
+  }
+
+  const own = want("usage", 10);
+  return section("Usage", h("span", null, prose(`since the console started; ${hint}`)),
+    own.data ? plots(own.data) : missing(own));
+}
+
+function plots({ samples, step_seconds: step }) {
   const times = samples.map((sample) => Date.parse(sample.at));
   const end = times.at(-1) ?? Date.now();
-  const length = Math.min(HOUR, Math.max(SHORTEST, end - (times[0] ?? end)));
-  const scene = { times, end, length, redraw };
+  const length = Math.max(SHORTEST, end - (times[0] ?? end));
+  const scene = { times, end, length, gap: GAP * step * 1000 };
   const nodes = [...new Set(samples.flatMap((sample) => Object.keys(sample.nodes)))].sort();
   const percent = (thousandths) => `${Math.round(thousandths / 10)}%`;
   const shares = (what) => nodes.map((name) => ({
@@ -42,7 +66,7 @@ function round(most) {
   return Math.ceil(most / unit) * unit;
 }
 
-function plot(title, lines, top, format, { times, end, length, redraw }) {
+function plot(title, lines, top, format, { times, end, length, gap }) {
   const x = (time) => Math.round(WIDTH * (1 - (end - time) / length) * 10) / 10;
   const y = (value) => Math.round(HEIGHT * (1 - Math.min(value, top) / top) * 10) / 10;
   const at = nearest(times, pointed);
@@ -51,7 +75,7 @@ function plot(title, lines, top, format, { times, end, length, redraw }) {
     let last = -Infinity;
     values.forEach((value, index) => {
       if (value !== undefined && times[index] >= end - length) {
-        const isNew = times[index] - last > GAP;
+        const isNew = times[index] - last > gap;
         drawn += `${isNew ? "M" : "L"}${x(times[index])} ${y(value)}${isNew ? "h0" : ""}`;
         last = times[index];
       }

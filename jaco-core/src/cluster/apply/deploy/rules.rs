@@ -264,7 +264,8 @@ pub(super) fn may_use_files(
     caller: &EntryCaller,
     spec: &DeploymentSpec,
 ) -> Result<(), Error> {
-    if caller.rights.deployments.is_none() {
+    // The parent of a preview grants its secrets.
+    if caller.rights.deployments.is_none() || spec.name.is_preview() {
         return Ok(());
     }
     let current = state.deployments.get(&spec.name);

@@ -9,6 +9,7 @@
 mod control;
 mod expression;
 mod forwards;
+mod previews;
 mod ruleset;
 
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ use crate::error::ErrorCode;
 use crate::hash::sha256_hex;
 use crate::node::network::error::HostError;
 use expression::{answers, equal, from, interface, ipv6, one_or_set, payload, prefix, to};
+use previews::PreviewNetworks;
 
 pub use control::{Local, LocalFirewallInputs};
 pub use ruleset::{Ruleset, TABLE};
@@ -70,6 +72,7 @@ pub struct FirewallBasis {
     daemons: Vec<Value>,
     allowed: Vec<cidr::Block>,
     local: LocalFirewallInputs,
+    previews: PreviewNetworks,
 }
 
 impl FirewallBasis {
@@ -90,6 +93,7 @@ impl FirewallBasis {
             daemons: control::daemons(state, &resolve),
             allowed: control::control_plane_allow_list(state, local, &resolve),
             local: local.clone(),
+            previews: PreviewNetworks::of(state, &resolve),
         })
     }
 
@@ -102,6 +106,7 @@ impl FirewallBasis {
             daemons,
             allowed,
             local,
+            previews,
         } = self;
         let mut ruleset = Ruleset::default();
         let names = set_names(subnets.keys());
@@ -123,7 +128,8 @@ impl FirewallBasis {
         let known = bridges.values().map(|name| json!(name));
         ruleset.set(KNOWN, json!("ifname"), None, &known.collect::<Vec<_>>());
         ruleset.forward(&names, bridges);
-        ruleset.input(&names, bridges, daemons);
+        previews.forward(&mut ruleset, &names);
+        ruleset.input(&names, bridges, daemons, previews);
         ruleset.drop_other_control_plane_traffic(allowed, local);
         ruleset.chain("output", "filter", "output", -10);
         ruleset.postrouting();
@@ -170,6 +176,7 @@ impl Ruleset {
         names: &SetNames<'_>,
         bridges: &BTreeMap<Scope, String>,
         daemons: &[Value],
+        previews: &PreviewNetworks,
     ) {
         self.chain("input", "filter", "input", -10);
         self.drop_spoofed_sources("input", names, bridges);
@@ -191,6 +198,7 @@ impl Ruleset {
                 self.rule("input", "control plane", vec![from(POOL), dport], "drop");
             }
         }
+        previews.input(self, names);
         self.each_scope("input", names);
         self.rule(
             "input",

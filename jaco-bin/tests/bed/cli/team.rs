@@ -1,0 +1,27 @@
+//! Previews, rehearsals, git sources and the exposed API. The steps are in `tests/team/`.
+
+use crate::support::bed;
+use crate::support::team::Team;
+
+#[test]
+fn preview_is_scrubbed_isolated_and_removed() {
+    let team = Team::form(bed("previews", 3));
+
+    team.run("previews", "main");
+    team.expire_preview_without_its_node("previews");
+}
+
+#[test]
+fn rehearsal_leaves_production_untouched() {
+    Team::form(bed("rehearsal", 1)).run("rehearsal", "main");
+}
+
+#[test]
+fn source_follows_git_and_keeps_rollbacks() {
+    Team::form(bed("source", 1)).run("source", "main");
+}
+
+#[test]
+fn exposed_domain_serves_the_api_and_the_console() {
+    Team::form(bed("exposed", 1)).run("exposed", "main");
+}

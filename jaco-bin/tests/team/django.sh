@@ -1,0 +1,107 @@
+# shellcheck shell=bash
+# shellcheck disable=SC2154 # run.sh sets `tests`.
+# The Django stack from a pull request to production, by the guides for git and previews.
+
+main() {
+    write_project
+    start_git_server
+    set_store
+    jaco env set shop PASSWORD=production-password
+    merge first
+
+    (cd && follow git 1)
+    (cd && eval "$(guide git sh 2 | sed "s|git@git.example.com:|root@${NODES%% *}:$HOME/|")" \
+        --known-hosts known_hosts --every 5s)
+    follow git 3
+    eventually prints stored get --form file=@nginx.conf https://shop.example.com/
+    sql shop "CREATE TABLE customers AS SELECT 1 AS id, 'private-person@mail.test' AS email"
+    sql shop 'CREATE ROLE reports; GRANT SELECT ON customers TO reports'
+    jaco volume snapshot shop
+
+    branch_gets_a_preview
+    merge_reaches_production
+    bad_commit_stays_back
+}
+
+# shellcheck disable=SC2016 # Compose expands these variables.
+write_project() {
+    local stack=$tests/apps/stacks/django
+    "$tests/apps/push-images.sh" "$tests/../../target/apps" "$REGISTRY" nginx python postgres redis
+    cp -r "$stack"/{Dockerfile,compose.yaml,nginx.conf,gallery} "$stack"/updates/guarded/* .
+    sed -i 's/correct-horse/${PASSWORD}/; s|/gallery$|&:${JACO_COMMIT}|' compose.yaml
+    sed -i 's/django/shop/; s/gallery.test/shop.example.com/; s/, tls: off//' jaco.yaml
+    sed -i 's/^environment: .*/environment: [.env, cluster]/' jaco.yaml
+    { guide previews yaml 1 && guide previews yaml 2; } >>jaco.yaml
+
+    printf 'REGISTRY=%s\nRELEASE=1\n' "$REGISTRY" | tee .env >.env.preview
+    echo PASSWORD=preview >>.env.preview
+    cat >compose.preview.yaml <<END
+services: {postgres: {deploy: {placement: {constraints: [node.hostname == node-3]}}}}
+END
+}
+
+start_git_server() {
+    git init --quiet --initial-branch main
+    git init --quiet --bare ~/team/shop.git
+    ssh-keygen -q -t ed25519 -N '' -f ~/host-key
+    echo "${NODES%% *} $(cat ~/host-key.pub)" >~/known_hosts
+
+    mkdir -p /run/sshd
+    /usr/sbin/sshd -D -f /dev/null -h ~/host-key -o "AuthorizedKeysFile=$HOME/shop-key.pub" \
+        -o StrictModes=no -o PidFile=none -o PasswordAuthentication=no &
+}
+
+# Pushes a commit, and then its image, as a pipeline does.
+merge() {
+    commit "$1"
+    git push --quiet ~/team/shop.git HEAD:main
+
+    local image
+    image=$REGISTRY/gallery:$(git rev-parse HEAD)
+    docker build --quiet --build-arg "REGISTRY=$REGISTRY" --build-arg "RELEASE=$1" --tag built .
+    docker tag built "$image"
+    docker push --quiet "$image"
+}
+
+sql() { jaco exec "$1/postgres" -- psql --command "$2"; }
+
+branch_gets_a_preview() {
+    git switch --quiet --create captions
+    cp -r "$tests"/apps/stacks/django/releases/3/gallery .
+    follow previews 1
+    follow previews 2
+
+    eventually prints /media/nginx.conf get https://pr-12.preview.example.com/
+    prints 1@example.com sql shop.pr-12 'SELECT email FROM customers'
+    sql shop.pr-12 'SELECT caption FROM gallery_upload'
+    jaco exec shop/postgres -- grep -rq private-person /var/lib/postgresql/data
+    expect 1 '^$' jaco exec shop.pr-12/postgres -- grep -rl private-person /var/lib/postgresql/data
+
+    jaco plan --rehearse | tee ~/rehearsal
+    grep -q 'of web passed in' ~/rehearsal
+    fails 'does not exist' sql shop 'SELECT caption FROM gallery_upload'
+}
+
+merge_reaches_production() {
+    merge captions
+    eventually prints 'release captions' get https://shop.example.com/
+    eventually prints 'shop +2 +ACTIVE' jaco status shop
+}
+
+bad_commit_stays_back() {
+    echo 'raise SystemExit("broken")' >>gallery/settings.py
+    merge broken
+    eventually prints 'DIFFERS.*rollback to 2 by system' jaco source list
+
+    # Three more polls.
+    sleep 15
+    eventually prints 'shop +4 ' jaco status shop
+    prints 'release captions' get https://shop.example.com/
+}
+
+expire() {
+    git reset --quiet --hard HEAD~
+    sed -i 's/ttl: 3d/ttl: 10s/' jaco.yaml
+    eventually jaco apply jaco.yaml --no-wait
+    await_no_preview
+}

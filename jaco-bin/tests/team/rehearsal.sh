@@ -1,0 +1,44 @@
+# shellcheck shell=bash
+# Migrations that pass, fail, and leave data on which the old version cannot start.
+
+migrate_with() {
+    cat >compose.override.yaml <<END
+services:
+  web:
+    entrypoint: [httpd, -f, -h, /data]
+    pre_start: [{image: "$REGISTRY/sleep:1", command: [sh, -c, "$1"]}]
+END
+}
+
+migrate_in_a_job() {
+    cat >compose.override.yaml <<END
+services:
+  migrate:
+    {image: "$REGISTRY/sleep:1", entrypoint: [touch, /data/broken], restart: "no", volumes: ["$1"]}
+END
+}
+
+main() {
+    write_shop
+    deploy_with_backup
+
+    migrate_with 'grep private-person /data/index.html && rm /data/index.html'
+    prints 'of web passed in [0-9.]+ s.*old version still starts' jaco plan --rehearse
+
+    migrate_with 'echo no such column; exit 1'
+    expect 4 'no such column.*the update failed' jaco plan --rehearse
+
+    migrate_in_a_job /srv:/data
+    fails 'migrate cannot access its host' jaco plan --rehearse
+
+    # The update leaves `web` running.
+    migrate_in_a_job data:/data
+    expect 4 '"old_version_starts": false' jaco plan --rehearse -o json
+
+    fails '' timeout 3 jaco plan --rehearse
+    eventually omits rehearsal jaco preview list
+
+    prints '^index.html$' jaco exec shop/web -- ls /data
+    prints 'Current revision: 1 ' jaco plan
+    eventually omits rehearsal docker volume ls
+}

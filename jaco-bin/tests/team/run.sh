@@ -1,0 +1,111 @@
+#!/usr/bin/env bash
+# Runs a function of another script in this folder, in a mount namespace of its own.
+#
+#   run.sh <script> <function>
+#
+# `support/team.rs` sets HOME, REGISTRY and NODES.
+set -Eeuo pipefail
+trap 'echo "failed at ${BASH_SOURCE[0]}:$LINENO: $BASH_COMMAND" >&2' ERR
+trap 'jobs -p | xargs -r kill' EXIT
+
+tests=$(dirname "$0")/..
+mount --bind ~/hosts /etc/hosts
+export SSL_CERT_FILE=~/root.pem CURL_CA_BUNDLE=~/root.pem
+mkdir -p ~/shop
+cd ~/shop
+
+# Prints a code block: guide <page> <language> <number>.
+guide() {
+    awk -v fence="\`\`\`$2" -v wanted="$3" \
+        '/^```/ {inside = $0 == fence && ++count == wanted; next} inside' \
+        "$tests/../../docs/guides/$1.md"
+}
+
+# Runs a code block of a guide.
+follow() { eval "$(guide "$1" sh "$2")"; }
+
+# Checks the exit status of a command, and its output: expect <status> <pattern> <command>...
+expect() {
+    local output status=0
+    output=$(trap - ERR && "${@:3}" 2>&1) || status=$?
+
+    # shellcheck disable=SC2053 # The status is a pattern.
+    [[ $status == $1 && $output =~ $2 ]] && return
+    echo "expected status $1 and \"$2\" from ${*:3}, got $status: $output" >&2
+    return 1
+}
+
+prints() { expect 0 "$@"; }
+
+fails() { expect '[1-9]*' "$@"; }
+
+omits() {
+    local output
+    output=$("${@:2}") && [[ ! $output =~ $1 ]] && return
+    echo "expected success without \"$1\" from ${*:2}: $output" >&2
+    return 1
+}
+
+eventually() {
+    local deadline=$((SECONDS + 150))
+    while ((SECONDS < deadline)); do
+        "$@" 2>/dev/null && return
+        sleep 0.5
+    done
+    "$@"
+}
+
+get() { curl --silent --show-error --fail-with-body --max-time 30 "$@"; }
+
+# Runs jaco with a token, through the node's own API port.
+as() { jaco --server "${NODES%% *}:7000" --token "$@"; }
+
+commit() {
+    git add --all
+    git -c user.name=test -c user.email=test@example.com commit --quiet --message "$1"
+}
+
+# Writes a project whose only service serves the files of its volume.
+write_shop() {
+    cat >jaco.yaml <<END
+deployment: shop
+routes: [{domain: shop.example.com, service: web, port: 80}]
+END
+    cat >compose.yaml <<END
+volumes: {data: {}}
+services:
+  web:
+    image: $REGISTRY/sleep:1
+    entrypoint: [sh, -c, 'test ! -e /data/broken && exec httpd -f -h /data']
+    command: []
+    stop_signal: SIGKILL
+    healthcheck: {test: pidof httpd, interval: 1s}
+    deploy: {update_config: {monitor: 1s}}
+    volumes: ["data:/data"]
+END
+}
+
+# Keeps the backups in the directory of the host, since a store cannot be in /tmp.
+set_store() { jaco volume store "$(dirname "$DOCKER_CONFIG")/backups" >/dev/null; }
+
+# Deploys the project, and backs up a private line.
+deploy_with_backup() {
+    set_store
+    echo 'backup: "0 0 1 1 *"' >>jaco.yaml
+    jaco apply jaco.yaml --wait
+    jaco exec shop/web -- sh -c 'echo "orders of private-person" >/data/index.html'
+    jaco volume snapshot shop
+}
+
+# Waits until the cluster has no trace of the preview pr-12.
+await_no_preview() {
+    eventually omits pr-12 jaco status -o json
+    omits pr-12 jaco preview list
+    omits pr-12 jaco cert list
+    omits pr-12 jaco volume status -o json
+    prints shop.pr-12/ jaco audit --type subnet_released
+}
+
+# shellcheck source=/dev/null
+source "$tests/team/$1.sh"
+"$2"

@@ -1,0 +1,102 @@
+# shellcheck shell=bash
+# A deployment that follows a branch of `git daemon`.
+
+publish() {
+    echo "$1" >page.html
+    commit "$1"
+}
+
+serves() { eventually prints "$1" get https://shop.example.com/; }
+
+# Commits a file that the manifests do not use, and waits until the cluster has seen it.
+commit_notes() {
+    date +%N >notes.txt
+    commit notes
+    eventually prints "$(git rev-parse HEAD)" jaco source list -o json
+}
+
+main() {
+    git init --quiet --initial-branch main
+    git daemon --listen=127.0.0.1 --export-all --base-path="$HOME" &
+    url=git://127.0.0.1/shop
+
+    write_shop
+    sed -i 's|"data:/data"|"./page.html:/data/index.html:ro"|' compose.yaml
+    echo 'services: {web: {pre_start: [{command: ["false"], image: '"$REGISTRY"'/sleep:1}]}}' \
+        >compose.override.yaml
+    publish broken
+    eventually fails 'no branch "other"' jaco source add shop $url --branch other
+    expect 4 pre_start jaco source add shop $url
+    expect 4 pre_start jaco source add shop $url
+
+    rm compose.override.yaml
+    publish first
+    prints APPLIED jaco source add shop $url --every 5s
+    serves first
+
+    rollback_stays
+    failures_change_nothing
+    deletion_pauses_the_source
+}
+
+rollback_stays() {
+    publish second
+    serves second
+    prints 'git:shop' jaco history shop
+
+    prints 'jaco source resume shop' jaco rollback shop
+    echo 'unknown: 1' >>jaco.yaml
+    rejected unknown
+    # A failed sync must not apply the branch at the next poll.
+    sleep 7
+    jaco source resume shop
+    commit_notes
+    serves first
+    prints 'differs from git.*rollback to 2 by local' jaco status shop
+
+    prints DIFFERS jaco source add shop $url --every 5s
+    prints APPLIED jaco source sync shop
+    serves second
+}
+
+# Commits the changed files, expects a reason, and restores the former ones.
+rejected() {
+    commit rejected
+    expect 4 "$1" jaco source sync shop
+    git reset --quiet --hard HEAD~
+}
+
+failures_change_nothing() {
+    ln -sf /etc/passwd page.html
+    rejected 'page.html is a symbolic link'
+    echo '    env_file: /etc/os-release' >>compose.yaml
+    rejected 'compose.yaml:[0-9]+:[0-9]+: .*os-release'
+    echo '    pid: host' >>compose.yaml
+    rejected 'requires the right "host"'
+    sed -i 's/deployment: shop/deployment: other/' jaco.yaml
+    rejected 'describes "other"'
+    jaco env set shop OTHER=1
+    echo 'environment: [cluster]' >>jaco.yaml
+    echo "    user: \${NEEDED:?set it}" >>compose.yaml
+    rejected 'compose.yaml:[0-9:]+ required variable NEEDED'
+
+    rm jaco.yaml
+    commit removed
+    eventually fails 'shop is not updated from git.*jaco.yaml' jaco doctor
+    git reset --quiet --hard HEAD~
+
+    sed -i s/sleep:1/sleep:later/ compose.yaml
+    publish third
+    eventually prints 'waits for the image' jaco status shop
+    serves second
+    docker pull --quiet "$REGISTRY/sleep:1"
+    docker tag "$REGISTRY/sleep:1" "$REGISTRY/sleep:later"
+    serves third
+}
+
+deletion_pauses_the_source() {
+    jaco delete shop
+    prints PAUSED jaco source list
+    jaco source remove shop
+    omits git:shop jaco token list
+}

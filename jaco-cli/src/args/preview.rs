@@ -1,0 +1,49 @@
+//! The arguments of `jaco preview`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::inputs::{ComposeFiles, InputArgs};
+use super::values::seconds;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum PreviewCommand {
+    /// Build the project, run it under its own names, and print its URLs
+    Up(PreviewUp),
+    /// Remove a preview with its volumes, and block its name for an hour
+    Down {
+        /// Name such as pr-12 next to jaco.yaml, or shop.pr-12
+        name: String,
+    },
+    /// List previews and rehearsals
+    List {
+        /// Parent deployment (default: all)
+        deployment: Option<String>,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PreviewUp {
+    /// Name of the preview, such as pr-12
+    pub(crate) name: String,
+    /// Path to the deployment's jaco.yaml
+    #[arg(long, default_value = "jaco.yaml")]
+    pub(crate) jaco: PathBuf,
+    #[command(flatten)]
+    pub(crate) files: ComposeFiles,
+    #[command(flatten)]
+    pub(crate) inputs: InputArgs,
+    /// Use the `image` of services with `build:` instead of building them
+    #[arg(long)]
+    pub(crate) no_build: bool,
+    /// Remove the preview first, so that it starts with new data
+    #[arg(long)]
+    pub(crate) reset: bool,
+    /// Create the preview even if `jaco preview down` closed it within the last hour
+    #[arg(long)]
+    pub(crate) reopen: bool,
+    /// Maximum time to wait for its data, and then for its services
+    #[arg(long, default_value = "30m", value_parser = seconds)]
+    pub(crate) timeout: u64,
+}

@@ -1,0 +1,189 @@
+//! The console that the daemons serve on the domain of `jaco api expose --console`.
+//!
+//! Previews on sibling domains count as the same site. So the cookie has the prefix `__Host-`,
+//! which keeps them from setting it, and every change must carry this domain's `Origin`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::header::{COOKIE, HOST, HeaderValue, LOCATION, ORIGIN, SET_COOKIE};
+use hyper::http::request::Parts;
+use hyper::{Method, Request, Response, StatusCode};
+use jaco_client::Client;
+use jaco_client::system::SystemIds;
+use jaco_core::cluster::console_logins::SESSION_TTL;
+use jaco_core::cluster::exposure::{ApiExposure, SIGN_ON_PATH, SingleSignOn};
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::ports::ControlPlane;
+use jaco_core::use_cases::exposure::{log_out, open_link, session_token, sign_on};
+use serde_json::json;
+
+use super::answers;
+use super::page::{self, BrowserBody, PageBody};
+use crate::Failure;
+use crate::clock::now;
+
+const COOKIE_PREFIX: &str = "__Host-jaco=";
+/// Maximum size of a login, which an unauthenticated client sends.
+const MAX_LOGIN: usize = 128;
+
+/// The handler of the shared console's requests.
+pub struct SharedConsole {
+    control_plane: Arc<dyn ControlPlane>,
+    /// Each call passes the API's gate with the token of its session.
+    client: Client,
+}
+
+impl SharedConsole {
+    /// Creates a console that calls the API on a port of loopback.
+    pub fn new(control_plane: Arc<dyn ControlPlane>, api_port: u16) -> Self {
+        Self {
+            control_plane,
+            client: Client::loopback(api_port),
+        }
+    }
+
+    /// Answers a request that has passed the rules of the route with the path `route`.
+    pub async fn answer(
+        &self,
+        request: Request<impl BrowserBody>,
+        route: &str,
+    ) -> Response<PageBody> {
+        let (head, body) = request.into_parts();
+
+        self.dispatch(&head, body, route)
+            .await
+            .unwrap_or_else(|failure| page::document(Err(failure)))
+    }
+
+    async fn dispatch(
+        &self,
+        head: &Parts,
+        body: impl BrowserBody,
+        route: &str,
+    ) -> Result<Response<PageBody>, Failure> {
+        let plane = &*self.control_plane;
+        let exposure = ApiExposure::of(&*plane.state(false).await?).unwrap_or_default();
+        if !exposure.console {
+            return Ok(page::text(StatusCode::NOT_FOUND, "not found"));
+        }
+        if !has_own_origin(head) {
+            return Ok(page::text(
+                StatusCode::FORBIDDEN,
+                "cross-origin requests are not allowed",
+            ));
+        }
+        if let Some(settings) = exposure.sign_on.as_ref().filter(|_| route == SIGN_ON_PATH) {
+            let signed_on = self.sign_on(head, settings).await;
+            return Ok(
+                signed_on.unwrap_or_else(|error| page::text(StatusCode::FORBIDDEN, error.message))
+            );
+        }
+
+        let parts: Vec<&str> = head.uri.path().split('/').skip(1).collect();
+        let token = || session_token(plane, cookie(head), now());
+        Ok(match (&head.method, &parts[..]) {
+            (&Method::GET, [file]) => page::file(file),
+            (&Method::GET, ["api", "session"]) => {
+                let is_signed_in = match token().await {
+                    Err(error) if error.code != ErrorCode::TokenInvalid => return Err(error.into()),
+                    token => token.is_ok(),
+                };
+                let sign_on = exposure.sign_on.map(|settings| {
+                    settings
+                        .login_url
+                        .unwrap_or_else(|| SIGN_ON_PATH.to_owned())
+                });
+                page::document(Ok(json!({
+                    "shared": true,
+                    "signed_in": is_signed_in,
+                    "sign_on": sign_on,
+                })))
+            }
+            (&Method::POST, ["api", "login"]) => {
+                let link: String = page::read_json(body, MAX_LOGIN).await?;
+                with_cookie(
+                    &open_link(plane, &SystemIds, &link, now()).await?,
+                    SESSION_TTL,
+                )?
+            }
+            (&Method::POST, ["api", "logout"]) => {
+                token().await?;
+                log_out(plane, cookie(head)).await?;
+                with_cookie("", Duration::ZERO)?
+            }
+            _ => {
+                let client = self.client.with_token(&token().await?)?;
+                answers::answer(&client, head, &parts, body).await
+            }
+        })
+    }
+
+    /// Opens a session. On this route, the ingress has replaced the client's headers with those of
+    /// the login server.
+    async fn sign_on(
+        &self,
+        head: &Parts,
+        settings: &SingleSignOn,
+    ) -> Result<Response<PageBody>, Error> {
+        let header = |name: &str| {
+            let values = head.headers.get_all(name).iter();
+            Vec::from_iter(values.map(|value| String::from_utf8_lossy(value.as_bytes()))).join(",")
+        };
+        let person = header(&settings.user_header);
+        let groups = header(&settings.groups_header);
+        let cookie = sign_on(&*self.control_plane, &SystemIds, settings, person, &groups).await?;
+
+        let mut response = with_cookie(&cookie, SESSION_TTL)?;
+        *response.status_mut() = StatusCode::SEE_OTHER;
+        response
+            .headers_mut()
+            .insert(LOCATION, HeaderValue::from_static("/"));
+        Ok(response)
+    }
+}
+
+/// Browsers omit `Origin` only on a GET.
+fn has_own_origin(head: &Parts) -> bool {
+    let Some(origin) = head.headers.get(ORIGIN) else {
+        return head.method == Method::GET;
+    };
+    let authority = head
+        .uri
+        .authority()
+        .map(|authority| authority.as_str().as_bytes());
+    let host = head
+        .headers
+        .get(HOST)
+        .map(HeaderValue::as_bytes)
+        .or(authority);
+
+    host.is_some() && origin.as_bytes().strip_prefix(b"https://") == host
+}
+
+/// Reads bytes, since a sibling domain can add cookies that are not ASCII.
+fn cookie(head: &Parts) -> &str {
+    head.headers
+        .get_all(COOKIE)
+        .iter()
+        .flat_map(|header| header.as_bytes().split(|byte| *byte == b';'))
+        .find_map(|pair| {
+            str::from_utf8(pair.trim_ascii())
+                .ok()?
+                .strip_prefix(COOKIE_PREFIX)
+        })
+        .unwrap_or_default()
+}
+
+fn with_cookie(value: &str, ttl: Duration) -> Result<Response<PageBody>, Error> {
+    let seconds = ttl.as_secs();
+    let cookie = format!(
+        "{COOKIE_PREFIX}{value}; Max-Age={seconds}; Path=/; Secure; HttpOnly; SameSite=Lax"
+    );
+
+    let mut response = page::document(Ok(json!({})));
+    response
+        .headers_mut()
+        .insert(SET_COOKIE, cookie.parse().map_err(Error::internal)?);
+    Ok(response)
+}

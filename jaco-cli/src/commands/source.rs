@@ -1,0 +1,233 @@
+//! `jaco source`: makes deployments follow git branches.
+
+use std::io::Read;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use jaco_client::{Client, messages};
+use jaco_core::cluster::sources::GitSource;
+use jaco_core::error::Error;
+use jaco_core::id::short_id;
+use jaco_core::view::changes::AppliedRevision;
+use jaco_core::view::sources::{SourceList, SourceRow, SourceState};
+
+use super::file::read_secret;
+use super::follow::require_converged;
+use crate::args::{AddSource, FollowedSource, SourceCommand};
+use crate::connection::{client, with_retries};
+use crate::printer::{row, table, upper};
+use crate::{Context, Failure, exit};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// More than any key has.
+const MAX_KEY: u64 = 64 << 10;
+
+pub(crate) async fn run(context: &Context, command: SourceCommand) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+
+    let list = match command {
+        SourceCommand::List => {
+            let request = messages::NameRequest {
+                name: String::new(),
+                consistent: context.global.consistent,
+            };
+            with_retries(|| client.sources(request.clone())).await?
+        }
+        SourceCommand::Add(args) => {
+            let request = request(&args).await?;
+            let before = with_retries(|| client.sources(named(&request.deployment))).await?;
+            let known = before.sources.first().and_then(|row| row.revision);
+            with_retries(|| client.add_source(request.clone())).await?;
+            context
+                .printer
+                .note(&format!("Added the source of {}", request.deployment));
+            if args.url.starts_with("http://") || args.url.starts_with("git://") {
+                context
+                    .printer
+                    .note("notice: without HTTPS or SSH, the network can change what is deployed");
+            }
+            follow(context, &client, &args.followed, known).await?
+        }
+        SourceCommand::Sync(args) => {
+            with_retries(|| client.sync_source(named(&args.deployment))).await?;
+            follow(context, &client, &args, None).await?
+        }
+        SourceCommand::Pause { deployment } => {
+            with_retries(|| client.pause_source(named(&deployment))).await?
+        }
+        SourceCommand::Resume { deployment } => {
+            with_retries(|| client.resume_source(named(&deployment))).await?
+        }
+        SourceCommand::Remove { deployment } => {
+            let list = with_retries(|| client.remove_source(named(&deployment))).await?;
+            return context
+                .printer
+                .document(&list, |_| format!("Removed the source of {deployment}\n"));
+        }
+    };
+    context.printer.document(&list, render)
+}
+
+/// Prints a notice if the deployment's source is paused, as it is after a rollback.
+pub(super) async fn note_pause(context: &Context, client: &Client, deployment: &str) {
+    // An older daemon lacks this call.
+    let list = client.sources(named(deployment)).await;
+
+    if list.is_ok_and(|list| list.sources.iter().any(|row| row.is_paused)) {
+        context.printer.note(&format!(
+            "notice: no commit is deployed until `jaco source resume {deployment}`"
+        ));
+    }
+}
+
+fn named(deployment: &str) -> messages::NameRequest {
+    messages::NameRequest {
+        name: deployment.to_owned(),
+        consistent: true,
+    }
+}
+
+async fn request(args: &AddSource) -> Result<messages::SourceRequest, Failure> {
+    let mut credential = String::new();
+    if let Some(path) = &args.key {
+        std::fs::File::open(path)
+            .and_then(|file| file.take(MAX_KEY).read_to_string(&mut credential))
+            .map_err(|error| exit::file("read", path, &error))?;
+        if !credential.contains("PRIVATE KEY") {
+            return Err(
+                Error::invalid("key", format!("{} is not a private key", path.display())).into(),
+            );
+        }
+    } else if args.username.is_some() {
+        credential = String::from_utf8_lossy(&read_secret("Password or token: ")?).into_owned();
+    }
+
+    Ok(messages::SourceRequest {
+        deployment: args.followed.deployment.clone(),
+        url: args.url.clone(),
+        branch: args.branch.clone(),
+        path: args.path.clone().unwrap_or_default(),
+        environment: args.env.clone().unwrap_or_default(),
+        every_seconds: args.every,
+        username: args.username.clone().unwrap_or_default(),
+        credential: credential.trim_end().replace('\r', ""),
+        host_keys: host_keys(&args.url, args.known_hosts.as_deref()).await?,
+        allow_host: args.allow_host,
+    })
+}
+
+/// Returns the keys that the user already trusts for an SSH server.
+async fn host_keys(url: &str, known_hosts: Option<&Path>) -> Result<String, Failure> {
+    let mut source = GitSource::default();
+    source.url = url.to_owned();
+    let Some(host) = source.ssh_host() else {
+        return Ok(String::new());
+    };
+
+    let mut command = tokio::process::Command::new("ssh-keygen");
+    command.args(["-q", "-F", &host]);
+    if let Some(path) = known_hosts {
+        path.metadata()
+            .map_err(|error| exit::file("read", path, &error))?;
+        command.arg("-f").arg(path);
+    }
+
+    let output = command.output().await;
+    let output = output.map_err(|error| exit::file("run", Path::new("ssh-keygen"), &error))?;
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Waits for the next poll, and for the rollout of its revision. A `known` revision that has been
+/// replaced since is not a failure of this command.
+async fn follow(
+    context: &Context,
+    client: &Client,
+    args: &FollowedSource,
+    known: Option<u64>,
+) -> Result<SourceList, Failure> {
+    let row = await_poll(context, client, args).await?;
+
+    if let Some(revision) = row.revision
+        && (known != Some(revision)
+            || with_retries(|| client.rollout(named(&args.deployment)))
+                .await?
+                .revision
+                == revision)
+    {
+        let applied = AppliedRevision {
+            deployment: row.deployment,
+            revision,
+            changed: true,
+            changes: Vec::new(),
+            notices: Vec::new(),
+            converged: None,
+        };
+        require_converged(context, &applied, args.timeout).await?;
+    }
+
+    with_retries(|| client.sources(named(&args.deployment))).await
+}
+
+async fn await_poll(
+    context: &Context,
+    client: &Client,
+    args: &FollowedSource,
+) -> Result<SourceRow, Failure> {
+    let began = Instant::now();
+    let mut shown = None;
+
+    while began.elapsed().as_secs() < args.timeout {
+        let mut list = with_retries(|| client.sources(named(&args.deployment))).await?;
+        let row = list
+            .sources
+            .pop()
+            .ok_or_else(|| Error::invalid("source", "the source was removed"))?;
+
+        match row.state {
+            SourceState::Failing => {
+                return Err(Failure::NotConverged(row.detail.unwrap_or_default()));
+            }
+            SourceState::Waiting if shown != row.detail => {
+                context
+                    .printer
+                    .note(shown.insert(row.detail.unwrap_or_default()));
+            }
+            SourceState::Syncing | SourceState::Waiting => {}
+            _ => return Ok(row),
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+
+    Err(Failure::NotConverged(format!(
+        "timed out after {} s; the cluster keeps trying",
+        args.timeout
+    )))
+}
+
+fn render(list: &SourceList) -> String {
+    if list.sources.is_empty() {
+        return "no sources: run `jaco source add` to deploy from git\n".to_owned();
+    }
+
+    let rows = list.sources.iter().map(|source| {
+        row![
+            source.deployment,
+            source.url,
+            source.branch,
+            source.commit.as_deref().map_or("-", short_id),
+            upper(&source.state),
+            source.detail.as_deref().unwrap_or_default()
+        ]
+    });
+    table(
+        &[
+            "DEPLOYMENT",
+            "REPOSITORY",
+            "BRANCH",
+            "COMMIT",
+            "STATE",
+            "DETAIL",
+        ],
+        rows,
+    )
+}

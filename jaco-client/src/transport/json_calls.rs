@@ -1,0 +1,93 @@
+//! A row of the table of calls, as the HTTP API needs it.
+
+use jaco_core::access::rpc::{RPCS, Rpc};
+use prost::Message;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer};
+use serde_json::{Map, Value};
+
+type Describe = fn(&mut SchemaGenerator) -> Schema;
+
+/// A call with one request and one JSON response.
+pub struct JsonCall {
+    /// The client and its method, such as `DeployClient` and `run_now`.
+    name: [&'static str; 2],
+    /// The source text of the row's attributes, which begin with its doc comment.
+    attributes: &'static str,
+    encode: fn(Value) -> serde_json::Result<Vec<u8>>,
+    pub(crate) request: Describe,
+    pub(crate) response: Describe,
+}
+
+impl JsonCall {
+    pub(crate) const fn new<R: Message + DeserializeOwned + JsonSchema>(
+        name: [&'static str; 2],
+        attributes: &'static str,
+        response: Describe,
+    ) -> Self {
+        Self {
+            name,
+            attributes,
+            encode: |json| Ok(serde_json::from_value::<R>(json)?.encode_to_vec()),
+            request: R::json_schema,
+            response,
+        }
+    }
+
+    /// Converts a request from JSON to protobuf. An empty one has the defaults of all fields.
+    ///
+    /// # Errors
+    ///
+    /// Fails for an unknown or missing field, or a wrong type.
+    pub fn encode(&self, json: &[u8]) -> serde_json::Result<Vec<u8>> {
+        let mut fields: Map<String, Value> = match json.trim_ascii() {
+            [] => Map::new(),
+            object => serde_json::from_slice(object)?,
+        };
+        if let Some(missing) = self.required().filter(|field| !fields.contains_key(*field)) {
+            return Err(serde::de::Error::missing_field(missing));
+        }
+
+        for value in fields.values_mut().filter(|value| value.is_f64()) {
+            // JSON Schema counts 7.0 as an integer, and serde does not.
+            if let Some(Ok(integer)) = value.as_f64().map(|float| float.to_string().parse::<u64>())
+            {
+                *value = integer.into();
+            }
+        }
+        (self.encode)(Value::Object(fields))
+    }
+
+    /// Returns the field that must be present, because its default would do harm.
+    pub(crate) fn required(&self) -> Option<&'static str> {
+        match self.rpc()?.path {
+            "Deploy/Scale" => Some("replicas"),
+            "Deploy/Maintenance" => Some("on"),
+            "File/Set" => Some("data"),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn rpc(&self) -> Option<&'static Rpc> {
+        let [client, method] = self.name;
+        let path = format!(
+            "{}/{}",
+            client.trim_end_matches("Client"),
+            method.replace('_', "")
+        );
+
+        RPCS.iter().find(|rpc| rpc.path.eq_ignore_ascii_case(&path))
+    }
+
+    pub(crate) fn summary(&self) -> &'static str {
+        self.attributes.split('"').nth(1).unwrap_or_default().trim()
+    }
+}
+
+/// Reads a `bytes` field from a JSON string.
+pub(crate) fn text_as_bytes<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<u8>, D::Error> {
+    String::deserialize(deserializer).map(String::into_bytes)
+}

@@ -1,0 +1,49 @@
+//! Notes when a deployment departs from the files that its source applied.
+
+use crate::cluster::deployment::{APPLY, Deployment};
+use crate::cluster::extension_record::ExtensionRecord;
+use crate::cluster::sources::{SourceDrift, SourceRecord};
+use crate::cluster::state::ClusterState;
+use crate::id::Identity;
+
+/// Updates the record after a new revision. Restarts, new secrets and image updates keep the files.
+pub(super) fn after_revision(state: &mut ClusterState, deployment: &Deployment) {
+    let name = deployment.name.as_str();
+    let Some(mut record) = SourceRecord::find(state, name) else {
+        return;
+    };
+    let revision = deployment.revision();
+    let from_git = record
+        .applied
+        .as_ref()
+        .and_then(|(_, number)| deployment.revisions.get(number));
+
+    // A sync that still waits for its server must not undo this rollback later.
+    if deployment.is_rolled_back() && record.is_forced {
+        record.is_forced = false;
+        record.step = state.index;
+    }
+
+    if from_git.is_some_and(|from_git| from_git.spec == revision.spec) {
+        record.drift = None;
+    } else if revision.cause == APPLY
+        || revision.cause.starts_with("scale ")
+        || deployment.is_rolled_back()
+    {
+        record.drift.get_or_insert(SourceDrift {
+            cause: revision.cause.clone(),
+            by: revision.identity.clone(),
+            at: revision.at,
+        });
+    }
+
+    // A commit that waits for its image, or a new variable, would bring the bad version back.
+    let is_manual = revision.identity != Identity::system();
+    if deployment.is_rolled_back() && is_manual && record.drift.is_some() {
+        record.is_paused = true;
+        record.failure = None;
+        record.step = state.index;
+    }
+
+    record.store(state, name);
+}

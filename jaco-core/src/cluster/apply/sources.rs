@@ -1,0 +1,205 @@
+//! Adds and steers git sources, and records the outcomes of their polls.
+
+use std::mem::discriminant;
+use std::sync::Arc;
+
+use super::deploy;
+use super::events::record_setting;
+use crate::access::Rights;
+use crate::access::entry::EntryCaller;
+use crate::cluster::command::{Applied, Outcome};
+use crate::cluster::extension_record::ExtensionRecord;
+use crate::cluster::files::FileVersion;
+use crate::cluster::sources::{
+    GitSource, SOURCE_APPLY, SourceAction, SourceApply, SourceFailure, SourceRecord, identity,
+};
+use crate::cluster::state::ClusterState;
+use crate::cluster::token::OperatorToken;
+use crate::error::Error;
+use crate::id::{DeploymentName, Identity};
+use crate::manifest::Bundle;
+use crate::manifest::spec::DeploymentSpec;
+
+const MAX_SOURCES: usize = 256;
+
+/// Adds a source or replaces its settings. A pause and a rollback survive the replacement.
+pub(super) fn add(
+    state: &mut ClusterState,
+    by: &Identity,
+    name: &DeploymentName,
+    source: GitSource,
+    credential: Option<(String, u64)>,
+) -> Applied {
+    source.check(name, credential.as_ref().map(|(_, size)| *size))?;
+    let existing = SourceRecord::find(state, name.as_str());
+    if existing.is_none() && SourceRecord::all(state).len() >= MAX_SOURCES {
+        let message = format!("the cluster already has {MAX_SOURCES} sources, the maximum");
+        return Err(Error::invalid("source", message));
+    }
+
+    let token = OperatorToken {
+        identity: identity(name),
+        rights: Rights {
+            deployments: Some([name.clone()].into()),
+            allow_host: source.allow_host,
+            ..Rights::default()
+        },
+        issued_at: state.clock,
+        revoked_at: None,
+        expires_at: None,
+    };
+    state.tokens.insert(token.identity.to_string(), token);
+    let value = format!("{} {}", source.url, source.branch);
+    record_setting(state, by, Some(name), "source", &value);
+
+    let blob = credential.map(|(hash, size)| FileVersion {
+        version: 1,
+        hash,
+        size,
+        at: state.clock,
+        by: by.clone(),
+    });
+    let record = SourceRecord {
+        source,
+        step: state.index,
+        commit: None,
+        failure: None,
+        ..existing.unwrap_or_default()
+    };
+    record.store_with(state, name.as_str(), blob);
+    Ok(Outcome::Done)
+}
+
+pub(super) fn steer(
+    state: &mut ClusterState,
+    by: &Identity,
+    name: &DeploymentName,
+    action: SourceAction,
+) -> Applied {
+    let mut record = find(state, name)?;
+    record_setting(
+        state,
+        by,
+        Some(name),
+        "source",
+        &format!("{action:?}").to_lowercase(),
+    );
+
+    match action {
+        SourceAction::Sync => record.is_forced = true,
+        SourceAction::Pause | SourceAction::Resume => {
+            record.is_paused = action == SourceAction::Pause;
+            record.is_forced = false;
+        }
+        SourceAction::Remove => {
+            state.tokens.remove(identity(name).as_str());
+            SourceRecord::remove(state, name.as_str());
+            return Ok(Outcome::Done);
+        }
+    }
+
+    record.step = state.index;
+    record.failure = None;
+    record.store(state, name.as_str());
+    Ok(Outcome::Done)
+}
+
+/// Pauses the source of a deleted deployment, which the next commit would create again.
+pub(super) fn after_delete(state: &mut ClusterState, name: &DeploymentName) {
+    if let Some(SourceRecord { source, .. }) = SourceRecord::find(state, name.as_str()) {
+        let record = SourceRecord {
+            source,
+            step: state.index,
+            is_paused: true,
+            ..SourceRecord::default()
+        };
+        record.store(state, name.as_str());
+    }
+}
+
+/// Pauses the sources of a restored cluster, so that no migration runs before its data is back.
+pub(crate) fn pause_all(state: &mut ClusterState) {
+    for (name, mut record) in SourceRecord::all(state) {
+        record.is_paused = true;
+        record.is_forced = false;
+        record.store(state, &name);
+    }
+}
+
+pub(super) fn record_poll(
+    state: &mut ClusterState,
+    name: &DeploymentName,
+    step: u64,
+    outcome: Result<String, SourceFailure>,
+) -> Applied {
+    let mut record = advance(state, name, step)?;
+    let earlier = record.failure.take();
+
+    match outcome {
+        Ok(commit) => record.commit = Some(commit),
+        Err(failure) => {
+            // A sync that has failed must not apply a later commit to a paused source.
+            record.is_forced &=
+                !record.is_paused && matches!(failure, SourceFailure::AwaitsImage(_));
+
+            let since = earlier
+                .filter(|(earlier, _)| discriminant(earlier) == discriminant(&failure))
+                .map_or(state.clock, |(_, since)| since);
+            record.failure = Some((failure, since));
+        }
+    }
+
+    record.store(state, name.as_str());
+    Ok(Outcome::Done)
+}
+
+/// Applies the files of a commit.
+pub(super) fn apply(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    bundle: &Bundle,
+    spec: &Arc<DeploymentSpec>,
+) -> Applied {
+    let name = &spec.name;
+    let mut bundle = bundle.clone();
+    let SourceApply { step, fingerprint } = bundle
+        .take_annotation(SOURCE_APPLY)?
+        .ok_or_else(|| Error::internal("the apply of a source names no poll"))?;
+    let before = advance(state, name, step)?;
+    let commit = bundle.commit().map(|commit| commit.id);
+
+    let outcome = deploy::apply(state, caller, &Arc::new(bundle), spec)?;
+    let record = SourceRecord {
+        is_forced: false,
+        commit,
+        applied: Some((fingerprint, state.deployment(name)?.current)),
+        failure: None,
+        drift: None,
+        ..before
+    };
+    record.store(state, name.as_str());
+    Ok(outcome)
+}
+
+/// Returns the record for the outcome of a poll, unless it has changed since the poll began.
+fn advance(state: &ClusterState, name: &DeploymentName, step: u64) -> Result<SourceRecord, Error> {
+    let mut record = find(state, name)?;
+    if record.step != step {
+        return Err(Error::invalid(
+            "source",
+            "the source has changed during the poll",
+        ));
+    }
+
+    record.step = state.index;
+    Ok(record)
+}
+
+fn find(state: &ClusterState, name: &DeploymentName) -> Result<SourceRecord, Error> {
+    SourceRecord::find(state, name.as_str()).ok_or_else(|| {
+        Error::invalid(
+            "source",
+            format!("\"{name:.80}\" has no source; see `jaco source list`"),
+        )
+    })
+}

@@ -1,0 +1,139 @@
+//! The record of a preview, and the time at which it ends. See `docs/adr/0046-previews.md`.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::deployment::Deployment;
+use super::extension_record::ExtensionRecord;
+use super::state::ClusterState;
+use super::volume_copies::Transfer;
+use crate::hash::sha256_hex;
+use crate::id::DeploymentName;
+use crate::manifest::extras::PreviewPolicy;
+use crate::manifest::spec::DeploymentSpec;
+use crate::time::Timestamp;
+
+/// The time after `jaco preview down` in which a late build cannot create the preview again.
+pub(crate) const BLOCKED_FOR: Duration = Duration::from_secs(3_600);
+/// The lifetime of a rehearsal whose command did not remove it.
+const REHEARSAL_TTL: Duration = Duration::from_secs(6 * 3_600);
+
+/// The key of the [`PreviewOpening`] in a bundle.
+pub(crate) const OPENING: &str = "jaco=preview";
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum PreviewRecord {
+    Open {
+        /// Distinguishes its volumes from those of an earlier preview with the same name.
+        instance: u64,
+        applied_at: Timestamp,
+        /// The [`terms`] under which it was opened. A rehearsal has none.
+        terms: Option<String>,
+    },
+    Closed {
+        at: Timestamp,
+    },
+    /// Its data could not be copied or scrubbed.
+    Failed {
+        at: Timestamp,
+        reason: String,
+    },
+}
+
+impl ExtensionRecord for PreviewRecord {
+    const KIND: &'static str = "preview";
+}
+
+/// The part of a preview's apply that the daemon adds. One log entry thus creates the services and
+/// the transfers that hold them back.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PreviewOpening {
+    pub(crate) instance: u64,
+    pub(crate) is_new: bool,
+    pub(crate) terms: Option<String>,
+    pub(crate) transfers: Vec<Transfer>,
+}
+
+impl PreviewRecord {
+    /// Returns the time at which an open preview is deleted, or another record is dropped.
+    pub(crate) fn ends_at(&self, state: &ClusterState, name: &DeploymentName) -> Timestamp {
+        match self {
+            Self::Open { applied_at, .. } => *applied_at + ttl(state, name).unwrap_or_default(),
+            Self::Closed { at } | Self::Failed { at, .. } => *at + BLOCKED_FOR,
+        }
+    }
+}
+
+/// Returns `None` for a preview that must end at once.
+fn ttl(state: &ClusterState, name: &DeploymentName) -> Option<Duration> {
+    if data_failure(state, name).is_some() || has_outdated_terms(state, name) {
+        None
+    } else if name.is_rehearsal() {
+        parent(state, name).map(|_| REHEARSAL_TTL)
+    } else {
+        Some(policy(state, name)?.ttl)
+    }
+}
+
+/// Returns a hash of the rules that go into the revisions and volumes of a preview. It ends when
+/// they change, since a rollback would otherwise restore a route without a login.
+pub(crate) fn terms(parent: &DeploymentSpec) -> Option<String> {
+    let policy = parent.preview_policy()?;
+    let login = policy.basic_auth.map(|login| login.secret);
+    let lacks_login = login.is_none() && needs_login(parent);
+    let rules = (policy.zone, login, lacks_login, policy.memory, policy.data);
+
+    Some(sha256_hex(serde_json::json!(rules).to_string().as_bytes()))
+}
+
+/// Returns true if a route is not public. A pull request could drop its protection.
+pub(crate) fn needs_login(parent: &DeploymentSpec) -> bool {
+    let mut rules = parent.routes.iter().map(|route| &route.rules);
+
+    rules.any(|rules| {
+        rules.basic_auth.is_some() || rules.forward_auth.is_some() || !rules.allow.is_empty()
+    })
+}
+
+pub(crate) fn current_terms(state: &ClusterState, name: &DeploymentName) -> Option<String> {
+    terms(parent(state, name).filter(|_| !name.is_rehearsal())?.spec())
+}
+
+pub(crate) fn has_outdated_terms(state: &ClusterState, name: &DeploymentName) -> bool {
+    let current = current_terms(state, name);
+
+    matches!(
+        PreviewRecord::find(state, name.as_str()),
+        Some(PreviewRecord::Open { terms, .. }) if terms != current
+    )
+}
+
+/// Returns the parent of a preview or rehearsal, unless it has been deleted.
+pub(crate) fn parent<'a>(state: &'a ClusterState, name: &DeploymentName) -> Option<&'a Deployment> {
+    let parent = state.deployments.get(&name.parent()?)?;
+
+    (!parent.deleting).then_some(parent)
+}
+
+/// Returns the rules of a preview: those of its parent's current revision. A rehearsal has none.
+pub(crate) fn policy(state: &ClusterState, name: &DeploymentName) -> Option<PreviewPolicy> {
+    let parent = parent(state, name).filter(|_| !name.is_rehearsal())?;
+
+    parent.spec().preview_policy()
+}
+
+pub(crate) fn instance(state: &ClusterState, name: &DeploymentName) -> Option<u64> {
+    match PreviewRecord::find(state, name.as_str())? {
+        PreviewRecord::Open { instance, .. } => Some(instance),
+        _ => None,
+    }
+}
+
+/// Returns the reason why the copy of a volume was abandoned.
+pub(crate) fn data_failure(state: &ClusterState, name: &DeploymentName) -> Option<String> {
+    let mut records = state.volume_copies.records.get(name)?.values();
+
+    records.find_map(|record| Some(record.abandoned.clone()?.1))
+}

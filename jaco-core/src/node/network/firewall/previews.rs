@@ -1,0 +1,80 @@
+//! Keeps previews away from the nodes, which serve production's ports and routes, and from the
+//! outside world unless `previews.egress` is set.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use serde_json::json;
+
+use super::expression::{equal, from, payload, prefix, to};
+use super::ruleset::Ruleset;
+use crate::cluster::addresses::Scope;
+use crate::cluster::{ClusterState, previews};
+
+/// The set of the nodes' addresses.
+const HOSTS: &str = "jaco_hosts";
+const DNS_PORT: u16 = 53;
+
+/// The input of the rules. It is empty in a cluster without previews.
+#[derive(PartialEq, Eq)]
+pub(super) struct PreviewNetworks {
+    /// True for each network that may reach the outside world.
+    egress: BTreeMap<Scope, bool>,
+    hosts: BTreeSet<IpAddr>,
+}
+
+impl PreviewNetworks {
+    pub(super) fn of(state: &ClusterState, resolve: impl Fn(&str) -> Option<IpAddr>) -> Self {
+        let has_egress = |scope: &Scope| {
+            previews::policy(state, &scope.deployment).is_some_and(|policy| policy.egress)
+        };
+        let egress: BTreeMap<Scope, bool> = state
+            .subnets
+            .keys()
+            .filter(|scope| scope.deployment.is_preview())
+            .map(|scope| (scope.clone(), has_egress(scope)))
+            .collect();
+
+        let mut hosts = BTreeSet::new();
+        if egress.values().any(|is_allowed| *is_allowed) {
+            for node in state.nodes.values() {
+                hosts.extend(node.addresses());
+                hosts.extend(resolve(node.host()));
+            }
+            hosts.retain(IpAddr::is_ipv4);
+        }
+        Self { egress, hosts }
+    }
+
+    /// Adds the rules for forwarded packets. They must follow those that accept a network's own.
+    pub(super) fn forward(&self, ruleset: &mut Ruleset, sets: &BTreeMap<&Scope, String>) {
+        if self.egress.is_empty() {
+            return;
+        }
+
+        let hosts = Vec::from_iter(self.hosts.iter().map(|host| prefix(*host, 32)));
+        ruleset.interval_set(HOSTS, &hosts);
+        for (scope, has_egress) in &self.egress {
+            let mut matches = vec![from(&sets[scope])];
+            matches.extend(has_egress.then(|| to(HOSTS)));
+            ruleset.rule("forward", "out of a preview", matches, "drop");
+        }
+    }
+
+    /// Adds the rules for packets to this host. They must precede those that accept a network's
+    /// own, since every service of the host also listens on its gateway.
+    pub(super) fn input(&self, ruleset: &mut Ruleset, sets: &BTreeMap<&Scope, String>) {
+        for set in self.egress.keys().map(|scope| &sets[scope]) {
+            for protocol in ["tcp", "udp"] {
+                let dns = equal("==", &payload(protocol, "dport"), &json!(DNS_PORT));
+                ruleset.rule(
+                    "input",
+                    "DNS of a preview",
+                    vec![from(set), to(set), dns],
+                    "accept",
+                );
+            }
+            ruleset.rule("input", "out of a preview", vec![from(set)], "drop");
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! The volumes of a preview: their names, the backups that fill them, and their removal.
+
+use std::collections::BTreeMap;
+
+use crate::cluster::volume_copies::{CopyKind, CopyStep, Transfer, VolumeSnapshot};
+use crate::cluster::{ClusterState, previews};
+use crate::engine::{LocalVolume, VolumeCheck};
+use crate::error::Error;
+use crate::manifest::extras::PreviewPolicy;
+use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
+use crate::volumes::restores::RestoreOptions;
+use crate::volumes::tasks::check_in;
+use crate::volumes::transfers::plan_restore;
+
+/// Separates the instance at the end of a volume's name.
+const INSTANCE_MARK: &str = ".preview-";
+
+/// Replaces every volume with a new, local one, whatever name or driver the files ask for.
+pub(super) fn rename_volumes(spec: &mut DeploymentSpec, instance: u64) {
+    for (key, volume) in &mut spec.volumes {
+        *volume = VolumeSpec::of(spec.name.as_str(), key);
+        volume.engine_name += &format!("{INSTANCE_MARK}{instance}");
+    }
+}
+
+/// Plans the restores of a new preview. Without a policy, each volume that has a backup gets it.
+pub(super) fn transfers(
+    state: &ClusterState,
+    parent: &DeploymentSpec,
+    policy: Option<&PreviewPolicy>,
+    spec: &DeploymentSpec,
+    notices: &mut Vec<String>,
+) -> Result<Vec<Transfer>, Error> {
+    let no_backup = |what: &str| {
+        let name = &parent.name;
+        let message = format!("{what} has no good backup; run `jaco volume snapshot {name}` first");
+        Error::invalid("data", message)
+    };
+
+    let mut snapshots = BTreeMap::new();
+    for (key, volume) in &spec.volumes {
+        let is_wanted = policy.is_none_or(|policy| policy.data.contains_key(key));
+        match newest_backup(state, parent, key).filter(|_| is_wanted) {
+            Some(snapshot) => {
+                notices.push(format!("volume {key} gets the backup of {}", snapshot.at));
+                snapshots.insert(volume.engine_name.clone(), snapshot.clone());
+            }
+            None if is_wanted && policy.is_some() => {
+                return Err(no_backup(&format!("volume {key}")));
+            }
+            None => notices.push(format!("volume {key} starts empty")),
+        }
+    }
+    if policy.is_none() && snapshots.is_empty() {
+        return Err(no_backup(parent.name.as_str()));
+    }
+
+    let CopyStep::Begin { mut transfers, .. } = plan_restore(state, spec, &snapshots, None)? else {
+        return Ok(Vec::new());
+    };
+    for (key, volume) in transfers
+        .iter_mut()
+        .flat_map(|transfer| &mut transfer.volumes)
+    {
+        let options = RestoreOptions {
+            source: parent
+                .volumes
+                .get(key)
+                .map(|source| source.engine_name.clone()),
+            ..RestoreOptions::default()
+        };
+        options.store(volume);
+    }
+    Ok(transfers)
+}
+
+/// Returns a notice for each volume of `previews.data` that a later commit adds.
+pub(super) fn late_volumes(
+    state: &ClusterState,
+    policy: &PreviewPolicy,
+    spec: &DeploymentSpec,
+) -> Vec<String> {
+    let old = state.deployments.get(&spec.name);
+
+    spec.volumes
+        .keys()
+        .filter(|key| policy.data.contains_key(*key))
+        .filter(|key| old.is_some_and(|old| !old.spec().volumes.contains_key(*key)))
+        .map(|key| format!("volume {key} gets no backup without --reset"))
+        .collect()
+}
+
+fn newest_backup<'a>(
+    state: &'a ClusterState,
+    parent: &DeploymentSpec,
+    key: &str,
+) -> Option<&'a VolumeSnapshot> {
+    let volume = &parent.volumes.get(key)?.engine_name;
+    let record = state.volume_copies.record(&parent.name, volume)?;
+
+    if record.failures.contains_key(&CopyKind::Test) {
+        record.tested.as_ref()
+    } else {
+        record.backup.as_ref()
+    }
+}
+
+/// Returns the commands that must succeed before a transfer ends, each with the Docker name of its
+/// volume. They come from the parent, as do their images.
+///
+/// # Errors
+///
+/// `validation_failed` if the parent no longer lists one of the volumes.
+pub fn scrubs(
+    state: &ClusterState,
+    transfer: &Transfer,
+) -> Result<Vec<(String, VolumeCheck)>, Error> {
+    let name = &transfer.deployment;
+    if !name.is_preview() || name.is_rehearsal() {
+        return Ok(Vec::new());
+    }
+
+    let withdrawn = || Error::invalid("data", "`previews.data` no longer lists the volume");
+    let parent = previews::parent(state, name).ok_or_else(withdrawn)?.spec();
+    let policy = parent.preview_policy().ok_or_else(withdrawn)?;
+
+    let mut scrubs = Vec::new();
+    for (key, volume) in &transfer.volumes {
+        if !transfer.snapshots.contains_key(&volume.engine_name) {
+            continue;
+        }
+
+        let data = policy.data.get(key).ok_or_else(withdrawn)?;
+        if !data.scrub.is_empty() {
+            let service = data.scrub_service(parent, key).ok_or_else(withdrawn)?;
+            scrubs.push((
+                volume.engine_name.clone(),
+                check_in(service, key, &data.scrub),
+            ));
+        }
+    }
+    Ok(scrubs)
+}
+
+/// Returns true for a volume of a preview that has ended. `state` must have been read after the
+/// volume was listed.
+pub fn is_orphan(state: &ClusterState, volume: &LocalVolume) -> bool {
+    let name = &volume.deployment;
+    let own = volume.name.rsplit_once(INSTANCE_MARK);
+    let own: Option<u64> = own.and_then(|(_, instance)| instance.parse().ok());
+    let is_of_earlier = own
+        .zip(previews::instance(state, name))
+        .is_some_and(|(own, current)| own != current);
+
+    name.is_preview() && (is_of_earlier || !state.deployments.contains_key(name))
+}

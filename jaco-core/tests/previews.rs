@@ -1,0 +1,401 @@
+//! Previews: what they share with production, who controls them, and their end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jaco_core::access::Rights;
+use jaco_core::cluster::backup::restored;
+use jaco_core::cluster::precheck::check_revision;
+use jaco_core::cluster::sources::GitSource;
+use jaco_core::cluster::{Applied, Command};
+use jaco_core::error::Error;
+use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
+use jaco_core::ports::volume_store::LocalVolume;
+use jaco_core::previews::{check_rehearsal, expiry, is_orphan, parent_notices, prepare, scrubs};
+use jaco_core::{use_cases, view};
+use jaco_testkit::builders::{Cluster, new_node};
+
+use crate::support::copies::{COMPOSE, back_up, complete, transfer, with_store};
+use crate::support::{JACO, Project, lines, shop};
+
+const HOUR: Duration = Duration::from_secs(3_600);
+const POLICY: &str = "previews: {domain: '{name}.preview.test', ttl: 2h, max: 2}\n";
+const WITH_DATA: &str =
+    "backup: '0 3 * * *'\npreviews: {domain: '{name}.preview.test', data: {db: {scrub: wipe}}}\n";
+
+fn limited_to(entry: &str) -> Rights {
+    Rights {
+        deployments: Some([entry.into()].into()),
+        ..Rights::default()
+    }
+}
+
+fn branch(name: &str) -> Project {
+    let mut project = Project::default();
+    project.inputs.preview = Some(name.to_owned());
+    project
+}
+
+fn command(cluster: &Cluster, name: &str, settings: &str, compose: &str) -> Result<Command, Error> {
+    let resolved = branch(name).resolve(&format!("{JACO}{settings}"), compose);
+    assert_eq!(lines(&resolved.report), "");
+    let mut bundle = resolved.bundle.unwrap();
+    let mut spec = resolved.spec.unwrap();
+
+    prepare(
+        &cluster.state,
+        &limited_to("previews:shop"),
+        &mut bundle,
+        &mut spec,
+    )?;
+    Ok(Command::Apply {
+        bundle: Arc::new(bundle),
+        spec: Arc::new(spec),
+        privileged: false,
+    })
+}
+
+fn up(cluster: &mut Cluster, name: &str) -> Applied {
+    cluster.apply(command(cluster, name, "", COMPOSE)?)
+}
+
+fn confined(settings: &str, compose: &str) -> Result<Arc<DeploymentSpec>, Error> {
+    let mut cluster = shop::running(POLICY, COMPOSE);
+    cluster.apply(command(&cluster, "pr-1", settings, compose)?)?;
+
+    Ok(Arc::clone(cluster.state.deployments["shop.pr-1"].spec()))
+}
+
+fn wait(cluster: &mut Cluster, time: Duration) {
+    cluster.now = cluster.now + time;
+    if let Some(command) = expiry(&cluster.state, cluster.now) {
+        cluster.must(command);
+    }
+    shop::converge(cluster, |_| {});
+}
+
+fn volume_of(cluster: &Cluster, name: &str) -> LocalVolume {
+    LocalVolume {
+        name: cluster.state.deployments[name].spec().volumes["db"]
+            .engine_name
+            .clone(),
+        deployment: name.into(),
+        key: "db".to_owned(),
+    }
+}
+
+#[test]
+fn preview_gets_its_own_volumes_and_networks() {
+    let compose = "services: {db: {image: db, volumes: ['a:/a', 'b:/b', 'c:/c'], networks: [n]}}\n\
+        networks: {n: {external: true}}\nvolumes:\n  a: {name: jaco_shop_db}\n  \
+        b: {external: true}\n  c: {driver_opts: {type: none, o: bind, device: /srv}}\n";
+    let spec = confined("", compose).unwrap();
+
+    for volume in spec.volumes.values() {
+        assert!(volume.is_plain() && volume.engine_name.starts_with("jaco_shop.pr-1_"));
+    }
+    let mut networks = spec
+        .networks
+        .keys()
+        .chain(spec.services["db"].networks.keys());
+    assert!(networks.all(|network| network.as_str() == "shared-n"));
+}
+
+#[test]
+fn preview_takes_no_port_and_little_room() {
+    let compose = "services:\n  db: {image: db, ports: ['5432:5432'], mem_limit: 9g, \
+        mem_reservation: 8g, stop_grace_period: 9h, deploy: {replicas: 9}}\n  job: {image: j}\n";
+    let spec = confined("services: [{name: job, schedule: '* * * * *'}]", compose).unwrap();
+
+    let db = &spec.services["db"];
+    assert_eq!(
+        (db.replicas, db.ports.len(), db.reservations.memory_bytes),
+        (1, 0, 0)
+    );
+    assert_eq!(db.container.limits.memory_bytes, Some(1 << 30));
+    assert_eq!(
+        db.container.stop_grace_period,
+        Some(Duration::from_secs(10))
+    );
+    assert_eq!(spec.services["job"].schedule, None);
+}
+
+#[test]
+fn host_access_secrets_and_foreign_images_are_all_named() {
+    let compose = "services: {db: {image: 'jaco/shop/db:1', pid: host, volumes: ['/srv:/srv'], \
+        secrets: [key], configs: [text]}}\n\
+        secrets: {key: {external: true}}\nconfigs: {text: {external: true}}\n";
+    let message = confined("", compose).unwrap_err().message;
+
+    for part in ["jaco/shop/db:1", "pid: host", "/srv", "\"key\"", "\"text\""] {
+        assert!(message.contains(part), "{message}");
+    }
+}
+
+#[test]
+fn every_domain_moves_below_that_of_the_parent() {
+    let routes = "routes:\n- {domain: shop.test, service: db, port: 80, aliases: www}\n\
+        - {domain: api.shop.test, service: db, port: 80}\n- {domain: '*', service: db, port: 80}\n\
+        previews: {domain: '{name}.shop.test'}\n";
+    let spec = confined(routes, COMPOSE).unwrap();
+
+    let labels = spec
+        .routes
+        .iter()
+        .map(|route| route.domain.as_str().strip_suffix(".preview.test"));
+    assert_eq!(
+        Vec::from_iter(labels),
+        ["pr-1", "pr-1--api", "pr-1--684888c0"].map(Some)
+    );
+}
+
+#[test]
+fn preview_takes_no_host_of_a_wildcard_route() {
+    let route = "routes: [{domain: '*.preview.test', service: db, port: 80, tls: off}]\n";
+    let cluster = shop::running(&format!("{POLICY}{route}"), COMPOSE);
+
+    let error = command(&cluster, "customer", route, COMPOSE).unwrap_err();
+    assert!(
+        error.message.contains("uses customer.preview.test"),
+        "{error}"
+    );
+}
+
+#[test]
+fn protected_route_needs_the_users_for_previews() {
+    let route = "routes: [{domain: shop.test, service: db, port: 80, basic_auth: staff}]\n";
+    assert!(
+        confined(route, COMPOSE)
+            .unwrap_err()
+            .message
+            .contains("previews.basic_auth")
+    );
+
+    let mut cluster = shop::running(&POLICY.replace("max: 2", "basic_auth: reviewers"), COMPOSE);
+    cluster.must(Command::FileSet {
+        kind: FileKind::Secret,
+        name: "reviewers".into(),
+        hash: "0".repeat(64),
+        size: 1,
+    });
+    cluster.must(command(&cluster, "pr-1", route, COMPOSE).unwrap());
+
+    let rules = &cluster.state.deployments["shop.pr-1"].spec().routes[0].rules;
+    assert_eq!(rules.basic_auth.as_ref().unwrap().secret, "reviewers");
+}
+
+#[test]
+fn limited_token_gains_no_domain_or_secret_by_a_policy() {
+    let cluster = shop::running("", COMPOSE);
+    let check = |policy: &str, rights: &Rights| {
+        let spec = Project::default().spec(&format!("{JACO}{policy}"), COMPOSE);
+        check_revision(&cluster.state, &spec, rights).is_ok()
+    };
+
+    assert!(check(POLICY, &limited_to("shop")));
+    assert!(!check(POLICY, &limited_to("domain:shop.test")));
+    assert!(!check(
+        &POLICY.replace("max: 2", "basic_auth: theirs"),
+        &limited_to("shop")
+    ));
+}
+
+#[test]
+fn variables_of_production_are_no_fallback() {
+    let project = branch("pr-1")
+        .file(".env", "KEY=production")
+        .file("own", "A=1");
+    let jaco = format!("{JACO}environment: .env\npreviews: {{environment: own}}\n");
+
+    let web = project.web(
+        &jaco,
+        "services: {web: {image: 'w:${KEY:-none}-${A}-${JACO_PREVIEW}'}}",
+    );
+    assert_eq!(web.container.image, "w:none-1-pr-1");
+    let refusal = project.refused(&jaco, "services: {web: {image: w, env_file: .env}}");
+    assert!(
+        refusal.contains(".env has the variables of shop"),
+        "{refusal}"
+    );
+}
+
+#[test]
+fn token_for_previews_covers_nothing_else() {
+    let names = [
+        "shop",
+        "shop.pr-1",
+        "shop.rehearsal-1",
+        "shop-pr-1",
+        "shops.pr-1",
+    ];
+    let covered = |entry| names.map(|name| limited_to(entry).covers(&name.into()));
+
+    assert_eq!(covered("previews:shop"), [false, true, false, false, false]);
+    assert_eq!(covered("shop"), [true, true, true, false, false]);
+
+    let spec = Project::default().spec(JACO, COMPOSE);
+    let rehearsed = names.map(|name| check_rehearsal(&name.into(), &spec).is_ok());
+    assert_eq!(rehearsed, [false, false, true, false, false]);
+}
+
+#[test]
+fn parent_decides_whether_and_how_many() {
+    let mut cluster = shop::running("", COMPOSE);
+    assert!(command(&cluster, "a", POLICY, COMPOSE).is_err());
+
+    shop::apply(&mut cluster, POLICY, COMPOSE).unwrap();
+    let accepted = ["a", "b", "c", "a"].map(|name| up(&mut cluster, name).is_ok());
+    assert_eq!(accepted, [true, true, false, true]);
+
+    shop::apply(&mut cluster, "", COMPOSE).unwrap();
+    wait(&mut cluster, Duration::ZERO);
+    assert_eq!(cluster.state.deployments.len(), 1);
+}
+
+#[test]
+fn expired_preview_leaves_no_record() {
+    let (mut cluster, node) = with_store(WITH_DATA, COMPOSE);
+    back_up(&mut cluster, &node);
+    up(&mut cluster, "pr-1").unwrap();
+    complete(&mut cluster);
+    let volume = volume_of(&cluster, "shop.pr-1");
+
+    wait(&mut cluster, 48 * HOUR);
+    up(&mut cluster, "pr-1").unwrap();
+    wait(&mut cluster, 48 * HOUR);
+    assert!(!is_orphan(&cluster.state, &volume));
+
+    wait(&mut cluster, 24 * HOUR);
+    cluster.state.audit.clear();
+    assert!(
+        !serde_json::to_string(&cluster.state)
+            .unwrap()
+            .contains("pr-1")
+    );
+    assert!(is_orphan(&cluster.state, &volume));
+
+    up(&mut cluster, "pr-1").unwrap();
+    assert!(is_orphan(&cluster.state, &volume));
+    assert!(!is_orphan(
+        &Default::default(),
+        &volume_of(&cluster, "shop")
+    ));
+}
+
+#[test]
+fn late_build_does_not_open_a_closed_preview() {
+    let mut cluster = shop::running(POLICY, COMPOSE);
+    let late = command(&cluster, "pr-1", "", COMPOSE).unwrap();
+    cluster.must(Command::Delete {
+        deployment: "shop.pr-1".into(),
+    });
+    assert!(
+        cluster
+            .apply(late)
+            .unwrap_err()
+            .message
+            .contains("--reopen")
+    );
+
+    wait(&mut cluster, HOUR);
+    assert!(cluster.state.files.is_empty());
+    up(&mut cluster, "pr-1").unwrap();
+}
+
+#[test]
+fn data_is_locked_until_the_parent_has_scrubbed_it() {
+    let (mut cluster, node) = with_store(WITH_DATA, COMPOSE);
+    assert!(
+        up(&mut cluster, "pr-1")
+            .unwrap_err()
+            .message
+            .contains("no good backup")
+    );
+
+    back_up(&mut cluster, &node);
+    let hostile = COMPOSE.replace("image: db", "image: hostile");
+    cluster.must(
+        command(
+            &cluster,
+            "pr-1",
+            &WITH_DATA.replace("wipe", "none"),
+            &hostile,
+        )
+        .unwrap(),
+    );
+    let (_, transfer) = transfer(&cluster).unwrap();
+    let (volume, scrub) = scrubs(&cluster.state, &transfer).unwrap().remove(0);
+    assert!(
+        cluster
+            .state
+            .volume_copies
+            .is_locked(&transfer.deployment, &volume)
+    );
+    assert_eq!([&scrub.image, &scrub.command[2]], ["db", "wipe"]);
+
+    shop::apply(&mut cluster, POLICY, COMPOSE).unwrap();
+    assert!(scrubs(&cluster.state, &transfer).is_err());
+}
+
+#[test]
+fn preview_ends_when_the_rules_of_its_revisions_change() {
+    for (rule, ends) in [
+        ("max: 3", false),
+        ("basic_auth: staff", true),
+        ("memory: 64m", true),
+    ] {
+        let mut cluster = shop::running(POLICY, COMPOSE);
+        up(&mut cluster, "pr-1").unwrap();
+        let jaco = format!("{JACO}{}", POLICY.replace("max: 2", rule));
+        let spec = Project::default().spec(&jaco, COMPOSE);
+        assert_eq!(
+            parent_notices(&cluster.state, &spec).len(),
+            usize::from(ends)
+        );
+
+        cluster.must(Command::Apply {
+            bundle: Arc::default(),
+            spec: Arc::new(spec),
+            privileged: false,
+        });
+        assert_eq!(up(&mut cluster, "pr-1").is_err(), ends, "{rule}");
+        assert_eq!(
+            expiry(&cluster.state, cluster.now).is_some(),
+            ends,
+            "{rule}"
+        );
+    }
+}
+
+#[test]
+fn branch_cannot_drop_the_protection_of_production() {
+    let route = "routes: [{domain: shop.test, service: db, port: 80, allow: [192.0.2.0/24]}]\n";
+    let mut cluster = shop::running(POLICY, COMPOSE);
+    up(&mut cluster, "pr-1").unwrap();
+    shop::apply(&mut cluster, &format!("{POLICY}{route}"), COMPOSE).unwrap();
+
+    assert!(expiry(&cluster.state, cluster.now).is_some());
+    let refusal = up(&mut cluster, "pr-2").unwrap_err();
+    assert!(refusal.message.contains("previews.basic_auth"));
+}
+
+#[test]
+fn restore_ends_previews_and_pauses_sources() {
+    let mut cluster = shop::running(POLICY, COMPOSE);
+    up(&mut cluster, "pr-1").unwrap();
+    let mut source = GitSource::default();
+    source.url = "https://git.test/shop".to_owned();
+    source.branch = "main".to_owned();
+    source.every = HOUR;
+    cluster.must(use_cases::sources::add(&"shop".into(), source, None));
+
+    let (state, _) = restored(&cluster.state, &new_node("new"), cluster.now).unwrap();
+
+    assert!(
+        state
+            .deployments
+            .get("shop.pr-1")
+            .is_none_or(|preview| preview.deleting)
+    );
+    assert!(view::sources::list(&state, None).sources[0].is_paused);
+}

@@ -1,0 +1,76 @@
+//! Source driver: on the leader, polls git branches and applies their changes.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
+use jaco_core::error::Error;
+use jaco_core::id::DeploymentName;
+use jaco_core::ports::ControlPlane;
+use jaco_core::ports::git::GitClient;
+use jaco_core::sources::{CHECK_INTERVAL, MAX_POLLS, PollTimes};
+use jaco_core::use_cases::{Offload, sources};
+
+use crate::member::LocalMember;
+use crate::ports::Compute;
+use crate::supervisor::{LoopSpec, Reconciler, TaskSet, Wake};
+
+pub(super) struct SourceLoop {
+    pub(super) poller: Arc<SourcePoller>,
+    pub(super) times: PollTimes,
+    pub(super) tasks: TaskSet<DeploymentName>,
+}
+
+pub(super) struct SourcePoller {
+    pub(super) member: LocalMember,
+    pub(super) control_plane: Arc<dyn ControlPlane>,
+    pub(super) git: Arc<dyn GitClient>,
+    pub(super) compute: Arc<dyn Compute>,
+}
+
+#[async_trait]
+impl Offload for SourcePoller {
+    async fn offload<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        self.compute.run(work).await
+    }
+}
+
+#[async_trait]
+impl Reconciler for SourceLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        wake: Wake::Timer,
+        ..LoopSpec::new("sources", "scheduler")
+    };
+    type Error = Infallible;
+
+    async fn woken(&mut self) {
+        self.tasks.finished().await;
+    }
+
+    async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
+        let member = &self.poller.member;
+        let now = member.clock.now();
+
+        while member.consensus.status().is_leader()
+            && self.tasks.busy().len() < MAX_POLLS
+            && let Some(poll) = self
+                .times
+                .next(state, now, |name| self.tasks.busy().contains(name))
+        {
+            let poller = Arc::clone(&self.poller);
+            self.tasks.spawn(poll.deployment().clone(), async move {
+                let report = sources::poll(&*poller.control_plane, &*poller.git, &*poller, &poll);
+                if let Some(command) = report.await {
+                    poller.member.write_as_leader(command).await;
+                }
+            });
+        }
+
+        Ok(CHECK_INTERVAL)
+    }
+}
