@@ -28,6 +28,7 @@ main() {
     eventually fails 'no branch "other"' jaco source add shop $url --branch other
     expect 4 pre_start jaco source add shop $url
     expect 4 pre_start jaco source add shop $url
+    prints 'STUCK.*pre_start' jaco source list
 
     rm compose.override.yaml
     publish first

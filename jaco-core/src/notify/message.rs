@@ -9,7 +9,7 @@ use crate::id::NodeName;
 use crate::time::{Timestamp, format_duration};
 use crate::view::failing_routes::route_of;
 use crate::view::image_updates::{OUTDATED_PREFIX, UNCHECKED_PREFIX};
-use crate::view::sources::{DRIFT_PREFIX, FAILING_PREFIX};
+use crate::view::source_problems::{DRIFT_PREFIX, FAILING_PREFIX};
 
 /// Maximum number of characters of the first incident in an email's subject.
 const MAX_SUBJECT: usize = 100;

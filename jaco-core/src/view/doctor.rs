@@ -158,7 +158,7 @@ pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Proble
     problems.extend(backup(state));
     problems.extend(certificates(state));
     problems.extend(receivers(state));
-    for (topic, problem, advice) in super::sources::problems(state) {
+    for (topic, problem, advice) in super::source_problems::problems(state) {
         problems.push(Problem::new(topic, problem, advice));
     }
 

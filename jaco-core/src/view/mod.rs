@@ -43,6 +43,7 @@ pub mod rollout;
 pub mod route;
 mod route_rules;
 pub mod slow_paths;
+pub(crate) mod source_problems;
 pub mod sources;
 mod stages;
 pub mod status;

@@ -1,25 +1,14 @@
-//! The output of `jaco source list`, and what `status` and `doctor` report about sources.
-
-use std::time::Duration;
+//! The output of `jaco source list`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::source_problems::describe;
+use super::status::{WaitOutcome, status, wait_outcome};
 use crate::cluster::ClusterState;
 use crate::cluster::extension_record::ExtensionRecord;
-use crate::cluster::incidents::{ProblemKind, Topic};
-use crate::cluster::sources::{SourceDrift, SourceFailure, SourceRecord};
+use crate::cluster::sources::{SourceFailure, SourceRecord};
 use crate::id::DeploymentName;
-
-/// The subject of a source's entry in the details of a deployment's status.
-pub(super) const LABEL: &str = "git source";
-/// The starts of the subjects of incidents, whose stored kinds cannot grow.
-pub(crate) const FAILING_PREFIX: &str = "source of ";
-pub(crate) const DRIFT_PREFIX: &str = "drift of ";
-
-const UNREACHABLE_TOLERANCE: Duration = Duration::from_secs(5 * 60);
-const IMAGE_TOLERANCE: Duration = Duration::from_secs(30 * 60);
-const DRIFT_TOLERANCE: Duration = Duration::from_secs(86_400);
 
 /// The sources that the caller can see.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -59,7 +48,10 @@ pub enum SourceState {
     /// The deployment was rolled back, scaled or applied by hand.
     Differs,
     Paused,
+    /// The branch could not be read, or its files were rejected.
     Failing,
+    /// The files were applied, but the deployment cannot converge without a change.
+    Stuck,
 }
 
 /// Lists the sources, or that of one deployment.
@@ -67,22 +59,36 @@ pub fn list(state: &ClusterState, only: Option<&DeploymentName>) -> SourceList {
     let rows = SourceRecord::all(state)
         .into_iter()
         .filter(|(name, _)| only.is_none_or(|only| only.as_str() == name))
-        .map(|(name, record)| SourceRow {
-            deployment: DeploymentName::new(name),
-            state: source_state(&record),
-            is_paused: record.is_paused,
-            detail: describe(&record),
-            url: record.source.url,
-            branch: record.source.branch,
-            path: record.source.path,
-            environment: record.source.environment,
-            commit: record.commit,
-            revision: record.applied.map(|(_, revision)| revision),
-        });
+        .map(|(name, record)| row(state, DeploymentName::new(name), record));
 
     SourceList {
         sources: rows.collect(),
     }
+}
+
+fn row(state: &ClusterState, deployment: DeploymentName, record: SourceRecord) -> SourceRow {
+    let mut row = SourceRow {
+        deployment,
+        state: source_state(&record),
+        is_paused: record.is_paused,
+        detail: describe(&record),
+        url: record.source.url,
+        branch: record.source.branch,
+        path: record.source.path,
+        environment: record.source.environment,
+        commit: record.commit,
+        revision: record.applied.map(|(_, revision)| revision),
+    };
+
+    // A first rollout that fails has no revision to go back to, so it causes no drift.
+    if row.state == SourceState::Applied
+        && let Ok(status) = status(state, Some(&row.deployment), None)
+        && let WaitOutcome::Stuck(reason) = wait_outcome(&status)
+    {
+        row.state = SourceState::Stuck;
+        row.detail = Some(reason);
+    }
+    row
 }
 
 fn source_state(record: &SourceRecord) -> SourceState {
@@ -95,84 +101,4 @@ fn source_state(record: &SourceRecord) -> SourceState {
         None if record.drift.is_some() => SourceState::Differs,
         None => SourceState::Applied,
     }
-}
-
-fn describe(record: &SourceRecord) -> Option<String> {
-    let failure = record
-        .failure
-        .iter()
-        .map(|(failure, _)| failure.to_string());
-    let paused = record
-        .is_paused
-        .then(|| "paused until `jaco source resume`".to_owned());
-    let parts: Vec<String> = failure
-        .chain(paused)
-        .chain(record.drift.iter().map(drift))
-        .collect();
-
-    (!parts.is_empty()).then(|| parts.join("; "))
-}
-
-fn drift(SourceDrift { cause, by, at }: &SourceDrift) -> String {
-    format!("differs from git since {at} ({cause} by {by})")
-}
-
-/// Returns the entry for the status of a deployment, unless it follows its branch.
-pub(super) fn status_detail(
-    state: &ClusterState,
-    name: &DeploymentName,
-) -> Option<(String, String)> {
-    Some((
-        LABEL.to_owned(),
-        describe(&SourceRecord::find(state, name.as_str())?)?,
-    ))
-}
-
-/// Returns each problem with its topic and advice.
-pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
-    let mut problems = Vec::new();
-
-    for (name, record) in SourceRecord::all(state) {
-        let topic = |prefix| Topic::of(ProblemKind::RolloutFailed, &format!("{prefix}{name}"));
-
-        if let Some((failure, since)) = &record.failure
-            && !record.is_paused
-        {
-            let (tolerance, advice) = match failure {
-                SourceFailure::Unreachable(_) => (
-                    UNREACHABLE_TOLERANCE,
-                    "check the server; `jaco source add` replaces the settings",
-                ),
-                SourceFailure::AwaitsImage(_) => (
-                    IMAGE_TOLERANCE,
-                    "check the pipeline that builds it, and `jaco registry list`",
-                ),
-                SourceFailure::Rejected { .. } => (
-                    Duration::ZERO,
-                    "run `jaco plan` on that commit, and push a fix",
-                ),
-            };
-            if state.clock.since(*since) >= tolerance {
-                let problem = format!("{name} is not updated from git: {failure}");
-                problems.push((topic(FAILING_PREFIX), problem, advice.to_owned()));
-            }
-        }
-
-        if let Some(change) = record.drift
-            && state.clock.since(change.at) >= DRIFT_TOLERANCE
-        {
-            let advice = if record.is_paused {
-                "run `jaco source resume` once the branch has what should run"
-            } else {
-                "commit what runs now, since the next change in git replaces it"
-            };
-            problems.push((
-                topic(DRIFT_PREFIX),
-                format!("{name} {}", drift(&change)),
-                advice.to_owned(),
-            ));
-        }
-    }
-
-    problems
 }

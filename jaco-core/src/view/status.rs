@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::cert::{self, CertRow};
 use super::replica::{self, ReplicaRow};
 use super::route::{self, RouteRow};
-use super::{failing_routes, rollbacks, sources, stages};
+use super::{failing_routes, rollbacks, source_problems, stages};
 use crate::cluster::deployment::{Deployment, Phase, ReplicaState};
 use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::state::ClusterState;
@@ -97,7 +97,7 @@ impl DeploymentRow {
         details.sort_by_key(|(subject, why)| {
             let is_route = subject.starts_with(failing_routes::LABEL_PREFIX);
             (
-                *subject == sources::LABEL,
+                *subject == source_problems::LABEL,
                 why.starts_with(ROLLED_BACK),
                 is_route,
                 why.starts_with("waiting for"),
@@ -256,7 +256,7 @@ fn schedules(deployment: &Deployment) -> impl Iterator<Item = ScheduledJobRow> {
 
 fn row(state: &ClusterState, deployment: &Deployment) -> DeploymentRow {
     let (status, mut status_details) = condition(state, deployment);
-    status_details.extend(sources::status_detail(state, &deployment.name));
+    status_details.extend(source_problems::status_detail(state, &deployment.name));
 
     let rollouts = deployment.rollouts.iter();
     DeploymentRow {

@@ -1,0 +1,100 @@
+//! The failures, pauses and drift of git sources, for `status`, `doctor` and notifications.
+
+use std::time::Duration;
+
+use crate::cluster::ClusterState;
+use crate::cluster::extension_record::ExtensionRecord;
+use crate::cluster::incidents::{ProblemKind, Topic};
+use crate::cluster::sources::{SourceDrift, SourceFailure, SourceRecord};
+use crate::id::DeploymentName;
+
+/// The subject of a source's entry in the details of a deployment's status.
+pub(super) const LABEL: &str = "git source";
+/// The starts of the subjects of incidents, whose stored kinds cannot grow.
+pub(crate) const FAILING_PREFIX: &str = "source of ";
+pub(crate) const DRIFT_PREFIX: &str = "drift of ";
+
+const UNREACHABLE_TOLERANCE: Duration = Duration::from_secs(5 * 60);
+const IMAGE_TOLERANCE: Duration = Duration::from_secs(30 * 60);
+const DRIFT_TOLERANCE: Duration = Duration::from_secs(86_400);
+
+/// Returns the reasons why a deployment does not follow its branch, if there are any.
+pub(super) fn describe(record: &SourceRecord) -> Option<String> {
+    let failure = record
+        .failure
+        .iter()
+        .map(|(failure, _)| failure.to_string());
+    let paused = record
+        .is_paused
+        .then(|| "paused until `jaco source resume`".to_owned());
+    let parts: Vec<String> = failure
+        .chain(paused)
+        .chain(record.drift.iter().map(drift))
+        .collect();
+
+    (!parts.is_empty()).then(|| parts.join("; "))
+}
+
+fn drift(SourceDrift { cause, by, at }: &SourceDrift) -> String {
+    format!("differs from git since {at} ({cause} by {by})")
+}
+
+/// Returns the entry for the status of a deployment, unless it follows its branch.
+pub(super) fn status_detail(
+    state: &ClusterState,
+    name: &DeploymentName,
+) -> Option<(String, String)> {
+    Some((
+        LABEL.to_owned(),
+        describe(&SourceRecord::find(state, name.as_str())?)?,
+    ))
+}
+
+/// Returns each problem with its topic and advice.
+pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
+    let mut problems = Vec::new();
+
+    for (name, record) in SourceRecord::all(state) {
+        let topic = |prefix| Topic::of(ProblemKind::RolloutFailed, &format!("{prefix}{name}"));
+
+        if let Some((failure, since)) = &record.failure
+            && !record.is_paused
+        {
+            let (tolerance, advice) = match failure {
+                SourceFailure::Unreachable(_) => (
+                    UNREACHABLE_TOLERANCE,
+                    "check the server; `jaco source add` replaces the settings",
+                ),
+                SourceFailure::AwaitsImage(_) => (
+                    IMAGE_TOLERANCE,
+                    "check the pipeline that builds it, and `jaco registry list`",
+                ),
+                SourceFailure::Rejected { .. } => (
+                    Duration::ZERO,
+                    "run `jaco plan` on that commit, and push a fix",
+                ),
+            };
+            if state.clock.since(*since) >= tolerance {
+                let problem = format!("{name} is not updated from git: {failure}");
+                problems.push((topic(FAILING_PREFIX), problem, advice.to_owned()));
+            }
+        }
+
+        if let Some(change) = record.drift
+            && state.clock.since(change.at) >= DRIFT_TOLERANCE
+        {
+            let advice = if record.is_paused {
+                "run `jaco source resume` once the branch has what should run"
+            } else {
+                "commit what runs now, since the next change in git replaces it"
+            };
+            problems.push((
+                topic(DRIFT_PREFIX),
+                format!("{name} {}", drift(&change)),
+                advice.to_owned(),
+            ));
+        }
+    }
+
+    problems
+}
