@@ -15,6 +15,7 @@ use nix::mount::{MsFlags, mount};
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
+use super::acme::Acme;
 use super::cgroup;
 use super::clock::Clock;
 use super::manager::Manager;
@@ -97,6 +98,8 @@ impl Daemon {
             "runtime_dir": directory.join(MEMORY),
             "http_addr": "0.0.0.0:80",
             "docker_host": format!("unix://{}", docker_socket.display()),
+            // By default, a daemon would order certificates from Let's Encrypt.
+            "acme_ca": Acme::new(layout).directory_url(),
         });
         let Value::Object(config) = config else {
             unreachable!("built as an object above")

@@ -27,6 +27,7 @@ fn cluster() -> Bed {
     lets_encrypt::start(acme);
     for host in bed.hosts() {
         host.write_config(&[
+            ("acme_ca", Value::Null),
             ("acme_ca_root", json!(acme.root_file())),
             ("acme_email", json!("ops@example.com")),
             ("dns", json!({"forwarders": [acme.resolver()]})),
