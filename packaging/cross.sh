@@ -3,8 +3,9 @@
 #
 #   cross.sh <target> <build|check|test> [argument of cargo]...
 #
-# The standard library is rustup's if it is installed, or else conda-forge's. Linux targets use
-# Debian's cross compiler, macOS and Windows use zig. Tools and results go to target/cross.
+# The standard library is rustup's if it is installed, or else built from conda-forge's sources.
+# Linux targets use Debian's cross compiler, macOS and Windows use zig. Tools and results go to
+# target/cross.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -14,18 +15,18 @@ flags=(--locked --target "$target")
 shift 2
 export CARGO_TARGET_DIR=$PWD/target/cross
 tools=$CARGO_TARGET_DIR/tools
-# The newest version that conda-forge has for all targets.
-conda_rust=1.94.0
 
 if [ ! -d "$(rustc --print target-libdir --target "$target")" ]; then
     command -v micromamba >/dev/null ||
         { echo "cross.sh: run \`rustup target add $target\` first, or install micromamba" >&2; exit 1; }
-    packages=(rust rust-src rust-std-{x86_64,aarch64}-unknown-linux-gnu rust-std-aarch64-apple-darwin)
-    [ -x "$tools/rust/bin/cargo" ] || micromamba create --quiet --yes --no-deps \
-        --prefix "$tools/rust" --channel conda-forge "${packages[@]/%/=$conda_rust}"
-    PATH=$tools/rust/bin:$PATH
-    flags+=(--ignore-rust-version)
-    if [ ! -d "$tools/rust/lib/rustlib/$target" ]; then
+    # conda-forge's builds of the library lag behind for some targets, but its sources do not.
+    version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+    rust=$tools/rust-$version
+    packages=(rust rust-src "rust-std-$(rustc --print host-tuple)")
+    [ -x "$rust/bin/cargo" ] || micromamba create --quiet --yes --no-deps \
+        --prefix "$rust" --channel conda-forge "${packages[@]/%/=$version}"
+    PATH=$rust/bin:$PATH
+    if [ ! -d "$rust/lib/rustlib/$target" ]; then
         export RUSTC_BOOTSTRAP=1
         flags+=(-Zbuild-std)
     fi
