@@ -182,6 +182,7 @@ fn protected_route_needs_the_users_for_previews() {
 
     let rules = &cluster.state.deployments["shop.pr-1"].spec().routes[0].rules;
     assert_eq!(rules.basic_auth.as_ref().unwrap().secret, "reviewers");
+    assert_eq!(rules.request_headers["authorization"], "");
 }
 
 #[test]
@@ -198,6 +199,61 @@ fn limited_token_gains_no_domain_or_secret_by_a_policy() {
         &POLICY.replace("max: 2", "basic_auth: theirs"),
         &limited_to("shop")
     ));
+}
+
+#[test]
+fn secret_file_of_production_must_be_repeated() {
+    let secrets = "secrets: {key: {file: key}}\n";
+    let compose = format!("services: {{web: {{image: w, secrets: [key]}}}}\n{secrets}");
+    let project = branch("pr-1").file("key", "production");
+
+    let refusal = project.refused(JACO, &compose);
+    assert!(
+        refusal.contains("secrets.key is the secret of shop"),
+        "{refusal}"
+    );
+
+    let repeated = project.merge_over("compose.preview.yaml", secrets);
+    assert_eq!(lines(&repeated.resolve(JACO, &compose).report), "");
+}
+
+#[test]
+fn rehearsal_names_what_it_cannot_reproduce() {
+    let with_volume = |key: &str, settings: &str| {
+        format!(
+            "services: {{db: {{image: db, volumes: ['{key}:/data']}}}}\nvolumes: {{{key}: {settings}}}\n"
+        )
+    };
+    let (mut cluster, node) = with_store(WITH_DATA, COMPOSE);
+    back_up(&mut cluster, &node);
+    let rehearse = |compose: &str| {
+        let resolved = Project::default().resolve(JACO, compose);
+        let mut spec = resolved.spec.unwrap();
+        spec.name = "shop.rehearsal-1".into();
+
+        let mut bundle = resolved.bundle.unwrap();
+        prepare(&cluster.state, &limited_to("shop"), &mut bundle, &mut spec)
+    };
+
+    for compose in [
+        with_volume("db", "{name: other}"),
+        with_volume("files", "{name: jaco_shop_db}"),
+    ] {
+        let error = rehearse(&compose).unwrap_err();
+        assert!(
+            error.message.contains("changes its key or `name`"),
+            "{error}"
+        );
+    }
+
+    let compose = "services: {db: {image: db, volumes: ['db:/a', 'new:/b']}, \
+        once: {image: m, restart: 'no'}}\nvolumes: {db: {}, new: {}}\n";
+    let notices = rehearse(compose).unwrap().join("\n");
+    assert!(notices.contains("volume new is new"), "{notices}");
+    assert!(
+        notices.contains("the end of once is not awaited"),
+        "{notices}"
+    );
 }
 
 #[test]

@@ -14,7 +14,10 @@ migrate_in_a_job() {
     cat >compose.override.yaml <<END
 services:
   migrate:
-    {image: "$REGISTRY/sleep:1", entrypoint: [touch, /data/broken], restart: "no", volumes: ["$1"]}
+    image: $REGISTRY/sleep:1
+    entrypoint: [sh, -c, "sleep 12; $2"]
+    deploy: {mode: replicated-job}
+    volumes: ["$1"]
 END
 }
 
@@ -28,11 +31,15 @@ main() {
     migrate_with 'echo no such column; exit 1'
     expect 4 'no such column.*the update failed' jaco plan --rehearse
 
-    migrate_in_a_job /srv:/data
+    migrate_in_a_job /srv:/data true
     fails 'migrate cannot access its host' jaco plan --rehearse
 
+    # The job fails after its deployment has become active.
+    migrate_in_a_job data:/data 'echo no such table; exit 1'
+    expect 4 'no such table.*the update failed' jaco plan --rehearse
+
     # The update leaves `web` running.
-    migrate_in_a_job data:/data
+    migrate_in_a_job data:/data 'touch /data/broken'
     expect 4 '"old_version_starts": false' jaco plan --rehearse -o json
 
     fails '' timeout 3 jaco plan --rehearse

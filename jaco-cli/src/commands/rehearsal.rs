@@ -4,6 +4,7 @@
 //! that cannot start in isolation would look like a failed migration.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use jaco_client::system::SystemIds;
 use jaco_client::{Client, messages};
@@ -11,6 +12,7 @@ use jaco_core::id::{DeploymentName, REHEARSAL_PREFIX};
 use jaco_core::ports::Ids;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::rollout::StepRow;
+use jaco_core::view::status::{WaitOutcome, wait_outcome};
 use serde::Serialize;
 #[cfg(unix)]
 use tokio::signal::unix::{SignalKind, signal};
@@ -19,6 +21,8 @@ use super::follow::require_converged;
 use super::preview::{await_data, named};
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The findings of a rehearsal.
 #[derive(Default, Serialize)]
@@ -98,6 +102,11 @@ impl RehearsedUpdate<'_> {
             notices: old.notices,
             ..RehearsalReport::default()
         };
+        for notice in &new.notices {
+            if !report.notices.contains(notice) {
+                report.notices.push(notice.clone());
+            }
+        }
         if report.failure.is_some() {
             return Ok(report);
         }
@@ -148,10 +157,41 @@ impl RehearsedUpdate<'_> {
         context: &Context,
         applied: &AppliedRevision,
     ) -> Result<Option<String>, Failure> {
-        match require_converged(context, applied, self.timeout).await {
-            Ok(_) => Ok(None),
+        match self.await_end(context, applied).await {
+            Ok(()) => Ok(None),
             Err(Failure::NotConverged(reason)) => Ok(Some(reason)),
             Err(failure) => Err(failure),
+        }
+    }
+
+    /// Waits until a revision has converged and its jobs have completed. A job that still runs may
+    /// be the migration.
+    async fn await_end(&self, context: &Context, applied: &AppliedRevision) -> Result<(), Failure> {
+        require_converged(context, applied, self.timeout).await?;
+
+        let client = client(&context.global)?;
+        let request = messages::StatusRequest {
+            deployment: applied.deployment.to_string(),
+            ..messages::StatusRequest::default()
+        };
+        let began = Instant::now();
+
+        loop {
+            let report = with_retries(|| client.rollout(named(&applied.deployment))).await?;
+            let Some(job) = report.unfinished_jobs.first() else {
+                return Ok(());
+            };
+            if began.elapsed().as_secs() >= self.timeout {
+                let reason = format!("the job {job} has not completed after {} s", self.timeout);
+                return Err(Failure::NotConverged(reason));
+            }
+
+            // This reports a job that has failed, with its output.
+            let status = with_retries(|| client.status(request.clone())).await?;
+            if wait_outcome(&status) != WaitOutcome::Steady {
+                require_converged(context, applied, self.timeout).await?;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

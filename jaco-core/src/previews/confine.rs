@@ -47,16 +47,18 @@ fn host_access(spec: &DeploymentSpec, service: &ServiceSpec) -> Vec<HostAccessDe
     demands(spec, &service, &Allowed::default())
 }
 
+/// Returns true if the parent has this service, from the same files and with the same image.
+pub(super) fn is_unchanged(parent: &DeploymentSpec, name: &ServiceName, new: &ServiceSpec) -> bool {
+    parent.services.get(name).is_some_and(|old| {
+        hash_of_files(old) == hash_of_files(new) && old.container.digest == new.container.digest
+    })
+}
+
 /// Removes the services with host access that a rehearsal can do without, and returns notices.
 pub(super) fn omit_host_services(
     spec: &mut DeploymentSpec,
     parent: &DeploymentSpec,
 ) -> Vec<String> {
-    let is_unchanged = |name: &ServiceName, new: &ServiceSpec| {
-        parent.services.get(name).is_some_and(|old| {
-            hash_of_files(old) == hash_of_files(new) && old.container.digest == new.container.digest
-        })
-    };
     let is_needed = |name: &ServiceName| {
         spec.services.values().any(|other| {
             other.depends_on.contains_key(name)
@@ -67,7 +69,7 @@ pub(super) fn omit_host_services(
         .services
         .iter()
         .filter(|(_, service)| !host_access(spec, service).is_empty())
-        .filter(|(name, service)| is_unchanged(name, service) && !is_needed(name))
+        .filter(|(name, service)| is_unchanged(parent, name, service) && !is_needed(name))
         .map(|(name, _)| name.clone())
         .collect();
 

@@ -17,6 +17,7 @@
 
 mod confine;
 mod data;
+mod rehearsal;
 mod routes;
 
 use std::time::Duration;
@@ -62,7 +63,6 @@ pub fn prepare(
 
     let existing = previews::instance(state, &name);
     let instance = existing.unwrap_or(state.index);
-    data::rename_volumes(spec, instance);
 
     let mut notices = Vec::new();
     let mut mistakes = Vec::new();
@@ -71,8 +71,12 @@ pub fn prepare(
         None => {
             spec.routes.clear();
             notices.extend(confine::omit_host_services(spec, parent));
+            notices.extend(rehearsal::notices(spec, parent));
+            mistakes.extend(rehearsal::renamed_volumes(spec, parent));
         }
     }
+
+    data::rename_volumes(spec, instance);
     mistakes.extend(confine::mistakes(spec, parent, rights));
     if !mistakes.is_empty() {
         return Err(Error::invalid("preview", mistakes.join("; ")));

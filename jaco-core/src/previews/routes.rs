@@ -51,6 +51,13 @@ pub(super) fn rewrite(
             .is_some();
         loses_login |= rules.basic_auth.is_some();
         rules.basic_auth.clone_from(&policy.basic_auth);
+        if policy.basic_auth.is_some() {
+            // The empty value removes the reviewer's password before the branch's code gets it.
+            rules
+                .request_headers
+                .entry("authorization".to_owned())
+                .or_default();
+        }
         rules.on_demand = None;
         rules
             .response_headers

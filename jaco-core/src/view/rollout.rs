@@ -12,6 +12,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::update::{DataStage, HookKind};
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
+use crate::manifest::spec::ServiceKind;
 use crate::time::Timestamp;
 use crate::volumes::undo;
 
@@ -30,6 +31,9 @@ pub struct RolloutReport {
     /// The steps of `pre_start` that have ended in this revision.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<StepRow>,
+    /// The jobs that have not completed. A deployment is active as soon as its jobs run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unfinished_jobs: Vec<ServiceName>,
 }
 
 /// A step of `pre_start` that has ended.
@@ -112,6 +116,7 @@ pub fn report(state: &ClusterState, name: &DeploymentName) -> Result<RolloutRepo
             .collect(),
         partial_restore: deployment.partial_restore().map(|data| data.refusal(name)),
         steps: steps(deployment),
+        unfinished_jobs: unfinished_jobs(deployment),
     })
 }
 
@@ -179,4 +184,18 @@ fn steps(deployment: &Deployment) -> Vec<StepRow> {
     });
 
     rows.collect()
+}
+
+fn unfinished_jobs(deployment: &Deployment) -> Vec<ServiceName> {
+    let services = deployment.spec().services.iter();
+
+    services
+        .filter(|(_, service)| service.kind == ServiceKind::Job)
+        .map(|(name, _)| name.clone())
+        .filter(|name| {
+            deployment
+                .replicas_of(name)
+                .any(|replica| !replica.has_completed())
+        })
+        .collect()
 }

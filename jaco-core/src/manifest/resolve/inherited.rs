@@ -44,7 +44,20 @@ pub(super) fn check(
     };
 
     for secret in not_replaced(&common, &own, "secrets", |_| true) {
-        if secret.value.get("environment").is_none() && !has_variable(&secret.value) {
+        if secret.value.get("environment").is_some() || has_variable(&secret.value) {
+            continue;
+        }
+
+        // The code of a pull request would read the file.
+        if findings.accepts_previews.get() && secret.value.get("file").is_some() {
+            let path = format!("secrets.{}", secret.key);
+            let message = format!(
+                "{path} is the secret of {}; give it another `file` in compose.preview.yaml, or \
+                 repeat it there if previews may read it",
+                base.name
+            );
+            findings.invalid(secret.key_at, path, message);
+        } else {
             report(secret, "secrets", "is also the secret");
         }
     }
