@@ -19,10 +19,14 @@ main() {
     (commands_and_json_work)
     admins_are_refused
     link_works_once
+    link_cannot_be_derived_from_its_write_id
     sign_on_needs_the_login_server
 
     jaco api expose ops.example.com --allow 192.0.2.0/24
     eventually fails 403 get $ops/v1/openapi.json
+    fails 'repeat --allow 192.0.2.0/24' jaco api expose ops.example.com --console
+    jaco api expose ops.example.com --allow 0.0.0.0/0,::/0
+    eventually prints '"openapi"' get $ops/v1/openapi.json
     jaco api hide
     eventually omits ops.example.com jaco status
 }
@@ -77,6 +81,25 @@ link_works_once() {
     fails token_invalid as "$cookie" status
     jaco token revoke lead
     fails 'not signed in' browser $ops/api/status
+    get --head $ops/
+}
+
+link_cannot_be_derived_from_its_write_id() {
+    local token link
+    token=$(jaco token issue --name pipeline)
+    link=$(link_with_id "$token")
+    prints "$link" link_with_id "$token"
+
+    local write guess
+    write=$(printf %s 'Exposure/IssueLink{}1234' | sha256sum | cut -c1-64)
+    guess=$(printf 'secret pipeline %s' "$write" | sha256sum | cut -c1-64)
+    fails 'has been used' post login "\"$guess\""
+    post login "\"${link##*/}\""
+}
+
+link_with_id() {
+    get $ops/v1/Exposure.IssueLink --header "Authorization: Bearer $1" \
+        --header 'jaco-write-id: 1234' --json '{}' | grep -oE 'login/[0-9a-f]+'
 }
 
 # Deploys a login server that takes the cookie `group=<name>` for a session.

@@ -1,6 +1,6 @@
 //! Exposes the API, and signs people in to the console on its domain.
 
-use crate::access::{Caller, Role};
+use crate::access::{Author, Caller, Role};
 use crate::cluster::Command;
 use crate::cluster::console_logins::{ConsoleLogin, ConsoleSession, LINK_TTL, LoginProof};
 use crate::cluster::exposure::{ApiExposure, SingleSignOn};
@@ -30,7 +30,7 @@ pub async fn issue_link(
     person: Option<String>,
     role: Role,
 ) -> Result<ConsoleLink, Error> {
-    let secret = caller.secret(ids);
+    let secret = link_secret(caller, ids);
     let hash = sha256_hex(secret.as_bytes());
     let command = ExtensionCommand::IssueLink { hash, person, role };
     plane.write(caller, command.encode()).await?;
@@ -42,6 +42,17 @@ pub async fn issue_link(
         url: format!("https://{domain}/#/login/{secret}"),
         expires_at: state.clock + LINK_TTL,
     })
+}
+
+/// Returns the same secret for a retry. It depends on the caller's token, because a client may
+/// choose a write ID that others can guess, such as the number of a pipeline.
+fn link_secret(caller: &Caller, ids: &dyn Ids) -> String {
+    let secret = caller.secret(ids);
+
+    match &caller.author {
+        Author::Token(hash) => sha256_hex(format!("link {hash} {secret}").as_bytes()),
+        Author::Local { .. } | Author::Member(_) => secret,
+    }
 }
 
 /// Uses up a link, and returns the cookie of a new session.
@@ -65,7 +76,7 @@ pub async fn open_link(
     log_in(plane, ids, LoginProof::Link(sha256_hex(secret.as_bytes()))).await
 }
 
-/// Returns the cookie of a new session for a person whom the login server has approved. `groups` is
+/// Returns the cookie of a new session for a person that the login server has approved. `groups` is
 /// that server's list, separated by commas or bars.
 ///
 /// # Errors

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use bytes::{BufMut, Bytes};
 use http::header::{ALLOW, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use jaco_client::transport::convert::{WRITE_ID, from_status};
 use jaco_client::transport::json_calls::JsonCall;
 use jaco_client::{calls, openapi};
@@ -57,6 +57,10 @@ pub(super) async fn answer<F: Future<Output = Response<Body>>>(
     };
     let json = match Limited::new(body, MAX_REQUEST).collect().await {
         Ok(json) => json.to_bytes(),
+        Err(error) if error.is::<LengthLimitError>() => {
+            let reason = format!("the body must have at most {MAX_REQUEST} bytes");
+            return malformed(StatusCode::BAD_REQUEST, &reason);
+        }
         Err(error) => return malformed(StatusCode::BAD_REQUEST, &error.to_string()),
     };
     let frame = match encode(call, &json) {

@@ -83,7 +83,7 @@ impl SharedConsole {
         let parts: Vec<&str> = head.uri.path().split('/').skip(1).collect();
         let token = || session_token(plane, cookie(head), now());
         Ok(match (&head.method, &parts[..]) {
-            (&Method::GET, [file]) => page::file(file),
+            (&Method::GET | &Method::HEAD, [file]) => page::file(file),
             (&Method::GET, ["api", "session"]) => {
                 let is_signed_in = match token().await {
                     Err(error) if error.code != ErrorCode::TokenInvalid => return Err(error.into()),
@@ -146,7 +146,7 @@ impl SharedConsole {
 /// Browsers omit `Origin` only on a GET.
 fn has_own_origin(head: &Parts) -> bool {
     let Some(origin) = head.headers.get(ORIGIN) else {
-        return head.method == Method::GET;
+        return matches!(head.method, Method::GET | Method::HEAD);
     };
     let authority = head
         .uri

@@ -111,12 +111,14 @@ pub(super) fn log_in(
             link.ok_or_else(invalid)?
         }
         LoginProof::SignOn { person, token } => {
-            let rights = state
-                .active_token(&token)
-                .ok_or_else(invalid)?
-                .1
-                .rights
-                .clone();
+            let Some((_, active)) = state.active_token(&token) else {
+                let message = format!(
+                    "the token \"{token}\" of your group has expired or was revoked; an admin can \
+                     issue it again"
+                );
+                return Err(Error::new(ErrorCode::TokenInvalid, message));
+            };
+            let rights = active.rights.clone();
             derive(state, &token, &rights, &person)?
         }
     };

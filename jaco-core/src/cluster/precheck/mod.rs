@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use super::audit::EventType;
 use super::command::Command;
+use super::exposure::ApiExposure;
+use super::extension_command::ExtensionCommand;
 use super::state::ClusterState;
 use super::volumes::VolumeId;
 use super::voter_label;
@@ -76,8 +78,26 @@ pub fn check(state: &ClusterState, caller: &Caller, command: &Command) -> Result
             let message = format!("no receiver \"{name}\"; see `jaco notify list`");
             unknown("name", message)
         }
-        _ => Ok(()),
+        other => match ExtensionCommand::of(other) {
+            Some((_, ExtensionCommand::Expose(Some(new)))) => check_allow_is_kept(state, &new),
+            _ => Ok(()),
+        },
     }
+}
+
+/// Keeps an operator who changes another setting from opening the API to every address.
+fn check_allow_is_kept(state: &ClusterState, new: &ApiExposure) -> Result<(), Error> {
+    let current = ApiExposure::of(state).unwrap_or_default().allow;
+    if current.is_empty() || !new.allow.is_empty() {
+        return Ok(());
+    }
+
+    let message = format!(
+        "the API admits only some addresses; repeat --allow {}, or admit all with --allow \
+         0.0.0.0/0,::/0",
+        current.join(",")
+    );
+    Err(Error::invalid("allow", message))
 }
 
 /// Repeats the deployment checks on the leader, since the caller's node may have stale state or an
