@@ -143,6 +143,13 @@ fn explain(errors: &str) -> String {
         "the server redirects; use the final URL, which usually ends in .git"
     } else if errors.contains("Permission denied (publickey") {
         "the server rejected the key; add it as a deploy key, and check that it has no passphrase"
+    } else if errors.contains("Host key verification failed") {
+        "the server's key is not the trusted one; if it was replaced, update your known_hosts and \
+         repeat `jaco source add`"
+    } else if errors.contains("mismatched algorithms") {
+        "repositories in the SHA-256 format are not supported"
+    } else if errors.contains("does not support shallow") {
+        "the server offers only static files; use git's smart HTTP protocol, or SSH"
     } else {
         return Vec::from_iter(errors.split_whitespace()).join(" ");
     };

@@ -37,6 +37,9 @@ main() {
 
     rollback_stays
     failures_change_nothing
+    notices_hide_the_variables
+    abort_pauses_the_source
+    repeated_add_keeps_the_branch
     deletion_pauses_the_source
 }
 
@@ -55,7 +58,7 @@ rollback_stays() {
     serves first
     prints 'differs from git.*rollback to 2 by local' jaco status shop
 
-    prints DIFFERS jaco source add shop $url --every 5s
+    expect 4 'does not run: differs from git' jaco source add shop $url --every 5s
     prints APPLIED jaco source sync shop
     serves second
 }
@@ -95,8 +98,38 @@ failures_change_nothing() {
     serves third
 }
 
+notices_hide_the_variables() {
+    jaco env set shop PORT=18443
+    echo 'environment: [cluster]' >>jaco.yaml
+    echo "    environment: {TOKEN: '\${UNSET}', PORT: '\${PORT}'}" >>compose.yaml
+    publish fourth
+    prints 'compose.yaml:[0-9:]+ variable "UNSET" is not set' jaco source sync shop
+    omits 18443 jaco source list -o json
+}
+
+abort_pauses_the_source() {
+    echo 'services: {web: {pre_start: [{command: [sleep, "600"], image: '"$REGISTRY"'/sleep:1}]}}' \
+        >compose.override.yaml
+    publish aborted
+    eventually prints 'waiting for pre_start' jaco status shop
+    prints 'jaco source resume shop' jaco rollout abort shop
+    serves fourth
+
+    git reset --quiet --hard HEAD~
+    jaco source resume shop
+}
+
+repeated_add_keeps_the_branch() {
+    git switch --quiet --create production
+    publish released
+    jaco source add shop $url --branch production
+    prints 'production .*APPLIED' jaco source add shop $url
+    serves released
+}
+
 deletion_pauses_the_source() {
     jaco delete shop
+    expect 4 'does not run: paused' jaco source add shop $url
     prints PAUSED jaco source list
     jaco source remove shop
     omits git:shop jaco token list

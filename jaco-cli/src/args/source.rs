@@ -46,13 +46,13 @@ pub(crate) struct AddSource {
     pub(crate) followed: FollowedSource,
     /// Address of the repository, such as git@git.example.com:team/shop.git
     pub(crate) url: String,
-    /// Branch to follow
-    #[arg(long, default_value = "main")]
-    pub(crate) branch: String,
-    /// Directory of jaco.yaml in the repository (default: its root)
+    /// Branch to follow (default: as before, or main)
+    #[arg(long)]
+    pub(crate) branch: Option<String>,
+    /// Directory of jaco.yaml in the repository (default: as before, or its root)
     #[arg(long)]
     pub(crate) path: Option<String>,
-    /// Use the environment that jaco.ENV.yaml and compose.ENV.yaml describe
+    /// Use the environment that jaco.ENV.yaml and compose.ENV.yaml describe (default: as before)
     #[arg(long)]
     pub(crate) env: Option<String>,
     /// Time between two polls

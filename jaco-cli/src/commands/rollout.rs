@@ -44,6 +44,7 @@ pub(crate) async fn run(context: &Context, command: RolloutCommand) -> Result<()
             let request = request(deployment)?;
             let applied = with_retries(|| client.abort_rollout(request.clone())).await?;
             print_notices(context, &applied.notices);
+            super::source::note_pause(context, &client, &request.name).await;
 
             context.printer.document(&applied, |applied| {
                 let revision = applied.revision;

@@ -18,6 +18,7 @@ use crate::connection::{client, with_retries};
 use crate::printer::{row, table, upper};
 use crate::{Context, Failure, exit};
 
+const DEFAULT_BRANCH: &str = "main";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// More than any key has.
 const MAX_KEY: u64 = 64 << 10;
@@ -33,21 +34,7 @@ pub(crate) async fn run(context: &Context, command: SourceCommand) -> Result<(),
             };
             with_retries(|| client.sources(request.clone())).await?
         }
-        SourceCommand::Add(args) => {
-            let request = request(&args).await?;
-            let before = with_retries(|| client.sources(named(&request.deployment))).await?;
-            let known = before.sources.first().and_then(|row| row.revision);
-            with_retries(|| client.add_source(request.clone())).await?;
-            context
-                .printer
-                .note(&format!("Added the source of {}", request.deployment));
-            if args.url.starts_with("http://") || args.url.starts_with("git://") {
-                context
-                    .printer
-                    .note("notice: without HTTPS or SSH, the network can change what is deployed");
-            }
-            follow(context, &client, &args.followed, known).await?
-        }
+        SourceCommand::Add(args) => add(context, &client, &args).await?,
         SourceCommand::Sync(args) => {
             with_retries(|| client.sync_source(named(&args.deployment))).await?;
             follow(context, &client, &args, None).await?
@@ -65,7 +52,46 @@ pub(crate) async fn run(context: &Context, command: SourceCommand) -> Result<(),
                 .document(&list, |_| format!("Removed the source of {deployment}\n"));
         }
     };
+
+    for source in &list.sources {
+        for notice in &source.notices {
+            context
+                .printer
+                .note(&format!("notice: {}: {notice}", source.deployment));
+        }
+    }
     context.printer.document(&list, render)
+}
+
+/// Stores the settings, and succeeds only if the branch then runs.
+async fn add(context: &Context, client: &Client, args: &AddSource) -> Result<SourceList, Failure> {
+    let name = &args.followed.deployment;
+    let mut before = with_retries(|| client.sources(named(name))).await?;
+    let before = before.sources.pop();
+
+    let request = request(args, before.as_ref()).await?;
+    with_retries(|| client.add_source(request.clone())).await?;
+    context.printer.note(&format!("Added the source of {name}"));
+    if args.url.starts_with("http://") || args.url.starts_with("git://") {
+        context
+            .printer
+            .note("notice: without HTTPS or SSH, the network can change what is deployed");
+    }
+
+    let known = before.and_then(|row| row.revision);
+    let list = follow(context, client, &args.followed, known).await?;
+    match list.sources.first() {
+        Some(SourceRow {
+            state: SourceState::Differs | SourceState::Paused | SourceState::Stuck,
+            detail,
+            ..
+        }) => Err(Failure::NotConverged(format!(
+            "the settings are stored, but the branch does not run: {}; `jaco source sync {name}` \
+             applies it",
+            detail.as_deref().unwrap_or_default()
+        ))),
+        _ => Ok(list),
+    }
 }
 
 /// Prints a notice if the deployment's source is paused, as it is after a rollback.
@@ -87,7 +113,11 @@ fn named(deployment: &str) -> messages::NameRequest {
     }
 }
 
-async fn request(args: &AddSource) -> Result<messages::SourceRequest, Failure> {
+/// Builds the request. What is deployed stays as in `current` unless a flag changes it.
+async fn request(
+    args: &AddSource,
+    current: Option<&SourceRow>,
+) -> Result<messages::SourceRequest, Failure> {
     let mut credential = String::new();
     if let Some(path) = &args.key {
         std::fs::File::open(path)
@@ -102,12 +132,19 @@ async fn request(args: &AddSource) -> Result<messages::SourceRequest, Failure> {
         credential = String::from_utf8_lossy(&read_secret("Password or token: ")?).into_owned();
     }
 
+    let branch = args.branch.as_ref().or(current.map(|row| &row.branch));
+    let path = args.path.as_ref().or(current.map(|row| &row.path));
+    let environment = args
+        .env
+        .as_ref()
+        .or(current.and_then(|row| row.environment.as_ref()));
+
     Ok(messages::SourceRequest {
         deployment: args.followed.deployment.clone(),
         url: args.url.clone(),
-        branch: args.branch.clone(),
-        path: args.path.clone().unwrap_or_default(),
-        environment: args.env.clone().unwrap_or_default(),
+        branch: branch.map_or(DEFAULT_BRANCH, String::as_str).to_owned(),
+        path: path.cloned().unwrap_or_default(),
+        environment: environment.cloned().unwrap_or_default(),
         every_seconds: args.every,
         username: args.username.clone().unwrap_or_default(),
         credential: credential.trim_end().replace('\r', ""),

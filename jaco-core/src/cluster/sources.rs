@@ -65,6 +65,9 @@ pub(crate) struct SourceRecord {
     /// The latest failure, and the time of the first of its kind in a row.
     pub(crate) failure: Option<(SourceFailure, Timestamp)>,
     pub(crate) drift: Option<SourceDrift>,
+    /// The notices about the files that were applied last.
+    #[serde(default)]
+    pub(crate) notices: Vec<String>,
 }
 
 impl ExtensionRecord for SourceRecord {
@@ -101,6 +104,8 @@ pub(crate) struct SourceDrift {
 pub(crate) struct SourceApply {
     pub(crate) step: u64,
     pub(crate) fingerprint: String,
+    #[serde(default)]
+    pub(crate) notices: Vec<String>,
 }
 
 /// Returns the identity of a source, which is also the key of its token. No secret has that hash.
@@ -116,10 +121,10 @@ impl GitSource {
             Some(_) => return None,
             None => self.url.split_once(':')?.0,
         };
-        let host = authority.rsplit('@').next()?;
+        let host = authority.rsplit('@').next()?.to_ascii_lowercase();
 
         let name = match host.rsplit_once(':') {
-            None => host.to_owned(),
+            None => host.clone(),
             Some((name, "22")) => name.to_owned(),
             Some((name, port)) => format!("[{name}]:{port}"),
         };

@@ -3,16 +3,23 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::sources::GitSource;
-use crate::error::{Error, Violation};
+use crate::error::{Error, Span, Violation};
 use crate::manifest::bounds::MAX_CONTENTS;
 use crate::manifest::inputs::ProjectInputs;
 use crate::manifest::project_files::{COMPOSE_NAMES, FileError, ListedFile, ProjectFiles};
 use crate::manifest::spec::DeploymentSpec;
-use crate::manifest::{self, Builds, Bundle, ResolveRequest, Resolved, Source, decode_text, paths};
+use crate::manifest::{
+    self, Builds, Bundle, Notice, ResolveRequest, Resolved, Source, decode_text, paths,
+};
 
 const LINK_MODE: u32 = 0o120_000;
 const SUBMODULE_MODE: u32 = 0o160_000;
 const LFS_POINTER: &[u8] = b"version https://git-lfs";
+
+const MAX_NOTICES: usize = 20;
+const MAX_NOTICE_LENGTH: usize = 300;
+/// A value that is valid in most places: as a number, a port, a tag or a name.
+const STAND_IN_VALUE: &str = "1";
 
 /// The files of one commit. The methods block.
 pub trait CommitFiles: Send + Sync {
@@ -52,12 +59,20 @@ fn unsupported(path: &str, kind: &str) -> FileError {
     FileError::Other(format!("{path} is {kind}, which a source cannot read"))
 }
 
-/// Returns the bundle of a commit and its spec. `variables` are those of `jaco env`.
+/// The manifests of a commit, ready to apply.
+pub(crate) struct ResolvedCommit {
+    pub(crate) bundle: Bundle,
+    pub(crate) spec: DeploymentSpec,
+    /// The notices with their places. None quotes the value of a variable.
+    pub(crate) notices: Vec<String>,
+}
+
+/// Resolves the manifests of a commit. `variables` are those of `jaco env`.
 pub(crate) fn resolve(
     source: &GitSource,
     commit: &dyn CommitFiles,
     variables: BTreeMap<String, String>,
-) -> Result<(Bundle, DeploymentSpec), Error> {
+) -> Result<ResolvedCommit, Error> {
     let has_secrets = !variables.is_empty();
     let mut project = CommitProject {
         commit,
@@ -69,8 +84,13 @@ pub(crate) fn resolve(
     };
 
     let mut resolved = project.resolve(source)?;
-    if let Some(complete) = resolved.bundle.zip(resolved.spec) {
-        return Ok(complete);
+    if let Some((bundle, spec)) = resolved.bundle.zip(resolved.spec) {
+        let notices = project.public_notices(source, &resolved.notices)?;
+        return Ok(ResolvedCommit {
+            bundle,
+            spec,
+            notices,
+        });
     }
 
     // Every reader sees the error, and a violation may quote the value of a variable.
@@ -101,17 +121,18 @@ fn masked(violation: &Violation) -> String {
     })
 }
 
-fn located(
-    Violation {
-        file,
-        span,
-        message,
-        ..
-    }: &Violation,
-) -> String {
+fn located(violation: &Violation) -> String {
+    format!(
+        "{}: {}",
+        place(&violation.file, violation.span),
+        violation.message
+    )
+}
+
+fn place(file: &str, span: Option<Span>) -> String {
     match span {
-        Some(span) => format!("{file}:{}:{}: {message}", span.line, span.column),
-        None => format!("{file}: {message}"),
+        Some(span) => format!("{file}:{}:{}", span.line, span.column),
+        None => file.to_owned(),
     }
 }
 
@@ -151,6 +172,41 @@ impl CommitProject<'_> {
             builds: Builds::Done(&BTreeMap::new()),
         };
         Ok(manifest::resolve(&request, self))
+    }
+
+    /// Returns the notices as every reader may see them. One that is the same with other values of
+    /// the variables cannot quote a value. Of the others, only the place is kept.
+    fn public_notices(
+        &mut self,
+        source: &GitSource,
+        notices: &[Notice],
+    ) -> Result<Vec<String>, Error> {
+        if notices.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        for value in self
+            .inputs
+            .cluster
+            .iter_mut()
+            .flat_map(BTreeMap::values_mut)
+        {
+            STAND_IN_VALUE.clone_into(value);
+        }
+        let independent = self.resolve(source)?.notices;
+
+        let shown = notices.iter().take(MAX_NOTICES).map(|notice| {
+            let message = if independent.contains(notice) {
+                &notice.message
+            } else {
+                "a notice depends on the variables of the cluster; `jaco plan` shows it"
+            };
+            format!(
+                "{}: {message:.MAX_NOTICE_LENGTH$}",
+                place(&notice.file, notice.span)
+            )
+        });
+        Ok(shown.collect())
     }
 
     /// Finds the compose files as `jaco apply` does. Returns at least one path.

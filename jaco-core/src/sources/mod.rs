@@ -23,8 +23,8 @@ use crate::manifest::Bundle;
 use crate::manifest::annotations::SourceCommit;
 use crate::time::Timestamp;
 
-pub(crate) use commit::resolve;
 pub use commit::{CommitFiles, TreeEntry};
+pub(crate) use commit::{ResolvedCommit, resolve};
 
 /// The interval at which the leader looks for polls that are due.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -138,7 +138,12 @@ impl SourcePoll {
     }
 
     /// Completes the bundle of a commit, or returns `None` if these files were applied last.
-    pub(crate) fn bundle_to_apply(&self, mut bundle: Bundle, commit: &str) -> Option<Bundle> {
+    pub(crate) fn bundle_to_apply(
+        &self,
+        mut bundle: Bundle,
+        commit: &str,
+        notices: Vec<String>,
+    ) -> Option<Bundle> {
         let files = (
             &bundle.jaco,
             &bundle.compose,
@@ -151,8 +156,12 @@ impl SourcePoll {
             return None;
         }
 
-        let step = self.record.step;
-        bundle.annotate(SOURCE_APPLY, &SourceApply { step, fingerprint });
+        let apply = SourceApply {
+            step: self.record.step,
+            fingerprint,
+            notices,
+        };
+        bundle.annotate(SOURCE_APPLY, &apply);
         bundle.set_commit(&SourceCommit::new(
             commit.to_owned(),
             false,

@@ -12,7 +12,7 @@ use crate::manifest::spec::DeploymentSpec;
 use crate::ports::ControlPlane;
 use crate::ports::control_plane::DeployOptions;
 use crate::ports::git::GitClient;
-use crate::sources::{self, CommitFiles, SourcePoll};
+use crate::sources::{self, CommitFiles, ResolvedCommit, SourcePoll};
 
 /// Maximum number of characters of a recorded failure.
 const MAX_REASON: usize = 1_000;
@@ -82,14 +82,18 @@ async fn apply(
 
     let values = variables::read(plane, &state, name).await?;
     let source = poll.source().clone();
-    let (bundle, mut spec) = executor
+    let ResolvedCommit {
+        bundle,
+        mut spec,
+        notices,
+    } = executor
         .offload(move || sources::resolve(&source, &*files, values))
         .await?;
     if spec.name != *name {
         let message = format!("jaco.yaml describes \"{}\", not \"{name}\"", spec.name);
         return Err(Error::invalid("source", message));
     }
-    let Some(bundle) = poll.bundle_to_apply(bundle, &commit) else {
+    let Some(bundle) = poll.bundle_to_apply(bundle, &commit, notices) else {
         return Ok(poll.report(Ok(commit)));
     };
 

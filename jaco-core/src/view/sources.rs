@@ -33,6 +33,9 @@ pub struct SourceRow {
     /// The revision that the source applied last.
     pub revision: Option<u64>,
     pub detail: Option<String>,
+    /// The notices about the files that were applied last, such as a variable that is not set.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
 }
 
 /// The relation of a deployment to its branch. `jaco status` has the progress of its rollout.
@@ -78,6 +81,7 @@ fn row(state: &ClusterState, deployment: DeploymentName, record: SourceRecord) -
         environment: record.source.environment,
         commit: record.commit,
         revision: record.applied.map(|(_, revision)| revision),
+        notices: record.notices,
     };
 
     // A first rollout that fails has no revision to go back to, so it causes no drift.

@@ -4,7 +4,7 @@ use crate::cluster::deployment::{APPLY, Deployment};
 use crate::cluster::extension_record::ExtensionRecord;
 use crate::cluster::sources::{SourceDrift, SourceRecord};
 use crate::cluster::state::ClusterState;
-use crate::id::Identity;
+use crate::id::{DeploymentName, Identity};
 
 /// Updates the record after a new revision. Restarts, new secrets and image updates keep the files.
 pub(super) fn after_revision(state: &mut ClusterState, deployment: &Deployment) {
@@ -37,13 +37,23 @@ pub(super) fn after_revision(state: &mut ClusterState, deployment: &Deployment) 
         });
     }
 
-    // A commit that waits for its image, or a new variable, would bring the bad version back.
-    let is_manual = revision.identity != Identity::system();
-    if deployment.is_rolled_back() && is_manual && record.drift.is_some() {
-        record.is_paused = true;
-        record.failure = None;
-        record.step = state.index;
-    }
-
     record.store(state, name);
+
+    if deployment.is_rolled_back() && revision.identity != Identity::system() {
+        after_manual_rollback(state, &deployment.name);
+    }
+}
+
+/// Pauses a source whose files an operator has rolled back or aborted. A commit that waits for its
+/// image, or a new variable, would bring the bad version back.
+pub(super) fn after_manual_rollback(state: &mut ClusterState, name: &DeploymentName) {
+    let record = SourceRecord::find(state, name.as_str());
+    let Some(mut record) = record.filter(|record| record.drift.is_some()) else {
+        return;
+    };
+
+    record.is_paused = true;
+    record.failure = None;
+    record.step = state.index;
+    record.store(state, name.as_str());
 }

@@ -162,7 +162,11 @@ pub(super) fn apply(
 ) -> Applied {
     let name = &spec.name;
     let mut bundle = bundle.clone();
-    let SourceApply { step, fingerprint } = bundle
+    let SourceApply {
+        step,
+        fingerprint,
+        notices,
+    } = bundle
         .take_annotation(SOURCE_APPLY)?
         .ok_or_else(|| Error::internal("the apply of a source names no poll"))?;
     let before = advance(state, name, step)?;
@@ -175,6 +179,7 @@ pub(super) fn apply(
         applied: Some((fingerprint, state.deployment(name)?.current)),
         failure: None,
         drift: None,
+        notices,
         ..before
     };
     record.store(state, name.as_str());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::events::record;
-use super::{deploy, rollouts, transfers, update_data};
+use super::{deploy, rollouts, source_drift, transfers, update_data};
 use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
@@ -115,6 +115,10 @@ fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Re
                 &Cause::plain(&reason),
             );
         }
+    }
+
+    if state.deployment(name)?.current != deployment.current {
+        source_drift::after_manual_rollback(state, name);
     }
     Ok(())
 }
