@@ -221,7 +221,8 @@ fn secret_file_of_production_must_be_repeated() {
 fn rehearsal_names_what_it_cannot_reproduce() {
     let with_volume = |key: &str, settings: &str| {
         format!(
-            "services: {{db: {{image: db, volumes: ['{key}:/data']}}}}\nvolumes: {{{key}: {settings}}}\n"
+            "services: {{db: {{image: db, volumes: ['{key}:/data']}}}}\n\
+             volumes: {{{key}: {settings}}}\n"
         )
     };
     let (mut cluster, node) = with_store(WITH_DATA, COMPOSE);
@@ -245,6 +246,10 @@ fn rehearsal_names_what_it_cannot_reproduce() {
             "{error}"
         );
     }
+
+    let unchanged = rehearse(COMPOSE).unwrap();
+    assert_eq!(unchanged.len(), 1, "{unchanged:?}");
+    assert!(unchanged[0].starts_with("volume db gets the backup"));
 
     let compose = "services: {db: {image: db, volumes: ['db:/a', 'new:/b']}, \
         once: {image: m, restart: 'no'}}\nvolumes: {db: {}, new: {}}\n";

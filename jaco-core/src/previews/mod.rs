@@ -61,22 +61,24 @@ pub fn prepare(
         return Err(Error::invalid("previews", message));
     }
 
-    let existing = previews::instance(state, &name);
-    let instance = existing.unwrap_or(state.index);
-
     let mut notices = Vec::new();
     let mut mistakes = Vec::new();
+    if name.is_rehearsal() {
+        notices.extend(rehearsal::notices(spec, parent));
+        mistakes.extend(rehearsal::renamed_volumes(spec, parent));
+    }
+
+    let existing = previews::instance(state, &name);
+    let instance = existing.unwrap_or(state.index);
+    data::rename_volumes(spec, instance);
+
     match &policy {
         Some(policy) => mistakes.extend(routes::rewrite(state, parent, policy, spec)),
         None => {
             spec.routes.clear();
             notices.extend(confine::omit_host_services(spec, parent));
-            notices.extend(rehearsal::notices(spec, parent));
-            mistakes.extend(rehearsal::renamed_volumes(spec, parent));
         }
     }
-
-    data::rename_volumes(spec, instance);
     mistakes.extend(confine::mistakes(spec, parent, rights));
     if !mistakes.is_empty() {
         return Err(Error::invalid("preview", mistakes.join("; ")));
