@@ -209,6 +209,29 @@ fn plan_of_a_reader_never_shows_a_value() {
     }
 }
 
+#[test]
+fn plan_reports_a_taken_domain_only_to_a_deployer() {
+    let routes = "routes: [{domain: shop.test, service: web, port: 80}]";
+    let node = Follower::new();
+    *node.local.lock().unwrap() = crate::support::shop::running(routes, COMPOSE).state;
+
+    let bundle = Bundle {
+        jaco: format!("deployment: blog\n{routes}"),
+        compose: COMPOSE.to_owned(),
+        ..Bundle::default()
+    };
+    let plan_as = |role| {
+        let mut caller = reader();
+        caller.rights.role = role;
+        caller.rights.deployments = Some(["blog".into()].into());
+        node.plan_as(&caller, &bundle)
+    };
+
+    let refusal = plan_as(Role::Deploy).unwrap_err();
+    assert_eq!(refusal.details["owner"], "shop");
+    assert!(plan_as(Role::Read).is_ok());
+}
+
 fn shop() -> DeploymentName {
     DeploymentName::new("shop")
 }
@@ -311,11 +334,15 @@ impl Follower {
     }
 
     fn plan_as_reader(&self, bundle: &Bundle) -> Result<DetailedForecast, Error> {
+        self.plan_as(&reader(), bundle)
+    }
+
+    fn plan_as(&self, caller: &Caller, bundle: &Bundle) -> Result<DetailedForecast, Error> {
         let query = PlanQuery {
             bundle: Some(serde_json::to_vec(bundle).unwrap()),
             ..PlanQuery::default()
         };
-        ready(self.plan_in_detail(&reader(), query, &CountingExecutor::default()))
+        ready(self.plan_in_detail(caller, query, &CountingExecutor::default()))
     }
 
     fn last_index(&self) -> u64 {

@@ -69,16 +69,17 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         executor: &impl Offload,
     ) -> Result<DetailedForecast, Error> {
         let mut plan = DetailedForecast::default();
-        let state = self.state(false).await?.visible_to(&caller.rights);
+        let complete = self.state(false).await?;
+        let state = complete.visible_to(&caller.rights);
         let mut scenario = Scenario {
             change: None,
             loss: query.lose,
         };
         let mut notices = Vec::new();
         if let Some(json) = query.bundle {
-            let (visible, reader) = (Arc::clone(&state), caller.clone());
+            let reader = caller.clone();
             let (mut bundle, mut spec) = executor
-                .offload(move || check_bundle(&visible, &reader, &json))
+                .offload(move || check_bundle(&complete, &reader, &json))
                 .await?;
 
             if bundle.has_placeholders() {
@@ -323,19 +324,24 @@ pub fn decode_bundle(bytes: &[u8]) -> Result<Bundle, Error> {
 
 /// Parses a bundle, and checks that the caller can read the deployment and could apply it.
 fn check_bundle(
-    state: &ClusterState,
+    state: &Arc<ClusterState>,
     caller: &Caller,
     bytes: &[u8],
 ) -> Result<(Bundle, DeploymentSpec), Error> {
     let bundle = decode_bundle(bytes)?;
     let spec = parse(&bundle)?;
-    caller.require(state, Role::Read, Some(&spec.name))?;
+    let visible = state.visible_to(&caller.rights);
+    caller.require(&visible, Role::Read, Some(&spec.name))?;
     if spec.name.is_preview() {
         return Err(Error::invalid("deployment", "a preview cannot be planned"));
     }
 
-    admits(state, &spec, &caller.rights)?;
-    precheck::check_revision(state, &spec, &caller.rights)?;
+    // A conflict names another deployment, so only a caller who could apply may learn of it.
+    let may_apply = caller.rights.has(Role::Deploy, Some(&spec.name));
+    let checked = if may_apply { state } else { &visible };
+
+    admits(checked, &spec, &caller.rights)?;
+    precheck::check_revision(checked, &spec, &caller.rights)?;
     Ok((bundle, spec))
 }
 
