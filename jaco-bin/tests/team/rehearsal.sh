@@ -29,7 +29,7 @@ main() {
     prints 'of web passed in [0-9.]+ s.*old version still starts' jaco plan --rehearse
 
     migrate_with 'echo no such column; exit 1'
-    expect 4 'no such column.*the update failed' jaco plan --rehearse
+    expect 4 'no such column.*of web failed in [0-9.]+ s.*the update failed' jaco plan --rehearse
 
     migrate_in_a_job /srv:/data true
     fails 'migrate cannot access its host' jaco plan --rehearse

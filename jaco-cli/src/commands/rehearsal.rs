@@ -107,13 +107,15 @@ impl RehearsedUpdate<'_> {
                 report.notices.push(notice.clone());
             }
         }
+
+        if new.changed {
+            report.steps = with_retries(|| client.rollout(named(name))).await?.steps;
+        }
         if report.failure.is_some() {
             return Ok(report);
         }
 
         if new.changed {
-            report.steps = with_retries(|| client.rollout(named(name))).await?.steps;
-
             report.failure = self.go_back(context, client, name, old.revision).await?;
         }
 

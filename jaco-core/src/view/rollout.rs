@@ -9,7 +9,7 @@ use super::stages;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
-use crate::cluster::update::{DataStage, HookKind};
+use crate::cluster::update::{DataStage, HookKind, UpdateRecord};
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::ServiceKind;
@@ -28,7 +28,7 @@ pub struct RolloutReport {
     /// The error with which an apply is refused, while the data is half restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partial_restore: Option<Error>,
-    /// The steps of `pre_start` that have ended in this revision.
+    /// The steps of `pre_start` that have ended in this revision, or in the update that it undoes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<StepRow>,
     /// The jobs that have not completed. A deployment is active as soon as its jobs run.
@@ -168,7 +168,12 @@ fn saved_data(deployment: &Deployment, data: &DataStage) -> SavedData {
 }
 
 fn steps(deployment: &Deployment) -> Vec<StepRow> {
-    let rows = deployment.update().hooks.into_iter().filter_map(|run| {
+    let first = deployment.current - u64::from(deployment.is_rolled_back());
+    let runs = (first..=deployment.current)
+        .filter_map(|number| deployment.revisions.get(&number))
+        .flat_map(|revision| UpdateRecord::of(&revision.bundle).hooks);
+
+    let rows = runs.filter_map(|run| {
         // A step that an earlier revision has made unnecessary has no container.
         let is_own = run.number > 0;
         let outcome = run

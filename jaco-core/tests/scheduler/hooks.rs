@@ -7,7 +7,7 @@ use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::node::containers::{desired, diff};
 use jaco_core::view::commits::history;
-use jaco_core::view::rollout::unstoppable_steps;
+use jaco_core::view::rollout::{report, unstoppable_steps};
 use jaco_core::view::status::WaitOutcome;
 use jaco_testkit::builders::{Cluster, seen};
 
@@ -89,6 +89,18 @@ fn failed_step_leaves_the_old_containers() {
     assert_eq!(numbers, [1, 2]);
     assert!(hooks(&cluster).is_empty());
     assert!(details(&cluster).starts_with("web: rolled back: pre_start of web failed"));
+}
+
+#[test]
+fn report_keeps_the_steps_of_a_failed_update() {
+    let mut cluster = migrating(SHOP);
+    end_hook(&mut cluster, Completed);
+    end_hook(&mut cluster, Failed);
+    assert!(cluster.state.deployments["shop"].is_rolled_back());
+
+    let steps = report(&cluster.state, &"shop".into()).unwrap().steps;
+    let outcomes = Vec::from_iter(steps.iter().map(|step| (step.number, step.passed)));
+    assert_eq!(outcomes, [(1, true), (2, false)]);
 }
 
 #[test]
