@@ -134,6 +134,9 @@ sign_on_needs_the_login_server() {
     cp ~/cookies ~/old-cookies
     post logout '""'
     fails 'not signed in' get --cookie ~/old-cookies $ops/api/status
+
+    jaco token revoke boss --force
+    eventually fails 'group "ops" cannot sign in' jaco doctor
 }
 
 # Prepares the pages that `long/console.rs` opens.

@@ -11,6 +11,7 @@ use super::check::{CheckKind, CheckRow, NetworkCheck};
 use super::{cert, failing, failing_routes, node_loss, replica, rollbacks};
 use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::deployment::{Deployment, IMAGE_UPDATE, ReplicaState};
+use crate::cluster::exposure::ApiExposure;
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::lost_volumes;
 use crate::cluster::node::{Isolation, MeshBackend, Node, NodeStatus};
@@ -78,9 +79,31 @@ impl Problem {
 /// Returns all problems that are visible in the state.
 pub fn examine(state: &ClusterState, consensus: &ConsensusStatus) -> Diagnosis {
     let problems = problems(state, consensus).into_iter();
+    let findings = locked_out_groups(state).chain(problems.map(|problem| problem.finding));
+
     Diagnosis {
-        findings: problems.map(|problem| problem.finding).collect(),
+        findings: findings.collect(),
     }
+}
+
+/// Returns the groups of single sign-on that have no active token. They open no incident, since an
+/// admin may have revoked the token on purpose.
+fn locked_out_groups(state: &ClusterState) -> impl Iterator<Item = Finding> {
+    let sign_on = ApiExposure::of(state).and_then(|exposure| exposure.sign_on);
+
+    sign_on
+        .into_iter()
+        .flat_map(|sign_on| sign_on.groups)
+        .filter(|(_, token)| state.active_token(token).is_none())
+        .map(|(group, token)| Finding {
+            node: None,
+            problem: format!(
+                "the group \"{group}\" cannot sign in to the console: its token \"{token}\" has \
+                 expired or was revoked"
+            ),
+            advice: "issue a token with that name, or repeat `jaco api expose` without the group"
+                .to_owned(),
+        })
 }
 
 /// Returns the failed network checks and the slow links between reachable nodes. Unreachable nodes
