@@ -74,6 +74,15 @@ fn wait(cluster: &mut Cluster, time: Duration) {
     shop::converge(cluster, |_| {});
 }
 
+fn set_secret(cluster: &mut Cluster, name: &str) {
+    cluster.must(Command::FileSet {
+        kind: FileKind::Secret,
+        name: name.into(),
+        hash: "0".repeat(64),
+        size: 1,
+    });
+}
+
 fn volume_of(cluster: &Cluster, name: &str) -> LocalVolume {
     LocalVolume {
         name: cluster.state.deployments[name].spec().volumes["db"]
@@ -172,17 +181,22 @@ fn protected_route_needs_the_users_for_previews() {
     );
 
     let mut cluster = shop::running(&POLICY.replace("max: 2", "basic_auth: reviewers"), COMPOSE);
-    cluster.must(Command::FileSet {
-        kind: FileKind::Secret,
-        name: "reviewers".into(),
-        hash: "0".repeat(64),
-        size: 1,
-    });
+    set_secret(&mut cluster, "reviewers");
     cluster.must(command(&cluster, "pr-1", route, COMPOSE).unwrap());
 
     let rules = &cluster.state.deployments["shop.pr-1"].spec().routes[0].rules;
     assert_eq!(rules.basic_auth.as_ref().unwrap().secret, "reviewers");
     assert_eq!(rules.request_headers["authorization"], "");
+}
+
+#[test]
+fn parent_gets_a_notice_until_the_users_are_set() {
+    let mut cluster = shop::running(&POLICY.replace("max: 2", "basic_auth: reviewers"), COMPOSE);
+    let spec = Arc::clone(cluster.state.deployments["shop"].spec());
+    assert!(parent_notices(&cluster.state, &spec)[0].contains("jaco secret set reviewers"));
+
+    set_secret(&mut cluster, "reviewers");
+    assert!(parent_notices(&cluster.state, &spec).is_empty());
 }
 
 #[test]
@@ -407,6 +421,7 @@ fn preview_ends_when_the_rules_of_its_revisions_change() {
     ] {
         let mut cluster = shop::running(POLICY, COMPOSE);
         up(&mut cluster, "pr-1").unwrap();
+        set_secret(&mut cluster, "staff");
         let jaco = format!("{JACO}{}", POLICY.replace("max: 2", rule));
         let spec = Project::default().spec(&jaco, COMPOSE);
         assert_eq!(

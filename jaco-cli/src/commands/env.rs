@@ -8,6 +8,7 @@ use std::path::Path;
 use jaco_client::messages::{ChangeVariablesRequest, VariablesRequest};
 use jaco_core::cluster::variables::is_deployment_name;
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::id::DeploymentName;
 use jaco_core::manifest::bounds::MAX_MANIFEST;
 use jaco_core::manifest::decode_text;
 use jaco_core::manifest::variable_sources::parse_variables;
@@ -91,6 +92,14 @@ async fn change(
     let client = client(&context.global)?;
     let list = with_retries(|| client.change_variables(request.clone())).await?;
     context.printer.document(&list, |_| summary)?;
+
+    if DeploymentName::new(deployment).is_preview() {
+        context.printer.note(
+            "The next `jaco preview up` uses this, if `previews.environment` in jaco.yaml lists \
+             `cluster`.",
+        );
+        return Ok(());
+    }
 
     if !list.deployed {
         context

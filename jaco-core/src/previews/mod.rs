@@ -26,11 +26,11 @@ use crate::access::Rights;
 use crate::cluster::extension_command::ExtensionCommand;
 use crate::cluster::extension_record::ExtensionRecord;
 use crate::cluster::previews::{self, OPENING, PreviewOpening, PreviewRecord};
-use crate::cluster::{ClusterState, Command};
+use crate::cluster::{ClusterState, Command, files};
 use crate::error::Error;
 use crate::id::{DeploymentName, REHEARSAL_PREFIX};
 use crate::manifest::Bundle;
-use crate::manifest::spec::DeploymentSpec;
+use crate::manifest::spec::{DeploymentSpec, FileKind};
 use crate::time::Timestamp;
 
 pub use data::{is_orphan, scrubs};
@@ -130,7 +130,19 @@ pub fn parent_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String
             "a preview can take any free name below {zone}; prefer preview.{zone}"
         ));
     }
+
+    notices.extend(missing_login(state, spec));
     notices
+}
+
+/// Returns a notice if the secret of `previews.basic_auth` is not set. Production runs without it.
+fn missing_login(state: &ClusterState, spec: &DeploymentSpec) -> Option<String> {
+    let name = spec.preview_policy()?.basic_auth?.secret;
+    let key = files::key(FileKind::Secret, &name);
+
+    (!state.files.contains_key(&key)).then(|| {
+        format!("previews.basic_auth names a secret that is not set; run `jaco secret set {name}`")
+    })
 }
 
 /// Checks that `name` is a rehearsal of the deployment that `spec` describes. Under the name of a
