@@ -12,6 +12,7 @@ use crate::member::LocalMember;
 use crate::ports::{DaemonPorts, LocalHost, NodePorts, VolumePorts};
 use crate::services::bridges::BridgeService;
 use crate::services::checks::MemberChecks;
+use crate::services::exec::ExecService;
 use crate::services::hosts::Hosts;
 use crate::services::images::ImageService;
 use crate::services::local_node::LocalNode;
@@ -103,7 +104,11 @@ impl NodeComponents {
         let api = Arc::new(LocalNode {
             logs: Arc::clone(&ports.containers.logs),
             log_archive: Arc::clone(&ports.containers.log_archive),
-            containers: Arc::clone(&ports.containers.exec),
+            containers: Arc::new(ExecService {
+                engine: Arc::clone(&ports.containers.exec),
+                volumes: Arc::clone(&volumes),
+                executor: Arc::clone(&member.executor),
+            }),
             volumes: Arc::clone(&volumes) as _,
             repositories: Arc::clone(&repositories) as _,
             images: Arc::clone(&images),

@@ -7,6 +7,7 @@ pub(crate) mod bridges;
 pub(crate) mod checks;
 pub(crate) mod copy_error;
 pub(crate) mod durable_file;
+pub(crate) mod exec;
 pub(crate) mod hosts;
 pub(crate) mod images;
 pub(crate) mod keys;

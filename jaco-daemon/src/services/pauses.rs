@@ -15,7 +15,7 @@ use jaco_core::id::ReplicaId;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::ports::volume_store::VolumeStore;
-use tokio::sync::{Mutex, mpsc, oneshot, watch};
+use tokio::sync::{Mutex, OwnedRwLockReadGuard, RwLock, mpsc, oneshot, watch};
 
 use crate::ports::{Executor, FileSystem};
 
@@ -39,6 +39,8 @@ pub(super) struct Pauses {
     replicas: Mutex<Vec<ReplicaId>>,
     /// The set of deliberately paused replicas, published for the runtime driver.
     shown: watch::Sender<BTreeSet<ReplicaId>>,
+    /// Shared while commands start, and exclusive while a pause begins. Ending one needs no turn.
+    turns: Arc<RwLock<()>>,
 }
 
 /// Keeps the containers of some replicas paused until it is dropped.
@@ -67,6 +69,7 @@ impl Pauses {
             markers,
             shown: watch::Sender::new(left.iter().cloned().collect()),
             replicas: Mutex::new(left),
+            turns: Arc::default(),
         })
     }
 
@@ -75,12 +78,28 @@ impl Pauses {
         self.shown.borrow().clone()
     }
 
+    /// Waits until a replica is not paused, and defers new pauses until the result is dropped.
+    pub(super) async fn defer(&self, replica: &ReplicaId) -> OwnedRwLockReadGuard<()> {
+        let mut shown = self.shown.subscribe();
+
+        loop {
+            let turn = Arc::clone(&self.turns).read_owned().await;
+            if !shown.borrow_and_update().contains(replica) {
+                return turn;
+            }
+
+            drop(turn);
+            shown.changed().await.expect("self holds the sender");
+        }
+    }
+
     /// Pauses the containers of `replicas`.
     pub(super) async fn begin(self: &Arc<Self>, replicas: Vec<ReplicaId>) -> Paused {
         let pauses = Arc::clone(self);
         // Use a separate task, so that a client disconnect cannot make the resume request overtake
         // the pause request.
         let task = self.executor.complete(async move {
+            let _turn = Arc::clone(&pauses.turns).write_owned().await;
             let mut all = pauses.replicas.lock().await;
             all.extend(replicas.iter().cloned());
             let extension = pauses.arm_guard(&all).await;
@@ -293,6 +312,7 @@ mod tests {
     use jaco_core::ports::RuntimeError;
     use jaco_core::ports::volume_store::LocalVolume;
     use jaco_core::volumes::OwnedVolume;
+    use tokio::time::timeout;
 
     use super::*;
     use crate::ports::{HostFileSystem, TokioExecutor};
@@ -386,17 +406,43 @@ mod tests {
         vec![ReplicaId::from("shop-db-1".to_owned())]
     }
 
+    fn open(engine: &Arc<SlowEngine>, markers: PathBuf) -> Arc<Pauses> {
+        Pauses::new(
+            Arc::new(TokioExecutor),
+            Arc::new(HostFileSystem),
+            Arc::clone(engine) as _,
+            Arc::new(NoGuard),
+            markers,
+        )
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn commands_and_pauses_take_turns() {
+        let engine = Arc::new(SlowEngine::default());
+        let dir = tempfile::tempdir().unwrap();
+        let pauses = open(&engine, dir.path().join("paused"));
+        let database = replicas().remove(0);
+
+        let deferral = pauses.defer(&database).await;
+        let mut beginning = Box::pin(pauses.begin(replicas()));
+        assert!(timeout(MAX_STALL, &mut beginning).await.is_err());
+        drop(deferral);
+        let paused = beginning.await;
+
+        let mut waiting = Box::pin(pauses.defer(&database));
+        assert!(timeout(MAX_STALL, &mut waiting).await.is_err());
+        drop(pauses.defer(&ReplicaId::new("shop-web-1")).await);
+
+        drop(paused);
+        let _deferral = waiting.await;
+        assert!(engine.paused.borrow().is_empty());
+    }
+
     #[tokio::test]
     async fn containers_resume_when_client_disconnects_or_stalls() {
         let engine = Arc::new(SlowEngine::default());
         let dir = tempfile::tempdir().unwrap();
-        let pauses = Pauses::new(
-            Arc::new(TokioExecutor),
-            Arc::new(HostFileSystem),
-            Arc::clone(&engine) as _,
-            Arc::new(NoGuard),
-            dir.path().join("paused"),
-        );
+        let pauses = open(&engine, dir.path().join("paused"));
         let paused = pauses.begin(replicas()).await;
         assert!(!engine.paused.borrow().is_empty());
         let mut left = while_paused(Box::new(Endless), paused, MAX_STALL);
@@ -419,23 +465,11 @@ mod tests {
         let engine = Arc::new(SlowEngine::default());
         let dir = tempfile::tempdir().unwrap();
         let markers = dir.path().join("paused");
-        let pauses = Pauses::new(
-            Arc::new(TokioExecutor),
-            Arc::new(HostFileSystem),
-            Arc::clone(&engine) as _,
-            Arc::new(NoGuard),
-            markers.clone(),
-        );
+        let pauses = open(&engine, markers.clone());
         // Leak the guard to simulate a killed process.
         std::mem::forget(pauses.begin(replicas()).await);
         *engine.refusals.lock().await = 1;
-        let restarted = Pauses::new(
-            Arc::new(TokioExecutor),
-            Arc::new(HostFileSystem),
-            Arc::clone(&engine) as _,
-            Arc::new(NoGuard),
-            markers.clone(),
-        );
+        let restarted = open(&engine, markers.clone());
         assert_eq!(restarted.shown(), replicas().into_iter().collect());
         restarted.resume_stale().await;
         assert!(engine.paused.borrow().is_empty() && restarted.shown().is_empty());

@@ -145,6 +145,11 @@ impl VolumeService {
         self.pauses.begin(replicas).await
     }
 
+    /// Waits until a replica is not paused, and defers new pauses until the result is dropped.
+    pub(super) async fn defer_pauses(&self, replica: &ReplicaId) -> impl Send + use<> {
+        self.pauses.defer(replica).await
+    }
+
     /// Returns true if a volume is empty. Creates it if it does not exist.
     pub(crate) async fn is_empty(
         &self,

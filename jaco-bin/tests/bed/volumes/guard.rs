@@ -4,7 +4,8 @@ use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::SystemTime;
+use std::thread;
+use std::time::{Duration, SystemTime};
 
 use anyhow::ensure;
 use jaco_testkit::bed::{Bed, Host, SOON, poll_ok, poll_until};
@@ -166,14 +167,24 @@ fn pauses_end_and_health_checks_go_on() {
         "head -c 50000000 /dev/urandom >/data/large",
     ];
     poll_ok(SOON, "a large file", || home.jaco_text(&grow)).unwrap();
-    let mut export = export.spawn().unwrap();
-    export
-        .stdout
-        .as_mut()
-        .unwrap()
-        .read_exact(&mut [0])
-        .unwrap();
+    let mut start_export = || {
+        let mut child = export.spawn().unwrap();
+        child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        child
+    };
 
+    // A command waits for the end of the pause. A refusal would arrive during the sleep.
+    let mut first = start_export();
+    thread::scope(|scope| {
+        let command = scope.spawn(|| home.jaco_text(&["exec", "shop/db", "--", "true"]));
+        thread::sleep(Duration::from_secs(2));
+
+        first.kill().unwrap();
+        command.join().unwrap().unwrap();
+    });
+    first.wait().unwrap();
+
+    let mut export = start_export();
     home.kill_daemon().unwrap();
     assert!(is_paused());
     poll_until(SOON, "the guard resumes the container", || !is_paused()).unwrap();
