@@ -13,8 +13,9 @@ use tempfile::TempDir;
 /// Chromium reads commands from descriptor 3 and writes to 4. It exits when 3 is closed.
 const LAUNCH: &str = r#"exec chromium "$@" 3<&0 4>&1 </dev/null >&2"#;
 
-const FLAGS: [&str; 12] = [
+const FLAGS: [&str; 13] = [
     "--headless",
+    "--hide-scrollbars",
     "--remote-debugging-pipe",
     // The sandbox does not start as root.
     "--no-sandbox",

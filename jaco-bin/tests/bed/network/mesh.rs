@@ -150,20 +150,32 @@ fn kernel(host: &Host) -> (BTreeSet<String>, BTreeSet<String>) {
     )
 }
 
-/// Returns true if the host's kernel state matches the cluster status exactly.
+/// Returns true if the host's kernel state matches the cluster status exactly. A former address
+/// of a service has a route for as long as the firewall forwards it.
 fn is_clean(host: &Host) -> bool {
     let status = host.jaco_json(&["status"]).unwrap_or_default();
     let rows = status["replicas"].as_array().cloned().unwrap_or_default();
     let here = |row: &&Value| row["host"] == host.name();
     let elsewhere = rows.iter().filter(|row| !here(row));
     let address = |row: &Value| row["address"].as_str().map(str::to_owned);
-    let routes: BTreeSet<String> = elsewhere.filter_map(address).collect();
+    let mut routes: BTreeSet<String> = elsewhere.filter_map(address).collect();
+    routes.extend(forwarded_addresses(host));
+
     let networks = if rows.iter().any(|row| here(&row)) {
         BTreeSet::from(["jaco_shop_front".to_owned()])
     } else {
         BTreeSet::new()
     };
     kernel(host) == (routes, networks)
+}
+
+fn forwarded_addresses(host: &Host) -> Vec<String> {
+    table(host)
+        .lines()
+        .filter(|rule| rule.contains(" dnat ip to "))
+        .filter_map(|rule| rule.split_once("ip daddr ")?.1.split(' ').next())
+        .map(str::to_owned)
+        .collect()
 }
 
 fn table(host: &Host) -> String {
@@ -187,12 +199,7 @@ fn replica_churn_leaks_nothing() {
     host.jaco_text(&["scale", "shop/web=3"]).unwrap();
     wait_connected(&bed, SOON, 3, "all are connected after the churn");
     for host in bed.hosts() {
-        poll_until(
-            SOON,
-            "only running replicas have routes and networks",
-            || is_clean(host),
-        )
-        .unwrap();
+        poll_until(SOON, "no route or network is stale", || is_clean(host)).unwrap();
         // The remaining replicas can still be rebalanced, one at a time.
         poll_until(SOON, "the name resolves to the running replicas", || {
             let webs = running_containers(&bed, "shop");
