@@ -232,10 +232,77 @@ fn secret_file_of_production_must_be_repeated() {
 }
 
 #[test]
+fn indirect_secret_of_production_is_refused() {
+    let web = "services: {web: {image: w, secrets: [key]}}\n";
+    let secrets = "secrets: {key: {file: key}}";
+    let project = || branch("pr-1").file("key", "a").file("more.yaml", secrets);
+    let labels = "secrets: {key: {labels: {a: b}}}";
+
+    for (project, rest) in [
+        (project(), "secrets: {key: {file: '${KEY:-key}'}}"),
+        (project(), "secrets: {key: {x-command: cat key}}"),
+        (project(), "include: [more.yaml]"),
+        (project().merge_over("compose.prod.yaml", secrets), ""),
+        (
+            project().merge_over("compose.preview.yaml", labels),
+            secrets,
+        ),
+    ] {
+        let refusal = project.refused(JACO, &format!("{web}{rest}"));
+        assert!(refusal.contains("is the secret of shop"), "{refusal}");
+    }
+}
+
+#[test]
+fn indirect_env_file_of_production_must_be_repeated() {
+    let web = "services: {web: {image: w, env_file: prod.env}}";
+    let project = || {
+        branch("pr-1")
+            .file("prod.env", "KEY=a")
+            .file("more.yaml", web)
+    };
+
+    for (project, compose) in [
+        (
+            project(),
+            "services: {web: {image: w, env_file: '${FILE:-prod.env}'}}",
+        ),
+        (
+            project(),
+            "services: {web: {extends: {file: more.yaml, service: web}}}",
+        ),
+        (project(), "include: [more.yaml]"),
+        (
+            project().merge_over("compose.prod.yaml", web),
+            "services: {web: {image: w}}",
+        ),
+    ] {
+        let refusal = project.refused(JACO, compose);
+        assert!(refusal.contains("has the variables of shop"), "{refusal}");
+
+        let repeated = project.merge_over("compose.preview.yaml", web);
+        assert_eq!(lines(&repeated.resolve(JACO, compose).report), "");
+    }
+}
+
+#[test]
+fn included_project_gets_no_variable_of_production() {
+    let project = branch("pr-1")
+        .file(
+            "web/compose.yaml",
+            "services: {web: {image: 'w:${KEY:-none}'}}",
+        )
+        .file("web/.env", "KEY=production");
+
+    let web = project.web(JACO, "include: [web/compose.yaml]");
+    assert_eq!(web.container.image, "w:none");
+}
+
+#[test]
 fn rehearsal_names_what_it_cannot_reproduce() {
     let with_volume = |key: &str, settings: &str| {
         format!(
-            "services: {{db: {{image: db, volumes: ['{key}:/data']}}}}\n\
+            "services: {{db: {{image: db, volumes: ['{key}:/db']}}}}\n\
              volumes: {{{key}: {settings}}}\n"
         )
     };
@@ -252,6 +319,7 @@ fn rehearsal_names_what_it_cannot_reproduce() {
 
     for compose in [
         with_volume("db", "{name: other}"),
+        with_volume("files", "{}"),
         with_volume("files", "{name: jaco_shop_db}"),
     ] {
         let error = rehearse(&compose).unwrap_err();

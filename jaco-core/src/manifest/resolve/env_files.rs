@@ -8,6 +8,7 @@ use indexmap::IndexMap;
 use super::env_text::EnvText;
 use super::loader::Loader;
 use super::overlay::BaseDeployment;
+use super::preview_secrets;
 use super::variables::FileVariables;
 use crate::manifest::dotenv::Variables;
 use crate::manifest::merge;
@@ -101,20 +102,11 @@ fn report_other_environment(
 ) {
     let path = &file.path;
     let differs = |name: &&String| variables.get(name).is_some_and(|own| own != values[*name]);
+    let is_for_preview = loader.findings.accepts_previews.get() && file.key.ends_with(".env_file");
 
     let reason = match base {
-        Some(base)
-            if base.owns_env_file(path)
-                && loader.findings.accepts_previews.get()
-                && !values.is_empty() =>
-        {
-            let message = format!(
-                "{path} has the variables of {}; replace it in compose.preview.yaml with \
-                 `env_file: !override [...]`, or list it there if previews may read it",
-                base.name
-            );
-            loader.findings.invalid(file.at, &file.key, message);
-            return;
+        Some(base) if is_for_preview && !values.is_empty() => {
+            return preview_secrets::check_env_file(file, base, loader.findings);
         }
         Some(base) if base.owns_env_file(path) && !values.is_empty() => {
             format!("{path} has the variables of {}", base.name)

@@ -161,6 +161,11 @@ impl Includer<'_> {
 
     /// Returns the variables for an entry. Those of the including file override its own env files.
     fn variables(&self, included: &Included, from: &str, outer: &FileVariables) -> FileVariables {
+        // Those files have production's values, and a preview has only `previews.environment`.
+        if self.loader.findings.accepts_previews.get() {
+            return outer.clone();
+        }
+
         let mut own = dotenv::Variables::new();
         let by_default = included.default_env_file(from);
         for path in included.env_files.iter().chain(&by_default) {

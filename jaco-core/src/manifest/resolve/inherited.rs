@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::loader::Loader;
 use super::overlay::BaseDeployment;
+use super::preview_secrets::is_in_own_file;
 use crate::manifest::paths;
 use crate::manifest::yaml::{self, YamlEntry, YamlNode};
 
@@ -20,11 +21,19 @@ pub(super) fn check(
     loader: &Loader<'_>,
 ) {
     let findings = loader.findings;
+    let is_preview = findings.accepts_previews.get();
+
     let mut common = Vec::new();
     let mut own = Vec::new();
     for (index, document) in documents.iter().flatten().enumerate() {
         let file = findings.file_name(document.at.file);
-        if index == 0 || paths::file_name(&file).contains(".override.") {
+        let is_common = if is_preview {
+            !is_in_own_file(document.at, findings)
+        } else {
+            index == 0 || paths::file_name(&file).contains(".override.")
+        };
+
+        if is_common {
             common.push(document);
         } else {
             own.push(document);
@@ -43,21 +52,10 @@ pub(super) fn check(
         findings.notice(entry.key_at, path, message);
     };
 
+    // In a preview these are errors, which `preview_secrets` reports.
     for secret in not_replaced(&common, &own, "secrets", |_| true) {
-        if secret.value.get("environment").is_some() || has_variable(&secret.value) {
-            continue;
-        }
-
-        // The code of a pull request would read the file.
-        if findings.accepts_previews.get() && secret.value.get("file").is_some() {
-            let path = format!("secrets.{}", secret.key);
-            let message = format!(
-                "{path} is the secret of {}; give it another `file` in compose.preview.yaml, or \
-                 repeat it there if previews may read it",
-                base.name
-            );
-            findings.invalid(secret.key_at, path, message);
-        } else {
+        let is_fixed = secret.value.get("environment").is_none() && !has_variable(&secret.value);
+        if is_fixed && !is_preview {
             report(secret, "secrets", "is also the secret");
         }
     }

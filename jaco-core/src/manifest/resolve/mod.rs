@@ -16,6 +16,7 @@ mod inherited;
 mod loader;
 mod normalize;
 mod overlay;
+mod preview_secrets;
 mod profiles;
 mod reading;
 mod rebase;
@@ -411,6 +412,9 @@ fn documents(
             let profiles = variables.profiles(request.profiles);
             let off = profiles::select(&mut document, &profiles, findings);
             env_files::resolve(&mut document, &loader, &variables, base.as_ref());
+            if let Some(base) = base.filter(|_| findings.accepts_previews.get()) {
+                preview_secrets::check_secrets(&document, &base, findings);
+            }
             if let Some(current) = files
                 .inputs()
                 .and_then(|inputs| inputs.current_compose.as_ref())

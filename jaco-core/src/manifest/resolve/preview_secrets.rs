@@ -1,0 +1,51 @@
+//! Keeps production's secrets and env files from a preview, where a pull request would read them.
+//!
+//! A preview gets only those that its own compose file names. The merged document is checked, so a
+//! variable's default, an `include` or an `extends` cannot bring in another.
+
+use super::env_text::EnvText;
+use super::overlay::BaseDeployment;
+use crate::manifest::findings::Findings;
+use crate::manifest::paths;
+use crate::manifest::yaml::{At, YamlNode};
+
+/// Rejects each secret whose file or command is production's.
+pub(super) fn check_secrets(document: &YamlNode, base: &BaseDeployment, findings: &Findings) {
+    for secret in document.section("secrets") {
+        // The command is ignored if the secret has another source.
+        let source = ["file", "environment", "external", "x-command"]
+            .into_iter()
+            .find_map(|key| Some((key, secret.value.get(key)?)));
+
+        if let Some((key @ ("file" | "x-command"), value)) = source
+            && !is_in_own_file(value.at, findings)
+        {
+            let path = format!("secrets.{}", secret.key);
+            let message = format!(
+                "{path} is the secret of {}; give it another `{key}` in compose.preview.yaml, or \
+                 repeat that key there if previews may read it",
+                base.name
+            );
+            findings.invalid(value.at, path, message);
+        }
+    }
+}
+
+/// Rejects an env file that neither the preview's compose file nor `previews.environment` lists.
+pub(super) fn check_env_file(file: &EnvText, base: &BaseDeployment, findings: &Findings) {
+    if base.shared_env_files.contains(&file.path) || is_in_own_file(file.at, findings) {
+        return;
+    }
+
+    let message = format!(
+        "{} has the variables of {}; replace it in compose.preview.yaml with \
+         `env_file: !override [...]`, or list it there if previews may read it",
+        file.path, base.name
+    );
+    findings.invalid(file.at, &file.key, message);
+}
+
+/// Returns true for a position in a file such as `compose.preview.yaml`.
+pub(super) fn is_in_own_file(at: At, findings: &Findings) -> bool {
+    paths::file_name(&findings.file_name(at.file)).contains(".preview.")
+}
