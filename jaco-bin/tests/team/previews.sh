@@ -9,7 +9,8 @@ main() {
     touch .env.preview
     deploy_with_backup
     token=$(follow previews 4)
-    prints 'next .jaco preview up. uses this' jaco env set shop.preview MODE=test
+    prints 'shop.preview.The next .jaco preview up' jaco env set shop.preview MODE=test
+    prints 'typo is not deployed' jaco env set typo.preview MODE=test
 
     cat >compose.preview.yaml <<END
 services: {web: {deploy: {placement: {constraints: [node.hostname == node-3]}}}}

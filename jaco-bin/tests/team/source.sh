@@ -129,7 +129,7 @@ repeated_add_keeps_the_branch() {
 
 deletion_pauses_the_source() {
     jaco delete shop
-    expect 4 'does not run: paused' jaco source add shop $url
+    expect 4 'until .jaco source resume shop' jaco source add shop $url
     prints PAUSED jaco source list
     jaco source remove shop
     omits git:shop jaco token list

@@ -93,22 +93,23 @@ async fn change(
     let list = with_retries(|| client.change_variables(request.clone())).await?;
     context.printer.document(&list, |_| summary)?;
 
-    if DeploymentName::new(deployment).is_preview() {
-        context.printer.note(
-            "The next `jaco preview up` uses this, if `previews.environment` in jaco.yaml lists \
-             `cluster`.",
-        );
-        return Ok(());
-    }
-
+    let parent = DeploymentName::new(deployment).parent();
     if !list.deployed {
+        let owner = parent
+            .as_ref()
+            .map_or(deployment.as_str(), DeploymentName::as_str);
         context
             .printer
-            .note(&format!("notice: {deployment} is not deployed"));
+            .note(&format!("notice: {owner} is not deployed"));
     }
-    context
-        .printer
-        .note("The next apply uses this, if `environment` in jaco.yaml lists `cluster`.");
+
+    let (command, key) = match parent {
+        Some(_) => ("`jaco preview up`", "previews.environment"),
+        None => ("apply", "environment"),
+    };
+    context.printer.note(&format!(
+        "The next {command} uses this, if `{key}` in jaco.yaml lists `cluster`."
+    ));
     Ok(())
 }
 

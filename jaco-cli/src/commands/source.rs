@@ -82,7 +82,13 @@ async fn add(context: &Context, client: &Client, args: &AddSource) -> Result<Sou
     let list = follow(context, client, &args.followed, known).await?;
     match list.sources.first() {
         Some(SourceRow {
-            state: SourceState::Differs | SourceState::Paused | SourceState::Stuck,
+            state: SourceState::Paused,
+            ..
+        }) => Err(Failure::NotConverged(format!(
+            "the settings are stored, but no commit is deployed until `jaco source resume {name}`"
+        ))),
+        Some(SourceRow {
+            state: SourceState::Differs | SourceState::Stuck,
             detail,
             ..
         }) => Err(Failure::NotConverged(format!(

@@ -101,8 +101,10 @@ fn locked_out_groups(state: &ClusterState) -> impl Iterator<Item = Finding> {
                 "the group \"{group}\" cannot sign in to the console: its token \"{token}\" has \
                  expired or was revoked"
             ),
-            advice: "issue a token with that name, or repeat `jaco api expose` without the group"
-                .to_owned(),
+            advice: format!(
+                "run `jaco token issue --name {token}` with the --role and --deployment that \
+                 `jaco token list` shows for it: without them, the group can deploy everything"
+            ),
         })
 }
 

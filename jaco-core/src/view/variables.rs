@@ -50,9 +50,12 @@ impl VariableList {
             value: (show_secrets || value.is_empty()).then_some(value),
         });
 
+        // The variables of `shop.preview` are for all previews of `shop`.
+        let owner = deployment.parent().unwrap_or_else(|| deployment.clone());
+
         Self {
             deployment: deployment.clone(),
-            deployed: state.deployments.contains_key(deployment),
+            deployed: state.deployments.contains_key(&owner),
             variables: rows.collect(),
         }
     }
