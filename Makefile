@@ -178,14 +178,16 @@ test-engines: deps build ## Run the smoke suite on each engine, image store and 
 	@$(BIN)/jaco-lab smoke
 	$(CARGO) test --workspace --test integration different_image_stores -- --ignored
 
+# Without optimizations, the first backup alone takes minutes.
 .PHONY: test-benches
 test-benches: deps ## Run each benchmark briefly
 	@packaging/install-deps.sh bench parity
 	@$(CARGO) build -p jaco-bin -p jaco-benches --bins
-	@$(CARGO) bench -p jaco-core --bench core -- --test
+	@$(BUILD_RELEASE) --bin jaco --bin jacod
+	@$(CARGO) test --workspace --bench core
 	@for bench in apply backup dns failover ingress mesh push scale; do \
 		JACO_BENCH_ROUNDS=1 JACO_BENCH_SECONDS=1 JACO_BENCH_REPLICAS=10 JACO_BENCH_GIGABYTES=1 \
-			JACO_BENCH_MEGABYTES=10 JACO_BIN_DIR=$(CURDIR)/$(BIN) $(BIN)/jaco-bench $$bench; \
+			JACO_BENCH_MEGABYTES=10 JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BIN)/jaco-bench $$bench; \
 	done
 
 .PHONY: test-times
