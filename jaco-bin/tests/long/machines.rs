@@ -300,9 +300,16 @@ fn removed_node_is_added_again(site: &Site<'_>) -> Result<()> {
 }
 
 fn why_reports_an_oom_kill(site: &Site<'_>) -> Result<()> {
-    let keys = "entrypoint: [sh, -c, 'exec dd if=/dev/zero of=/dev/null bs=64M'], \
-                mem_limit: 16m, restart: 'no'";
-    site.apply_on("node-2", "hungry", keys)?;
+    // Docker can miss a kill that ends the container at once. The shell therefore outlives its
+    // children, until Docker has seen one of them killed.
+    let script = "while true; do dd if=/dev/zero of=/dev/null bs=64M; sleep 5; done";
+    let keys = format!("entrypoint: [sh, -c, '{script}'], mem_limit: 16m, restart: 'no'");
+    site.apply_on("node-2", "hungry", &keys)?;
+
+    let has_seen_kill = "docker inspect --format '{{.State.OOMKilled}}' hungry-app-1 | grep true";
+    wait_on(site.second(), has_seen_kill)?;
+    site.second().shell("docker kill hungry-app-1")?;
+
     site.wait_for(&["why", "hungry/app"], "ran out of memory")
 }
 
