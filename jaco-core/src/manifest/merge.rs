@@ -88,6 +88,7 @@ pub(crate) fn entry(section: &str, base: YamlNode, over: YamlNode) -> YamlNode {
 fn declared(base: YamlNode, over: YamlNode) -> YamlNode {
     mapping_with(base, over, |key, base, over| match key {
         "labels" | "driver_opts" => merge(base, over, Rule::Pairs),
+        "x-command" => merge(base, over, Rule::Replace),
         _ => merge(base, over, Rule::Natural),
     })
 }

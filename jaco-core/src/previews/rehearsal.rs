@@ -23,7 +23,10 @@ pub(super) fn renamed_volumes(spec: &DeploymentSpec, parent: &DeploymentSpec) ->
 
     renamed
         .map(|(key, _)| {
-            format!("volume {key} changes its key or `name`, which cannot be rehearsed")
+            format!(
+                "volume {key} changes its key or `name`, which cannot be rehearsed; \
+                 keep both as they are in production"
+            )
         })
         .collect()
 }

@@ -212,6 +212,21 @@ fn secret_gets_the_output_and_the_daemon_no_command() {
 }
 
 #[test]
+fn later_file_replaces_the_command_of_a_secret() {
+    let secrets = |command: &str| format!("secrets: {{key: {{x-command: {command}}}}}");
+
+    for earlier in ["[sh, -c, 'cat live']", "[vault, live]", "vault live"] {
+        for later in ["[vault, get]", "vault get"] {
+            let project = printing("test").merge_over("compose.staging.yaml", &secrets(later));
+            let spec = project.spec(JACO, &(service("secrets: [key]") + &secrets(earlier)));
+
+            let content = spec.contents.values().next().unwrap();
+            assert_eq!(content.bytes().unwrap(), b"test", "{later} over {earlier}");
+        }
+    }
+}
+
+#[test]
 fn values_are_redacted_outside_the_environment() {
     let compose = service("command: [serve, '--password=$C', '--key=$B']");
     let bundle = printing("C=hunter2")

@@ -22,9 +22,9 @@ pub(super) fn check_secrets(document: &YamlNode, base: &BaseDeployment, findings
         {
             let path = format!("secrets.{}", secret.key);
             let message = format!(
-                "{path} is the secret of {}; give it another `{key}` in compose.preview.yaml, or \
-                 repeat that key there if previews may read it",
-                base.name
+                "{path} is the secret of {}; replace it in compose.preview.yaml with \
+                 `{}: !override {{...}}`, or repeat its `{key}` there if previews may read it",
+                base.name, secret.key
             );
             findings.invalid(value.at, path, message);
         }
