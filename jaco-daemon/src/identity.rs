@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::config::Config;
-use crate::ports::{FileOwnership, FileSystem};
+use crate::ports::file_system::{FileOwnership, FileSystem};
 
 const FILE: &str = "node.json";
 const MESH_KEY: &str = "mesh.key";

@@ -130,8 +130,14 @@ fn flatten(tokens: TokenStream, words: &mut Vec<String>) {
                 let is_skipped = is_visibility || (is_brace && is_test);
                 is_test &= !is_brace;
                 if !is_skipped {
+                    let is_module = words.iter().nth_back(1).is_some_and(|word| word == "mod");
+                    let start = words.len();
+
                     words.push("{".to_owned());
                     flatten(group.stream(), words);
+                    if is_module {
+                        leave_inline_module(words, start);
+                    }
                     words.push("}".to_owned());
                 }
             }
@@ -143,6 +149,27 @@ fn flatten(tokens: TokenStream, words: &mut Vec<String>) {
                 is_test &= punct.as_char() != ';';
             }
             other => words.push(other.to_string()),
+        }
+    }
+}
+
+/// Makes the paths from `start` on relative to the file. In `mod inner { … }`, the first `super` of
+/// a path is the file itself.
+fn leave_inline_module(words: &mut Vec<String>, start: usize) {
+    let body = words.split_off(start);
+    let mut rest = &body[..];
+
+    while let [word, following @ ..] = rest {
+        let starts_with_super = word == "super" && words.last().is_some_and(|last| last != "::");
+        rest = following;
+
+        if !starts_with_super {
+            words.push(word.clone());
+        } else if following.get(1).is_some_and(|next| next == "super") {
+            words.push(word.clone());
+            rest = &following[2..];
+        } else {
+            words.push("self".to_owned());
         }
     }
 }
@@ -239,9 +266,28 @@ impl Crate {
         files.map(|it| (it.0, imported(it))).collect()
     }
 
+    /// Returns the files that a file names in its paths, even if they only re-export the item. Its
+    /// ancestors do not count, because a `mod.rs` passes items between its own files.
+    fn named_files(&self, module: &Module) -> Vec<Module> {
+        let paths = self.0[module].imports.iter();
+
+        paths
+            .filter(|path| {
+                let definer = self.definer(module, path, 0);
+                definer.is_some_and(|definer| definer.last() != path.last())
+            })
+            .filter_map(|path| self.definer(module, path.split_last()?.1, 0))
+            .filter(|named| !module.starts_with(named))
+            .collect()
+    }
+
     /// Returns the shortest cycle through each file that is part of one.
     fn cycles(&self) -> Vec<String> {
-        let edges = self.edges();
+        let mut edges = self.edges();
+        for (module, imported) in &mut edges {
+            imported.extend(self.named_files(module));
+        }
+
         let way_round = |start: &Module| {
             let mut seen = BTreeSet::new();
             let mut ways = VecDeque::from([vec![start.clone()]]);
@@ -282,14 +328,19 @@ fn read(root: &Path, dir: &Path, files: &mut BTreeMap<Module, File>) {
 #[test]
 fn files_have_no_import_cycles() {
     let workspace = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
+    let mut cycles = Vec::new();
+
     for source in CRATES {
         let root = workspace.join(source);
         let mut files = BTreeMap::new();
         read(&root, &root, &mut files);
         assert!(files.len() > 3, "{source} was read");
-        let cycles = Crate(files).cycles();
-        assert!(cycles.is_empty(), "{source}:\n{}", cycles.join("\n"));
+
+        let found = Crate(files).cycles();
+        cycles.extend(found.iter().map(|cycle| format!("{source}: {cycle}")));
     }
+
+    assert!(cycles.is_empty(), "{}", cycles.join("\n"));
 }
 
 fn layer_of(module: &Module) -> usize {
@@ -322,6 +373,45 @@ fn core_imports_only_from_lower_layers() {
     assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 
+fn parsed(files: &[(&str, &str)]) -> Crate {
+    let module = |name: &str| name.split_terminator("::").map(str::to_owned).collect();
+    let files = files
+        .iter()
+        .map(|(name, text)| (module(name), File::parse(text)));
+
+    Crate(files.collect())
+}
+
+#[test]
+fn cycle_through_a_reexport_is_found() {
+    let files = parsed(&[
+        ("", "mod keys; mod node;"),
+        (
+            "keys",
+            "mod held; pub use held::Held; use super::node::Node;",
+        ),
+        ("keys::held", "pub struct Held;"),
+        ("node", "use super::keys::Held; pub struct Node(Held);"),
+    ]);
+
+    assert_eq!(files.cycles()[0], "keys -> node -> keys");
+}
+
+#[test]
+fn inline_module_hides_no_cycle() {
+    let job = "use super::call::Call; pub struct Job; mod wire { use super::Job; }";
+    let files = parsed(&[
+        ("", "mod call; mod job;"),
+        (
+            "call",
+            "pub struct Call; mod inner { use super::super::job::Job; }",
+        ),
+        ("job", job),
+    ]);
+
+    assert_eq!(files.cycles()[0], "call -> job -> call");
+}
+
 #[test]
 fn injected_cycle_is_found() {
     let planted = [
@@ -336,15 +426,6 @@ fn injected_cycle_is_found() {
             "use super::front::{self, Front as Door}; pub struct Visit(Door);",
         ),
     ];
-    let module = |name: &str| name.split_terminator("::").map(str::to_owned).collect();
-    let parsed = |files: &[(&str, &str)]| {
-        let files = files.iter();
-        Crate(
-            files
-                .map(|(name, text)| (module(name), File::parse(text)))
-                .collect(),
-        )
-    };
     let cycles = parsed(&planted).cycles();
     assert_eq!(cycles.len(), 3, "{cycles:?}");
     assert_eq!(cycles[0], "front -> pool -> visit -> front");

@@ -10,7 +10,7 @@
 pub mod entry;
 pub mod limits;
 pub mod logins;
-mod rights;
+pub(crate) mod rights;
 pub mod rpc;
 pub mod workloads;
 

@@ -13,7 +13,7 @@ use super::backup::schedule::BackupStep;
 use super::certs::{AccountKey, CertStep, ImportedCertificate};
 use super::failed_run::LastLine;
 use super::incidents::{NotifiedState, ReceiverKind, Topic};
-use super::keys::KeyStep;
+use super::key_records::KeyStep;
 use super::mesh_pool::MeshPool;
 use super::node::{NodeCondition, NodeReport};
 use super::one_off::OneOffRequest;
@@ -24,7 +24,7 @@ pub use super::step::{Load, Step};
 use super::traffic::Traffic;
 use super::usage::MeasuredUsage;
 use super::volumes::{VolumeAccess, VolumeId};
-use crate::access::{Author, Rights};
+use crate::access::rights::{Author, Rights};
 use crate::id::{
     ClusterId, DeploymentName, Domain, Identity, NodeName, ReceiverName, ReplicaId, ServiceName,
 };

@@ -26,6 +26,7 @@ pub mod format;
 pub(crate) mod image_updates;
 pub mod incidents;
 pub mod kept_data;
+mod key_records;
 pub mod keys;
 pub(crate) mod lost_volumes;
 pub mod mail;

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::keys::HeldKeys;
+use super::key_records::HeldKeys;
 use super::traffic::Traffic;
 use super::usage::{Dimension, NodeUsage, share};
 use crate::error::ErrorCode;

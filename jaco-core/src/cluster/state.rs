@@ -20,7 +20,7 @@ use super::certs::{Account, Certificate, ImportedCertificate};
 use super::deployment::Deployment;
 use super::files::{self, ClusterFiles};
 use super::incidents::Notifications;
-use super::keys::Keys;
+use super::key_records::Keys;
 use super::mesh_pool::MeshPool;
 use super::node::{Node, NodeStatus};
 use super::outcome::Outcome;
@@ -28,7 +28,7 @@ use super::replica::Replica;
 use super::token::{JoinToken, OperatorToken};
 use super::volume_copies::VolumeCopies;
 use super::volumes::VolumeNodes;
-use crate::access::Rights;
+use crate::access::rights::Rights;
 use crate::error::{Error, ErrorCode};
 use crate::id::{
     ClusterId, DeploymentName, Domain, Identity, MemberId, NetworkName, NodeName, ReplicaId,

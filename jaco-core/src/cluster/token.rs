@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::{Rights, Role};
+use crate::access::rights::{Rights, Role};
 use crate::id::{DeploymentName, Identity, NodeName};
 use crate::time::Timestamp;
 

@@ -36,6 +36,7 @@ pub mod volume_store;
 pub mod volume_worker;
 pub mod web_probe;
 pub mod webhook;
+mod worker_steps;
 
 pub use crate::manifest::project_files;
 pub use crate::random as ids;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::volume_copies::{FileCall, WorkerReply, WorkerRequest, WorkerStep};
+use super::worker_steps::{FileCall, WorkerReply, WorkerRequest, WorkerStep};
 use crate::time::Timestamp;
 
 /// A job of a worker, on the repository and the mount of one volume. Strings are snapshot IDs.

@@ -10,8 +10,8 @@
 
 mod backups;
 mod cryptography;
-mod executor;
-mod file_system;
+pub(crate) mod executor;
+pub(crate) mod file_system;
 mod host;
 mod member;
 mod node;

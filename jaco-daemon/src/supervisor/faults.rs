@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use tokio::sync::watch;
 
-use crate::ports::FileSystem;
+use crate::ports::file_system::FileSystem;
 
 #[derive(Clone, Copy)]
 pub(super) enum InjectedFault {

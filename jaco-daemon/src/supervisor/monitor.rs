@@ -16,7 +16,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, SetOnce, watch};
 
 use super::faults::{InjectedFault, InjectedFaults};
-use crate::ports::{Executor, FileSystem};
+use crate::ports::executor::Executor;
+use crate::ports::file_system::FileSystem;
 
 /// Name of the file in the data directory that records crashes.
 const CRASHES_FILE: &str = "crashes.json";

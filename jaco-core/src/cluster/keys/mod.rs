@@ -8,8 +8,6 @@
 //! Invariants (`tests/cluster/keys_props.rs`): members always accept each other and can decrypt
 //! every value in the state; after a rotation, no member trusts or keeps the old key.
 
-mod records;
-
 use std::time::Duration;
 
 use super::backup::destination::{Destination, SECRET_KEY};
@@ -20,7 +18,10 @@ use super::state::{Cluster, ClusterState};
 use super::volume_copies::STORE_PASSWORD;
 use crate::hash::{sha256_hex, unhex};
 use crate::time::Timestamp;
-pub use records::{HeldKeys, KeyStep, Keys, PreviousCa, Request, Resealed, SealedRecord};
+
+pub use super::key_records::{
+    HeldKeys, KeyStep, Keys, PreviousCa, Request, Resealed, SealedRecord,
+};
 
 /// The former name of [`PreviousCa`].
 pub use PreviousCa as FormerCa;

@@ -59,7 +59,7 @@ pub struct PreviousCa {
 /// The keys that a node reports having.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldKeys {
-    /// The name of the CA that signed its certificate; see [`super::ca_name`].
+    /// The name of the CA that signed its certificate; see [`super::keys::ca_name`].
     pub ca: String,
     /// The names of the node's state keys.
     pub state_keys: Vec<String>,
