@@ -9,7 +9,7 @@
 set -eu
 
 bed="docker.io nftables iproute2 iptables busybox-static docker-registry
-    pebble knot openssl curl python3 postgresql minisign restic xfsprogs patch git"
+    pebble knot openssl curl python3 postgresql minisign restic xfsprogs patch git xz-utils"
 bench="wrk nghttp2-client jq nginx-light libnginx-mod-stream libnginx-mod-http-brotli-filter
     haproxy caddy dnsmasq-base dnsperf etcd-server"
 parity="docker-compose"

@@ -12,6 +12,7 @@ mod keys_props;
 mod members_props;
 mod pipelines;
 mod precheck;
+mod recorded_logs;
 mod recover_props;
 mod shared_networks;
 mod state_formats;
