@@ -9,6 +9,7 @@ use crate::cluster::command::{ClusterInit, NewNode, Observed, Step};
 use crate::cluster::deployment::{Observation, ReplicaState};
 use crate::cluster::mesh_pool::MeshPool;
 use crate::cluster::node::{Engine, Isolation, NodeCondition, NodeReport};
+use crate::cluster::update_action::UpdateAction;
 use crate::cluster::{Applied, ClusterState, Command, Entry, Proposal, apply};
 use crate::error::{Error, ErrorCode};
 use crate::id::{ClusterId, Identity, NodeName, ReplicaId, is_hostname};
@@ -175,12 +176,19 @@ impl Scheduler {
         let since = last
             .since
             .filter(|_| is_same_container && last.state == state);
+
+        // Until a service has a container, the scheduler assumes that its image declares a volume,
+        // and stops each old replica before it starts the new one.
+        let has_container = !matches!(state, ReplicaState::Pending | ReplicaState::Pulling);
+        let container_id = has_container.then(|| format!("{id}.{}", replica.generation));
+
         let observed = Observed {
             deployment: replica.deployment.clone(),
             replica: id.clone(),
             observation: Observation {
                 generation: replica.generation,
                 state,
+                container_id,
                 started_at: started_at.or(Some(self.now)),
                 since: since.or(Some(self.now)),
                 replacement,
@@ -194,6 +202,37 @@ impl Scheduler {
         let observations = vec![observed];
         self.apply(Command::Observe { node, observations })
             .map(drop)
+    }
+
+    /// Returns `None` unless the replica is a canary. Otherwise returns the percentage of clients
+    /// that the canaries of its service should get together.
+    pub fn canary_share(&self, id: &ReplicaId) -> Option<u8> {
+        let replica = self.state.replica(id).ok()?;
+        let deployment = &self.state.deployments[&replica.deployment];
+
+        deployment
+            .canary_share(&replica.service)
+            .filter(|_| deployment.is_canary(replica))
+    }
+
+    /// Continues the update of a deployment beyond its canaries.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the deployment does not exist, or if no canary waits for promotion.
+    pub fn promote(&mut self, deployment: &str) -> Result<(), Error> {
+        let command = UpdateAction::Promote.command(&deployment.into());
+        self.apply(command).map(drop)
+    }
+
+    /// Ends the update of a deployment, and returns to its last healthy revision.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the deployment does not exist, or if no update is in progress.
+    pub fn abort(&mut self, deployment: &str) -> Result<(), Error> {
+        let command = UpdateAction::Abort.command(&deployment.into());
+        self.apply(command).map(drop)
     }
 
     /// Applies any other command, with every right.

@@ -7,6 +7,7 @@ mod certs;
 mod cluster;
 mod contexts;
 mod embed;
+mod embed_props;
 mod error_pages;
 mod images;
 mod manifest;
