@@ -124,6 +124,10 @@ fn advice(exposure: &NodeExposure, volume_store: Option<String>) -> String {
                 "It had access to the git credentials of {name}: revoke them, then run `jaco \
                  source add` with new ones.\n"
             ),
+            "variables" => format!(
+                "It had access to the variables of {name}: replace them with `jaco env set \
+                 {name}`.\n"
+            ),
             _ => format!(
                 "It had access to the {kind} {name}: replace it with `jaco {kind} set {name}`.\n"
             ),
@@ -167,4 +171,27 @@ fn advice(exposure: &NodeExposure, volume_store: Option<String>) -> String {
         text += "Change every password in those deployments, then apply them again.\n";
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use jaco_core::cluster::ClusterState;
+
+    use super::*;
+
+    #[test]
+    fn advice_names_the_command_for_each_kind_of_file() {
+        for (kind, command) in [
+            ("variables", "`jaco env set shop`"),
+            ("secret", "`jaco secret set shop`"),
+            ("config", "`jaco config set shop`"),
+            ("source", "`jaco source add`"),
+        ] {
+            let mut exposure = NodeExposure::of(&ClusterState::default());
+            exposure.cluster_files.push(format!("{kind}/shop"));
+
+            let text = advice(&exposure, None);
+            assert!(text.contains(command), "{text}");
+        }
+    }
 }
