@@ -10,6 +10,7 @@ use jaco_core::cluster::sources::GitSource;
 use jaco_core::cluster::{Applied, Command};
 use jaco_core::error::Error;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
+use jaco_core::manifest::{Bundle, parse};
 use jaco_core::ports::volume_store::LocalVolume;
 use jaco_core::previews::{check_rehearsal, expiry, is_orphan, parent_notices, prepare, scrubs};
 use jaco_core::{use_cases, view};
@@ -213,6 +214,80 @@ fn limited_token_gains_no_domain_or_secret_by_a_policy() {
         &POLICY.replace("max: 2", "basic_auth: theirs"),
         &limited_to("shop")
     ));
+}
+
+#[test]
+fn other_deployment_cannot_take_the_domain_of_previews() {
+    let route = |keys: &str| format!("routes: [{{service: db, port: 80, tls: off, {keys}}}]");
+    let mut cluster = shop::running(POLICY, COMPOSE);
+    cluster.must(command(&cluster, "pr-1", &route("domain: shop.test"), COMPOSE).unwrap());
+
+    for (settings, is_allowed) in [
+        (route("domain: pr-7.preview.test"), false),
+        (route("domain: '*.preview.test'"), false),
+        (
+            route("domain: blog.test, forward_auth: 'https://pr-1.preview.test/'"),
+            false,
+        ),
+        (POLICY.to_owned(), false),
+        (route("domain: preview.test"), true),
+    ] {
+        let spec = Project::default().spec(&format!("deployment: blog\n{settings}"), COMPOSE);
+
+        let verdict = check_revision(&cluster.state, &spec, &limited_to("blog"));
+        assert_eq!(verdict.is_ok(), is_allowed, "{settings}");
+        check_revision(&cluster.state, &spec, &Rights::default()).unwrap();
+    }
+}
+
+#[test]
+fn rehearsal_has_no_more_networks_than_its_token_or_parent() {
+    let compose = |count: usize| {
+        let names = Vec::from_iter((0..count).map(|number| format!("n{number}")));
+        let services = names
+            .iter()
+            .map(|name| format!("{name}: {{image: web, networks: [{name}]}}"));
+        format!(
+            "services: {{{}}}\nnetworks: {{{}}}",
+            Vec::from_iter(services).join(", "),
+            names.join(", ")
+        )
+    };
+
+    for (of_parent, count, is_allowed) in [(1, 32, true), (1, 33, false), (40, 40, true)] {
+        let mut cluster = Cluster::of(1);
+        shop::apply(&mut cluster, "", &compose(of_parent)).unwrap();
+        let mut spec = Project::default().spec(JACO, &compose(count));
+        spec.name = "shop.rehearsal-1".into();
+
+        let verdict = check_revision(&cluster.state, &spec, &limited_to("shop"));
+        assert_eq!(verdict.is_ok(), is_allowed, "{count}");
+    }
+}
+
+#[test]
+fn preview_gets_no_volume_that_scrub_sees_in_part() {
+    let part = "{type: volume, source: db, target: /db/new, volume: {subpath: v17}}";
+
+    for (others, is_refused) in [("", true), (", 'db:/db'", true), (", 'db:/all'", false)] {
+        let bundle = Bundle {
+            jaco: format!("{JACO}{WITH_DATA}"),
+            compose: COMPOSE.replace("'db:/db'", &format!("{part}{others}")),
+            ..Bundle::default()
+        };
+        let report = Project::default().refused(&bundle.jaco, &bundle.compose);
+        assert_eq!(report.contains("only a part"), is_refused, "{report}");
+
+        // An earlier version stores the rule, while one preview waits for its data.
+        let (mut cluster, node) = with_store(WITH_DATA, COMPOSE);
+        back_up(&mut cluster, &node);
+        up(&mut cluster, "pr-1").unwrap();
+        let (_, transfer) = transfer(&cluster).unwrap();
+        cluster.deploy(parse(&bundle).unwrap()).unwrap();
+
+        assert_eq!(scrubs(&cluster.state, &transfer).is_err(), is_refused);
+        assert_eq!(up(&mut cluster, "pr-2").is_err(), is_refused);
+    }
 }
 
 #[test]

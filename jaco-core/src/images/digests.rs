@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::reference::built_for;
+use super::reference::image_owner;
 use super::{Digest, LocalImage, short};
 use crate::cluster::deployment::Deployment;
 use crate::error::{Error, ErrorCode};
@@ -268,7 +268,7 @@ fn choose(
 /// Returns the pinned ID of an image that was built for another deployment. A token for that
 /// deployment can move the tag, so a new lookup would let it choose the code of this one.
 fn promoted_build(old: Option<&Deployment>, name: &ServiceName, image: &str) -> Option<Digest> {
-    let is_foreign = built_for(image)? != old?.name;
+    let is_foreign = image_owner(image)? != old?.name;
 
     before(old, name, image).filter(|digest| is_foreign && matches!(digest, Digest::Loaded(_)))
 }

@@ -123,3 +123,11 @@ pub(crate) fn built_for(image: &str) -> Option<DeploymentName> {
         .all(is_word)
         .then(|| DeploymentName::new(deployment))
 }
+
+/// Returns the deployment that an image was built for, however its name is spelled.
+pub(crate) fn image_owner(image: &str) -> Option<DeploymentName> {
+    let repository = Reference::parse(image).repository;
+    let (deployment, _) = repository.strip_prefix("jaco/")?.split_once('/')?;
+
+    Some(DeploymentName::new(deployment))
+}

@@ -74,6 +74,7 @@ const HASH_LENGTH: usize = 64;
 pub fn parse(bundle: &Bundle) -> Result<DeploymentSpec, Report> {
     let findings = Findings::default();
     findings.accepts_previews.set(true);
+    findings.is_for_bundle.set(true);
     let jaco = findings.open("jaco.yaml");
     let compose = findings.open("compose.yaml");
     for (hash, content) in &bundle.contents {

@@ -61,6 +61,8 @@ pub(crate) struct Findings {
     pub(crate) shows_unset_variables: bool,
     /// Set if `deployment` may name a preview, which users do not write themselves.
     pub(crate) accepts_previews: Cell<bool>,
+    /// Set for a bundle, which may come from the backup of a version with fewer rules.
+    pub(crate) is_for_bundle: Cell<bool>,
 }
 
 impl Findings {

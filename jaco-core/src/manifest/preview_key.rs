@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use super::extras::{PreviewData, PreviewPolicy};
 use super::findings::Findings;
+use super::host_access::normal;
 use super::read::{Located, View, boolean, bytes, integer, located, map, non_empty, string};
-use super::spec::DeploymentSpec;
+use super::spec::{DeploymentSpec, MountSource};
 use super::volume_keys::{at_least, command};
 use super::{route_keys, variable_sources};
+use crate::error::Error;
 use crate::id::{ServiceName, is_domain};
 
 const DEFAULT_TTL: Duration = Duration::from_secs(3 * 86_400);
@@ -89,6 +91,10 @@ impl PreviewKey {
         for (key, entry) in self.data {
             if let Some(message) = mistake(spec, &key, &entry.value) {
                 findings.invalid(entry.at, &entry.path, message);
+            } else if !findings.is_for_bundle.get()
+                && let Err(error) = entry.value.check_coverage(spec, &key)
+            {
+                findings.invalid(entry.at, &entry.path, error.message);
             }
             self.policy.data.insert(key, entry.value);
         }
@@ -98,6 +104,44 @@ impl PreviewKey {
             extras.previews = Some(self.policy);
             service.set_extras(&extras);
         }
+    }
+}
+
+impl PreviewData {
+    /// Checks that `scrub` sees the entire volume, since a preview can mount any part of it.
+    pub(crate) fn check_coverage(&self, spec: &DeploymentSpec, key: &str) -> Result<(), Error> {
+        let Some(service) = self
+            .scrub_service(spec, key)
+            .filter(|_| !self.scrub.is_empty())
+        else {
+            return Ok(());
+        };
+
+        let mut entire = None;
+        let mut targets = Vec::new();
+        for mount in &service.container.mounts {
+            if let MountSource::Volume {
+                key: own, subpath, ..
+            } = &mount.source
+                && own == key
+            {
+                targets.push(normal(&mount.target));
+                if subpath.is_none() {
+                    entire = Some(format!("{}/", normal(&mount.target)));
+                }
+            }
+        }
+
+        // A mount inside the volume would hide the files below it.
+        if entire.is_some_and(|root| !targets.iter().any(|target| target.starts_with(&root))) {
+            return Ok(());
+        }
+        let message = format!(
+            "`scrub` would see only a part of volume {key:?}, and a preview gets all of it; in {}, \
+             let the service of `scrub` also mount it at a separate path without `subpath`",
+            spec.name
+        );
+        Err(Error::invalid("data", message))
     }
 }
 

@@ -4,13 +4,18 @@ use serde_json::Value;
 
 use super::compose::words;
 use super::dotenv::{self, DotenvError, Variables};
+use super::findings::Findings;
 use super::inputs::ValueCommand;
 use super::read::{Located, View, list, located, non_empty};
+use super::yaml;
 
 /// Maximum number of entries in `environment:`.
 const MAX_SOURCES: usize = 32;
 /// Maximum number of variables from one command, or in the cluster for one deployment.
 pub(crate) const MAX_VARIABLES: usize = 1_000;
+
+/// The entry that stands for the variables of `jaco env`.
+const CLUSTER: &str = "cluster";
 
 /// One entry of `environment:`.
 pub(super) enum VariableSource {
@@ -32,8 +37,18 @@ pub(super) fn sources(view: View<'_>) -> Option<Vec<Located<VariableSource>>> {
     Some(vec![file(view)?])
 }
 
+/// Returns true if the text of a `jaco.yaml` lists the cluster as a source.
+pub(crate) fn reads_cluster(jaco: &str) -> bool {
+    let findings = Findings::default();
+
+    yaml::parse(jaco, findings.open(""), &findings).is_some_and(|document| {
+        let mut sources = document.items("environment").iter();
+        sources.any(|source| source.as_text() == Some(CLUSTER))
+    })
+}
+
 fn source(view: View<'_>) -> Option<VariableSource> {
-    if view.node.as_text() == Some("cluster") {
+    if view.node.as_text() == Some(CLUSTER) {
         return Some(VariableSource::Cluster);
     }
     if view.node.as_mapping().is_none() {

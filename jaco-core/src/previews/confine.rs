@@ -8,7 +8,7 @@ use crate::access::Rights;
 use crate::cluster::files;
 use crate::hash::sha256_hex;
 use crate::id::{NetworkName, ServiceName, SpecHash};
-use crate::images::reference::built_for;
+use crate::images::reference::image_owner;
 use crate::manifest::extras::{PreviewPolicy, ServiceExtras};
 use crate::manifest::host_access::{Allowed, HostAccessDemand, demands};
 use crate::manifest::spec::{
@@ -100,7 +100,7 @@ pub(super) fn mistakes(
             .into_iter()
             .filter_map(|step| step.image);
         for image in of_steps.chain([service.container.image.clone()]) {
-            let owner = built_for(image.trim_start_matches("docker.io/"));
+            let owner = image_owner(&image);
             if !is_rehearsal && owner.is_some_and(|owner| !rights.covers(&owner)) {
                 mistakes.insert(format!("{name} cannot run {image} of another deployment"));
             }

@@ -39,6 +39,10 @@ pub(super) fn transfers(
 
     let mut snapshots = BTreeMap::new();
     for (key, volume) in &spec.volumes {
+        if let Some(data) = policy.and_then(|policy| policy.data.get(key)) {
+            data.check_coverage(parent, key)?;
+        }
+
         let is_wanted = policy.is_none_or(|policy| policy.data.contains_key(key));
         match newest_backup(state, parent, key).filter(|_| is_wanted) {
             Some(snapshot) => {
@@ -110,7 +114,7 @@ fn newest_backup<'a>(
 ///
 /// # Errors
 ///
-/// `validation_failed` if the parent no longer lists one of the volumes.
+/// `validation_failed` if the parent no longer lists one of the volumes, or scrubs only a part.
 pub fn scrubs(
     state: &ClusterState,
     transfer: &Transfer,
@@ -131,6 +135,7 @@ pub fn scrubs(
         }
 
         let data = policy.data.get(key).ok_or_else(withdrawn)?;
+        data.check_coverage(parent, key)?;
         if !data.scrub.is_empty() {
             let service = data.scrub_service(parent, key).ok_or_else(withdrawn)?;
             scrubs.push((

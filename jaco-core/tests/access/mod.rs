@@ -1,4 +1,6 @@
 //! Integration tests of the module `jaco_core::access`.
 
 mod access_props;
+mod image_rights;
+mod variable_rights;
 mod workload_rights;

@@ -112,6 +112,7 @@ impl DeploymentCalls for LocalControlPlane {
 
         digests::pin_promoted(&bundle, &mut spec)?;
         let (mut notices, found) = self.pin(caller, &state, &mut spec, options.pull).await;
+        precheck::check_inputs(&state, &bundle, &spec, &caller.rights)?;
         found?;
         notices.extend(login_servers::pin(&state, &mut spec));
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use jaco_core::access::{Caller, Role};
-use jaco_core::cluster::Command;
+use jaco_core::cluster::{Command, precheck};
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::images::digests;
@@ -56,6 +56,8 @@ impl LocalControlPlane {
 
         spec.name = name;
         let notices = previews::prepare(&state, &caller.rights, &mut bundle, &mut spec)?;
+        precheck::check_inputs(&state, &bundle, &spec, &caller.rights)?;
+
         let old = state.deployments.get(&spec.name);
         let changes = view::changes(old.map(|old| old.spec().as_ref()), &spec);
 

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{domains, host, reserved};
+use super::images::HexNames;
+use super::{domains, host, images, reserved, variables};
 use crate::access::entry::{EntryRequirement, need};
 use crate::access::{Rights, Role};
 use crate::cluster::command::Command;
@@ -14,6 +15,7 @@ use crate::cluster::update_action::UpdateAction;
 use crate::cluster::{files, version_skew};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
+use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, FileKind, ServiceSpec};
 
 /// Maximum number of published ports across all deployments. Every node listens on each of them,
@@ -51,6 +53,7 @@ pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) ->
         && rights.has(role, deployment)
     {
         version_skew::check_members(state, command)?;
+        variables::check(state, rights, command)?;
         if let Some(name) = deployment {
             reserved::check(name, command)?;
         }
@@ -65,8 +68,12 @@ pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) ->
     }
 
     let checked = match command {
-        Command::Apply { spec, .. } => may_deploy(&spec.name)
-            .then(|| check_revision(state, spec, rights).and(check_store(state, spec))),
+        Command::Apply { bundle, spec, .. } => may_deploy(&spec.name).then(|| {
+            check_revision(state, spec, rights)?;
+            images::check(state, bundle, spec, rights, HexNames::Compared)?;
+            variables::check_apply(state, bundle, spec)?;
+            check_store(state, spec)
+        }),
         Command::Rollback { deployment, to } => find(deployment)
             .and_then(|it| it.revisions.get(&to.or_else(|| it.previous())?))
             .map(|revision| check_revision(state, &revision.spec, rights)),
@@ -166,15 +173,33 @@ pub fn check_revision(
     if !rights.allow_host {
         host::check(state, spec, spec.services.keys())?;
     }
+    if rights.deployments.is_some() {
+        check_network_count(state, spec)?;
+    }
     // These rules were checked for the parent of a preview.
     if rights.deployments.is_some() && !spec.name.is_preview() {
         check_shared_networks(state, spec)?;
-        check_network_count(state, spec)?;
         domains::check(state, spec, current_spec(state, &spec.name), rights)?;
         check_login_secrets(state, spec)?;
         check_preview_logins(state, spec)?;
     }
     check_port_count(state, spec)
+}
+
+/// Checks the images and variables of an apply. The images of `spec` must have been pinned.
+///
+/// # Errors
+///
+/// `permission_denied` for an image of another deployment, or for variables whose authors lack the
+/// host access of `spec`.
+pub fn check_inputs(
+    state: &ClusterState,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+    rights: &Rights,
+) -> Result<(), Error> {
+    images::check(state, bundle, spec, rights, HexNames::Refused)?;
+    variables::check_apply(state, bundle, spec)
 }
 
 /// Returns true if a command may publish ports. The leader serializes such commands, since
@@ -249,7 +274,9 @@ fn check_preview_logins(state: &ClusterState, spec: &DeploymentSpec) -> Result<(
 
 fn check_network_count(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
     let count = spec.networks.len();
-    let current = current_spec(state, &spec.name).map_or(0, |current| current.networks.len());
+    // A rehearsal may have as many as its parent.
+    let owner = spec.name.parent().unwrap_or_else(|| spec.name.clone());
+    let current = current_spec(state, &owner).map_or(0, |current| current.networks.len());
     if count <= MAX_LIMITED_NETWORKS.max(current) {
         return Ok(());
     }

@@ -21,7 +21,6 @@ pub(super) fn check(
     let others = ForeignDomains::of(state, rights);
     let listed: Vec<&str> = rights.domains().collect();
 
-    let of_previews = |spec: &DeploymentSpec| Some(format!("*.{}", spec.preview_policy()?.zone));
     let new_zone = of_previews(spec).filter(|_| of_previews(spec) != current.and_then(of_previews));
 
     for domain in domains(spec)
@@ -36,6 +35,8 @@ pub(super) fn check(
             "the token is limited to other domains"
         } else if domain == ANY_DOMAIN {
             "it would get the requests for every host"
+        } else if others.have_previews_at(domain) {
+            "another deployment has its previews there"
         } else if others.serve(domain) {
             "a wildcard route of another deployment serves it"
         } else {
@@ -63,6 +64,8 @@ fn check_login_servers(
     let specs = state
         .deployments
         .values()
+        // A preview cannot be updated while its domain is a login server.
+        .filter(|deployment| !deployment.name.is_preview() || rights.covers(&deployment.name))
         .map(|deployment| deployment.spec().as_ref());
     let mut known: BTreeSet<&str> = specs.chain([spec]).flat_map(domains).collect();
     known.extend(current.into_iter().flat_map(login_servers));
@@ -129,6 +132,11 @@ fn domains(spec: &DeploymentSpec) -> impl Iterator<Item = &str> {
     spec.routes.iter().map(|route| route.domain.as_str())
 }
 
+/// Returns the wildcard that covers the previews of a deployment.
+fn of_previews(spec: &DeploymentSpec) -> Option<String> {
+    Some(format!("*.{}", spec.preview_policy()?.zone))
+}
+
 /// The domains that matter to the deployments that a caller cannot change.
 struct ForeignDomains<'a> {
     /// The domains of `forward_auth`.
@@ -137,13 +145,18 @@ struct ForeignDomains<'a> {
     patterns: BTreeSet<&'a str>,
     /// The hosts that have a certificate on demand, and their wildcards.
     customers: BTreeSet<String>,
+    /// The wildcards of `previews.domain`.
+    previews: BTreeSet<String>,
 }
 
 impl<'a> ForeignDomains<'a> {
     fn of(state: &'a ClusterState, rights: &Rights) -> Self {
         let others = state.deployments.values();
-        let others = others.filter(|deployment| !rights.covers(&deployment.name));
+        let others: Vec<_> = others
+            .filter(|deployment| !rights.covers(&deployment.name))
+            .collect();
         let routes: Vec<&RouteSpec> = others
+            .iter()
             .flat_map(|deployment| &deployment.spec().routes)
             .collect();
         let is_pattern = |route: &&&RouteSpec| match route.domain.as_str() {
@@ -166,7 +179,15 @@ impl<'a> ForeignDomains<'a> {
                 .map(|route| route.domain.as_str()))
             .collect(),
             customers: customers.flatten().collect(),
+            previews: others
+                .iter()
+                .filter_map(|deployment| of_previews(deployment.spec()))
+                .collect(),
         }
+    }
+
+    fn have_previews_at(&self, domain: &str) -> bool {
+        wildcard_of(domain).is_some_and(|wildcard| self.previews.contains(&wildcard))
     }
 
     /// Returns true if one of these deployments gets the requests for `domain`.

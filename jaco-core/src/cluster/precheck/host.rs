@@ -6,7 +6,10 @@ use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::ServiceName;
-use crate::manifest::host_access::{HostAccessDemand, foreign_names, normal, prechecked_demands};
+use crate::manifest::host_access::{
+    Allowed, Class, Granted, HostAccessDemand, foreign_names, normal, prechecked_demands,
+    replicated_demands,
+};
 use crate::manifest::spec::{
     DeploymentSpec, MountSource, NetworkMode, Placement, ServiceSpec, VolumeSpec,
 };
@@ -52,6 +55,25 @@ pub(super) fn check<'a>(
         }
     }
     Ok(())
+}
+
+/// Returns the rights that a caller needs to apply `spec`.
+pub(super) fn required_rights(state: &ClusterState, spec: &DeploymentSpec) -> Granted {
+    let mut rights = Granted {
+        host: check(state, spec, spec.services.keys()).is_err(),
+        privileged: false,
+    };
+
+    for service in spec.services.values() {
+        let everywhere = allow_lists(state, service)
+            .cloned()
+            .reduce(|all, one| all.and(&one));
+        for demand in replicated_demands(spec, service, &everywhere.unwrap_or_default()) {
+            rights.host |= demand.class == Class::Host;
+            rights.privileged |= demand.class == Class::Privileged;
+        }
+    }
+    rights
 }
 
 /// Returns true if the running revision has a volume of this name. Earlier versions accepted any
@@ -121,6 +143,14 @@ fn may_have_joined(guest: &Replica, holder: &Replica) -> bool {
 
 /// Returns the union of `workloads.allow_binds` on all nodes where the service can run.
 fn listed_directories(state: &ClusterState, service: &ServiceSpec) -> BTreeSet<String> {
+    let listed = allow_lists(state, service).flat_map(|allowed| &allowed.allow_binds);
+    listed.map(|path| normal(path)).collect()
+}
+
+fn allow_lists<'a>(
+    state: &'a ClusterState,
+    service: &'a ServiceSpec,
+) -> impl Iterator<Item = &'a Allowed> {
     let nodes = state
         .nodes
         .values()
@@ -129,8 +159,7 @@ fn listed_directories(state: &ClusterState, service: &ServiceSpec) -> BTreeSet<S
             _ => true,
         });
     let reports = nodes.filter_map(|node| node.report.as_ref());
-    let listed = reports.flat_map(|report| &report.workloads.allow_binds);
-    listed.map(|path| normal(path)).collect()
+    reports.map(|report| &report.workloads)
 }
 
 /// Returns the parent directories of the binds of revisions that run without the `host` right.

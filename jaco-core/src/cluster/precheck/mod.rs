@@ -6,7 +6,9 @@
 mod deployments;
 mod domains;
 mod host;
+mod images;
 mod reserved;
+mod variables;
 
 use std::time::Duration;
 
@@ -22,7 +24,7 @@ use crate::cluster::volume_users::volume_users;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName};
 
-pub use deployments::{MAX_CLUSTER_PORTS, check_revision, may_publish_ports};
+pub use deployments::{MAX_CLUSTER_PORTS, check_inputs, check_revision, may_publish_ports};
 pub(crate) use host::check_shared_network;
 
 /// Failed logins can fill at most one in this many entries of the audit log.

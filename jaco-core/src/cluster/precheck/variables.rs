@@ -1,0 +1,200 @@
+//! Keeps the variables of `jaco env` from giving host access to a token that lacks it.
+//!
+//! A variable can choose a path, an image or a command, and the next apply uses it with the rights
+//! of another caller or of a git source.
+//!
+//! Invariant (`tests/access/variable_rights.rs`): variables get only the host access that all their
+//! authors have. While a deployment has such access, a change requires it. An apply or a source
+//! with such access checks the authors of all earlier changes, since each keeps the other values.
+
+use std::collections::BTreeMap;
+
+use super::host;
+use crate::access::{Rights, Role};
+use crate::cluster::audit::EventType;
+use crate::cluster::command::Command;
+use crate::cluster::extension_command::ExtensionCommand;
+use crate::cluster::extension_record::ExtensionRecord;
+use crate::cluster::files::FileVersion;
+use crate::cluster::sources::{self, SourceRecord};
+use crate::cluster::state::ClusterState;
+use crate::cluster::variables;
+use crate::error::{Error, ErrorCode};
+use crate::id::{DeploymentName, Identity};
+use crate::manifest::Bundle;
+use crate::manifest::host_access::Granted;
+use crate::manifest::spec::DeploymentSpec;
+use crate::manifest::variable_sources::reads_cluster;
+use crate::time::Timestamp;
+
+/// Checks a command that changes variables or adds a source.
+pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) -> Result<(), Error> {
+    if let Command::FileSet { name, .. } = command
+        && let Some(owner) = variables::owner(name)
+        && rights.has(Role::Deploy, Some(&owner))
+        && let Some(right) = missing_right(rights, current_access(state, &owner))
+    {
+        let message = format!(
+            "\"{owner}\" or its source has access to the host, which its variables can control; \
+             change them with a token that was issued with --allow-{right}"
+        );
+        return Err(Error::new(ErrorCode::PermissionDenied, message).with("right", right));
+    }
+
+    if let Some((name, ExtensionCommand::AddSource { source, .. })) = ExtensionCommand::of(command)
+        && let Some(stored) = variables::stored(&state.files, name)
+    {
+        let access = Granted {
+            host: source.allow_host,
+            privileged: false,
+        };
+        return check_authors(state, name, stored, access);
+    }
+    Ok(())
+}
+
+/// Checks the authors of the variables that an apply has read.
+pub(super) fn check_apply(
+    state: &ClusterState,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+) -> Result<(), Error> {
+    match variables::stored(&state.files, &spec.name) {
+        Some(stored) => check_authors(state, &spec.name, stored, access_of(state, bundle, spec)),
+        None => Ok(()),
+    }
+}
+
+fn check_authors(
+    state: &ClusterState,
+    name: &DeploymentName,
+    stored: &FileVersion,
+    access: Granted,
+) -> Result<(), Error> {
+    if access == Granted::NONE {
+        return Ok(());
+    }
+
+    let refusal = |finding: String, right: &str| {
+        let message = format!(
+            "the variables of \"{name}\" would control access to the host, and {finding}; review \
+             them with `jaco env list {name} --show-secrets`, remove all with `jaco env remove`, \
+             and set them again with a token that has --allow-{right}"
+        );
+        Err(Error::new(ErrorCode::PermissionDenied, message).with("right", right))
+    };
+
+    let changes = changes(state, name, stored);
+    let is_complete = changes.len() as u64 == stored.version;
+    let mut is_in_doubt = !is_complete && has_token_without(state, name, access);
+    for (author, at) in changes.into_values() {
+        let Some(rights) = rights_at(state, author, at) else {
+            is_in_doubt = true;
+            continue;
+        };
+        if let Some(right) = missing_right(&rights, access) {
+            return refusal(
+                format!("\"{author}\" changed them without that right"),
+                right,
+            );
+        }
+    }
+
+    // Tokens and audit events expire. That must not stop a deployment that has passed this check.
+    if is_in_doubt && access.and(current_access(state, name)) != access {
+        let right = if access.privileged {
+            "privileged"
+        } else {
+            "host"
+        };
+        return refusal(
+            "the rights of their authors are no longer known".to_owned(),
+            right,
+        );
+    }
+    Ok(())
+}
+
+/// Returns the author and time of each known change, by version. Versions start again at 1 after
+/// all variables were removed.
+fn changes<'a>(
+    state: &'a ClusterState,
+    name: &DeploymentName,
+    stored: &'a FileVersion,
+) -> BTreeMap<u64, (&'a Identity, Timestamp)> {
+    let key = variables::key(name);
+    let mut changes = BTreeMap::new();
+
+    for event in &state.audit {
+        if event.kind == EventType::SecretSet
+            && event.payload.get("name") == Some(&key)
+            && let Some(Ok(version)) = event.payload.get("version").map(|text| text.parse::<u64>())
+            && version < stored.version
+        {
+            changes.insert(version, (&event.identity, event.at));
+        }
+    }
+
+    changes.insert(stored.version, (&stored.by, stored.at));
+    changes
+}
+
+/// Returns the rights that an identity had. The name of a revoked token can be issued again.
+fn rights_at(state: &ClusterState, identity: &Identity, at: Timestamp) -> Option<Rights> {
+    if identity.as_str() == "local" {
+        return Some(Rights::every());
+    }
+
+    state
+        .tokens
+        .values()
+        .filter(|token| token.identity == *identity && token.issued_at <= at)
+        .max_by_key(|token| token.issued_at)
+        .map(|token| token.rights.clone())
+}
+
+/// Returns true if a token without this access could have changed the variables.
+fn has_token_without(state: &ClusterState, name: &DeploymentName, access: Granted) -> bool {
+    let source = sources::identity(name);
+
+    state.tokens.values().any(|token| {
+        token.identity != source
+            && token.rights.has(Role::Deploy, Some(name))
+            && missing_right(&token.rights, access).is_some()
+    })
+}
+
+/// Returns the name of a right that `access` needs. An admin can issue any right, so it lacks none.
+fn missing_right(rights: &Rights, access: Granted) -> Option<&'static str> {
+    if rights.role == Role::Admin {
+        None
+    } else if access.host && !rights.allow_host {
+        Some("host")
+    } else {
+        (access.privileged && !rights.allow_privileged).then_some("privileged")
+    }
+}
+
+/// Returns the access that the variables of a deployment control now.
+fn current_access(state: &ClusterState, name: &DeploymentName) -> Granted {
+    let mut access = state
+        .deployments
+        .get(name)
+        .map_or(Granted::NONE, |deployment| {
+            access_of(state, &deployment.revision().bundle, deployment.spec())
+        });
+
+    let record = SourceRecord::find(state, name.as_str());
+    access.host |= record.is_some_and(|record| record.source.allow_host);
+    access
+}
+
+fn access_of(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Granted {
+    let access = host::required_rights(state, spec);
+
+    if access != Granted::NONE && reads_cluster(&bundle.jaco) {
+        access
+    } else {
+        Granted::NONE
+    }
+}
