@@ -25,6 +25,7 @@ use jaco_core::use_cases::{Offload, PlanQuery, UseCases, variables};
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::image::ImagePush;
 use jaco_core::view::plan::DetailedForecast;
+use jaco_core::view::revision_diff::RevisionRange;
 use jaco_testkit::builders::{Cluster, deployment, service};
 
 use crate::support::Project;
@@ -126,6 +127,19 @@ fn showing_secrets_needs_the_deploy_role_and_is_audited() {
     describe(root(), true).unwrap();
     let leader = node.leader.lock().unwrap();
     assert_eq!(leader.audit.last().unwrap().kind.as_str(), "secrets_shown");
+}
+
+#[test]
+fn redaction_is_offloaded() {
+    let node = Follower::new();
+    node.scale_web(2);
+    let state = ready(node.state(true)).unwrap();
+    let executor = CountingExecutor::default();
+    let range = RevisionRange::default();
+
+    ready(node.describe_on(&reader(), &state, &shop(), false, &executor)).unwrap();
+    ready(node.diff_on(&reader(), &state, &shop(), range, false, &executor)).unwrap();
+    assert_eq!(*executor.0.lock().unwrap(), 2);
 }
 
 #[test]

@@ -5,15 +5,17 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bollard::models::ContainerCreateBody;
 use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::node::containers::labels::{CLUSTER_LABEL, REPLICA_LABEL};
+use jaco_core::node::containers::labels::{
+    CLUSTER_LABEL, ContainerRole, SCRATCH_LABEL, blank_labels,
+};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_copies::{VolumeCheck, VolumeHelpers, VolumeWorker, WorkerMounts};
 use jaco_core::ports::volume_store::VolumeStore;
 
-use super::guard_folder;
-use super::launch::{DockerHelpers, confined, containers_on, local_error, unique_name};
-use super::volume_store::{LABEL, SCRATCH_LABEL, mount, remove};
+use super::launch::{DockerHelpers, confined, local_error, unique_name};
+use super::volume_store::{mount, remove};
 use super::worker::ContainerWorker;
+use super::{guard_folder, roles};
 
 /// The memory limit of a check, in bytes.
 const CHECK_MEMORY: i64 = 1 << 30;
@@ -53,6 +55,7 @@ impl VolumeHelpers for DockerHelpers {
         let body = ContainerCreateBody {
             image: Some(check.image.clone()),
             entrypoint: Some(check.command.clone()),
+            labels: Some(blank_labels().into_iter().collect()),
             user: check.user.clone(),
             env: Some(
                 environment
@@ -74,13 +77,20 @@ impl VolumeHelpers for DockerHelpers {
     }
 
     async fn is_in_use(&self, volume: &str) -> Result<bool, RuntimeError> {
-        let users = containers_on(self.engine(), volume, REPLICA_LABEL, false).await?;
+        let filters = [
+            ("volume", volume),
+            ("status", "running"),
+            ("status", "paused"),
+            ("status", "restarting"),
+        ];
+        let users = roles::list(self.engine(), ContainerRole::Replica, &filters).await?;
         Ok(!users.is_empty())
     }
 
     async fn discard(&self, volume: &str) -> Result<(), RuntimeError> {
-        for helper in containers_on(self.engine(), volume, LABEL, true).await? {
-            remove(self.engine(), &helper).await?;
+        let filters = [("volume", volume)];
+        for helper in roles::list(self.engine(), ContainerRole::Helper, &filters).await? {
+            remove(self.engine(), &helper.id.unwrap_or_default()).await?;
         }
         self.runtime.remove_volume(volume).await
     }

@@ -9,17 +9,17 @@ use std::sync::Arc;
 
 use bollard::models::{ContainerCreateBody, HostConfig, HostConfigLogConfig, Mount, MountType};
 use bollard::query_parameters::{
-    CreateContainerOptionsBuilder, ListContainersOptionsBuilder, LogsOptionsBuilder,
-    StartContainerOptions,
+    CreateContainerOptionsBuilder, LogsOptionsBuilder, StartContainerOptions,
 };
 use futures::StreamExt;
+use jaco_core::node::containers::labels::{HELPER_IMAGE, HELPER_LABEL, helper_name};
 use jaco_core::ports::volume_copies::COMMAND_TIMEOUT;
 use jaco_core::ports::{Ids, RuntimeError};
 
-use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
+use super::engine::{DockerEngine, LONG_TIMEOUT};
 use super::error::DockerFailure;
 use super::guard_folder::{GuardFolder, GuardLink};
-use super::volume_store::{IMAGE, LABEL, ensure_image, remove};
+use super::volume_store::{ensure_image, remove};
 use super::{DockerRuntime, attached};
 use crate::system::SystemIds;
 
@@ -107,22 +107,7 @@ pub(super) fn confined(mounts: Vec<Mount>) -> HostConfig {
 }
 
 pub(super) fn unique_name(kind: &str) -> String {
-    format!("jaco-{kind}-{:.12}", SystemIds.secret())
-}
-
-/// Returns the containers that mount a volume and have a label.
-pub(super) async fn containers_on(
-    engine: &DockerEngine,
-    volume: &str,
-    label: &str,
-    includes_stopped: bool,
-) -> Result<Vec<String>, DockerFailure> {
-    let docker = engine.client().await?.docker;
-    let filters = HashMap::from([("volume", vec![volume]), ("label", vec![label])]);
-    let options = ListContainersOptionsBuilder::new().all(includes_stopped);
-    let listed = docker.list_containers(Some(options.filters(&filters).build()));
-    let listed = engine.within(SHORT_TIMEOUT, listed).await?;
-    Ok(listed.into_iter().filter_map(|it| it.id).collect())
+    helper_name(kind, &SystemIds.secret())
 }
 
 impl DockerHelpers {
@@ -173,7 +158,7 @@ impl DockerHelpers {
         host.userns_mode = Some("host".to_owned());
         (host.security_opt.get_or_insert_default()).push("label=disable".to_owned());
         let body = ContainerCreateBody {
-            image: Some(format!("{}:{}", IMAGE.0, IMAGE.1)),
+            image: Some(format!("{}:{}", HELPER_IMAGE.0, HELPER_IMAGE.1)),
             cmd: Some(vec!["/jaco".to_owned(), command.to_owned()]),
             ..Default::default()
         };
@@ -204,7 +189,8 @@ impl DockerHelpers {
     ) -> Result<HelperContainer, DockerFailure> {
         let engine = Arc::clone(self.engine());
         let container = HelperContainer { engine, name };
-        body.labels = Some(HashMap::from([(LABEL.to_owned(), String::new())]));
+        let labels = body.labels.get_or_insert_default();
+        labels.insert(HELPER_LABEL.to_owned(), String::new());
         self.start(&container.name, body, host).await?;
         Ok(container)
     }

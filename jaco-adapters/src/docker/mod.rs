@@ -30,6 +30,7 @@ mod networks;
 mod observe;
 mod pull;
 mod registry;
+mod roles;
 mod tar_end;
 mod usage;
 mod volume_store;

@@ -8,15 +8,13 @@ use bollard::models::{
     ContainerInspectResponse, ContainerState, ContainerStateStatusEnum, ContainerSummary,
     HealthConfig, HealthStatusEnum, SystemInfo,
 };
-use bollard::query_parameters::{
-    InspectContainerOptions, ListContainersOptionsBuilder, TopOptions,
-};
+use bollard::query_parameters::{InspectContainerOptions, TopOptions};
 use futures::{StreamExt, TryStreamExt, stream};
 use jaco_core::cluster::node::Engine as EngineFacts;
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::manifest::spec::Resources;
 use jaco_core::node::containers::labels::{
-    CLUSTER_LABEL, GENERATION_LABEL, REPLICA_LABEL, SPEC_HASH_LABEL,
+    CLUSTER_LABEL, ContainerRole, GENERATION_LABEL, REPLICA_LABEL, SPEC_HASH_LABEL,
 };
 use jaco_core::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
 use jaco_core::time::Timestamp;
@@ -24,6 +22,7 @@ use jaco_core::time::Timestamp;
 use super::engine::{DockerEngine, SHORT_TIMEOUT};
 use super::error::DockerFailure;
 use super::inspections::InspectionCache;
+use super::roles;
 
 /// Default value of a health check's `retries`.
 const DEFAULT_RETRIES: i64 = 3;
@@ -83,23 +82,17 @@ fn readable(info: Result<SystemInfo, DockerFailure>) -> Result<SystemInfo, Docke
     }
 }
 
-/// Lists the containers with the cluster's label, in any state.
+/// Lists the containers of the cluster's replicas, in any state.
 pub(super) async fn list(
     engine: &DockerEngine,
     cluster: &ClusterId,
 ) -> Result<Vec<ContainerSummary>, DockerFailure> {
-    let docker = engine.client().await?.docker;
     let label = format!("{CLUSTER_LABEL}={cluster}");
-    let options = ListContainersOptionsBuilder::new()
-        .all(true)
-        .filters(&HashMap::from([("label", vec![label])]))
-        .build();
-    engine
-        .within(SHORT_TIMEOUT, docker.list_containers(Some(options)))
-        .await
+
+    roles::list(engine, ContainerRole::Replica, &[("label", &label)]).await
 }
 
-/// Inspects all containers with the cluster's label, and sorts them by replica.
+/// Inspects the containers of all replicas, and sorts them by replica.
 pub(super) async fn observe(
     engine: &DockerEngine,
     cluster: &ClusterId,

@@ -14,14 +14,17 @@ use bollard::models::{
 };
 use bollard::query_parameters::{
     CreateContainerOptions, CreateImageOptionsBuilder, DownloadFromContainerOptionsBuilder,
-    InspectContainerOptions, ListContainersOptionsBuilder, ListVolumesOptionsBuilder,
-    RemoveContainerOptionsBuilder, RemoveVolumeOptions, UploadToContainerOptionsBuilder,
+    InspectContainerOptions, ListVolumesOptionsBuilder, RemoveContainerOptionsBuilder,
+    RemoveVolumeOptions, UploadToContainerOptionsBuilder,
 };
 use futures::{StreamExt, TryStreamExt};
 use jaco_core::id::{ClusterId, DeploymentName, ReplicaId};
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::node::containers::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL, VOLUME_LABEL};
+use jaco_core::node::containers::labels::{
+    CLUSTER_LABEL, ContainerRole, DEPLOYMENT_LABEL, HELPER_IMAGE, HELPER_LABEL, SCRATCH_LABEL,
+    VOLUME_LABEL,
+};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
@@ -32,14 +35,8 @@ use super::archives::outgoing;
 use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::error::{DockerFailure, ignore_not_found};
 use super::tar_end::TarEnd;
-use super::{DockerRuntime, disks, images, volumes};
+use super::{DockerRuntime, disks, images, roles, volumes};
 
-/// Name and tag of the empty image for helper containers.
-pub(super) const IMAGE: (&str, &str) = ("jaco-volume", "1");
-/// Label that identifies helper containers.
-pub(super) const LABEL: &str = "jaco.volume";
-/// Label that identifies the volumes of test restores.
-pub(super) const SCRATCH_LABEL: &str = "jaco.scratch";
 /// Path at which helper containers mount the volume.
 const MOUNT_POINT: &str = "/volume";
 /// Number of archive bytes that cover the volume's root directory and the next two entries.
@@ -63,9 +60,12 @@ impl Mounted {
         ensure_image(engine).await?;
         let mount = mount(volume, MOUNT_POINT);
         let body = ContainerCreateBody {
-            image: Some(format!("{}:{}", IMAGE.0, IMAGE.1)),
+            image: Some(format!("{}:{}", HELPER_IMAGE.0, HELPER_IMAGE.1)),
             cmd: Some(vec!["-".to_owned()]),
-            labels: Some(HashMap::from([(LABEL.to_owned(), volume.to_owned())])),
+            labels: Some(HashMap::from([(
+                HELPER_LABEL.to_owned(),
+                volume.to_owned(),
+            )])),
             host_config: Some(HostConfig {
                 mounts: Some(vec![mount]),
                 network_mode: Some("none".to_owned()),
@@ -207,7 +207,7 @@ pub(super) async fn remove(engine: &DockerEngine, container: &str) -> Result<(),
 }
 
 pub(super) async fn ensure_image(engine: &DockerEngine) -> Result<(), RuntimeError> {
-    let (name, tag) = IMAGE;
+    let (name, tag) = HELPER_IMAGE;
     if images::has(engine, &format!("{name}:{tag}")).await? {
         return Ok(());
     }
@@ -357,18 +357,13 @@ impl VolumeStore for DockerRuntime {
     }
 
     async fn close_all(&self) -> Result<(), RuntimeError> {
-        let docker = self.engine().client().await?.docker;
-        let options = ListContainersOptionsBuilder::new()
-            .all(true)
-            .filters(&HashMap::from([("label", vec![LABEL])]))
-            .build();
-        let left = docker.list_containers(Some(options));
-        for container in self.engine().within(SHORT_TIMEOUT, left).await? {
+        let filters = [("label", HELPER_LABEL)];
+        for container in roles::list(self.engine(), ContainerRole::Helper, &filters).await? {
             remove(self.engine(), &container.id.unwrap_or_default()).await?;
         }
         let scratch = HashMap::from([("label", vec![SCRATCH_LABEL.to_owned()])]);
         for volume in self.listed(scratch).await? {
-            // The labels of a deployment's volumes are its author's choice, but not their absence.
+            // Earlier versions let a compose file put that label on a deployment's volume.
             if !volume.labels.contains_key(CLUSTER_LABEL) {
                 self.remove_volume(&volume.name).await?;
             }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bollard::models::{ContainerUpdateBody, Mount, MountVolumeOptions};
 use bollard::query_parameters::InspectContainerOptions;
+use jaco_core::node::containers::labels::SCRATCH_LABEL;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_copies::{WORKER_SOCKET, WorkerMounts, worker_directory};
 use jaco_core::ports::volume_worker::wire::{DATA, HOME, ROOT_IDS_VARIABLE, SCRATCH_DIRECTORY};
@@ -16,7 +17,7 @@ use tokio::net::{UnixListener, UnixStream};
 use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::error::DockerFailure;
 use super::launch::{DockerHelpers, HelperContainer, bind, local_error, unique_name};
-use super::volume_store::{SCRATCH_LABEL, check_plain, mount};
+use super::volume_store::{check_plain, mount};
 use super::{guard_folder, volumes, worker_privileges};
 
 /// The argument with which `jaco` runs as a worker.

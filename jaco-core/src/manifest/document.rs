@@ -101,9 +101,14 @@ fn services(document: &mut YamlNode) -> Option<&mut Mapping> {
 
 /// Returns the compose document of a bundle, preserving numbers as they were written.
 pub(crate) fn carried(bundle: &Bundle) -> Value {
+    parsed(&bundle.compose)
+}
+
+/// Returns a stored YAML document with its aliases resolved.
+pub(crate) fn parsed(text: &str) -> Value {
     let findings = Findings::default();
     let file = findings.open("");
-    let document = yaml::parse(&bundle.compose, file, &findings);
+    let document = yaml::parse(text, file, &findings);
     document.as_ref().map(yaml::to_value).unwrap_or_default()
 }
 

@@ -25,6 +25,7 @@ mod image_update_key;
 pub mod inputs;
 pub mod interpolate;
 mod jaco;
+pub(crate) mod labels;
 mod merge;
 pub mod nested_keys;
 pub mod output;
@@ -34,7 +35,7 @@ mod position;
 mod preview_key;
 pub mod project_files;
 mod read;
-mod redact;
+pub(crate) mod redact;
 pub mod resolve;
 mod route_keys;
 pub mod route_rules;
@@ -59,7 +60,7 @@ pub use document::Document;
 pub use encoding::{TextError, decode_text};
 pub use findings::Notice;
 pub use paths::is_same_path;
-pub use redact::{redacted, unredacted};
+pub use redact::{redact_message, redacted, unredacted};
 pub use resolve::{
     Build, Builds, ResolveRequest, Resolved, Source, builds, compose_files, resolve, starter,
 };

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::cluster::sources::GitSource;
 use crate::error::{Error, Span, Violation};
+use crate::hash::sha256_hex;
 use crate::manifest::bounds::MAX_CONTENTS;
 use crate::manifest::inputs::ProjectInputs;
 use crate::manifest::project_files::{COMPOSE_NAMES, FileError, ListedFile, ProjectFiles};
+use crate::manifest::redact::fingerprinted_variables;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{
     self, Builds, Bundle, Notice, ResolveRequest, Resolved, Source, decode_text, paths,
@@ -63,6 +65,9 @@ fn unsupported(path: &str, kind: &str) -> FileError {
 pub(crate) struct ResolvedCommit {
     pub(crate) bundle: Bundle,
     pub(crate) spec: DeploymentSpec,
+    /// The hash of the files and variables. A new version must not change it, since that would undo
+    /// a rollback.
+    pub(crate) fingerprint: String,
     /// The notices with their places. None quotes the value of a variable.
     pub(crate) notices: Vec<String>,
 }
@@ -78,7 +83,7 @@ pub(crate) fn resolve(
         commit,
         inputs: ProjectInputs {
             commit: Some(commit.id().to_owned()),
-            cluster: Some(variables),
+            cluster: Some(variables.clone()),
             ..ProjectInputs::default()
         },
     };
@@ -87,6 +92,7 @@ pub(crate) fn resolve(
     if let Some((bundle, spec)) = resolved.bundle.zip(resolved.spec) {
         let notices = project.public_notices(source, &resolved.notices)?;
         return Ok(ResolvedCommit {
+            fingerprint: fingerprint(&bundle, &variables),
             bundle,
             spec,
             notices,
@@ -105,6 +111,13 @@ pub(crate) fn resolve(
         mistakes = masked;
     }
     Err(Error::invalid("source", mistakes.join("; ")))
+}
+
+fn fingerprint(bundle: &Bundle, cluster: &BTreeMap<String, String>) -> String {
+    let variables = fingerprinted_variables(bundle, cluster);
+    let files = (&bundle.jaco, &bundle.compose, &bundle.files, variables);
+
+    sha256_hex(serde_json::json!(files).to_string().as_bytes())
 }
 
 /// Returns the place of a violation, without anything that a variable could have supplied.
@@ -311,5 +324,58 @@ impl ProjectFiles for CommitProject<'_> {
 
     fn inputs(&self) -> Option<&ProjectInputs> {
         Some(&self.inputs)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct OneCommit(BTreeMap<String, TreeEntry>, String);
+
+    impl CommitFiles for OneCommit {
+        fn id(&self) -> &'static str {
+            "c0ffee"
+        }
+
+        fn entries(&self) -> &BTreeMap<String, TreeEntry> {
+            &self.0
+        }
+
+        fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
+            Ok(match path {
+                "jaco.yaml" => "deployment: shop\nenvironment: [.env, cluster]".into(),
+                ".env" => "FILE=from-file".into(),
+                _ => self.1.clone().into(),
+            })
+        }
+    }
+
+    #[test]
+    fn recorded_value_of_a_file_keeps_the_fingerprint() {
+        let [literal, interpolated] = ["from-file", "$FILE"].map(|word| {
+            let entries = ["jaco.yaml", ".env", "compose.yaml"]
+                .map(|path| (path.to_owned(), TreeEntry::new(0o100_644, 1)));
+            let compose = format!("services: {{web: {{image: web, command: '{word} $KEY'}}}}");
+            let cluster = [("KEY".to_owned(), "from-cluster".to_owned())];
+
+            resolve(
+                &GitSource::default(),
+                &OneCommit(entries.into(), compose),
+                cluster.into(),
+            )
+            .unwrap()
+        });
+
+        let Bundle {
+            jaco,
+            compose,
+            files,
+            variables,
+            ..
+        } = literal.bundle;
+        let stored = serde_json::json!([jaco, compose, files, variables]).to_string();
+        assert_ne!(interpolated.bundle.variables, variables);
+        assert_eq!(interpolated.fingerprint, sha256_hex(stored.as_bytes()));
     }
 }

@@ -17,7 +17,6 @@ use crate::cluster::sources::{
 };
 use crate::cluster::{ClusterState, Command, variables};
 use crate::error::Error;
-use crate::hash::sha256_hex;
 use crate::id::DeploymentName;
 use crate::manifest::Bundle;
 use crate::manifest::annotations::SourceCommit;
@@ -141,16 +140,10 @@ impl SourcePoll {
     pub(crate) fn bundle_to_apply(
         &self,
         mut bundle: Bundle,
+        fingerprint: String,
         commit: &str,
         notices: Vec<String>,
     ) -> Option<Bundle> {
-        let files = (
-            &bundle.jaco,
-            &bundle.compose,
-            &bundle.files,
-            &bundle.variables,
-        );
-        let fingerprint = sha256_hex(serde_json::json!(files).to_string().as_bytes());
         let applied = self.record.applied.as_ref();
         if !self.record.is_forced && applied.is_some_and(|(known, _)| *known == fingerprint) {
             return None;

@@ -34,6 +34,7 @@ use crate::view::receipt::MaintenanceSet;
 use crate::view::receipt::RunStarted;
 use crate::view::revision_diff::{self, RevisionDiff, RevisionRange};
 use crate::volumes::undo;
+use offload::SameThread;
 
 pub use offload::Offload;
 
@@ -78,8 +79,9 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         let mut notices = Vec::new();
         if let Some(json) = query.bundle {
             let reader = caller.clone();
+            let checked = Arc::clone(&complete);
             let (mut bundle, mut spec) = executor
-                .offload(move || check_bundle(&complete, &reader, &json))
+                .offload(move || check_bundle(&checked, &reader, &json))
                 .await?;
 
             if bundle.has_placeholders() {
@@ -92,6 +94,11 @@ pub trait UseCases: StateCalls + DeploymentCalls {
 
             digests::pin_promoted(&bundle, &mut spec)?;
             notices = self.pin_images(caller, &state, &mut spec, query.pull).await;
+            // The images of a reader's plan are not looked up.
+            if caller.rights.has(Role::Deploy, Some(&spec.name)) {
+                precheck::check_inputs(&complete, &bundle, &spec, &caller.rights)?;
+            }
+
             let apply = Command::Apply {
                 bundle: Arc::new(bundle),
                 spec: Arc::new(spec),
@@ -268,13 +275,31 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         name: &DeploymentName,
         show_secrets: bool,
     ) -> Result<DeploymentDetail, Error> {
+        self.describe_on(caller, visible, name, show_secrets, &SameThread)
+            .await
+    }
+
+    /// Describes like [`Self::describe`], and redacts the manifests on `executor`.
+    async fn describe_on(
+        &self,
+        caller: &Caller,
+        visible: &ClusterState,
+        name: &DeploymentName,
+        show_secrets: bool,
+        executor: &impl Offload,
+    ) -> Result<DeploymentDetail, Error> {
         if show_secrets {
             allow_secrets(self, caller, name).await?;
         }
         let bundle = &visible.deployment(name)?.revision().bundle;
         let hashes = bundle.contents.keys().cloned().collect();
         let contents = self.contents(hashes).await;
-        view::deployment::detail(visible, name, show_secrets, &contents)
+
+        let state = visible.clone();
+        let name = name.clone();
+        executor
+            .offload(move || view::deployment::detail(&state, &name, show_secrets, &contents))
+            .await
     }
 
     /// Compares two revisions of a deployment of the `visible` state. Showing secrets has the same
@@ -286,6 +311,20 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         (name, range): (&DeploymentName, RevisionRange),
         show_secrets: bool,
     ) -> Result<RevisionDiff, Error> {
+        self.diff_on(caller, visible, name, range, show_secrets, &SameThread)
+            .await
+    }
+
+    /// Compares like [`Self::diff`], and redacts the manifests on `executor`.
+    async fn diff_on(
+        &self,
+        caller: &Caller,
+        visible: &ClusterState,
+        name: &DeploymentName,
+        range: RevisionRange,
+        show_secrets: bool,
+        executor: &impl Offload,
+    ) -> Result<RevisionDiff, Error> {
         let revisions = range.resolve(visible.deployment(name)?)?;
         if show_secrets {
             allow_secrets(self, caller, name).await?;
@@ -293,7 +332,17 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         let [old, new] = revisions.map(|revision| revision.bundle.contents.keys());
         let hashes = old.chain(new).cloned().collect();
         let blobs = self.contents(hashes).await;
-        Ok(revision_diff::diff(revisions, show_secrets, &blobs))
+
+        let revisions = revisions.map(Clone::clone);
+        executor
+            .offload(move || {
+                Ok(revision_diff::diff(
+                    revisions.each_ref(),
+                    show_secrets,
+                    &blobs,
+                ))
+            })
+            .await
     }
 }
 

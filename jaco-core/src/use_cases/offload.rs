@@ -13,3 +13,16 @@ pub trait Offload: Sync {
         work: impl FnOnce() -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error>;
 }
+
+/// An executor that stays on the caller's thread.
+pub(super) struct SameThread;
+
+#[async_trait]
+impl Offload for SameThread {
+    async fn offload<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        work()
+    }
+}

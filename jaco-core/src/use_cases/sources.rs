@@ -85,6 +85,7 @@ async fn apply(
     let ResolvedCommit {
         bundle,
         mut spec,
+        fingerprint,
         notices,
     } = executor
         .offload(move || sources::resolve(&source, &*files, values))
@@ -93,7 +94,7 @@ async fn apply(
         let message = format!("jaco.yaml describes \"{}\", not \"{name}\"", spec.name);
         return Err(Error::invalid("source", message));
     }
-    let Some(bundle) = poll.bundle_to_apply(bundle, &commit, notices) else {
+    let Some(bundle) = poll.bundle_to_apply(bundle, fingerprint, &commit, notices) else {
         return Ok(poll.report(Ok(commit)));
     };
 

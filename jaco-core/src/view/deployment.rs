@@ -11,6 +11,7 @@ use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity, ServiceName};
 use crate::images::PinnedImage;
+use crate::manifest::redact::RedactedSettings;
 use crate::time::Timestamp;
 
 /// The output of `jaco get deployment`.
@@ -66,10 +67,17 @@ pub fn detail(
     } else {
         crate::manifest::redacted(bundle, contents)
     };
+    let settings = RedactedSettings::of(bundle);
+    let jaco = if show_secrets || !settings.has_secrets() {
+        bundle.jaco.clone()
+    } else {
+        settings.text()
+    };
+
     Ok(DeploymentDetail {
         row,
         services: progress(state, deployment),
-        jaco: bundle.jaco.clone(),
+        jaco,
         compose,
     })
 }

@@ -10,7 +10,8 @@ use super::changes::{Change, ChangeAction, changes};
 use crate::cluster::deployment::{Deployment, Revision};
 use crate::error::{Error, ErrorCode};
 use crate::id::DeploymentName;
-use crate::manifest::{Bundle, redacted, unredacted};
+use crate::manifest::redact::{RedactedSettings, redacted_together};
+use crate::manifest::{Bundle, unredacted};
 
 /// The suffix of a redacted value that the other revision does not have.
 const NEW_VALUE: &str = " (new value)";
@@ -77,22 +78,25 @@ impl RevisionRange {
 }
 
 /// Compares two revisions. `blobs` holds the bytes of their files, by hash. Without `show_secrets`,
-/// the values in the compose file are redacted and the text of the files it refers to is omitted.
+/// the secrets in the manifests are redacted and the text of the files they refer to is omitted.
 pub fn diff(
     [from, to]: [&Revision; 2],
     show_secrets: bool,
     blobs: &BTreeMap<String, Vec<u8>>,
 ) -> RevisionDiff {
     let bundles = [&*from.bundle, &*to.bundle];
-    let jaco = bundles.map(|bundle| Value::from(bundle.jaco.as_str()));
+    let mut jaco = bundles.map(|bundle| Value::from(bundle.jaco.as_str()));
     let mut compose = bundles.map(unredacted);
     if !show_secrets {
-        let [old, mut new] = bundles.map(|bundle| redacted(bundle, blobs));
-        mark_new_values(&mut new, &compose[0], &compose[1]);
-        // Unchanged text can be redacted in one revision only, which would look like a change.
-        if compose[0] != compose[1] {
-            compose = [old, new];
+        let [old, mut new] = bundles.map(RedactedSettings::of);
+        if old.has_secrets() || new.has_secrets() {
+            mark_new_values(&mut new.shown, &old.plain, &new.plain);
+            jaco = [old, new].map(|settings| settings.text().into());
         }
+
+        let [old, mut new] = redacted_together(bundles, blobs);
+        mark_new_values(&mut new, &compose[0], &compose[1]);
+        compose = [old, new];
     }
     let manifests = [("jaco.yaml", jaco), ("compose.yaml", compose)].into_iter();
     let changed = manifests.filter(|(_, [old, new])| old != new);
@@ -122,9 +126,12 @@ fn mark_new_values(shown: &mut Value, old: &Value, new: &Value) {
             }
         }
         Value::Array(items) => {
+            let earlier = old.as_array().into_iter().flatten();
+            let earlier: BTreeSet<String> = earlier.map(Value::to_string).collect();
+
             for (at, item) in items.iter_mut().enumerate() {
                 // An item that has only moved is not new.
-                if !old.as_array().is_some_and(|old| old.contains(&new[at])) {
+                if !earlier.contains(&new[at].to_string()) {
                     mark_new_values(item, &old[at], &new[at]);
                 }
             }

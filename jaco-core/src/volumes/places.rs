@@ -9,14 +9,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::manifest::labels::{FILLED_LABEL, TRANSFER_LABEL};
 use crate::manifest::spec::VolumeSpec;
-
-/// The label with the ID of the transfer that has created a volume. The name does not identify such
-/// a volume, since the disk with the original can return at any time.
-pub(super) const TRANSFER_LABEL: &str = "jaco.transfer";
-
-/// The label with the log index at which a volume was created for an archive.
-const FILLED_LABEL: &str = "jaco.filled";
 
 /// Distinguishes a volume that is created for an archive from earlier ones of its name.
 pub fn mark_filled(volume: &mut VolumeSpec, index: u64) {

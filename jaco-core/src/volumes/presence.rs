@@ -13,12 +13,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::OwnedVolume;
-use super::places::{PlaceHistory, TRANSFER_LABEL, VolumePlace};
+use super::places::{PlaceHistory, VolumePlace};
 use crate::cluster::ClusterState;
 use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::lost_volumes::{is_missing, is_only_copy};
 use crate::cluster::volume_copies::TransferKind;
 use crate::id::{ClusterId, DeploymentName, NodeName};
+use crate::manifest::labels::TRANSFER_LABEL;
 use crate::manifest::spec::VolumeSpec;
 use crate::node::containers::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL};
 use crate::time::Timestamp;

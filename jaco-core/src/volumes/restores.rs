@@ -16,10 +16,8 @@ use crate::cluster::volume_copies::{
     CopyStep, Transfer, TransferKind, TransferStage, VolumeSnapshot,
 };
 use crate::error::Error;
+use crate::manifest::labels::OPTIONS_LABEL;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
-
-/// The label of a transfer's volume that holds its [`RestoreOptions`]. It never reaches Docker.
-const OPTIONS_LABEL: &str = "jaco.restore";
 
 /// The ways in which a restore departs from the safe default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,6 +7,7 @@ mod failure_reasons;
 mod json_shapes;
 mod lost_nodes;
 mod receipts;
+mod redaction;
 mod revision_diff;
 mod slow_paths;
 mod stopping;

@@ -40,7 +40,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Streaming, async_trait};
 
-use super::permits::{MANIFEST_PERMITS, ManifestExecutor};
+use super::permits::{MANIFEST_PERMITS, ManifestExecutor, READER_PERMITS};
 use super::streams::JsonStream;
 use super::{Api, backlog, non_empty, refuse};
 use crate::transport::Reply;
@@ -390,9 +390,16 @@ impl Deploy for Api {
             from: request.from,
             to: request.to,
         };
-        let diff = self
-            .control_plane
-            .diff(&caller, &state, (&name, range), request.show_secrets);
+
+        let _permit = READER_PERMITS.acquire().await;
+        let diff = self.control_plane.diff_on(
+            &caller,
+            &state,
+            &name,
+            range,
+            request.show_secrets,
+            &ManifestExecutor,
+        );
         answer(&diff.await.map_err(refuse)?)
     }
 }
@@ -445,8 +452,16 @@ impl GetKinds for GetHandler<'_> {
 
     async fn get_deployment(&self) -> Result<DeploymentDetail, Error> {
         let name = DeploymentName::new(&self.request.name);
+
+        let _permit = READER_PERMITS.acquire().await;
         self.control_plane
-            .describe(&self.caller, &self.state, &name, self.request.show_secrets)
+            .describe_on(
+                &self.caller,
+                &self.state,
+                &name,
+                self.request.show_secrets,
+                &ManifestExecutor,
+            )
             .await
     }
 

@@ -10,6 +10,9 @@ use tokio::sync::Semaphore;
 pub static MANIFEST_PERMITS: ComputePermits = ComputePermits::new(MAX_THREADS);
 /// Permits for `cluster status`, which must not queue behind manifests.
 pub(super) static STATUS_PERMITS: ComputePermits = ComputePermits::new(2);
+/// Permits for `get deployment` and `history --diff`. Each holds the files of a deployment in
+/// memory and one place in the queue of [`MANIFEST_PERMITS`], so readers cannot starve an apply.
+pub(super) static READER_PERMITS: Semaphore = Semaphore::const_new(2 * MAX_THREADS);
 
 /// A limit on concurrent computations.
 pub struct ComputePermits(Semaphore);

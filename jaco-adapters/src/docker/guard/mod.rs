@@ -10,16 +10,16 @@
 mod cgroups;
 mod watch;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::models::{HostConfigCgroupnsModeEnum, Mount};
-use bollard::query_parameters::{InspectContainerOptions, ListContainersOptionsBuilder};
+use bollard::query_parameters::InspectContainerOptions;
 use jaco_core::id::{DeploymentName, ReplicaId};
-use jaco_core::node::containers::labels::{DEPLOYMENT_LABEL, REPLICA_LABEL};
+use jaco_core::node::containers::labels::{ContainerRole, DEPLOYMENT_LABEL, REPLICA_LABEL};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::volumes::OwnedVolume;
@@ -28,6 +28,7 @@ use tokio::time::Instant;
 use super::engine::SHORT_TIMEOUT;
 use super::guard_folder::{GuardFolder, PauseOrder, uptime};
 use super::launch::{DockerHelpers, bind, local_error};
+use super::roles;
 use super::volume_store::remove;
 
 pub use watch::run_guard;
@@ -213,15 +214,11 @@ impl DockerHelpers {
 
     /// Records the volumes of the containers that exist, and drops those that are gone.
     async fn list_containers(&self) -> Result<(), RuntimeError> {
-        let docker = self.engine().client().await?.docker;
-        let filters = HashMap::from([("label", vec![REPLICA_LABEL])]);
-        let options = ListContainersOptionsBuilder::new()
-            .all(true)
-            .filters(&filters);
-        let listed = docker.list_containers(Some(options.build()));
+        let filters = [("label", REPLICA_LABEL)];
+        let listed = roles::list(self.engine(), ContainerRole::Replica, &filters).await?;
 
         let mut roster = BTreeMap::new();
-        for container in self.engine().within(SHORT_TIMEOUT, listed).await? {
+        for container in listed {
             let labels = container.labels.unwrap_or_default();
             let (Some(id), Some(deployment)) = (container.id, labels.get(DEPLOYMENT_LABEL)) else {
                 continue;

@@ -26,7 +26,7 @@ use super::files::FileStore;
 use super::guard_folder::GuardFolder;
 use super::mounts::mounts;
 use super::observe::Labels;
-use super::{hooks, volumes, writable_files};
+use super::{hooks, roles, volumes, writable_files};
 
 /// Timeout of a `post_start` hook.
 const POST_START_TIMEOUT: Duration = Duration::from_secs(300);
@@ -108,9 +108,10 @@ impl Lifecycle {
         let Some(container) = self.inspect(id).await? else {
             return Ok(());
         };
+        let is_replica = roles::is_replica(&container);
         let config = container.config.unwrap_or_default();
         let labels = config.labels.unwrap_or_default();
-        if !labels.contains_key(CLUSTER_LABEL) {
+        if !is_replica || !labels.contains_key(CLUSTER_LABEL) {
             let reason = format!("container {id} does not belong to this cluster");
             return Err(RuntimeError::Refused(reason));
         }
@@ -125,10 +126,8 @@ impl Lifecycle {
         }
         last_read.await;
         self.delete(id, &labels).await?;
-        if !replica.is_empty() {
-            drop(self.attached.take(&ReplicaId::new(replica)));
-            self.files.remove(replica).await?;
-        }
+        drop(self.attached.take(&ReplicaId::new(replica)));
+        self.files.remove(replica).await?;
         Ok(())
     }
 

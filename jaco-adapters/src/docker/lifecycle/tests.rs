@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use jaco_core::node::containers::labels::ContainerRole;
 use jaco_core::ports::container_runtime::HealthStatus;
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -17,8 +18,21 @@ const TIMED_OUT: &str = r#"{"Id": "a", "State": {"Status": "running", "Health": 
     "Log": [{"Output": "Health check exceeded timeout (3s)"}]}}}"#;
 
 /// A running container that JACO manages.
-const RUNNING: &str = r#"{"Id": "a", "State": {"Running": true},
-    "Config": {"Labels": {"jaco.cluster_id": "cluster"}}}"#;
+const RUNNING: &str = r#"{"Id": "a", "Name": "/web-1", "State": {"Running": true},
+    "Config": {"Labels": {"jaco.cluster_id": "cluster", "jaco.replica_id": "web-1"}}}"#;
+
+/// A container that has the same labels from its image.
+const LOOKALIKE: &str = r#"{"Id": "b", "Name": "/other", "State": {"Running": true},
+    "Config": {"Labels": {"jaco.cluster_id": "cluster", "jaco.replica_id": "web-1"}}}"#;
+
+/// A replica, a person's container and a helper, all from an image with JACO's labels.
+const LISTED: &str = r#"[
+    {"Id": "a", "Names": ["/web-1"], "State": "running",
+        "Labels": {"jaco.replica_id": "web-1", "jaco.volume": ""}},
+    {"Id": "b", "Names": ["/other"], "State": "running",
+        "Labels": {"jaco.replica_id": "web-1", "jaco.volume": ""}},
+    {"Id": "c", "Names": ["/jaco-check-0123456789ab"], "State": "running",
+        "Labels": {"jaco.replica_id": "web-1", "jaco.volume": ""}}]"#;
 
 /// The fake engine's response to a request about one container.
 #[derive(Clone, Copy)]
@@ -92,7 +106,8 @@ async fn answer(stream: UnixStream, behaviour: StubBehaviour, log: Arc<Mutex<Vec
 
     let (status, body) = match behaviour {
         _ if first.contains("/version") => ("200 OK", r#"{"ApiVersion":"1.41"}"#),
-        _ if first.contains("/containers/json") => ("200 OK", r#"[{"Id":"a","State":"running"}]"#),
+        _ if first.contains("/containers/json") => ("200 OK", LISTED),
+        _ if first.contains("/containers/b/") => ("200 OK", LOOKALIKE),
         StubBehaviour::Stalls if first.contains("/top") => std::future::pending().await,
         StubBehaviour::Answers | StubBehaviour::Stalls => ("200 OK", TIMED_OUT),
         StubBehaviour::RefusesStop if first.starts_with("GET ") => ("200 OK", RUNNING),
@@ -177,4 +192,19 @@ async fn check_that_times_out_in_containerd_is_no_failure() {
         let seen = observe(&lifecycle.engine, &"cluster".into(), &cache).await;
         assert_eq!(seen.unwrap()[0].health, Some(health));
     }
+}
+
+#[tokio::test]
+async fn labels_of_an_image_give_a_container_no_role() {
+    let (stub, lifecycle) = Stub::start("labels", StubBehaviour::Answers);
+
+    for (role, id) in [(ContainerRole::Replica, "a"), (ContainerRole::Helper, "c")] {
+        let listed = roles::list(&lifecycle.engine, role, &[]).await.unwrap();
+        let ids = listed.into_iter().filter_map(|container| container.id);
+        assert_eq!(Vec::from_iter(ids), [id]);
+    }
+
+    lifecycle.remove("b", Box::pin(async {})).await.unwrap_err();
+    let requests = stub.requests.lock();
+    assert!(requests.iter().all(|request| request.starts_with("GET ")));
 }

@@ -69,7 +69,7 @@ impl Filler<'_> {
 
     /// Looks up a variable and charges its size to the budget.
     fn value(&self, name: &str, at: At) -> Option<&str> {
-        let value = self.variables.get(name)?;
+        let value = self.variables.get_and_record(name)?;
         self.findings.charge_budget(Size::bytes(value.len()), at)?;
         Some(value)
     }

@@ -21,6 +21,7 @@ mod profiles;
 mod reading;
 mod rebase;
 mod recording;
+mod reserved_labels;
 mod secret_commands;
 mod stdin;
 mod supplied;
@@ -421,6 +422,7 @@ fn documents(
             {
                 placeholders::assume_current(&mut document, current, findings);
             }
+            reserved_labels::check(&document, findings);
             secrets = secret_commands::extract(&mut document, findings);
             normalize::normalize(&mut document, findings);
             builds::fill(&mut document, request.builds);
@@ -504,7 +506,8 @@ fn resolve_parts(
         None => request.jaco.text.clone(),
     };
     let mut bundle = reading.into_bundle(jaco, text, inactive);
-    bundle.set_secret_values(&variables.secret_values_in(&bundle.compose, compose.at));
+    let secrets = variables.secret_values_in(&bundle.compose, compose.at);
+    bundle.set_secret_values(&secrets.iter().map(String::as_str).collect());
     if inputs.is_some_and(|inputs| inputs.current_compose.is_some()) {
         bundle.mark_placeholders();
     }

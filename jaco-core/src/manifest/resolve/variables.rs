@@ -1,5 +1,6 @@
 //! The variables used for interpolation, and those that configure docker compose itself.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -10,7 +11,8 @@ use crate::manifest::findings::Findings;
 use crate::manifest::interpolate::interpolate;
 use crate::manifest::project_files::ProjectFiles;
 use crate::manifest::read::{Located, Path, View};
-use crate::manifest::variable_sources::{self, VariableSource, VariablesError};
+use crate::manifest::redact::is_distinctive;
+use crate::manifest::variable_sources::{self, MAX_VARIABLES, VariableSource, VariablesError};
 use crate::manifest::yaml::{At, YamlNode, write_json};
 use crate::manifest::{decode_text, dotenv, paths};
 
@@ -31,6 +33,8 @@ pub(super) struct FileVariables {
     unused: Rc<dotenv::Variables>,
     /// The values that came from the cluster or from commands.
     secret_values: Rc<Vec<String>>,
+    /// The values that were interpolated, from any source. All files share this set.
+    used_values: Rc<RefCell<BTreeSet<String>>>,
     are_unknown: bool,
 }
 
@@ -109,21 +113,39 @@ impl FileVariables {
 
     /// Looks up a variable for an env file. If a source was not read, any variable may be set.
     pub(super) fn get_or_assume(&self, name: &str) -> Option<&str> {
-        self.get(name).or(self.are_unknown.then_some("unknown"))
+        self.get_and_record(name)
+            .or(self.are_unknown.then_some("unknown"))
     }
 
-    /// Returns the values from the cluster and from commands that occur in a JSON document.
-    pub(super) fn secret_values_in(&self, json: &str, at: At) -> BTreeSet<&str> {
-        let occurs = |value: &&str| {
+    /// Looks up a variable for interpolation, and records its value for redaction.
+    pub(super) fn get_and_record(&self, name: &str) -> Option<&str> {
+        let value = self.get(name)?;
+        let is_public = [COMMIT, PREVIEW, PROJECT_NAME].contains(&name);
+
+        let mut used = self.used_values.borrow_mut();
+        if !is_public && !used.contains(value) && is_distinctive(value) {
+            used.insert(value.to_owned());
+        }
+        Some(value)
+    }
+
+    /// Returns the values to redact from a JSON document.
+    pub(super) fn secret_values_in(&self, json: &str, at: At) -> BTreeSet<String> {
+        let occurs = |value: &&String| {
             let mut quoted = String::new();
             write_json(&YamlNode::text(*value, at), &mut quoted);
             json.contains(&quoted[1..quoted.len() - 1])
         };
 
+        // A value of an inactive service is not sent, unless there are too many to search for.
+        let used = self.used_values.borrow();
+        let is_sent = |value: &&String| used.len() > MAX_VARIABLES || occurs(value);
+
         self.secret_values
             .iter()
-            .map(String::as_str)
             .filter(occurs)
+            .chain(used.iter().filter(is_sent))
+            .cloned()
             .collect()
     }
 

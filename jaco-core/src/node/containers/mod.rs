@@ -36,10 +36,11 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::without_stranded;
 use crate::cluster::update::HookKind;
 use crate::engine::{
-    ContainerNetwork, ContainerRequest, ContainerStatus, Endpoint, ObservedContainer,
+    ContainerNetwork, ContainerRequest, ContainerStatus, Endpoint, ObservedContainer, RuntimeError,
 };
 use crate::id::{ClusterId, DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
-use crate::manifest::extras::EXTRAS_LABEL;
+use crate::manifest::labels::without_reserved;
+use crate::manifest::redact_message;
 use crate::manifest::spec::{MountSource, NetworkMode, ServiceSpec, VolumeSpec};
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
@@ -61,6 +62,17 @@ impl DesiredReplica {
     /// prevents.
     pub fn service(&self) -> Option<&ServiceSpec> {
         self.deployment.service_of(&self.replica)
+    }
+
+    /// Removes the secrets of the replica's revision from the error of its start.
+    pub fn redact(&self, mut error: RuntimeError) -> RuntimeError {
+        if let RuntimeError::Refused(message) | RuntimeError::Denied(message) = &mut error
+            && let Some(revision) = self.deployment.revisions.get(&self.replica.revision)
+        {
+            *message = redact_message(&revision.bundle, &revision.spec, message);
+        }
+
+        error
     }
 
     /// Returns true for a hook that has had a container. It never gets a second one.
@@ -249,7 +261,7 @@ pub fn request(
     }
     let mut spec = service.container.clone();
     spec.image = spec.reference();
-    spec.labels.remove(EXTRAS_LABEL);
+    spec.labels = without_reserved(&spec.labels);
     let interfaces = service
         .container
         .tuning
@@ -286,6 +298,8 @@ pub fn owned(
     volume: &VolumeSpec,
 ) -> VolumeSpec {
     let mut volume = volume.clone();
+    volume.labels = without_reserved(&volume.labels);
+
     let ours = [
         (CLUSTER_LABEL, cluster.to_string()),
         (DEPLOYMENT_LABEL, deployment.to_string()),
@@ -302,8 +316,7 @@ fn labels(
     service: &ServiceSpec,
 ) -> BTreeMap<String, String> {
     let replica = &wanted.replica;
-    let mut labels = service.container.labels.clone();
-    labels.remove(EXTRAS_LABEL);
+    let mut labels = without_reserved(&service.container.labels);
     let ours = [
         (CLUSTER_LABEL, cluster.to_string()),
         (DEPLOYMENT_LABEL, replica.deployment.to_string()),

@@ -9,6 +9,7 @@ use crate::cluster::addresses::Scope;
 use crate::cluster::state::ClusterState;
 use crate::hash::sha256_hex;
 use crate::id::NodeName;
+use crate::manifest::labels::without_reserved;
 use crate::node::containers::labels::{DEPLOYMENT_LABEL, NETWORK_LABEL, SUBNET_LABEL};
 
 pub use crate::node::containers::labels::CLUSTER_LABEL;
@@ -91,7 +92,7 @@ fn bridge(
     let deployment = state.deployments.get(&scope.deployment);
     let declared = deployment.and_then(|it| it.spec().networks.get(&scope.network));
     let mut labels = declared
-        .map(|network| network.labels.clone())
+        .map(|network| without_reserved(&network.labels))
         .unwrap_or_default();
     labels.insert(CLUSTER_LABEL.to_owned(), cluster.id.to_string());
     labels.insert(DEPLOYMENT_LABEL.to_owned(), scope.deployment.to_string());

@@ -6,5 +6,6 @@ mod log_archive_props;
 mod paused_checks;
 mod port_probe_props;
 mod pulls_props;
+mod reserved_labels;
 mod stop_timeout_props;
 mod unnamed_volumes;

@@ -132,7 +132,10 @@ impl ReplicaTasks {
             None => Span::none(),
         };
         let started = self.try_start(&desired, &replica);
-        let outcome = started.instrument(span).await;
+        let outcome = started
+            .instrument(span)
+            .await
+            .map_err(|error| wanted.redact(error));
 
         let mut local = self.shared.local.lock();
         local.work.remove(&replica);

@@ -35,7 +35,8 @@ impl Copier {
 
             // `after` must run even if `before` fails or the backup is cancelled.
             needs_after = true;
-            self.run_commands("before", &run.before, limit).await?;
+            self.run_commands(&task.deployment, "before", &run.before, limit)
+                .await?;
 
             let slot = self.slots.backups.acquire(&task.deployment).await;
             let mut session = self.session(task, &self.mounts(task, false), store).await?;
@@ -48,7 +49,9 @@ impl Copier {
 
             let _own_share = slot.into_own_share();
             needs_after = false;
-            let after = self.run_commands("after", &run.after, limit).await;
+            let after = self
+                .run_commands(&task.deployment, "after", &run.after, limit)
+                .await;
             let outcome = after.and(history);
 
             let snapshots = taken.clone();
@@ -82,7 +85,10 @@ impl Copier {
         let done = self.while_wanted(task, backup).await;
         if needs_after {
             // The failure of the backup is the one to report.
-            drop(self.run_commands("after", &run.after, limit).await);
+            drop(
+                self.run_commands(&task.deployment, "after", &run.after, limit)
+                    .await,
+            );
         }
         done
     }
@@ -198,7 +204,7 @@ impl Copier {
             let _own_share = slot.into_own_share();
             if let Some(check) = check {
                 let limit = backups::command_timeout(&self.member.state(), task);
-                let checked = self.helpers.check(&scratch.engine_name, check);
+                let checked = self.run_check(&task.deployment, &scratch.engine_name, check);
                 let verdict = match tokio::time::timeout(limit, checked).await {
                     Ok(ended) => {
                         let (code, output) = ended?;

@@ -3,10 +3,14 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use jaco_core::id::DeploymentName;
+use jaco_core::manifest::redact_message;
 use jaco_core::node::health::intervals::LOCK_INTERVAL;
+use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_exec::{
     ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest,
 };
+use jaco_core::ports::volume_copies::VolumeCheck;
 use jaco_core::time::format_duration;
 use tokio::time::timeout;
 
@@ -55,6 +59,7 @@ impl Copier {
     /// Runs the commands of the setting `key` in order, and stops at the first failure.
     pub(super) async fn run_commands(
         &self,
+        owner: &DeploymentName,
         key: &str,
         commands: &[ReplicaCommand],
         limit: Duration,
@@ -76,9 +81,37 @@ impl Copier {
             };
 
             let (code, errors) = ended?;
-            check_exit(key, code, &String::from_utf8_lossy(&errors))?;
+            let errors = self.redact(owner, &String::from_utf8_lossy(&errors));
+            check_exit(key, code, &errors)?;
         }
         Ok(())
+    }
+
+    /// Runs a `check` or `scrub` of `owner`. Its output and errors have none of that one's secrets.
+    pub(super) async fn run_check(
+        &self,
+        owner: &DeploymentName,
+        volume: &str,
+        check: &VolumeCheck,
+    ) -> Result<(i64, String), RuntimeError> {
+        match self.helpers.check(volume, check).await {
+            Ok((code, output)) => Ok((code, self.redact(owner, &output))),
+            Err(RuntimeError::Refused(reason)) => {
+                Err(RuntimeError::Refused(self.redact(owner, &reason)))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn redact(&self, owner: &DeploymentName, message: &str) -> String {
+        let state = self.member.state();
+
+        state
+            .deployments
+            .get(owner)
+            .map_or_else(String::new, |deployment| {
+                redact_message(&deployment.revision().bundle, deployment.spec(), message)
+            })
     }
 
     async fn start_command(

@@ -9,12 +9,16 @@ use crate::services::copy_error::CopyError;
 
 impl Copier {
     pub(super) async fn scrub(&self, transfer: &Transfer) -> CopyResult {
+        let Some(parent) = transfer.deployment.parent() else {
+            return Ok(());
+        };
+
         for (volume, scrub) in previews::scrubs(&self.member.state(), transfer)? {
             if !self.runtime.has_image(&scrub.image).await? {
                 self.images.pull(&scrub.image, None, &|_| {}).await?;
             }
 
-            let (code, output) = self.helpers.check(&volume, &scrub).await?;
+            let (code, output) = self.run_check(&parent, &volume, &scrub).await?;
             if code != 0 {
                 // The output may quote production's data, and the preview's token reads the error.
                 tracing::warn!(
