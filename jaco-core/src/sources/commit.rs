@@ -76,7 +76,7 @@ pub(crate) struct ResolvedCommit {
 pub(crate) fn resolve(
     source: &GitSource,
     commit: &dyn CommitFiles,
-    variables: BTreeMap<String, String>,
+    variables: &BTreeMap<String, String>,
 ) -> Result<ResolvedCommit, Error> {
     let has_secrets = !variables.is_empty();
     let mut project = CommitProject {
@@ -92,7 +92,7 @@ pub(crate) fn resolve(
     if let Some((bundle, spec)) = resolved.bundle.zip(resolved.spec) {
         let notices = project.public_notices(source, &resolved.notices)?;
         return Ok(ResolvedCommit {
-            fingerprint: fingerprint(&bundle, &variables),
+            fingerprint: fingerprint(&bundle, variables),
             bundle,
             spec,
             notices,
@@ -362,7 +362,7 @@ mod tests {
             resolve(
                 &GitSource::default(),
                 &OneCommit(entries.into(), compose),
-                cluster.into(),
+                &cluster.into(),
             )
             .unwrap()
         });

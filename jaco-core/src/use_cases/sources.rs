@@ -88,7 +88,7 @@ async fn apply(
         fingerprint,
         notices,
     } = executor
-        .offload(move || sources::resolve(&source, &*files, values))
+        .offload(move || sources::resolve(&source, &*files, &values))
         .await?;
     if spec.name != *name {
         let message = format!("jaco.yaml describes \"{}\", not \"{name}\"", spec.name);

@@ -32,7 +32,7 @@ struct UsedImage {
 /// an ID if no tag matches.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum HexNames {
-    /// The name was looked up, and is no tag.
+    /// The name was looked up, and matched no tag.
     Refused,
     /// The name may not have been looked up, so it is compared with the IDs in the state.
     Compared,

@@ -24,7 +24,7 @@ const PLAIN: [&str; 6] = [
 #[derive(Default)]
 pub(super) struct SecretValues(BTreeSet<String>);
 
-/// The sorted starts of all values. None begins with another, so only the last one that sorts
+/// The sorted starts of all values. None begins with another, so only the last start that sorts
 /// before a text can match it, and each position costs one binary search. An automaton would need
 /// many times the size of the values, which can be megabytes.
 pub(super) struct SecretIndex<'a>(Vec<&'a [u8]>);
