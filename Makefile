@@ -11,16 +11,19 @@ MINUTES ?= 30
 BIN := target/debug
 RELEASE := target/release
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
-# The last released commit.
-RELEASED := 41f3bcd
+# The last released commit, and the first.
+RELEASED := 42c1003
+FIRST_RELEASED := 41f3bcd
 RELEASED_PACKAGE := target/released/$(RELEASED)/jaco_amd64.deb
 ARM64 := aarch64-unknown-linux-gnu
 # The Rust target of each command line without a daemon, and the end of its file name.
 CLIS ?= aarch64-apple-darwin:darwin-arm64 x86_64-pc-windows-gnu:windows-amd64.exe
 BENCH := $(RELEASE)/jaco-bench
+# The test kit without its simulation, which would put tokio's paused clock into jacod.
+LAB := -p jaco-testkit --no-default-features
 # Benchmarks and tests share one set of packages, because a different set would trigger a rebuild.
 SIMULATE = $(CARGO) run --quiet --profile simulation -p jaco-testkit --features simulation --bin jaco-sim --
-BUILD_RELEASE = $(CARGO) build --release -p jaco-bin -p jaco-benches -p jaco-testkit
+BUILD_RELEASE = $(CARGO) build --release -p jaco-bin -p jaco-benches $(LAB)
 CAPPED := prlimit --data=512000000
 JACO_COMPOSE ?= $(CURDIR)/target/compose/bin/docker-compose
 JACO_TRAEFIK ?= $(CURDIR)/target/traefik/bin/traefik
@@ -62,7 +65,7 @@ deps: ## Install the Debian packages that demo, tests and lab need
 
 .PHONY: build
 build: ## Build jaco, jacod and jaco-lab
-	@$(CARGO) build -p jaco-bin -p jaco-testkit --bins
+	@$(CARGO) build -p jaco-bin $(LAB) --bins
 
 .PHONY: dist
 dist: ## Build the packages into dist/ (MINISIGN_KEY=<file> signs the checksums)
@@ -94,7 +97,7 @@ release: ## Build jaco, jacod and the benchmarks with optimizations
 # This is usually a first build, which data for incremental builds only prolongs.
 .PHONY: demo
 demo: deps ## Bring up a cluster and fetch a page through it (NODES=3 for three hosts)
-	@CARGO_INCREMENTAL=0 $(CARGO) build -p jaco-bin $(if $(filter 1,$(NODES)),,-p jaco-testkit) --bins
+	@CARGO_INCREMENTAL=0 $(CARGO) build -p jaco-bin $(if $(filter 1,$(NODES)),,$(LAB)) --bins
 	@packaging/demo.sh up $(NODES)
 
 .PHONY: demo-stop
@@ -123,8 +126,12 @@ test-all: ## Also run the long tests, and all other test-* targets
 	@$(MAKE) test-clients test-machines
 
 .PHONY: test-compat
-test-compat: deps ## Check the API, the data and an upgrade of the last release
-	@packaging/compat.sh $(RELEASED)
+test-compat: deps ## Check the API, the data and upgrades of the releases (CHECKS=api for one part)
+	@packaging/compat.sh $(RELEASED) $(FIRST_RELEASED) $(CHECKS)
+
+.PHONY: record-logs
+record-logs: ## Record the logs that `make test` replays, with the code of the releases
+	@for commit in $(RELEASED) $(FIRST_RELEASED); do packaging/recorder/record.sh $$commit; done
 
 .PHONY: test-apps
 test-apps: deps ## Take six real applications through updates and failures (APP=django for one)
@@ -157,7 +164,7 @@ test-machines: deps $(RELEASED_PACKAGE) ## Run the package on emulated machines 
 
 $(RELEASED_PACKAGE):
 	@binaries=$$(packaging/released.sh $(RELEASED)); \
-		COMPRESSION=1 target/released/src/packaging/dist.sh "$$binaries" $(@D)
+		COMPRESSION=1 $(@D)/src/packaging/dist.sh "$$binaries" $(@D)
 
 .PHONY: test-cli
 test-cli: ## Check that the command line compiles for macOS and Windows
@@ -326,8 +333,8 @@ bench-ingress: release ## The ingress compared with nginx, HAProxy and Caddy, on
 
 .PHONY: bench-released
 bench-released: ## bench-ingress with the last release as one more peer
-	@[ -d target/released/src ] || git archive --prefix=target/released/src/ $(RELEASED) | tar -x
-	@cd target/released/src && $(CARGO) build --release --target-dir ../target \
+	@git archive --prefix=target/released/$(RELEASED)/bench/ $(RELEASED) | tar -x
+	@cd target/released/$(RELEASED)/bench && $(CARGO) build --release --target-dir ../../target \
 		-p jaco-bin -p jaco-benches --bin jaco-bench
 	@JACO_BENCH_BASELINE=$(CURDIR)/target/released/$(BENCH) $(MAKE) bench-ingress
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::support::laptop::Laptop;
 use crate::support::releases::{INSTALLED, Releases, SERVER};
-use crate::support::{bed, released_binaries, ssh};
+use crate::support::{bed, is_first_release, released_binaries, released_version, ssh};
 
 /// Sends requests to each host while `work` runs. They can be delayed, but none may fail.
 fn under_load(hosts: &[Host], work: impl FnOnce()) {
@@ -195,7 +195,7 @@ fn cluster_upgrade_stops_at_the_first_failed_node() {
 }
 
 #[test]
-#[ignore = "needs the binaries of the last release: make test-compat"]
+#[ignore = "needs the binaries of a release: make test-compat"]
 fn released_cluster_upgrades_under_load() {
     let bed = bed("rolling", 3);
     let boot = |host| Machine::boot(host, bed.registry().address()).unwrap();
@@ -233,7 +233,13 @@ fn released_cluster_upgrades_under_load() {
         let mut words = vec!["cluster", "upgrade", "--yes", "--url", &url];
         words.extend(logins.iter().map(String::as_str));
         let done = laptop.json(&words, "");
-        assert_eq!(done["hosts"].as_array().map(Vec::len), Some(3), "{done}");
+        if released_version().works_with(INSTALLED.parse().unwrap()) {
+            assert_eq!(done["hosts"].as_array().map(Vec::len), Some(3), "{done}");
+        } else {
+            let findings = done["findings"].to_string();
+            assert!(findings.contains("one minor version at a time"), "{done}");
+            upgrade_each_node(&machines, &url, &releases);
+        }
 
         poll_until(SOON, "every node reports the new version", || {
             let list = first.shell("jaco node list -o json").unwrap();
@@ -245,8 +251,8 @@ fn released_cluster_upgrades_under_load() {
         let after: Vec<String> = machines.iter().map(container_starts).collect();
         assert_eq!(after, before);
 
-        // The first apply stores the keys that the released version did not honour.
-        for is_changed in [true, false] {
+        // The first apply stores the keys that version 0.1.0 did not honour.
+        for is_changed in [is_first_release(), false] {
             let applied = first.shell("jaco apply /root/jaco.yaml --wait -o json");
             let applied: Value = serde_json::from_str(&applied.unwrap()).unwrap();
             assert_eq!(applied["changed"], is_changed, "{applied}");
@@ -255,6 +261,37 @@ fn released_cluster_upgrades_under_load() {
 
     let after: Vec<String> = machines.iter().map(container_starts).collect();
     assert_eq!(after, before, "the first apply restarted a container");
+}
+
+/// Upgrades the followers with `jaco self-upgrade`, and then the first node with the package.
+fn upgrade_each_node(machines: &[Machine], url: &str, releases: &Releases) {
+    for (position, machine) in machines.iter().enumerate().rev() {
+        let installed = machine.shell("jacod --version").unwrap();
+        assert_eq!(installed.trim(), format!("jacod {}", released_version()));
+
+        if position == 0 {
+            machine
+                .put(&releases.next_package(), "/root/next.deb")
+                .unwrap();
+            machine.shell("dpkg --install /root/next.deb").unwrap();
+        } else {
+            machine
+                .shell(&format!("jaco self-upgrade --url {url}"))
+                .unwrap();
+        }
+
+        poll_until(SOON, "the node has rejoined with the new version", || {
+            let listed = machine.run("jaco node list --consistent -o json").unwrap();
+            let list: Value = serde_json::from_slice(&listed.stdout).unwrap_or_default();
+            let node = &list["nodes"][position];
+            node["version"] == INSTALLED && node["status"] == "ready"
+        })
+        .unwrap();
+
+        // The other nodes reach its replicas only once the mesh is up again.
+        let is_connected = || machine.run("jaco net check").unwrap().status.success();
+        poll_until(SOON, "the nodes reach each other", is_connected).unwrap();
+    }
 }
 
 /// Deploys a routed service, two services that share a volume, and a job.

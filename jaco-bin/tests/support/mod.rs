@@ -43,10 +43,23 @@ pub fn binaries() -> PathBuf {
     std::env::var_os("JACO_BIN_DIR").map_or_else(|| built.to_owned(), PathBuf::from)
 }
 
-/// Returns the folder of the last release's programs.
+/// Returns the folder of the programs of the release under test.
 pub fn released_binaries() -> PathBuf {
     let folder = std::env::var_os("JACO_RELEASED_BIN_DIR");
     PathBuf::from(folder.expect("make test-compat sets JACO_RELEASED_BIN_DIR"))
+}
+
+/// Returns the version of [`released_binaries`].
+pub fn released_version() -> jaco_core::release::Version {
+    let mut jaco = std::process::Command::new(released_binaries().join("jaco"));
+    let printed = String::from_utf8(jaco.arg("--version").output().unwrap().stdout).unwrap();
+
+    printed.trim().trim_start_matches("jaco ").parse().unwrap()
+}
+
+/// Returns true if the release under test knows only state format 1.
+pub fn is_first_release() -> bool {
+    released_version().to_string() == "0.1.0"
 }
 
 /// Returns the number of voters according to the leader.

@@ -63,7 +63,16 @@ impl Releases {
 
     /// Returns the Debian package to install before an upgrade.
     pub fn package(&self) -> PathBuf {
-        let packages = self.directory.join("installed").read_dir().unwrap();
+        self.package_in("installed")
+    }
+
+    /// Returns the Debian package of the valid release.
+    pub fn next_package(&self) -> PathBuf {
+        self.package_in("good")
+    }
+
+    fn package_in(&self, folder: &str) -> PathBuf {
+        let packages = self.directory.join(folder).read_dir().unwrap();
         let mut packages = packages.map(|file| file.unwrap().path());
         let package = packages.find(|path| path.extension().is_some_and(|end| end == "deb"));
         package.unwrap()

@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use jaco_core::cluster::ClusterState;
 use jaco_core::hash::sha256_hex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use self::checks::rule::{Broken, hold};
 use self::cluster::SimCluster;
@@ -47,6 +47,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 /// The maximum growth factor of the state after the first hours.
 const GROWTH: usize = 2;
 const FIRST_HOURS: usize = 3;
+const STEP_MILLIS: u64 = 200;
 
 /// The result of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +61,16 @@ pub struct Run {
     pub converged_after: Duration,
     /// The number of faults, writes, transfers and other notable events.
     pub counts: BTreeMap<&'static str, u64>,
+    /// The simulated time, in steps of 200 ms.
+    pub steps: u64,
+    /// The last term that had a leader.
+    pub terms: usize,
+    /// The size of the state after each hour of [`days`], in bytes of JSON.
+    pub sizes: Vec<usize>,
 }
+
+/// The result of [`days`].
+pub type Days = Run;
 
 /// Runs the simulation for one seed.
 ///
@@ -69,9 +79,10 @@ pub struct Run {
 /// Returns the first violated invariant.
 pub fn run(seed: u64) -> Result<Run, Broken> {
     Scenario::run(seed, FaultKind::of(seed), |scenario| async move {
+        let began_at = Instant::now();
         let converged_after = scenario.disturb_and_converge(RUN_FAULTS).await?;
         scenario.drill().await?;
-        finish(&scenario.cluster, converged_after)
+        finish(&scenario.cluster, began_at, converged_after)
     })
 }
 
@@ -82,6 +93,7 @@ pub fn run(seed: u64) -> Result<Run, Broken> {
 /// Returns the first violated invariant, or the sizes of a state that keeps growing.
 pub fn days(seed: u64, hours: u64) -> Result<Run, Broken> {
     Scenario::run(seed, FaultKind::of(seed), move |scenario| async move {
+        let began_at = Instant::now();
         let mut sizes = Vec::new();
         let mut longest = Duration::ZERO;
         for _ in 0..hours {
@@ -98,11 +110,17 @@ pub fn days(seed: u64, hours: u64) -> Result<Run, Broken> {
                 .map(|size| size * GROWTH);
             hold!(sizes.last().copied() <= limit, "the state grows: {sizes:?}");
         }
-        finish(&scenario.cluster, longest)
+
+        let run = finish(&scenario.cluster, began_at, longest)?;
+        Ok(Run { sizes, ..run })
     })
 }
 
-fn finish(cluster: &SimCluster, converged_after: Duration) -> Result<Run, Broken> {
+fn finish(
+    cluster: &SimCluster,
+    began_at: Instant,
+    converged_after: Duration,
+) -> Result<Run, Broken> {
     let state = cluster.state();
     let json = to_json(&state);
     let loaded: Option<ClusterState> = serde_json::from_slice(&json).ok();
@@ -116,6 +134,9 @@ fn finish(cluster: &SimCluster, converged_after: Duration) -> Result<Run, Broken
         state: u64::from_str_radix(&sha256_hex(&json)[..16], 16).expect("it is hexadecimal"),
         converged_after,
         counts: cluster.checks.counts.lock().clone(),
+        steps: began_at.elapsed().as_millis() as u64 / STEP_MILLIS,
+        terms: state.led_term as usize,
+        sizes: Vec::new(),
     })
 }
 

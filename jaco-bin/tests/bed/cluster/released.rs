@@ -1,4 +1,4 @@
-//! Upgrades a cluster whose data was written by the last release.
+//! Upgrades a cluster whose data was written by a release.
 
 use std::process::Command;
 
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::support::releases::INSTALLED;
 use crate::support::{
-    apply, binaries, builder, containers, deploy_web, released_binaries, replicas,
+    apply, binaries, builder, containers, deploy_web, is_first_release, released_binaries, replicas,
 };
 
 /// Commands whose output shows the stored state and does not change on its own.
@@ -48,7 +48,7 @@ fn assert_serves(host: &Host) {
 }
 
 #[test]
-#[ignore = "needs the binaries of the last release: make test-compat"]
+#[ignore = "needs the binaries of a release: make test-compat"]
 fn released_data_directory_opens() {
     let released = released_binaries();
     let bed = builder("released", 3).binaries(&released).build().unwrap();
@@ -99,8 +99,8 @@ fn released_data_directory_opens() {
 }
 
 #[test]
-#[ignore = "needs the binaries of the last release: make test-compat"]
-fn released_member_blocks_new_settings() {
+#[ignore = "needs the binaries of a release: make test-compat"]
+fn released_member_blocks_only_settings_that_it_lacks() {
     let released = released_binaries();
     let bed = builder("mixed", 2).binaries(&released).build().unwrap();
     bed.form_cluster().unwrap();
@@ -110,8 +110,7 @@ fn released_member_blocks_new_settings() {
     let settings = "deployment: web\nservices: [{name: web, group: members}]\n";
     project.write("jaco.yaml", settings).unwrap();
 
-    // The refusal names the version that the setting needs.
-    for (host, expected) in bed.hosts().iter().zip(["0.2.0", "Applied revision"]) {
+    for host in bed.hosts() {
         host.stop_daemon().unwrap();
         let jacod = binaries().join("jacod");
         host.daemon().replace_program(Some(&jacod));
@@ -130,13 +129,21 @@ fn released_member_blocks_new_settings() {
         let output = host.run(jaco.args(["apply", &project.path("jaco.yaml")]));
         let output = output.unwrap();
         let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+
+        // The refusal names the version that the setting needs.
+        let is_refused = is_first_release() && host.index() == 1;
+        let expected = if is_refused {
+            "0.2.0"
+        } else {
+            "Applied revision"
+        };
         assert!(printed.contains(expected), "{printed}");
-        assert_eq!(output.status.success(), host.index() == 2, "{printed}");
+        assert_eq!(output.status.success(), !is_refused, "{printed}");
     }
 }
 
 #[test]
-#[ignore = "needs the binaries of the last release: make test-compat"]
+#[ignore = "needs the binaries of a release: make test-compat"]
 fn released_copies_restore_and_promote() {
     let released = released_binaries();
     let bed = builder("oldcopies", 3).binaries(&released).build().unwrap();
