@@ -7,6 +7,7 @@ mod fakes;
 mod import_cycles;
 mod links;
 mod open_types;
+mod public_items;
 mod simulation;
 mod wording;
 mod workspace_rules;

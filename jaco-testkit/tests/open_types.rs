@@ -1,4 +1,4 @@
-//! Checks that new public types of `jaco-core` can grow without breaking their users.
+//! Checks that new public types of every library can grow without breaking their users.
 //!
 //! A type is open if it is `#[non_exhaustive]` or has a private field. Opening a released type is
 //! itself a breaking change, so the types in `released_types.txt` are exempt.
@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
+use crate::public_items::{LIBRARIES, is_word};
 use crate::workspace_rules::{root, walk};
 
 const RELEASED_TYPES: &str = include_str!("released_types.txt");
@@ -25,7 +26,7 @@ fn closed_types(source: TokenStream) -> Vec<String> {
         let [visibility, kind, TokenTree::Ident(name), definition @ ..] = item else {
             continue;
         };
-        if !is_word(visibility, "pub") || has_exempting_attribute(before) {
+        if !is_word(visibility, "pub") || is_non_exhaustive(before) {
             continue;
         }
 
@@ -38,17 +39,14 @@ fn closed_types(source: TokenStream) -> Vec<String> {
     closed
 }
 
-/// Checks the attributes at the end of `tokens`. A hidden type is not part of the public API.
-fn has_exempting_attribute(tokens: &[TokenTree]) -> bool {
+/// Checks the attributes at the end of `tokens`.
+fn is_non_exhaustive(tokens: &[TokenTree]) -> bool {
     let mut attributes = tokens.rchunks(2).map_while(|pair| match pair {
         [hash, TokenTree::Group(attribute)] if is_word(hash, "#") => Some(attribute.stream()),
         _ => None,
     });
 
-    attributes.any(|attribute| {
-        let text = attribute.to_string().replace(' ', "");
-        text == "non_exhaustive" || text == "doc(hidden)"
-    })
+    attributes.any(|attribute| attribute.to_string() == "non_exhaustive")
 }
 
 /// Checks the tokens that follow the name of a struct.
@@ -85,22 +83,21 @@ fn is_public(field: &[TokenTree]) -> bool {
         .any(|restriction| next.starts_with(restriction))
 }
 
-fn is_word(token: &TokenTree, word: &str) -> bool {
-    !matches!(token, TokenTree::Group(_)) && token.to_string() == word
-}
-
 #[test]
-fn new_public_types_of_the_core_are_open() {
+fn new_public_types_are_open() {
     let released: BTreeSet<&str> = RELEASED_TYPES.lines().collect();
-    let mut sources = Vec::new();
-    walk(&root().join("jaco-core/src"), ".rs", &mut sources);
-    assert!(!sources.is_empty());
-
     let mut violations = Vec::new();
-    for (path, source) in &sources {
-        for name in closed_types(source.parse().unwrap()) {
-            if !released.contains(name.as_str()) {
-                violations.push(format!("{path}: {name}"));
+
+    for library in LIBRARIES {
+        let mut sources = Vec::new();
+        walk(&root().join(library).join("src"), ".rs", &mut sources);
+        assert!(!sources.is_empty());
+
+        for (path, source) in &sources {
+            for name in closed_types(source.parse().unwrap()) {
+                if !released.contains(format!("{library} {name}").as_str()) {
+                    violations.push(format!("{path}: {name}"));
+                }
             }
         }
     }
@@ -119,9 +116,9 @@ fn closed_types_are_recognized() {
         pub struct Unit;
         struct Internal { count: u8 }
         pub mod inner { #[derive(Debug)] pub enum Variants { One } }
+        #[doc(hidden)] pub struct Hidden { pub count: u8 }
 
         #[non_exhaustive] #[derive(Debug)] pub enum Marked { One }
-        #[doc(hidden)] pub struct Hidden { pub count: u8 }
         pub struct Private { pub count: u8, sum: u8 }
         pub struct Restricted(pub(crate) u8);
         pub(crate) enum Local { One }
@@ -129,6 +126,6 @@ fn closed_types_are_recognized() {
 
     assert_eq!(
         closed_types(source.parse().unwrap()),
-        ["Fields", "Tuple", "Unit", "Variants"]
+        ["Fields", "Tuple", "Unit", "Variants", "Hidden"]
     );
 }
