@@ -129,7 +129,7 @@ impl Program {
             self.containers.insert(key, container);
         }
 
-        // A container that stops in this second overlaps with one that starts in it.
+        // Containers that stop and start in the same second count as overlapping.
         self.most_containers = self.most_containers.max(self.containers.len() + stopped);
     }
 
