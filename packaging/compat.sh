@@ -75,7 +75,7 @@ replace_library() {
     truncate --size 0 "$folder/src/lib.rs"
     touch --reference "$folder/Cargo.toml" "$folder/src/lib.rs"
     sed -i -e "s/^name = \"$name\"/name = \"$prefix-$name\"/" \
-        -e "s/^\[dependencies\]/&\n$name.workspace = true/" "$folder/Cargo.toml"
+        -e "s|^\[dependencies\]|&\n$name.path = \"$root/$name\"|" "$folder/Cargo.toml"
 }
 
 # This also covers the items that one crate re-exports from another, which rustdoc leaves out.
