@@ -62,7 +62,10 @@ stop() {
 
 purge() {
     if command -v docker >/dev/null && docker info >/dev/null 2>&1; then
-        docker ps -aq --filter label=jaco.cluster_id | xargs -r docker rm -f >/dev/null
+        # Another container can have the labels from its image, so the name must agree too.
+        docker ps -a --filter label=jaco.cluster_id \
+            --format '{{.Names}} {{.Label "jaco.replica_id"}}' |
+            awk '$1 == $2 || $1 ~ /^jaco-/ {print $1}' | xargs -r docker rm -f >/dev/null
         docker network ls -q --filter label=jaco.cluster_id | xargs -r docker network rm >/dev/null
     fi
     if command -v iptables >/dev/null; then
