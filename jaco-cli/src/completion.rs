@@ -176,7 +176,8 @@ async fn listed(names: CompletionKind, global: &Global) -> Result<Vec<String>, F
         CompletionKind::Codes => names_of(ErrorCode::ALL, |code| code.as_str()),
         CompletionKind::Contexts => names_of(Contexts::of_user().list()?.contexts, |row| row.name),
         CompletionKind::Deployments => {
-            let rows = client(global)?.status(status).await?.deployments;
+            let mut rows = client(global)?.status(status).await?.deployments;
+            rows.retain(|row| row.is_listed());
             names_of(rows, |row| row.name)
         }
         CompletionKind::Services => {

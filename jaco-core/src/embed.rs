@@ -212,7 +212,7 @@ impl Scheduler {
 
         deployment
             .canary_share(&replica.service)
-            .filter(|_| deployment.is_canary(replica))
+            .filter(|_| deployment.canaries().contains(&replica.id))
     }
 
     /// Continues the update of a deployment beyond its canaries.

@@ -88,7 +88,52 @@ names! {
     ReceiverName;
 }
 
+/// The origins of the rights that an [`Identity`] has.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum IdentityKind {
+    /// A token that an admin has issued, a node's socket, or the cluster itself.
+    Direct,
+    /// A git source, which applies its deployment.
+    Source,
+    /// A session of the shared console, which has the rights of its issuer.
+    Session { issuer: Identity },
+}
+
+/// The kinds of deployment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DeploymentKind {
+    /// A deployment with its own `jaco.yaml`.
+    Ordinary,
+    /// A temporary copy for a pull request, whose files are not trusted.
+    Preview,
+    /// A temporary copy that has the data and the secrets of its parent, and no routes.
+    Rehearsal,
+    /// The routes of `jaco api expose`. It has no services, and people do not see it listed.
+    Api,
+}
+
+impl DeploymentKind {
+    /// Returns true if its problems open incidents. A broken pull request must not wake an
+    /// operator.
+    pub(crate) fn is_watched(self) -> bool {
+        match self {
+            Self::Ordinary | Self::Api => true,
+            Self::Preview | Self::Rehearsal => false,
+        }
+    }
+}
+
 impl Identity {
+    /// Returns the identity whose limits this one counts against: for a session, its issuer.
+    #[must_use]
+    pub fn origin(&self) -> Self {
+        match self.kind() {
+            IdentityKind::Session { issuer } => issuer,
+            IdentityKind::Direct | IdentityKind::Source => self.clone(),
+        }
+    }
+
     /// Returns the identity of the cluster itself.
     pub(crate) fn system() -> Self {
         Self::new("system")
@@ -113,7 +158,10 @@ impl DeploymentName {
 
     /// Returns true for a preview or a rehearsal.
     pub fn is_preview(&self) -> bool {
-        self.0.contains('.')
+        match self.kind() {
+            DeploymentKind::Preview | DeploymentKind::Rehearsal => true,
+            DeploymentKind::Ordinary | DeploymentKind::Api => false,
+        }
     }
 
     /// Returns `shop` for `shop.pr-12`.
@@ -128,8 +176,7 @@ impl DeploymentName {
 
     /// Returns true for a rehearsal, which has the data and the secrets of its parent.
     pub fn is_rehearsal(&self) -> bool {
-        self.preview_name()
-            .is_some_and(|name| name.starts_with(REHEARSAL_PREFIX))
+        self.kind() == DeploymentKind::Rehearsal
     }
 
     /// Returns true if a `jaco.yaml` can have this name.

@@ -7,6 +7,7 @@ pub mod backoff;
 pub mod certs;
 pub mod cidr;
 pub mod cluster;
+mod codec;
 pub mod context;
 pub mod embed;
 mod engine;

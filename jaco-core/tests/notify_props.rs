@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
+use jaco_core::cluster::copy_findings::CopyFinding;
 use jaco_core::cluster::deployment::{Cause, ReplicaState};
 use jaco_core::cluster::incidents::{MAX_RECEIVERS, ReceiverKind, Topic};
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::rollout::{Rollout, RolloutStatus};
+use jaco_core::cluster::volume_copies::CopyStep;
 use jaco_core::id::{DeploymentName, NodeName, ReceiverName, ReplicaId, ServiceName};
 use jaco_core::notify::{OPEN_AFTER, RESOLVE_AFTER, Watch, due};
 use jaco_core::ports::consensus::ConsensusStatus;
@@ -16,6 +18,8 @@ use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, capacity, deployment, node_report, service};
 use proptest::prelude::*;
 use serde_json::Value;
+
+use crate::support::shop;
 
 /// The interval between the leader's checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -391,6 +395,31 @@ fn failed_rollout_and_exhausted_replica_are_notified() {
         text.contains("shop-web-1: gave up after 3 restarts"),
         "{text}"
     );
+}
+
+#[test]
+fn lost_volume_is_notified_under_its_own_name() {
+    let mut world = World::new();
+    let compose = "services: {db: {image: db, volumes: ['data:/data']}}\nvolumes: {data: {}}";
+    world.cluster = shop::running("", compose);
+    world.add("chat");
+
+    let missing = CopyFinding::VolumeMissing.event(&world.cluster.state, "jaco_shop_data");
+    world.cluster.must(Command::VolumeCopies(CopyStep::Report {
+        node: shop::only(&world.cluster, "db").node,
+        deployment: "shop".into(),
+        event: missing.unwrap(),
+    }));
+    world.pass(OPEN_AFTER + CHECK_INTERVAL * 2);
+
+    let incidents = world.sent["chat"][0]["incidents"].as_array().unwrap();
+    let lost = incidents
+        .iter()
+        .find(|incident| incident["exact_kind"] == "volume_lost")
+        .unwrap();
+    assert_eq!(lost["exact_subject"], "shop/jaco_shop_data");
+    assert_eq!(lost["kind"], "replica_given_up");
+    assert_eq!(lost["subject"], "shop/volume jaco_shop_data");
 }
 
 #[test]

@@ -25,10 +25,10 @@ const LAYERS: [(&str, &str); 7] = [
     (
         "values",
         "backoff cidr error hash id images::reference path_spellings random release secret \
-         serde_text time trace typed_time web_url",
+         serde_text time trace typed_time web_url codec::file_keys codec::names codec::payload",
     ),
-    ("manifests", "manifest"),
-    ("state", "cluster access engine images::registries"),
+    ("manifests", "manifest codec::annotations codec::extras"),
+    ("state", "cluster codec access engine images::registries"),
     (
         "rules",
         "certs volumes scheduler::placement cluster::precheck::host node::containers::labels \

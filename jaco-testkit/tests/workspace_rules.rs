@@ -152,7 +152,7 @@ pub(crate) fn files(ending: &str) -> Vec<(String, String)> {
 }
 
 /// Returns the source files of the product, without their test modules.
-fn product_sources() -> Vec<(String, String)> {
+pub(crate) fn product_sources() -> Vec<(String, String)> {
     let mut found = Vec::new();
     for top in PRODUCT_CRATES {
         walk(&root().join(top).join("src"), ".rs", &mut found);

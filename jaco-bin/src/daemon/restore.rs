@@ -12,7 +12,7 @@ use jaco_core::cluster::backup::{active_tokens, restored, without_tokens};
 use jaco_core::cluster::command::NewNode;
 use jaco_core::cluster::keys::{CA_KEY, state_keys_in};
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::id::NodeName;
+use jaco_core::id::{DeploymentKind, NodeName};
 use jaco_core::ports::node_pki::CertifiedKey;
 use jaco_core::ports::{Clock, Sealer};
 use jaco_daemon::address::Endpoints;
@@ -114,7 +114,12 @@ pub async fn restore(wanted: &Restore<'_>) -> Result<Restored, Error> {
 
     Ok(Restored {
         node: node.name,
-        deployments: backup.state.deployments.len(),
+        deployments: backup
+            .state
+            .deployments
+            .keys()
+            .filter(|name| name.kind() != DeploymentKind::Api)
+            .count(),
         former,
         tokens: tokens.iter().map(ToString::to_string).collect(),
         backup: backup.meta,

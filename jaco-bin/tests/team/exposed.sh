@@ -53,6 +53,12 @@ admins_are_refused() {
     admin=$(jaco token issue --name boss --role admin)
     fails permission_denied jaco --server $ops --token "$admin" status
     fails 'changes only with' jaco delete jaco_api
+
+    prints "JACO's API" jaco status
+    prints api_expose jaco audit --type config_set
+    omits jaco_api jaco status
+    omits jaco_api jaco audit
+    omits jaco_api jaco get deployments
 }
 
 browser() { get --cookie ~/cookies --cookie-jar ~/cookies "$@"; }

@@ -44,15 +44,14 @@ pub(crate) async fn run(context: &Context, args: &Audit) -> Result<(), Failure> 
 
 fn payload(event: &Event) -> String {
     let pairs: Vec<String> = event
-        .payload
-        .iter()
+        .details()
         .map(|(key, value)| format!("{key}={}", brief(value)))
         .collect();
     pairs.join(" ")
 }
 
 fn line(event: &Event) -> String {
-    let kind = event.kind.as_str();
+    let kind = event.exact_type();
     format!(
         "{} {} {kind} {} {}\n",
         event.index,
@@ -67,7 +66,7 @@ fn render(log: &AuditLog) -> String {
         row![
             event.index,
             event.at,
-            event.kind.as_str(),
+            event.exact_type(),
             event.identity,
             payload(event)
         ]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use jaco_client::messages;
-use jaco_core::id::{DeploymentName, ServiceName};
+use jaco_core::id::{DeploymentKind, DeploymentName, ServiceName};
 use jaco_core::view::brief::brief;
 use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::route::RouteRow;
@@ -76,11 +76,13 @@ async fn request(
 }
 
 pub(super) fn render(status: &StatusView) -> String {
-    if status.deployments.is_empty() {
-        return "no deployments: run `jaco apply <jaco.yaml>` to create one\n".to_owned();
+    let mut parts = Vec::new();
+    if status.deployments.iter().any(DeploymentRow::is_listed) {
+        parts.push(deployments(&status.deployments));
+    } else {
+        parts.push("no deployments: run `jaco apply <jaco.yaml>` to create one\n".to_owned());
     }
 
-    let mut parts = vec![deployments(&status.deployments)];
     if !status.replicas.is_empty() {
         parts.push(replicas(&status.replicas));
     }
@@ -100,7 +102,7 @@ pub(super) fn render(status: &StatusView) -> String {
 }
 
 pub(super) fn deployments(rows: &[DeploymentRow]) -> String {
-    let rows = rows.iter().map(|row| {
+    let rows = rows.iter().filter(|row| row.is_listed()).map(|row| {
         let why: Vec<String> = row.reasons().iter().map(|reason| brief(reason)).collect();
         row![
             row.name,
@@ -166,7 +168,15 @@ pub(super) fn destination(
 ) -> String {
     match redirect {
         Some(target) => format!("redirect {target}"),
-        None => format!("{deployment}/{service}:{port}"),
+        None => backend(deployment, format_args!("{service}:{port}")),
+    }
+}
+
+/// Formats the service behind a route.
+pub(super) fn backend(deployment: &DeploymentName, service: impl std::fmt::Display) -> String {
+    match deployment.kind() {
+        DeploymentKind::Api => "JACO's API".to_owned(),
+        _ => format!("{deployment}/{service}"),
     }
 }
 

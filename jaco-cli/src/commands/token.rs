@@ -1,7 +1,8 @@
 //! `jaco token`: issues, revokes and lists operator tokens.
 
 use jaco_client::{Client, messages};
-use jaco_core::access::Rights;
+use jaco_core::access::{Rights, TokenScope};
+use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::time::Timestamp;
 use jaco_core::view::cluster::DetailedTokenList;
@@ -52,6 +53,13 @@ pub(super) async fn issue(
     client: &Client,
     args: IssueToken,
 ) -> Result<messages::IssueTokenAnswer, Failure> {
+    for name in &args.deployments {
+        if TokenScope::of(&DeploymentName::new(name)) != TokenScope::Deployment(name) {
+            let message = format!("\"{name}\" is not a deployment; use --previews-of or --domain");
+            return Err(Error::invalid("deployment", message).into());
+        }
+    }
+
     let domains = args
         .domains
         .iter()
@@ -81,12 +89,8 @@ fn render(list: &DetailedTokenList) -> String {
     let rows = list.tokens.iter().map(|detailed| {
         let token = &detailed.row;
         let rights = &token.rights;
-        let names: Vec<&str> = rights
-            .deployments
-            .iter()
-            .flatten()
-            .map(DeploymentName::as_str)
-            .collect();
+        let scopes: Vec<String> = rights.scopes().map(|scope| scope.to_string()).collect();
+        let names = scopes.iter().map(String::as_str).collect();
         let flags = [
             (rights.allow_host, "host"),
             (rights.allow_privileged, "privileged"),

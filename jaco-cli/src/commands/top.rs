@@ -8,7 +8,7 @@ use jaco_core::view::cluster::{NodeRow, Usage};
 use jaco_core::view::slow_paths::{SlowPath, SlowPaths};
 use jaco_core::view::top::{ReplicaUsage, RouteUsage, Top};
 
-use super::status::deployments;
+use super::status::{backend, deployments};
 use crate::connection::{client, with_retries};
 use crate::printer::{out, row, table, upper};
 use crate::{Context, Failure};
@@ -61,7 +61,7 @@ fn slow_path(path: &SlowPath) -> Vec<String> {
     row![
         path.method,
         format!("{}{}", path.domain, path.path),
-        format!("{}/{}", path.deployment, path.service),
+        backend(&path.deployment, &path.service),
         path.requests,
         path.errors,
         seconds(path.median_millis),
@@ -111,7 +111,7 @@ fn render(top: &Top) -> String {
 fn route(route: &RouteUsage) -> Vec<String> {
     row![
         format!("{}{}", route.domain, route.path),
-        format!("{}/{}", route.deployment, route.service),
+        backend(&route.deployment, &route.service),
         per_second(route.requests_per_minute),
         per_second(route.errors_per_minute),
         route.median_micros.map(millis).unwrap_or_default(),

@@ -6,8 +6,7 @@
 use super::{Author, Rights, Role, denied};
 use crate::cluster::backup::schedule::BackupStep;
 use crate::cluster::command::{Command, Proposal};
-use crate::cluster::extension_command::ExtensionCommand;
-use crate::cluster::image_updates::TagCommand;
+use crate::cluster::operation::Operation;
 use crate::cluster::sources::SourceAction;
 use crate::cluster::state::ClusterState;
 use crate::cluster::variables;
@@ -44,10 +43,34 @@ pub use EntryRequirement as Need;
 
 /// Returns the author or right that `command` requires.
 pub fn need(command: &Command) -> EntryRequirement<'_> {
-    if let Some((deployment, extension)) = ExtensionCommand::of(command) {
-        return need_of_extension(deployment, &extension);
-    }
+    Operation::of(command).need()
+}
 
+impl<'a> Operation<'a> {
+    /// Returns the author or right that the operation requires.
+    pub(crate) fn need(&self) -> EntryRequirement<'a> {
+        match self {
+            Self::Basic(command) => need_of_basic(command),
+            Self::ReportFinding { node, .. } => EntryRequirement::Own(node),
+            Self::FollowTags(..) | Self::ExpirePreviews | Self::SourcePolled { .. } => {
+                EntryRequirement::Leader
+            }
+            Self::LogIn { .. } | Self::LogOut { .. } => EntryRequirement::Member,
+            Self::AddSource { .. }
+            | Self::SteerSource(_, SourceAction::Remove)
+            | Self::Expose(_)
+            | Self::KeepHistory(_) => EntryRequirement::Role(Role::Admin, None),
+            Self::SteerUpdate(deployment, _) | Self::SteerSource(deployment, _) => {
+                EntryRequirement::Role(Role::Deploy, Some(deployment))
+            }
+            // The right to the deployment is checked when the entry is applied.
+            Self::SetVariables { .. } => EntryRequirement::Role(Role::Deploy, None),
+            Self::IssueLink { .. } => EntryRequirement::Role(Role::Read, None),
+        }
+    }
+}
+
+fn need_of_basic(command: &Command) -> EntryRequirement<'_> {
     let deploy = |name| EntryRequirement::Role(Role::Deploy, Some(name));
     match command {
         Command::Once { command, .. } => need(command),
@@ -73,9 +96,6 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         | Command::Schedule { .. }
         | Command::Incidents { .. }
         | Command::KeyStep(_) => EntryRequirement::Leader,
-        Command::Restart { service, .. } if TagCommand::decode(service.as_ref()).is_some() => {
-            EntryRequirement::Leader
-        }
         Command::Certificate { .. }
         | Command::CertificateDemand { .. }
         | Command::OneOffEnd { .. }
@@ -115,31 +135,11 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         Command::Exec { deployment, .. }
         | Command::OneOff { deployment, .. }
         | Command::RunNow { deployment, .. } => deploy(deployment),
-        // The deployment is part of the name, and is checked when the entry is applied.
+        // This is a malformed change of variables, which is then rejected for its name.
         Command::FileSet { name, .. } if variables::is_reserved(name) => {
             EntryRequirement::Role(Role::Deploy, None)
         }
         Command::FileSet { .. } | Command::FileRemove { .. } => EntryRequirement::DeployAll,
-    }
-}
-
-fn need_of_extension<'a>(
-    deployment: &'a DeploymentName,
-    command: &ExtensionCommand,
-) -> EntryRequirement<'a> {
-    match command {
-        ExtensionCommand::ExpirePreviews | ExtensionCommand::SourcePolled { .. } => {
-            EntryRequirement::Leader
-        }
-        ExtensionCommand::LogIn { .. } | ExtensionCommand::LogOut { .. } => {
-            EntryRequirement::Member
-        }
-        ExtensionCommand::AddSource { .. }
-        | ExtensionCommand::SteerSource(SourceAction::Remove)
-        | ExtensionCommand::Expose(_)
-        | ExtensionCommand::KeepHistory(_) => EntryRequirement::Role(Role::Admin, None),
-        ExtensionCommand::SteerSource(_) => EntryRequirement::Role(Role::Deploy, Some(deployment)),
-        ExtensionCommand::IssueLink { .. } => EntryRequirement::Role(Role::Read, None),
     }
 }
 
@@ -198,7 +198,11 @@ impl EntryCaller {
 /// # Errors
 ///
 /// `permission_denied`, `token_invalid`, `token_revoked`, `node_not_found`.
-pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<EntryCaller, Error> {
+pub(crate) fn authorize(
+    state: &ClusterState,
+    proposal: &Proposal,
+    operation: &Operation<'_>,
+) -> Result<EntryCaller, Error> {
     let command = &proposal.command;
     let Some(author) = &proposal.author else {
         let allow_privileged = match command.plain() {
@@ -219,7 +223,7 @@ pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<Ent
         Author::Token(hash) => {
             let token = state.authenticate(hash, state.clock)?;
             let (identity, rights) = (&token.identity, &token.rights);
-            match need(command) {
+            match operation.need() {
                 _ if is_own_push(state, rights, command) => (identity.clone(), rights.clone()),
                 EntryRequirement::Role(role, deployment) if !rights.has(role, deployment) => {
                     return Err(denied(state, identity, role, deployment));
@@ -237,7 +241,7 @@ pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<Ent
             }
         }
         Author::Local { node, .. } => {
-            match need(command) {
+            match operation.need() {
                 EntryRequirement::Socket => {}
                 EntryRequirement::Role(..)
                 | EntryRequirement::Named(_)
@@ -248,7 +252,7 @@ pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<Ent
         }
         Author::Member(member) => {
             state.node(member)?;
-            match (need(command), command) {
+            match (operation.need(), command) {
                 (EntryRequirement::JoinToken, Command::NodeJoin { node, .. }) => {
                     (Identity::new(node.name.as_str()), Rights::of(Role::Read))
                 }

@@ -16,16 +16,16 @@ pub mod workloads;
 
 use std::collections::BTreeSet;
 
-use crate::cluster::{ClusterState, Command};
+use crate::cluster::{ClusterState, Command, console_logins};
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
-use crate::id::{DeploymentName, Identity, NodeName};
+use crate::id::{DeploymentName, Identity, IdentityKind, NodeName};
 use crate::random::Ids;
 use crate::secret::Secret;
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
 
-pub use rights::{Author, Rights, Role};
+pub use rights::{Author, Rights, Role, TokenScope};
 
 impl Author {
     /// Returns the identity to record in audit events. For a token, this is its name in the state.
@@ -107,7 +107,7 @@ impl Caller {
     ///
     /// `token_invalid`, `token_revoked`.
     pub fn of_token(state: &ClusterState, hash: &str, now: Timestamp) -> Result<Self, Error> {
-        let token = state.authenticate(hash, now)?;
+        let token = console_logins::authenticate(state, hash, now)?;
         Ok(Self {
             identity: token.identity.clone(),
             author: Author::Token(hash.to_owned()),
@@ -157,17 +157,16 @@ pub(crate) fn denied(
     role: Role,
     deployment: Option<&DeploymentName>,
 ) -> Error {
-    let holders = state
+    // Sessions of the console and git sources have tokens that no client can use.
+    let holders: BTreeSet<&str> = state
         .tokens
         .values()
-        .filter(|token| token.is_active(state.clock) && token.rights.has(role, deployment));
-    let holders: BTreeSet<&str> = holders.map(|token| token.identity.as_str()).collect();
-    // Sessions of the console and git sources have tokens that no client can use.
-    let holders: Vec<&str> = holders
-        .into_iter()
-        .filter(|name| !name.ends_with(')') && !name.starts_with("git:"))
-        .take(10)
+        .filter(|token| token.is_active(state.clock) && token.rights.has(role, deployment))
+        .filter(|token| token.identity.kind() == IdentityKind::Direct)
+        .map(|token| token.identity.as_str())
         .collect();
+    let holders: Vec<&str> = holders.into_iter().take(10).collect();
+
     let place = deployment.map(|name| format!(" on deployment \"{name}\""));
     let message = format!(
         "\"{identity}\" needs the role \"{role}\"{} to do this",

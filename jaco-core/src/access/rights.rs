@@ -59,11 +59,26 @@ impl fmt::Display for Role {
     }
 }
 
-/// Marks an entry of [`Rights::deployments`] as a domain. No deployment has such a name, and older
-/// versions refuse to issue a token with one.
-const DOMAIN_PREFIX: &str = "domain:";
-/// Marks an entry that covers only the previews of a deployment.
-const PREVIEWS_PREFIX: &str = "previews:";
+/// One of the things that a token is limited to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TokenScope<'a> {
+    /// A deployment, with its previews and rehearsals.
+    Deployment(&'a str),
+    /// Only the previews of a deployment.
+    PreviewsOf(&'a str),
+    /// A domain or a pattern that the token's routes may have.
+    Domain(&'a str),
+}
+
+impl fmt::Display for TokenScope<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Deployment(name) | Self::Domain(name) => f.write_str(name),
+            Self::PreviewsOf(parent) => write!(f, "previews of {parent}"),
+        }
+    }
+}
 
 /// The rights of a token or caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -101,22 +116,24 @@ impl Rights {
         }
     }
 
-    /// Returns the entry of [`Self::deployments`] that allows routes for a domain or a pattern.
-    pub fn domain_entry(pattern: &str) -> String {
-        format!("{DOMAIN_PREFIX}{}", pattern.to_ascii_lowercase())
+    /// Returns the limits of the caller. A caller for all deployments has none.
+    pub fn scopes(&self) -> impl Iterator<Item = TokenScope<'_>> {
+        self.deployments.iter().flatten().map(TokenScope::of)
     }
 
     /// Returns the domains and patterns that the caller's routes are limited to, if there are any.
     pub fn domains(&self) -> impl Iterator<Item = &str> {
-        let entries = self.deployments.iter().flatten();
-        entries.filter_map(|entry| entry.as_str().strip_prefix(DOMAIN_PREFIX))
+        self.scopes().filter_map(|scope| match scope {
+            TokenScope::Domain(pattern) => Some(pattern),
+            TokenScope::Deployment(_) | TokenScope::PreviewsOf(_) => None,
+        })
     }
 
     /// Returns these rights without the entries for domains.
     #[must_use]
     pub(crate) fn without_domains(mut self) -> Self {
         if let Some(entries) = &mut self.deployments {
-            entries.retain(|entry| !entry.as_str().starts_with(DOMAIN_PREFIX));
+            entries.retain(|entry| !matches!(TokenScope::of(entry), TokenScope::Domain(_)));
         }
         self
     }
@@ -129,19 +146,6 @@ impl Rights {
                 Some(suffix) => domain.ends_with(suffix),
                 None => domain == pattern,
             })
-    }
-
-    /// Returns the entry of [`Self::deployments`] that covers only the previews of `parent`.
-    pub fn previews_entry(parent: &str) -> String {
-        format!("{PREVIEWS_PREFIX}{parent}")
-    }
-
-    /// Returns the parent in a [`Self::previews_entry`].
-    pub(crate) fn previewed_by(entry: &DeploymentName) -> Option<DeploymentName> {
-        entry
-            .as_str()
-            .strip_prefix(PREVIEWS_PREFIX)
-            .map(DeploymentName::new)
     }
 
     /// Returns true if these rights apply to `deployment`. Those to a parent include its previews.

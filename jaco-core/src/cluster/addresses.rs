@@ -145,7 +145,7 @@ impl Subnet {
 
     fn kept_octets(&self) -> impl Iterator<Item = (u8, AddressKeeper)> {
         let holders = self.used.iter();
-        holders.filter_map(|(last, holder)| Some((*last, AddressKeeper::parse(holder)?)))
+        holders.filter_map(|(last, holder)| Some((*last, AddressKeeper::of(holder)?)))
     }
 
     fn host(&self, last: u8) -> Ipv4Addr {
@@ -193,16 +193,16 @@ impl Subnet {
 
         for last in freed {
             self.used.remove(&last);
-            self.used.extend(keeper.map(|keeper| (last, keeper.id())));
+            self.used
+                .extend(keeper.map(|keeper| (last, keeper.as_holder())));
             self.resting.insert(last, now + ADDRESS_COOLDOWN);
         }
     }
 
     /// Frees the kept addresses whose keeper satisfies `is_gone`.
     pub(super) fn release_kept(&mut self, is_gone: impl Fn(&AddressKeeper) -> bool) {
-        self.used.retain(|_, holder| {
-            !AddressKeeper::parse(holder).is_some_and(|keeper| is_gone(&keeper))
-        });
+        self.used
+            .retain(|_, holder| !AddressKeeper::of(holder).is_some_and(|keeper| is_gone(&keeper)));
     }
 }
 
@@ -215,27 +215,6 @@ pub(crate) struct AddressKeeper {
     pub(crate) deployment: DeploymentName,
     pub(crate) service: ServiceName,
     pub(crate) node: NodeName,
-}
-
-impl AddressKeeper {
-    /// Returns the form that [`Subnet::used`] stores. No replica id contains a slash.
-    fn id(&self) -> ReplicaId {
-        ReplicaId::new(format!(
-            "{}/{}/{}",
-            self.deployment, self.service, self.node
-        ))
-    }
-
-    fn parse(holder: &ReplicaId) -> Option<Self> {
-        let (deployment, rest) = holder.as_str().split_once('/')?;
-        let (service, node) = rest.split_once('/')?;
-
-        Some(Self {
-            deployment: deployment.into(),
-            service: service.into(),
-            node: node.into(),
-        })
-    }
 }
 
 impl fmt::Display for Subnet {

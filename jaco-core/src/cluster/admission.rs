@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use super::format::FORMAT_2_SINCE;
 use super::state::ClusterState;
 use super::token::JoinToken;
 use crate::error::{Error, ErrorCode};
@@ -86,7 +85,7 @@ pub fn check_version(state: &ClusterState, name: &NodeName, version: &str) -> Re
     let Ok(own) = version.parse::<Version>() else {
         return Ok(());
     };
-    let lacks_format = state.has_format_2() && own < FORMAT_2_SINCE;
+    let lacks_format = Some(own) < state.format_since();
     let mut members = state.member_versions().filter_map(|(_, version)| version);
     let Some(other) = members.find(|member| lacks_format || !own.works_with(*member)) else {
         return Ok(());

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::extension_record::ExtensionRecord;
 use super::state::ClusterState;
-use crate::access::Rights;
-use crate::id::Identity;
+use super::token::OperatorToken;
+use crate::access::rights::Rights;
+use crate::error::{Error, ErrorCode};
+use crate::id::{Identity, IdentityKind};
 use crate::time::Timestamp;
 
 /// The time within which a link must be opened.
@@ -30,14 +31,14 @@ pub(crate) struct ConsoleLogin {
     pub(crate) session: Option<ConsoleSession>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ConsoleSession {
     pub(crate) salt: String,
     pub(crate) token_hash: String,
 }
 
 /// The reason for which a node opens a session.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum LoginProof {
     /// The hash of a link.
@@ -46,11 +47,11 @@ pub(crate) enum LoginProof {
     SignOn { person: String, token: Identity },
 }
 
-impl ExtensionRecord for ConsoleLogin {
-    const KIND: &'static str = "login";
-}
-
 impl ConsoleLogin {
+    pub(crate) fn token_hash(&self) -> Option<&str> {
+        Some(&self.session.as_ref()?.token_hash)
+    }
+
     pub(crate) fn is_valid(&self, state: &ClusterState, now: Timestamp) -> bool {
         let own = self.session.iter().map(|session| &session.token_hash);
         let mut tokens = own.chain(&self.issuer);
@@ -58,4 +59,29 @@ impl ConsoleLogin {
         now.max(state.clock) < self.expires_at
             && tokens.all(|hash| state.authenticate(hash, now).is_ok())
     }
+}
+
+/// Returns a token if it is active, and so is the token that its rights come from.
+///
+/// Version 0.2 stored sessions that outlast their issuer, and sessions that other sessions had
+/// issued. `apply` must still accept their log entries, so this is checked where requests enter.
+pub(crate) fn authenticate<'a>(
+    state: &'a ClusterState,
+    hash: &str,
+    now: Timestamp,
+) -> Result<&'a OperatorToken, Error> {
+    let token = state.authenticate(hash, now)?;
+    let IdentityKind::Session { issuer } = token.identity.kind() else {
+        return Ok(token);
+    };
+
+    let login = state.session_of(hash);
+    if issuer.kind() == IdentityKind::Direct
+        && login.is_some_and(|login| login.is_valid(state, now))
+    {
+        return Ok(token);
+    }
+
+    let message = format!("this session has ended with the token \"{issuer}\"; sign in again");
+    Err(Error::new(ErrorCode::TokenRevoked, message).with("name", &token.identity))
 }

@@ -7,13 +7,15 @@ use std::time::Duration;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use super::audit::EventType;
+use super::event_kind::EventKind;
 use super::failed_run::FailedRun;
 use super::one_off::OneOff;
 use super::rollout::Rollout;
 use crate::id::{DeploymentName, Identity, ReplicaId, ServiceName};
 use crate::manifest::Bundle;
 use crate::manifest::host_access::Granted;
-use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
+use crate::manifest::spec::{DeploymentSpec, FileKind, ServiceSpec};
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
 
@@ -24,15 +26,6 @@ pub use super::replica::{
 
 /// The former name of [`RESET_FAILURES_AFTER`].
 pub use RESET_FAILURES_AFTER as FORGIVEN_AFTER;
-
-/// The prefix of the cause of a rollback revision.
-pub(super) const ROLLBACK: &str = "rollback to ";
-
-/// The cause of a revision that was made from files.
-pub(crate) const APPLY: &str = "apply";
-
-/// The cause of a revision that follows a moved tag.
-pub(crate) const IMAGE_UPDATE: &str = "image update";
 
 /// Number of revisions kept for `jaco history` and `jaco rollback`.
 pub const KEPT_REVISIONS: usize = 10;
@@ -124,6 +117,45 @@ pub struct Revision {
     pub trace: Option<TraceParent>,
 }
 
+/// The reason why a revision was created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RevisionCause<'a> {
+    /// A client or a git source applied files.
+    Apply,
+    /// A watched tag has moved.
+    ImageUpdate,
+    /// This revision was restored.
+    Rollback(u64),
+    Scale {
+        service: &'a str,
+        replicas: u32,
+    },
+    /// One service was restarted, or all of them.
+    Restart(Option<&'a str>),
+    /// A secret or config of the cluster has a new version.
+    NewFile {
+        kind: FileKind,
+        name: &'a str,
+        version: u64,
+    },
+    /// A program has built the revision itself, with this text.
+    Other(&'a str),
+}
+
+impl RevisionCause<'_> {
+    /// Returns the kind of the revision's audit event.
+    pub(crate) fn event(self) -> EventKind {
+        match self {
+            Self::Apply | Self::Other(_) => EventType::Apply.into(),
+            Self::ImageUpdate => EventKind::ImageUpdate,
+            Self::Rollback(_) => EventType::Rollback.into(),
+            Self::Scale { .. } => EventKind::Scale,
+            Self::Restart(_) => EventKind::Restart,
+            Self::NewFile { .. } => EventKind::FileUpdate,
+        }
+    }
+}
+
 impl Deployment {
     /// Returns the current revision.
     pub fn revision(&self) -> &Arc<Revision> {
@@ -192,8 +224,7 @@ impl Deployment {
     /// Returns true if `revision` was rolled back automatically.
     pub fn has_failed(&self, revision: u64) -> bool {
         let next = self.revisions.get(&(revision + 1));
-        let is_rollback = |next: &Arc<Revision>| next.cause.starts_with(ROLLBACK);
-        next.is_some_and(|next| next.identity == Identity::system() && is_rollback(next))
+        next.is_some_and(|next| next.identity == Identity::system() && next.is_rollback())
     }
 
     /// Returns the newest revisions that were made from files and have not failed, newest first.
@@ -201,7 +232,9 @@ impl Deployment {
         let revisions = self.revisions.values().rev();
 
         revisions
-            .filter(|revision| revision.cause == APPLY && !self.has_failed(revision.number))
+            .filter(|revision| {
+                revision.cause() == RevisionCause::Apply && !self.has_failed(revision.number)
+            })
             .take(KEPT_APPLIES)
     }
 
@@ -215,7 +248,7 @@ impl Deployment {
 
     /// Returns true if the current revision is a rollback.
     pub fn is_rolled_back(&self) -> bool {
-        self.revision().cause.starts_with(ROLLBACK)
+        self.revision().is_rollback()
     }
 
     /// Updates `scheduled` for a new revision. A new or changed schedule starts at `now`.
@@ -263,7 +296,14 @@ impl Deployment {
 impl Revision {
     /// Returns true if the revision may bring a new version, unlike a scale, restart or rollback.
     pub(crate) fn is_update(&self) -> bool {
-        self.cause == APPLY || self.cause == IMAGE_UPDATE
+        matches!(
+            self.cause(),
+            RevisionCause::Apply | RevisionCause::ImageUpdate
+        )
+    }
+
+    fn is_rollback(&self) -> bool {
+        matches!(self.cause(), RevisionCause::Rollback(_))
     }
 
     /// Returns the trace of the apply if it is recent enough to attribute new containers to it.

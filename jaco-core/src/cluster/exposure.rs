@@ -9,7 +9,6 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::extension_record::ExtensionRecord;
 use super::state::ClusterState;
 use crate::cidr::Block;
 use crate::error::Error;
@@ -18,8 +17,8 @@ use crate::manifest::route_rules::{ForwardAuth, RouteRules};
 use crate::manifest::spec::{DeploymentSpec, RouteSpec};
 use crate::web_url::WebUrl;
 
-/// The deployment that owns the routes. No manifest can have this name.
-pub const API_DEPLOYMENT: &str = "jaco_api";
+pub use crate::codec::names::API_DEPLOYMENT;
+
 /// The path whose requests the login server must approve.
 pub const SIGN_ON_PATH: &str = "/sso";
 
@@ -55,14 +54,10 @@ pub struct SingleSignOn {
     pub groups: Vec<(String, Identity)>,
 }
 
-impl ExtensionRecord for ApiExposure {
-    const KIND: &'static str = "exposure";
-}
-
 impl ApiExposure {
     /// Returns the settings, if the API is exposed.
     pub fn of(state: &ClusterState) -> Option<Self> {
-        Self::find(state, "")
+        state.record("")
     }
 
     /// Checks the settings, and returns the deployment with their routes.
@@ -110,7 +105,7 @@ impl ApiExposure {
         }
 
         Ok(DeploymentSpec {
-            name: DeploymentName::new(API_DEPLOYMENT),
+            name: DeploymentName::of_api(),
             acme: true,
             acme_email: None,
             routes,

@@ -17,8 +17,6 @@ use crate::time::Timestamp;
 /// Number of versions listed per file. A version's blob is kept as long as a revision uses it.
 pub const KEPT_VERSIONS: usize = 10;
 
-pub(crate) const RECORD_PREFIX: &str = "record/";
-
 /// All cluster secrets and configs, by [`key`].
 pub type ClusterFiles = OrdMap<String, ClusterFile>;
 
@@ -65,16 +63,6 @@ pub use kind_name as word;
 /// name.
 pub fn key(kind: FileKind, name: &str) -> String {
     format!("{}/{name}", kind_name(kind))
-}
-
-/// Returns the map key of an extension record.
-pub(super) fn record_key(kind: &str, name: &str) -> String {
-    format!("{RECORD_PREFIX}{kind}/{name}")
-}
-
-/// Returns the name in a [`record_key`].
-pub(super) fn record_name(key: &str) -> Option<&str> {
-    Some(key.strip_prefix(RECORD_PREFIX)?.split_once('/')?.1)
 }
 
 /// Returns the cluster secrets and configs that a deployment uses, as `(kind, name)`.

@@ -9,6 +9,9 @@
 //! dependents can be restarted, and volumes that are missing or were on a removed node are recorded
 //! as lost. A node without Docker can be failed over, and `scale` and `rollback` grant no new
 //! rights.
+//!
+//! In format 3, links to the console are audited, and a session expires with its token. An
+//! unreadable record of an update stays until an apply or a rollback replaces it.
 
 use super::state::{ClusterState, STATE_FORMAT};
 use crate::id::NodeName;
@@ -20,8 +23,14 @@ pub(crate) const FORMAT_2: u32 = 2;
 /// The first version that supports [`FORMAT_2`].
 pub(crate) const FORMAT_2_SINCE: Version = Version::new(0, 2, 0);
 
+/// The format that version 0.3 introduced.
+const FORMAT_3: u32 = 3;
+
+/// The first version that supports [`FORMAT_3`].
+const FORMAT_3_SINCE: Version = Version::new(0, 3, 0);
+
 /// The newest format that this version supports.
-pub const NEWEST_FORMAT: u32 = FORMAT_2;
+pub const NEWEST_FORMAT: u32 = FORMAT_3;
 
 /// Returns true if this version can open a state of `format`.
 pub fn is_supported(format: u32) -> bool {
@@ -36,8 +45,34 @@ impl ClusterState {
 
     /// Returns true if the rules of format 2 apply, or will from the next command that has any.
     pub(crate) fn supports_format_2(&self) -> bool {
-        let mut versions = self.member_versions();
-        self.has_format_2() || versions.all(|(_, version)| version >= Some(FORMAT_2_SINCE))
+        self.has_format_2() || self.has_only_members_since(FORMAT_2_SINCE)
+    }
+
+    /// Returns true if the rules of format 3 apply, and moves to it if every member supports it.
+    ///
+    /// No data needs a migration, so each rule calls this where it would make a difference. Until
+    /// then, a node can still return to version 0.2.
+    pub(super) fn enter_format_3(&mut self) -> bool {
+        if self.format == FORMAT_2 && self.has_only_members_since(FORMAT_3_SINCE) {
+            self.format = FORMAT_3;
+        }
+
+        self.format >= FORMAT_3
+    }
+
+    /// Returns the first version that opens this state, or `None` if every version does.
+    pub(super) fn format_since(&self) -> Option<Version> {
+        match self.format {
+            FORMAT_3.. => Some(FORMAT_3_SINCE),
+            FORMAT_2 => Some(FORMAT_2_SINCE),
+            _ => None,
+        }
+    }
+
+    /// Returns true if every member, up or down, has reported at least this version.
+    pub(super) fn has_only_members_since(&self, needed: Version) -> bool {
+        self.member_versions()
+            .all(|(_, version)| version >= Some(needed))
     }
 
     /// Returns each member, up or down, with the version that it last reported, if it is known.

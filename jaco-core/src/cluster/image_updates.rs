@@ -2,22 +2,14 @@
 //! `docs/adr/0045-image-updates.md`.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::command::Command;
-use super::deployment::Deployment;
-use crate::id::{DeploymentName, ServiceName, SpecHash};
+use crate::id::{ServiceName, SpecHash};
 use crate::images::reference::Digest;
 use crate::manifest::extras::ImageUpdatePolicy;
 use crate::manifest::spec::DeploymentSpec;
 use crate::time::Timestamp;
-
-/// The key in `Bundle::variables` of the current revision that holds the record.
-const RECORD_KEY: &str = "jaco=tags";
-/// The start of a service name that holds a step, as for an `UpdateAction`.
-const STEP_PREFIX: &str = "@images:";
 
 /// The record of one deployment. Each revision inherits it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,13 +43,13 @@ pub(crate) struct UsedTag<'a> {
 }
 
 /// A command of the leader. It is rejected unless `revision` is still current.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct TagCommand {
     pub(crate) revision: u64,
     pub(crate) step: TagStep,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum TagStep {
     /// Records the digest of each tag, or the registry's error.
@@ -65,22 +57,6 @@ pub(crate) enum TagStep {
     /// Creates a revision in which these services have a new digest. Each hash is that of the
     /// manifests, without the cluster's secrets.
     Roll(BTreeMap<ServiceName, (Digest, SpecHash)>),
-}
-
-impl TagCommand {
-    pub(crate) fn encode(&self, deployment: &DeploymentName) -> Command {
-        let json = serde_json::to_string(self).expect("plain data can be serialized");
-
-        Command::Restart {
-            deployment: deployment.clone(),
-            service: Some(ServiceName::new(format!("{STEP_PREFIX}{json}"))),
-        }
-    }
-
-    /// Decodes the service of a `Command::Restart`.
-    pub(crate) fn decode(service: Option<&ServiceName>) -> Option<Self> {
-        serde_json::from_str(service?.as_str().strip_prefix(STEP_PREFIX)?).ok()
-    }
 }
 
 impl TagRecords {
@@ -152,27 +128,5 @@ impl DeploymentSpec {
 
     pub(crate) fn watched_tags(&self) -> impl Iterator<Item = UsedTag<'_>> {
         self.used_tags().filter(|tag| tag.policy.is_some())
-    }
-}
-
-impl Deployment {
-    pub(crate) fn tag_records(&self) -> TagRecords {
-        let stored = self.revision().bundle.variables.get(RECORD_KEY);
-
-        stored
-            .and_then(|json| serde_json::from_str(json).ok())
-            .unwrap_or_default()
-    }
-
-    pub(crate) fn store_tag_records(&mut self, records: &TagRecords) {
-        if *records == self.tag_records() {
-            return;
-        }
-
-        let json = serde_json::to_string(records).expect("plain data can be serialized");
-        let revision = Arc::make_mut(&mut self.revisions[&self.current]);
-        Arc::make_mut(&mut revision.bundle)
-            .variables
-            .insert(RECORD_KEY.to_owned(), json);
     }
 }

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{NodeName, ReplicaId, ServiceName};
+use crate::id::{NodeName, ReplicaId};
 use crate::manifest::spec::{Healthcheck, Placement, ServiceKind, ServiceSpec};
 
 /// Maximum number of concurrent one-off containers per deployment. Scheduled and attached ones are
@@ -56,23 +56,30 @@ pub struct OneOffRequest {
     pub terminal: Option<TerminalSize>,
 }
 
-impl ServiceName {
-    /// Returns the service name under which a one-off container is placed. It contains `@`, which
-    /// names in manifests cannot.
-    pub fn one_off(&self, number: u64) -> Self {
-        Self::new(format!("{self}@{number}"))
-    }
+/// The kinds of one-off container.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RunKind<'a> {
+    /// A container of `jaco run`, whose client is attached through this node.
+    Attached(&'a NodeName),
+    /// A run of a service that has a schedule.
+    Scheduled,
+    /// A stage of an update.
+    Hook(HookKind),
+}
 
-    /// Returns true if this is the name of a one-off container.
-    pub fn is_one_off(&self) -> bool {
-        self.as_str().contains('@')
-    }
+/// The keys that run a container during an update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum HookKind {
+    PreStart,
+    Verify,
+}
 
-    /// Returns the name of the service as written in the manifests.
-    pub fn base(&self) -> Self {
-        match self.as_str().split_once('@') {
-            Some((base, _)) => Self::new(base),
-            None => self.clone(),
+impl HookKind {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::PreStart => "pre_start",
+            Self::Verify => "verify",
         }
     }
 }

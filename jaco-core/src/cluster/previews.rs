@@ -5,11 +5,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::deployment::Deployment;
-use super::extension_record::ExtensionRecord;
 use super::state::ClusterState;
 use super::volume_copies::Transfer;
 use crate::hash::sha256_hex;
-use crate::id::DeploymentName;
+use crate::id::{DeploymentKind, DeploymentName};
 use crate::manifest::extras::PreviewPolicy;
 use crate::manifest::spec::DeploymentSpec;
 use crate::time::Timestamp;
@@ -18,9 +17,6 @@ use crate::time::Timestamp;
 pub(crate) const BLOCKED_FOR: Duration = Duration::from_secs(3_600);
 /// The lifetime of a rehearsal whose command did not remove it.
 const REHEARSAL_TTL: Duration = Duration::from_secs(6 * 3_600);
-
-/// The key of the [`PreviewOpening`] in a bundle.
-pub(crate) const OPENING: &str = "jaco=preview";
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -40,10 +36,6 @@ pub(crate) enum PreviewRecord {
         at: Timestamp,
         reason: String,
     },
-}
-
-impl ExtensionRecord for PreviewRecord {
-    const KIND: &'static str = "preview";
 }
 
 /// The part of a preview's apply that the daemon adds. One log entry thus creates the services and
@@ -69,11 +61,13 @@ impl PreviewRecord {
 /// Returns `None` for a preview that must end at once.
 fn ttl(state: &ClusterState, name: &DeploymentName) -> Option<Duration> {
     if data_failure(state, name).is_some() || has_outdated_terms(state, name) {
-        None
-    } else if name.is_rehearsal() {
-        parent(state, name).map(|_| REHEARSAL_TTL)
-    } else {
-        Some(policy(state, name)?.ttl)
+        return None;
+    }
+
+    match name.kind() {
+        DeploymentKind::Preview => Some(policy(state, name)?.ttl),
+        DeploymentKind::Rehearsal => parent(state, name).map(|_| REHEARSAL_TTL),
+        DeploymentKind::Ordinary | DeploymentKind::Api => None,
     }
 }
 
@@ -105,7 +99,7 @@ pub(crate) fn has_outdated_terms(state: &ClusterState, name: &DeploymentName) ->
     let current = current_terms(state, name);
 
     matches!(
-        PreviewRecord::find(state, name.as_str()),
+        state.record::<PreviewRecord>(name.as_str()),
         Some(PreviewRecord::Open { terms, .. }) if terms != current
     )
 }
@@ -125,7 +119,7 @@ pub(crate) fn policy(state: &ClusterState, name: &DeploymentName) -> Option<Prev
 }
 
 pub(crate) fn instance(state: &ClusterState, name: &DeploymentName) -> Option<u64> {
-    match PreviewRecord::find(state, name.as_str())? {
+    match state.record::<PreviewRecord>(name.as_str())? {
         PreviewRecord::Open { instance, .. } => Some(instance),
         _ => None,
     }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::extension_record::ExtensionRecord;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity, MAX_DEPLOYMENT_NAME, is_dns_label};
 use crate::time::Timestamp;
@@ -15,9 +14,6 @@ const MAX_INTERVAL: Duration = Duration::from_secs(86_400);
 const MAX_TEXT: usize = 512;
 const MAX_HOST_KEYS: usize = 8 << 10;
 const MAX_CREDENTIAL: u64 = 16 << 10;
-
-/// The key of the [`SourceApply`] in a bundle.
-pub(crate) const SOURCE_APPLY: &str = "jaco=source";
 
 /// The settings of `jaco source add`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,10 +66,6 @@ pub(crate) struct SourceRecord {
     pub(crate) notices: Vec<String>,
 }
 
-impl ExtensionRecord for SourceRecord {
-    const KIND: &'static str = "source";
-}
-
 /// The reason why a poll changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
@@ -106,11 +98,6 @@ pub(crate) struct SourceApply {
     pub(crate) fingerprint: String,
     #[serde(default)]
     pub(crate) notices: Vec<String>,
-}
-
-/// Returns the identity of a source, which is also the key of its token. No secret has that hash.
-pub(crate) fn identity(deployment: &DeploymentName) -> Identity {
-    Identity::new(format!("git:{deployment}"))
 }
 
 impl GitSource {

@@ -29,6 +29,7 @@ use super::token::{JoinToken, OperatorToken};
 use super::volume_copies::VolumeCopies;
 use super::volumes::VolumeNodes;
 use crate::access::rights::Rights;
+use crate::codec::file_keys::FileKey;
 use crate::error::{Error, ErrorCode};
 use crate::id::{
     ClusterId, DeploymentName, Domain, Identity, MemberId, NetworkName, NodeName, ReplicaId,
@@ -378,7 +379,9 @@ impl ClusterState {
         let used: BTreeSet<String> = used.map(|(kind, name)| files::key(kind, name)).collect();
         seen.files = filter_keys(&seen.files, |key| {
             used.contains(key)
-                || files::record_name(key).is_some_and(|name| rights.covers(&name.into()))
+                || FileKey::of(key)
+                    .record_owner()
+                    .is_some_and(|name| rights.covers(&name))
         });
         seen.registries = OrdMap::new();
         seen.notifications = Notifications::default();
@@ -401,10 +404,7 @@ impl ClusterState {
         let domains: BTreeSet<Domain> = domains.collect();
         seen.certs = filter_keys(&seen.certs, |it| rights.covers(&self.certs[it].deployment));
         seen.retain_imported(|name| domains.iter().any(|domain| overlaps(name, domain)));
-        let is_theirs = |event: &Event| {
-            let named = event.payload.get("deployment");
-            named.is_some_and(|name| rights.covers(&DeploymentName::new(name)))
-        };
+        let is_theirs = |event: &Event| event.deployment().is_some_and(|name| rights.covers(&name));
         seen.audit = seen.audit.into_iter().filter(is_theirs).collect();
         Arc::new(seen)
     }

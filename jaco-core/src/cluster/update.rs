@@ -16,16 +16,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::deployment::{Deployment, Replica, ReplicaState, Revision};
+use super::one_off::HookKind;
 use super::rollout::RolloutStatus;
 use super::volume_copies::VolumeSnapshot;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ReplicaId, ServiceName, SpecHash};
-use crate::manifest::Bundle;
 use crate::manifest::spec::{FailureAction, ServiceSpec};
 use crate::time::Timestamp;
-
-/// The key in `Bundle::variables` that holds the record, since the shape of a revision is fixed.
-const UPDATE_KEY: &str = "jaco=update";
 
 /// The stages of one revision. Most revisions have none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +39,9 @@ pub(crate) struct UpdateRecord {
     pub(crate) passed_at: Timestamp,
     /// The short IDs of the snapshots of this and earlier updates, oldest first.
     pub(crate) snapshot_ids: Vec<String>,
+    /// The number of the revision, if its stored record is unreadable.
+    #[serde(skip)]
+    pub(crate) held_revision: Option<u64>,
 }
 
 /// The snapshot before an update, or the restore that undoes one.
@@ -82,14 +82,6 @@ pub(crate) struct HookRun {
     pub(crate) millis: Option<u64>,
 }
 
-/// The keys that run a container during an update.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum HookKind {
-    PreStart,
-    Verify,
-}
-
 /// A stage that has not passed. A failure sorts first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum OpenStage {
@@ -103,43 +95,20 @@ impl Revision {
     /// Returns false for a revision that was left at its canary or before the end of a hook. A
     /// rollback to it would skip that stage.
     pub(crate) fn was_accepted(&self) -> bool {
-        let record = UpdateRecord::of(&self.bundle);
+        let record = self.update();
 
         record.has_passed() && record.canaries.is_empty()
     }
 }
 
-impl HookKind {
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::PreStart => "pre_start",
-            Self::Verify => "verify",
-        }
-    }
-
-    /// Returns the kind of hook that is placed under this name, such as `web@verify7`.
-    pub(crate) fn of(name: &ServiceName) -> Option<Self> {
-        let (_, suffix) = name.as_str().split_once('@')?;
-
-        [Self::PreStart, Self::Verify]
-            .into_iter()
-            .find(|kind| suffix.starts_with(kind.as_str()))
-    }
-}
-
 impl HookRun {
-    /// Returns the name under which its container is placed.
-    pub(crate) fn key(&self) -> ServiceName {
-        ServiceName::new(format!(
-            "{}@{}{}",
-            self.service,
-            self.kind.as_str(),
-            self.number
-        ))
-    }
-
     pub(crate) fn replica(&self, deployment: &DeploymentName) -> ReplicaId {
-        ReplicaId::new(format!("{deployment}-{}", self.key()).replace('@', "-"))
+        let kind = self.kind.as_str();
+
+        ReplicaId::new(format!(
+            "{deployment}-{}-{kind}{}",
+            self.service, self.number
+        ))
     }
 
     pub(crate) fn has_passed(&self) -> bool {
@@ -206,11 +175,43 @@ impl DataStage {
 }
 
 impl UpdateRecord {
-    pub(crate) fn of(bundle: &Bundle) -> Self {
-        let stored = bundle.variables.get(UPDATE_KEY);
-        let decoded = stored.and_then(|json| serde_json::from_str(json).ok());
+    /// Returns the substitute for an unreadable record. It assumes that no stage has passed and no
+    /// canary was promoted, so the last healthy version keeps serving until the next apply.
+    pub(crate) fn held(revision: &Revision) -> Self {
+        let canaries =
+            revision.spec.services.iter().filter_map(|(name, service)| {
+                Some((name.clone(), service.extras().rollout.canary?))
+            });
 
-        decoded.unwrap_or_default()
+        Self {
+            canaries: canaries.collect(),
+            held_revision: Some(revision.number),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn is_unreadable(&self) -> bool {
+        self.held_revision.is_some()
+    }
+
+    /// Returns true if the record is unreadable, and this version of the service was never healthy.
+    fn holds_back(&self, deployment: &Deployment, name: &ServiceName) -> bool {
+        let find = |number| deployment.revisions.get(&number);
+        let Some(held) = self.held_revision.and_then(find) else {
+            return false;
+        };
+
+        deployment
+            .ran_whole
+            .and_then(find)
+            .is_none_or(|healthy| held.spec.changes_service(&healthy.spec, name))
+    }
+
+    /// Returns the share of a service's canary while its rollout is held there.
+    pub(crate) fn canary_share(&self, deployment: &Deployment, name: &ServiceName) -> Option<u8> {
+        let share = self.canaries.get(name).copied();
+
+        share.filter(|_| deployment.has_open_rollout(name))
     }
 
     /// Returns the snapshot or restore, unless it has passed.
@@ -224,6 +225,10 @@ impl UpdateRecord {
         deployment: &Deployment,
         name: &ServiceName,
     ) -> Option<OpenStage> {
+        if self.holds_back(deployment, name) {
+            return Some(OpenStage::Awaited("a new apply".to_owned()));
+        }
+
         let data = self.data.as_ref().filter(|data| data.held.contains(name));
         let image = |name| Some(&deployment.spec().services.get(name)?.container.image);
         let steps = self.hooks.iter().filter(|run| {
@@ -259,36 +264,19 @@ impl UpdateRecord {
             .iter()
             .filter(|run| run.kind == HookKind::PreStart);
 
-        self.open_data_stage().is_none() && steps.all(HookRun::has_passed)
+        !self.is_unreadable() && self.open_data_stage().is_none() && steps.all(HookRun::has_passed)
     }
 
     /// Returns true if the data stage and all hooks have passed.
     pub(crate) fn has_passed(&self) -> bool {
-        self.open_data_stage().is_none() && self.hooks.iter().all(HookRun::has_passed)
+        self.is_prepared() && self.hooks.iter().all(HookRun::has_passed)
     }
 }
 
 impl Deployment {
     /// Returns the stages of the current revision.
     pub(crate) fn update(&self) -> UpdateRecord {
-        UpdateRecord::of(&self.revision().bundle)
-    }
-
-    /// Changes the stages of a revision.
-    pub(crate) fn change_update(&mut self, number: u64, change: impl FnOnce(&mut UpdateRecord)) {
-        let Some(revision) = self.revisions.get_mut(&number) else {
-            return;
-        };
-        let before = UpdateRecord::of(&revision.bundle);
-        let mut record = before.clone();
-        change(&mut record);
-
-        // Revisions share their bundles until one of them changes.
-        if record != before {
-            let json = serde_json::to_string(&record).expect("plain data can be serialized");
-            let bundle = Arc::make_mut(&mut Arc::make_mut(revision).bundle);
-            bundle.variables.insert(UPDATE_KEY.to_owned(), json);
-        }
+        self.revision().update()
     }
 
     /// Returns the restore that has failed after it replaced a volume, until an operator repeats or
@@ -304,7 +292,7 @@ impl Deployment {
         let revisions = self.revisions.values().rev();
 
         revisions
-            .filter_map(|revision| UpdateRecord::of(&revision.bundle).data)
+            .filter_map(|revision| revision.update().data)
             .filter(|data| !data.is_restore && data.open_stage().is_none())
             .filter(|data| self.revisions.contains_key(&data.base))
     }
@@ -313,7 +301,7 @@ impl Deployment {
     pub(crate) fn running_steps(&self) -> impl Iterator<Item = &Arc<Replica>> {
         self.one_offs
             .iter()
-            .filter(|(name, _)| HookKind::of(name) == Some(HookKind::PreStart))
+            .filter(|(name, _)| name.hook_kind() == Some(HookKind::PreStart))
             .filter_map(|(_, one_off)| self.replicas.get(&one_off.replica))
             .filter(|replica| {
                 use ReplicaState::{Completed, Failed, Stopped};
@@ -343,27 +331,21 @@ impl Deployment {
 
     /// Returns the share of a service's canary while its rollout is held there.
     pub(crate) fn canary_share(&self, name: &ServiceName) -> Option<u8> {
-        let status = self.rollouts.get(name)?.status;
-        if !matches!(status, RolloutStatus::InProgress | RolloutStatus::Paused) {
+        if !self.has_open_rollout(name) {
             return None;
         }
 
-        self.update().canaries.get(name).copied()
+        self.update().canary_share(self, name)
     }
 
-    /// Returns true for a replica whose version has not passed its `pre_start` or its canary.
-    pub(crate) fn is_on_trial(&self, replica: &Replica) -> bool {
-        self.revisions
-            .get(&replica.revision)
-            .is_some_and(|revision| {
-                let record = UpdateRecord::of(&revision.bundle);
-                let is_waiting =
-                    replica.observed.container_id.is_none() && replica.restarts.total == 0;
-
-                self.ran_whole != Some(replica.revision)
-                    && (record.canaries.contains_key(&replica.service)
-                        || is_waiting && record.before_start(self, &replica.service).is_some())
-            })
+    /// Returns true while the rollout of a service is in progress or paused.
+    pub(super) fn has_open_rollout(&self, name: &ServiceName) -> bool {
+        self.rollouts.get(name).is_some_and(|rollout| {
+            matches!(
+                rollout.status,
+                RolloutStatus::InProgress | RolloutStatus::Paused
+            )
+        })
     }
 
     /// Returns the last healthy version of a service with its revision, if an update replaces it.
@@ -376,16 +358,7 @@ impl Deployment {
             .then_some((service, revision))
     }
 
-    /// Returns true for a replica that gets only its share of the routes, and no other traffic.
-    pub(crate) fn is_canary(&self, replica: &Replica) -> bool {
-        let mut peers = self.replicas_of(&replica.service);
-
-        self.canary_share(&replica.service).is_some()
-            && self.is_on_trial(replica)
-            && peers.any(|peer| peer.is_serving() && !self.is_on_trial(peer))
-    }
-
-    /// Returns the services whose rollouts fail if their responses do.
+    /// Returns the services whose rollout fails on too many error responses.
     pub(crate) fn judged_services(&self) -> impl Iterator<Item = &ServiceName> {
         let judged = self.rollouts.iter().filter(|(name, rollout)| {
             let is_wanted = |service: &ServiceSpec| {

@@ -8,11 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::files::{ClusterFiles, FileVersion};
+use crate::codec::file_keys::FileKey;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, PREVIEW_ENVIRONMENT};
 use crate::manifest::variable_sources::MAX_VARIABLES;
 
-const PREFIX: &str = "variables/";
 /// Maximum size of the variables of one deployment as JSON, in bytes.
 const MAX_BYTES: usize = 256 << 10;
 const MAX_NAME: usize = 128;
@@ -23,6 +23,23 @@ const MAX_MISTAKES: usize = 20;
 pub(super) const EMPTY: &[u8] = b"{}";
 /// The `field` of the error for a write whose basis is outdated.
 pub(crate) const CONFLICT: &str = "variables_version";
+
+/// The variables that a write replaces.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct VariablesBasis {
+    pub(crate) deployment: DeploymentName,
+    /// The hash of their blob, or `None` if the deployment has no variables.
+    pub(crate) hash: Option<String>,
+}
+
+impl VariablesBasis {
+    pub(crate) fn current(files: &ClusterFiles, deployment: &DeploymentName) -> Self {
+        Self {
+            deployment: deployment.clone(),
+            hash: stored(files, deployment).map(|version| version.hash.clone()),
+        }
+    }
+}
 
 /// A change of several variables, which takes effect completely or not at all.
 #[derive(Clone, Default)]
@@ -106,11 +123,11 @@ pub fn is_deployment_name(name: &str) -> bool {
 
 /// Returns true for the name of a `FileSet` that writes variables, and for the key of their record.
 pub fn is_reserved(name: &str) -> bool {
-    name.starts_with(PREFIX)
+    matches!(FileKey::of(name), FileKey::Variables(_))
 }
 
 pub(super) fn key(deployment: &DeploymentName) -> String {
-    format!("{PREFIX}{deployment}")
+    FileKey::Variables(deployment.as_str()).to_string()
 }
 
 /// Returns the current blob of a deployment's variables.
@@ -119,18 +136,4 @@ pub(crate) fn stored<'a>(
     deployment: &DeploymentName,
 ) -> Option<&'a FileVersion> {
     files.get(&key(deployment))?.newest()
-}
-
-/// Returns the name of the `FileSet` that replaces the variables which are in `files`.
-pub(crate) fn write_name(files: &ClusterFiles, deployment: &DeploymentName) -> String {
-    let basis = stored(files, deployment).map_or("", |version| &version.hash);
-
-    format!("{PREFIX}{deployment}@{basis}")
-}
-
-/// Returns the deployment in a [`write_name`].
-pub(super) fn owner(name: &str) -> Option<DeploymentName> {
-    let (deployment, _) = name.strip_prefix(PREFIX)?.split_once('@')?;
-
-    Some(DeploymentName::new(deployment))
 }

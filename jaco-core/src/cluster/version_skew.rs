@@ -2,16 +2,13 @@
 //!
 //! [`Command::is_optional_record`] lists the audit records that are skipped instead.
 
-use serde_json::Value;
-
 use super::command::Command;
-use super::extension_command::ExtensionCommand;
 use super::format::FORMAT_2_SINCE;
+use super::operation::Operation;
 use super::state::ClusterState;
-use super::update_action::UpdateAction;
-use super::variables;
 use super::voter_label::VOTER_LABEL;
-use crate::access::{Author, Rights, entry};
+use crate::access::{Author, TokenScope, entry};
+use crate::codec::payload::is_complete;
 use crate::error::{Error, ErrorCode};
 use crate::id::is_address;
 use crate::manifest::spec::{DeploymentSpec, ServiceKind, ServiceSpec};
@@ -22,12 +19,18 @@ use crate::release::Version;
 /// # Errors
 ///
 /// `validation_failed`, with that version and the members that lack it.
-pub(crate) fn check_members(state: &ClusterState, command: &Command) -> Result<(), Error> {
-    let Some((feature, needed)) = required_version(state, command) else {
-        return Ok(());
-    };
-    check_version(state, feature, needed)?;
-    check_format(state, command)
+pub(crate) fn check_members(state: &ClusterState, operation: &Operation<'_>) -> Result<(), Error> {
+    if let Some((feature, needed)) = replicated_feature(operation) {
+        check_version(state, feature, needed)?;
+        return check_reported(state, feature, needed);
+    }
+
+    match operation {
+        Operation::Basic(command) if let Some(feature) = newer_feature(state, command) => {
+            check_format_2(state, feature)
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Checks that every member has a feature of version 0.2.
@@ -54,33 +57,38 @@ fn check_version(state: &ClusterState, feature: &str, needed: Version) -> Result
         .with("required_version", needed))
 }
 
-/// Rejects a command that works only in format 2 while the version of a member is unknown.
-fn check_format(state: &ClusterState, command: &Command) -> Result<(), Error> {
-    let Some(feature) = format_2_feature(command).filter(|_| !state.supports_format_2()) else {
+/// Rejects a feature while the version of a member is unknown, unless the format proves it.
+fn check_reported(state: &ClusterState, feature: &str, needed: Version) -> Result<(), Error> {
+    if state.format_since() >= Some(needed) || state.has_only_members_since(needed) {
         return Ok(());
-    };
+    }
 
     let message = format!(
-        "{feature} needs JACO {FORMAT_2_SINCE} on every node, but a node has not reported its \
+        "{feature} needs JACO {needed} on every node, but a node has not reported its \
          version yet; see `jaco node list`"
     );
     Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "version"))
 }
 
+/// Returns a feature that older members would apply differently, and the first version that has it.
+fn replicated_feature(operation: &Operation<'_>) -> Option<(&'static str, Version)> {
+    match operation {
+        Operation::Basic(command) => Some((format_2_feature(command)?, FORMAT_2_SINCE)),
+        Operation::SetVariables { .. } => Some(("`jaco env`", operation.since()?)),
+        _ => Some(("this command", operation.since()?)),
+    }
+}
+
 fn format_2_feature(command: &Command) -> Option<&'static str> {
-    match command.plain() {
+    match command {
         Command::Apply { bundle, .. } if bundle.has_expected_revision() => Some("`--if-revision`"),
-        Command::FileSet { name, .. } if variables::is_reserved(name) => Some("`jaco env`"),
         Command::Apply { spec, .. } if spec.name.is_preview() => Some("a preview"),
-        Command::TokenIssue { rights, .. } => {
-            let mut entries = rights.deployments.iter().flatten();
-            entries
-                .find_map(Rights::previewed_by)
-                .map(|_| "`--previews-of`")
-        }
-        _ if ExtensionCommand::of(command).is_some() => Some("this command"),
         Command::Apply { spec, .. } => spec.services.values().find_map(stage_key),
-        _ => UpdateAction::of(command).map(|_| "this command"),
+        Command::TokenIssue { rights, .. } => rights
+            .scopes()
+            .any(|scope| matches!(scope, TokenScope::PreviewsOf(_)))
+            .then_some("`--previews-of`"),
+        _ => None,
     }
 }
 
@@ -100,13 +108,9 @@ fn stage_key(service: &ServiceSpec) -> Option<&'static str> {
         .find_map(|(key, is_set)| is_set.then_some(key))
 }
 
-/// Returns the feature of a command that earlier versions lack, and the first version that has it.
-fn required_version(state: &ClusterState, command: &Command) -> Option<(&'static str, Version)> {
-    if let Some(feature) = format_2_feature(command) {
-        return Some((feature, FORMAT_2_SINCE));
-    }
-
-    let feature = match command.plain() {
+/// Returns any other feature of a command that version 0.1 lacks.
+fn newer_feature(state: &ClusterState, command: &Command) -> Option<&'static str> {
+    let feature = match command {
         Command::Apply { spec, .. } => newer_key(spec)?,
         Command::TokenIssue { rights, .. } => rights.domains().next().map(|_| "`--domain`")?,
         Command::Restart {
@@ -120,7 +124,7 @@ fn required_version(state: &ClusterState, command: &Command) -> Option<(&'static
         Command::NodeLabel { set, .. } if set.contains_key(VOTER_LABEL) => "the label `jaco.voter`",
         _ => return None,
     };
-    Some((feature, FORMAT_2_SINCE))
+    Some(feature)
 }
 
 /// Returns the first setting of a deployment that JACO 0.1 lacks.
@@ -158,29 +162,11 @@ pub fn check_decoded(sent: &[u8], author: &Author, command: &Command) -> Result<
     if !needs_full_support(author) {
         return Ok(());
     }
-    match (
-        serde_json::to_value((author, command)),
-        serde_json::from_slice(sent),
-    ) {
-        (Ok(read), Ok(sent)) if has_all(&read, &sent) => Ok(()),
-        _ => Err(entry::newer_than_leader()),
-    }
-}
 
-/// Returns true if `read` contains all of `sent`. It may have additional fields with defaults.
-fn has_all(read: &Value, sent: &Value) -> bool {
-    match (read, sent) {
-        (Value::Object(read), Value::Object(sent)) => sent
-            .iter()
-            .all(|(key, sent)| read.get(key).is_some_and(|read| has_all(read, sent))),
-        (Value::Array(read), Value::Array(sent)) => {
-            read.len() == sent.len()
-                && read
-                    .iter()
-                    .zip(sent)
-                    .all(|(read, sent)| has_all(read, sent))
-        }
-        (read, sent) => read == sent,
+    if is_complete(&(author, command), sent) && Operation::proposed(command).is_ok() {
+        Ok(())
+    } else {
+        Err(entry::newer_than_leader())
     }
 }
 
@@ -190,15 +176,6 @@ mod tests {
 
     use super::*;
     use crate::id::{DeploymentName, NodeName};
-
-    #[test]
-    fn dropped_field_is_detected() {
-        let read = json!({"image": "web", "ports": [{"from": 80}], "new_default": 0});
-        let same = json!({"image": "web", "ports": [{"from": 80}]});
-        let newer = json!({"image": "web", "ports": [{"from": 80, "to": 90}]});
-        assert!(has_all(&read, &same));
-        assert!(!has_all(&read, &newer));
-    }
 
     #[test]
     fn unknown_field_is_rejected_unless_sent_by_member() {

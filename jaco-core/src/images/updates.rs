@@ -14,9 +14,10 @@ use std::time::Duration;
 use super::digests;
 use super::reference::Digest;
 use crate::cluster::command::Command;
-use crate::cluster::deployment::{Deployment, IMAGE_UPDATE};
+use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::files::bind;
 use crate::cluster::image_updates::{TagCommand, TagRecord, TagRecords, TagStep, UsedTag};
+use crate::cluster::operation::Operation;
 use crate::cluster::rollout::Rollout;
 use crate::cluster::state::ClusterState;
 use crate::id::DeploymentName;
@@ -68,7 +69,7 @@ impl TagCheck {
             revision: self.revision,
             step: TagStep::Checked(results),
         };
-        command.encode(&self.deployment)
+        Operation::FollowTags(&self.deployment, command).into_command()
     }
 }
 
@@ -86,6 +87,11 @@ pub fn next_work(state: &ClusterState, now: Timestamp) -> Option<TagWork> {
     let mut checks = BTreeMap::new();
 
     for deployment in state.deployments.values().filter(|found| !found.deleting) {
+        // Without its record, an image that was rolled back would be deployed again.
+        if deployment.revision().check_records().is_err() {
+            continue;
+        }
+
         let records = deployment.tag_records();
         let mut confirmed = BTreeMap::new();
         let mut unchecked = BTreeMap::new();
@@ -220,7 +226,7 @@ fn awaits_turn(state: &ClusterState, now: Timestamp) -> bool {
     state.deployments.values().any(|deployment| {
         let revision = deployment.revision();
 
-        revision.cause == IMAGE_UPDATE
+        revision.cause() == RevisionCause::ImageUpdate
             && now.since(revision.at) < TURN
             && deployment.update().canaries.is_empty()
             && deployment.rollouts.values().any(Rollout::is_moving)
@@ -250,5 +256,5 @@ fn roll(deployment: &Deployment, latest: &BTreeMap<&str, &str>) -> Command {
         revision: deployment.current,
         step: TagStep::Roll(pins.collect()),
     };
-    command.encode(&deployment.name)
+    Operation::FollowTags(&deployment.name, command).into_command()
 }

@@ -34,7 +34,8 @@ pub struct Bundle {
     /// The kind of each relative bind, by path.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub binds: BTreeMap<String, BoundAs>,
-    /// Content hashes of `environment:` sources, by variable.
+    /// Content hashes of `environment:` sources, by variable. Keys that contain `=` are reserved
+    /// for facts about the apply, which may include secrets: use the methods of this type.
     #[serde(default)]
     pub variables: BTreeMap<String, String>,
     /// The blobs, by hex SHA-256. Their bytes are removed before the bundle is sent.

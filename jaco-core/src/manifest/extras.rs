@@ -1,9 +1,4 @@
-//! The settings of a service that [`ServiceSpec`] has no field for, since its shape is fixed. See
-//! `docs/adr/0031-growing-without-breaks.md`.
-//!
-//! They are stored in the spec as JSON, under a reserved label. A change to them is therefore a
-//! revision that can be compared and rolled back. The label is added after the spec hash is
-//! computed, and never reaches a container.
+//! The settings of a service that [`ServiceSpec::extras`] returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,12 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::route_rules::BasicAuth;
 use super::schedule::Schedule;
-use super::spec::{ContainerSpec, DeploymentSpec, Hook, ServiceSpec};
+use super::spec::{DeploymentSpec, Hook, ServiceSpec};
 use crate::id::ServiceName;
 use crate::images::reference::Digest;
-
-/// The key in `container.labels` that holds the settings.
-pub(crate) const EXTRAS_LABEL: &str = "jaco.extras";
 
 /// The settings that were added to services after version 0.1.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,36 +139,5 @@ pub struct RolloutSettings {
 impl RolloutSettings {
     pub(crate) fn is_default(&self) -> bool {
         *self == Self::default()
-    }
-}
-
-impl ServiceExtras {
-    pub(super) fn of(container: &ContainerSpec) -> Self {
-        let stored = container.labels.get(EXTRAS_LABEL);
-        let decoded = stored.and_then(|json| serde_json::from_str(json).ok());
-
-        decoded.unwrap_or_default()
-    }
-
-    pub(super) fn store(&self, container: &mut ContainerSpec) {
-        if *self == Self::default() {
-            container.labels.remove(EXTRAS_LABEL);
-            return;
-        }
-
-        let json = serde_json::to_string(self).expect("plain data can be serialized");
-        container.labels.insert(EXTRAS_LABEL.to_owned(), json);
-    }
-}
-
-impl ServiceSpec {
-    /// Returns the settings that have no field of their own.
-    pub fn extras(&self) -> ServiceExtras {
-        ServiceExtras::of(&self.container)
-    }
-
-    /// Replaces the settings that have no field of their own. The spec hash does not change.
-    pub fn set_extras(&mut self, extras: &ServiceExtras) {
-        extras.store(&mut self.container);
     }
 }

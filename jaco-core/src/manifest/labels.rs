@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::extras::EXTRAS_LABEL;
+use crate::codec::names::{EXTRAS_LABEL, OPTIONS_LABEL};
 
 /// The label with the id of the cluster that owns the object.
 pub const CLUSTER_LABEL: &str = "jaco.cluster_id";
@@ -36,8 +36,6 @@ pub const SCRATCH_LABEL: &str = "jaco.scratch";
 pub(crate) const TRANSFER_LABEL: &str = "jaco.transfer";
 /// The label with the log index at which a volume was created for an archive.
 pub(crate) const FILLED_LABEL: &str = "jaco.filled";
-/// The label of a transfer's volume that holds the options of a restore. It never reaches Docker.
-pub(crate) const OPTIONS_LABEL: &str = "jaco.restore";
 
 /// All labels that only JACO may set.
 pub const RESERVED_LABELS: &[&str] = &[

@@ -3,13 +3,11 @@
 use serde::Serialize;
 use serde_json::json;
 
-use crate::cluster::incidents::{Incident, NotifiedState, ProblemKind, ReceiverKind};
+use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::{Incident, NotifiedState, ReceiverKind};
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
 use crate::time::{Timestamp, format_duration};
-use crate::view::failing_routes::route_of;
-use crate::view::image_updates::{OUTDATED_PREFIX, UNCHECKED_PREFIX};
-use crate::view::source_problems::{DRIFT_PREFIX, FAILING_PREFIX};
 
 /// Maximum number of characters of the first incident in an email's subject.
 const MAX_SUBJECT: usize = 100;
@@ -28,29 +26,20 @@ struct Message<'a> {
 struct Row<'a> {
     id: u64,
     state: NotifiedState,
-    kind: ReportedKind,
+    /// The nearest kind that version 0.2 reported.
+    kind: IncidentKind,
+    exact_kind: IncidentKind,
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<&'a NodeName>,
     #[serde(skip_serializing_if = "str::is_empty")]
-    subject: &'a str,
+    subject: String,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    exact_subject: String,
     problem: &'a str,
     advice: &'a str,
     began_at: Timestamp,
     #[serde(skip_serializing_if = "Option::is_none")]
     over_at: Option<Timestamp>,
-}
-
-/// The `kind` of an incident, as receivers see it.
-#[derive(Serialize)]
-#[serde(rename_all = "snake_case")]
-enum ReportedKind {
-    RouteFailing,
-    ImageOutdated,
-    ImageUnchecked,
-    SourceFailing,
-    SourceDrift,
-    #[serde(untagged)]
-    Stored(ProblemKind),
 }
 
 /// Returns the body of a test message, which checks that a receiver is reachable.
@@ -71,14 +60,17 @@ pub(super) fn incident_report(
         .map(|(_, incident, _)| line(incident))
         .collect();
     let rows = changes.iter().map(|(number, incident, told)| {
-        let (kind, subject) = kind_and_subject(incident);
+        let (kind, subject) = incident.topic.released();
+        let (exact_kind, exact_subject) = incident.topic.exact();
 
         Row {
             id: *number,
             state: *told,
             kind,
+            exact_kind,
             node: incident.topic.node.as_ref(),
             subject,
+            exact_subject,
             problem: &incident.problem,
             advice: &incident.advice,
             began_at: incident.began_at,
@@ -86,25 +78,6 @@ pub(super) fn incident_report(
         }
     });
     body(state, kind, &lines.join("\n"), rows.collect(), now)
-}
-
-/// Decodes the newer kinds, which are stored as a prefix of the subject.
-fn kind_and_subject(incident: &Incident) -> (ReportedKind, &str) {
-    let topic = &incident.topic;
-
-    if let Some(route) = route_of(topic) {
-        (ReportedKind::RouteFailing, route)
-    } else if let Some(image) = topic.subject.strip_prefix(OUTDATED_PREFIX) {
-        (ReportedKind::ImageOutdated, image)
-    } else if let Some(image) = topic.subject.strip_prefix(UNCHECKED_PREFIX) {
-        (ReportedKind::ImageUnchecked, image)
-    } else if let Some(name) = topic.subject.strip_prefix(FAILING_PREFIX) {
-        (ReportedKind::SourceFailing, name)
-    } else if let Some(name) = topic.subject.strip_prefix(DRIFT_PREFIX) {
-        (ReportedKind::SourceDrift, name)
-    } else {
-        (ReportedKind::Stored(topic.kind), &topic.subject)
-    }
 }
 
 fn body(

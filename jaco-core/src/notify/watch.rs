@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::cluster::command::{Command, OpenedIncident};
 use crate::cluster::consensus::ConsensusStatus;
+use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::node::NodeStatus;
 use crate::cluster::state::ClusterState;
@@ -96,8 +97,8 @@ fn since<'a>(
 fn is_visible(state: &ClusterState, topic: &Topic) -> bool {
     use ProblemKind::{DockerDown, NodeLost, ReplicaGivenUp, RolloutFailed};
 
-    if let Some(route) = failing_routes::route_of(topic) {
-        return failing_routes::has_recovered(state, route);
+    if let (IncidentKind::RouteFailing, route) = topic.exact() {
+        return failing_routes::has_recovered(state, &route);
     }
 
     let node = topic.node.as_ref().and_then(|name| state.nodes.get(name));

@@ -6,6 +6,7 @@ use crate::cluster::volume_copies::{CopyKind, CopyStep, Transfer, VolumeSnapshot
 use crate::cluster::{ClusterState, previews};
 use crate::engine::{LocalVolume, VolumeCheck};
 use crate::error::Error;
+use crate::id::DeploymentKind;
 use crate::manifest::extras::PreviewPolicy;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
 use crate::volumes::restores::RestoreOptions;
@@ -120,7 +121,7 @@ pub fn scrubs(
     transfer: &Transfer,
 ) -> Result<Vec<(String, VolumeCheck)>, Error> {
     let name = &transfer.deployment;
-    if !name.is_preview() || name.is_rehearsal() {
+    if name.kind() != DeploymentKind::Preview {
         return Ok(Vec::new());
     }
 

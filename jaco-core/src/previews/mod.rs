@@ -23,9 +23,8 @@ mod routes;
 use std::time::Duration;
 
 use crate::access::Rights;
-use crate::cluster::extension_command::ExtensionCommand;
-use crate::cluster::extension_record::ExtensionRecord;
-use crate::cluster::previews::{self, OPENING, PreviewOpening, PreviewRecord};
+use crate::cluster::operation::Operation;
+use crate::cluster::previews::{self, PreviewOpening, PreviewRecord};
 use crate::cluster::{ClusterState, Command, files};
 use crate::error::Error;
 use crate::id::{DeploymentName, REHEARSAL_PREFIX};
@@ -96,7 +95,10 @@ pub fn prepare(
     } else if let Some(policy) = &policy {
         notices.extend(data::late_volumes(state, policy, spec));
     }
-    bundle.annotate(OPENING, &opening);
+
+    // A rehearsal can have the stored bundle of its parent.
+    bundle.remove_records();
+    bundle.set_preview_opening(&opening);
     Ok(notices)
 }
 
@@ -106,7 +108,7 @@ pub fn parent_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String
     let new_terms = previews::terms(spec);
     let mut notices = Vec::new();
 
-    for (name, record) in PreviewRecord::all(state) {
+    for (name, record) in state.records::<PreviewRecord>() {
         if let PreviewRecord::Open {
             terms: terms @ Some(_),
             ..
@@ -166,13 +168,14 @@ pub fn check_rehearsal(name: &DeploymentName, spec: &DeploymentSpec) -> Result<(
 /// Returns true if the cluster has a preview or rehearsal, or has just had one.
 pub fn is_used(state: &ClusterState) -> bool {
     state.deployments.keys().any(DeploymentName::is_preview)
-        || !PreviewRecord::all(state).is_empty()
+        || !state.records::<PreviewRecord>().is_empty()
 }
 
 /// Returns the leader's command, if a preview has reached its end.
 pub fn expiry(state: &ClusterState, now: Timestamp) -> Option<Command> {
-    PreviewRecord::all(state)
+    state
+        .records::<PreviewRecord>()
         .iter()
         .any(|(name, record)| record.ends_at(state, &DeploymentName::new(name)) <= now)
-        .then(|| ExtensionCommand::ExpirePreviews.encode())
+        .then(|| Operation::ExpirePreviews.into_command())
 }

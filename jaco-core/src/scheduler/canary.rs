@@ -15,6 +15,9 @@ pub(super) fn end(
     now: Timestamp,
 ) -> Option<Step> {
     deployment.canary_share(name)?;
+    if deployment.update().is_unreadable() {
+        return None;
+    }
 
     let has_container = deployment
         .replicas_of(name)

@@ -6,8 +6,8 @@ use super::deployment_plan::DeploymentPlan;
 use super::placement::{place, place_at};
 use super::waiting::{Dependencies, has_moving_dependency};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
-use crate::cluster::one_off::OneOff;
-use crate::cluster::update::{HookKind, HookRun, UpdateRecord};
+use crate::cluster::one_off::{HookKind, OneOff};
+use crate::cluster::update::{HookRun, UpdateRecord};
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::ServiceSpec;
 
@@ -115,7 +115,7 @@ pub(super) fn is_unneeded(deployment: &Deployment, name: &ServiceName, one_off: 
         ReplicaState::Completed | ReplicaState::Failed => false,
         ReplicaState::Pulling => true,
         ReplicaState::Pending if replica.observed.cause.is_some() => true,
-        _ => HookKind::of(name) == Some(HookKind::Verify),
+        _ => name.hook_kind() == Some(HookKind::Verify),
     };
 
     !is_awaited && may_stop

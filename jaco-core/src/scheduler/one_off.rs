@@ -7,10 +7,9 @@ use super::hooks;
 use super::placement::place;
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::node::NodeCondition;
-use crate::cluster::one_off::OneOff;
+use crate::cluster::one_off::{OneOff, RunKind};
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::runs_behind_slow_engine;
-use crate::cluster::update::HookKind;
 use crate::id::ServiceName;
 use crate::time::Timestamp;
 
@@ -31,10 +30,7 @@ pub(super) fn plan<'a>(
 ) {
     let is_over = is_over(plan.state, plan.deployment, name, one_off);
     let Some(replica) = plan.deployment.replicas.get(&one_off.replica) else {
-        let may_start = !one_off.is_placed
-            && !is_over
-            && HookKind::of(name).is_none()
-            && !has_to_wait(plan, name, one_off);
+        let may_start = !one_off.is_placed && !is_over && is_ready(plan, name, one_off);
         if may_start && plan.addressable(&one_off.spec) > 0 {
             let demand = plan.demand(name, &one_off.spec, 1);
             if let Some(node) = place(&demand, plan.occupancy).pop() {
@@ -55,27 +51,27 @@ pub(super) fn plan<'a>(
     }
 }
 
-/// Returns true while a run that this one replaces is still stopping, or its image awaits a
-/// migration.
-fn has_to_wait(plan: &DeploymentPlan<'_, '_>, name: &ServiceName, one_off: &OneOff) -> bool {
-    let service = name.base();
-    let is_run = one_off.attendant.is_none();
-    if is_run
-        && plan
-            .deployment
-            .update()
-            .before_start(plan.deployment, &service)
-            .is_some()
-    {
-        return true;
+fn is_ready(plan: &DeploymentPlan<'_, '_>, name: &ServiceName, one_off: &OneOff) -> bool {
+    match one_off.kind(name) {
+        RunKind::Attached(_) => true,
+        RunKind::Scheduled => !has_to_wait(plan, &name.base()),
+        // `hooks::plan` places these, in their order.
+        RunKind::Hook(_) => false,
     }
+}
 
-    let mut stopping = plan.deployment.runs_of(&service).filter(|run| run.is_over);
-    is_run
-        && stopping.any(|run| {
-            let replica = plan.deployment.replicas.get(&run.replica);
-            replica.is_some_and(|replica| !replica.has_ended() && !is_gone(plan.state, replica))
-        })
+/// Returns true while a run that the next one replaces is still stopping, or its image awaits a
+/// migration.
+fn has_to_wait(plan: &DeploymentPlan<'_, '_>, service: &ServiceName) -> bool {
+    let deployment = plan.deployment;
+    let stage = deployment.update().before_start(deployment, service);
+
+    stage.is_some()
+        || deployment
+            .runs_of(service)
+            .filter(|run| run.is_over)
+            .filter_map(|run| deployment.replicas.get(&run.replica))
+            .any(|replica| !replica.has_ended() && !is_gone(plan.state, replica))
 }
 
 /// Returns true if none of a deployment's one-off containers needs a step until something changes.
@@ -101,9 +97,10 @@ pub(super) fn expiries(deployment: &Deployment) -> impl Iterator<Item = Timestam
 }
 
 fn expires_at(one_off: &OneOff, replica: &Replica) -> Option<Timestamp> {
-    let ttl = match HookKind::of(&replica.service) {
-        Some(_) => HOOK_TTL,
-        None => one_off.attendant.is_some().then_some(ORPHAN_TTL)?,
+    let ttl = match one_off.kind(&replica.service) {
+        RunKind::Attached(_) => ORPHAN_TTL,
+        RunKind::Scheduled => return None,
+        RunKind::Hook(_) => HOOK_TTL,
     };
 
     replica.has_ended().then(|| replica.seen_at + ttl)
@@ -113,7 +110,10 @@ fn expires_at(one_off: &OneOff, replica: &Replica) -> Option<Timestamp> {
 /// still exist when the node returns. An attached client waits only for a slow engine.
 fn is_kept(state: &ClusterState, one_off: &OneOff, replica: &Replica) -> bool {
     let is_member = state.nodes.contains_key(&replica.node);
-    let is_awaited = one_off.attendant.is_none() || runs_behind_slow_engine(state, replica);
+    let is_awaited = match one_off.kind(&replica.service) {
+        RunKind::Attached(_) => runs_behind_slow_engine(state, replica),
+        RunKind::Scheduled | RunKind::Hook(_) => true,
+    };
 
     is_awaited && !replica.is_stopped() && is_member
 }
@@ -124,15 +124,15 @@ fn is_over(
     name: &ServiceName,
     one_off: &OneOff,
 ) -> bool {
-    let is_unneeded = || match &one_off.attendant {
+    let is_unneeded = || match one_off.kind(name) {
         // No client can be attached through an unreachable node. The state of its engine is
         // irrelevant.
-        Some(attendant) => {
+        RunKind::Attached(attendant) => {
             let condition = state.nodes.get(attendant).map(|node| node.condition);
             condition != Some(NodeCondition::Reachable)
         }
-        None if HookKind::of(name).is_some() => hooks::is_unneeded(deployment, name, one_off),
-        None => {
+        RunKind::Hook(_) => hooks::is_unneeded(deployment, name, one_off),
+        RunKind::Scheduled => {
             let service = name.base();
             let spec = deployment.spec().services.get(&service);
             let is_scheduled = spec.is_some_and(|spec| spec.schedule.is_some());

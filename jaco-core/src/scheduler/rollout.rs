@@ -61,6 +61,7 @@ impl<'a> Update<'a> {
         let declared = Dependencies::of(deployment, spec);
         let is_in_the_way = || {
             record.open_data_stage().is_none()
+                && !record.is_unreadable()
                 && deployment.spec().stops_for_pre_start(spec)
                 && !has_moving_dependency(deployment, name)
                 && deployment.running_steps().next().is_none()

@@ -10,14 +10,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::access::Caller;
-use crate::cluster::extension_command::ExtensionCommand;
-use crate::cluster::extension_record::ExtensionRecord;
-use crate::cluster::sources::{
-    GitSource, SOURCE_APPLY, SourceApply, SourceFailure, SourceRecord, identity,
-};
+use crate::cluster::operation::Operation;
+use crate::cluster::sources::{GitSource, SourceApply, SourceFailure, SourceRecord};
 use crate::cluster::{ClusterState, Command, variables};
 use crate::error::Error;
-use crate::id::DeploymentName;
+use crate::id::{DeploymentName, Identity};
 use crate::manifest::Bundle;
 use crate::manifest::annotations::SourceCommit;
 use crate::time::Timestamp;
@@ -62,7 +59,7 @@ impl PollTimes {
         now: Timestamp,
         is_busy: impl Fn(&DeploymentName) -> bool,
     ) -> Option<SourcePoll> {
-        let records = BTreeMap::from_iter(SourceRecord::all(state));
+        let records = BTreeMap::from_iter(state.records::<SourceRecord>());
         self.began
             .retain(|name, start| records.contains_key(name.as_str()) && start.at <= now);
 
@@ -115,7 +112,7 @@ impl SourcePoll {
     }
 
     pub(crate) fn caller(&self, state: &ClusterState) -> Result<Caller, Error> {
-        let name = identity(&self.deployment);
+        let name = Identity::of_source(&self.deployment);
 
         Caller::of_token(state, name.as_str(), state.clock).map_err(|_| {
             let message = format!("the token {name} was revoked; run `jaco source add` again");
@@ -154,7 +151,7 @@ impl SourcePoll {
             fingerprint,
             notices,
         };
-        bundle.annotate(SOURCE_APPLY, &apply);
+        bundle.set_source_apply(&apply);
         bundle.set_commit(&SourceCommit::new(
             commit.to_owned(),
             false,
@@ -169,9 +166,15 @@ impl SourcePoll {
             Some((failure, _)) => Some(Err(failure.clone())),
             None => self.record.commit.clone().map(Ok),
         };
-        let step = self.record.step;
+        if recorded.as_ref() == Some(&outcome) {
+            return None;
+        }
 
-        (recorded.as_ref() != Some(&outcome))
-            .then(|| ExtensionCommand::SourcePolled { step, outcome }.about(&self.deployment))
+        let polled = Operation::SourcePolled {
+            deployment: &self.deployment,
+            step: self.record.step,
+            outcome,
+        };
+        Some(polled.into_command())
     }
 }

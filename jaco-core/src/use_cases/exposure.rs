@@ -2,10 +2,9 @@
 
 use crate::access::{Author, Caller, Role};
 use crate::cluster::Command;
-use crate::cluster::console_logins::{ConsoleLogin, ConsoleSession, LINK_TTL, LoginProof};
+use crate::cluster::console_logins::{ConsoleLogin, ConsoleSession, LoginProof};
 use crate::cluster::exposure::{ApiExposure, SingleSignOn};
-use crate::cluster::extension_command::ExtensionCommand;
-use crate::cluster::extension_record::ExtensionRecord;
+use crate::cluster::operation::Operation;
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
 use crate::ports::ControlPlane;
@@ -15,7 +14,7 @@ use crate::view::exposure::ConsoleLink;
 
 /// Returns the command that exposes the API, or hides it again.
 pub fn expose(exposure: Option<ApiExposure>) -> Command {
-    ExtensionCommand::Expose(exposure).encode()
+    Operation::Expose(exposure).into_command()
 }
 
 /// Issues a single-use link with the caller's rights, up to `role`.
@@ -32,15 +31,20 @@ pub async fn issue_link(
 ) -> Result<ConsoleLink, Error> {
     let secret = link_secret(caller, ids);
     let hash = sha256_hex(secret.as_bytes());
-    let command = ExtensionCommand::IssueLink { hash, person, role };
-    plane.write(caller, command.encode()).await?;
+    let operation = Operation::IssueLink {
+        hash: hash.clone(),
+        person,
+        role,
+    };
+    plane.write(caller, operation.into_command()).await?;
 
     let state = plane.state(true).await?;
     let domain = ApiExposure::of(&state).unwrap_or_default().domain;
+    let link = state.record::<ConsoleLogin>(&hash);
     Ok(ConsoleLink {
         // Browsers send no fragment, so neither a log nor a chat's preview gets the secret.
         url: format!("https://{domain}/#/login/{secret}"),
-        expires_at: state.clock + LINK_TTL,
+        expires_at: link.map_or(state.clock, |link| link.expires_at),
     })
 }
 
@@ -108,7 +112,7 @@ async fn log_in(
 ) -> Result<String, Error> {
     let cookie = ids.secret();
     let salt = ids.secret();
-    let command = ExtensionCommand::LogIn {
+    let operation = Operation::LogIn {
         proof,
         cookie_hash: sha256_hex(cookie.as_bytes()),
         session: ConsoleSession {
@@ -118,7 +122,7 @@ async fn log_in(
     };
 
     plane
-        .write(&Caller::member(plane.node()), command.encode())
+        .write(&Caller::member(plane.node()), operation.into_command())
         .await?;
     Ok(cookie)
 }
@@ -149,7 +153,7 @@ pub async fn session_token(
 /// Fails if the cluster has no leader.
 pub async fn log_out(plane: &dyn ControlPlane, cookie: &str) -> Result<(), Error> {
     let cookie_hash = sha256_hex(cookie.as_bytes());
-    let command = ExtensionCommand::LogOut { cookie_hash }.encode();
+    let command = Operation::LogOut { cookie_hash }.into_command();
 
     plane
         .write(&Caller::member(plane.node()), command)
@@ -173,7 +177,7 @@ async fn find(
 
     for consistent in [false, true] {
         let state = plane.state(consistent).await?;
-        if let Some(login) = ConsoleLogin::find(&state, &sha256_hex(secret.as_bytes())) {
+        if let Some(login) = state.record::<ConsoleLogin>(&sha256_hex(secret.as_bytes())) {
             return Ok(login.is_valid(&state, now).then_some(login));
         }
     }

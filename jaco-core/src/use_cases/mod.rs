@@ -226,10 +226,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         deployment: &DeploymentName,
         service: Option<ServiceName>,
     ) -> Result<AppliedRevision, Error> {
-        let command = Command::Restart {
-            deployment: deployment.clone(),
-            service,
-        };
+        let command = Command::restart(deployment, service)?;
         commit_revision(self, caller, deployment, command).await
     }
 
@@ -360,15 +357,18 @@ async fn allow_secrets(
 
 impl<T: StateCalls + DeploymentCalls + ?Sized> UseCases for T {}
 
-/// Decodes the bundle of a request.
+/// Decodes the bundle of a request, without the entries that only the cluster may write.
 ///
 /// # Errors
-/// `validation_failed` for malformed JSON.
+/// `validation_failed` for malformed JSON, or an entry that this version does not support.
 pub fn decode_bundle(bytes: &[u8]) -> Result<Bundle, Error> {
-    serde_json::from_slice(bytes).map_err(|error| {
+    let mut bundle: Bundle = serde_json::from_slice(bytes).map_err(|error| {
         let message = format!("the bundle is malformed: {error}");
         Error::new(ErrorCode::ValidationFailed, message).with("field", "bundle")
-    })
+    })?;
+
+    bundle.admit()?;
+    Ok(bundle)
 }
 
 /// Parses a bundle, and checks that the caller can read the deployment and could apply it.

@@ -2,8 +2,7 @@
 
 use super::offload::Offload;
 use super::variables;
-use crate::cluster::extension_command::ExtensionCommand;
-use crate::cluster::extension_record::ExtensionRecord;
+use crate::cluster::operation::Operation;
 use crate::cluster::sources::{GitSource, SourceAction, SourceFailure, SourceRecord};
 use crate::cluster::{ClusterState, Command};
 use crate::error::{Error, RpcStatus};
@@ -19,14 +18,18 @@ const MAX_REASON: usize = 1_000;
 
 /// Returns the command that adds a source. `credential` is the hash and size of a stored blob.
 pub fn add(name: &DeploymentName, source: GitSource, credential: Option<(String, u64)>) -> Command {
-    let source = Box::new(source);
+    let operation = Operation::AddSource {
+        deployment: name,
+        source: Box::new(source),
+        credential,
+    };
 
-    ExtensionCommand::AddSource { source, credential }.about(name)
+    operation.into_command()
 }
 
 /// Returns the command that changes a source.
 pub fn steer(name: &DeploymentName, action: SourceAction) -> Command {
-    ExtensionCommand::SteerSource(action).about(name)
+    Operation::SteerSource(name, action).into_command()
 }
 
 /// Applies the branch if it has changed. Returns the leader's command for any other news.
@@ -41,7 +44,7 @@ pub async fn poll(
         return poll.report(Err(SourceFailure::Unreachable(revoked.message)));
     }
 
-    let credential = match SourceRecord::blob(&state, poll.deployment().as_str()) {
+    let credential = match state.record_blob::<SourceRecord>(poll.deployment().as_str()) {
         Some(blob) => plane.fetch_blob(&blob.hash).await,
         None => None,
     };

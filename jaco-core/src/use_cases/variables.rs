@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::access::{Caller, Role};
-use crate::cluster::variables::{self, VariableChange};
+use crate::cluster::variables::{self, VariableChange, VariablesBasis};
 use crate::cluster::{ClusterState, Command};
 use crate::error::{Error, ErrorCode};
 use crate::id::DeploymentName;
@@ -84,7 +84,7 @@ async fn try_change(
     // The retry of a committed removal would otherwise fail, since its variable is gone.
     if !is_committed(&state, caller) {
         let blob = change.apply_to(&mut values)?;
-        let name = variables::write_name(&state.files, deployment);
+        let name = VariablesBasis::current(&state.files, deployment).file_name();
         plane.set_file(caller, FileKind::Secret, name, blob).await?;
     }
 

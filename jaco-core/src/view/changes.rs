@@ -8,7 +8,6 @@ use serde_json::Value;
 
 use crate::cluster::Outcome;
 use crate::error::Error;
-use crate::manifest::extras::EXTRAS_LABEL;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 
 /// A difference between two revisions.
@@ -150,8 +149,7 @@ fn named_services(services: &BTreeMap<crate::id::ServiceName, ServiceSpec>) -> I
         flat.extend(fields(&service.container));
         flat.extend(fields(&service.extras()));
 
-        let mut labels = service.container.labels.clone();
-        labels.remove(EXTRAS_LABEL);
+        let labels = service.container.declared_labels();
         flat.insert("labels".to_owned(), serde_json::json!(labels));
 
         flat.remove("container");

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::deployment::{self, History};
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
-use crate::cluster::update::{HookRun, UpdateRecord};
+use crate::cluster::update::HookRun;
 use crate::error::Error;
 use crate::id::{DeploymentName, ReplicaId, ServiceName};
 use crate::manifest::annotations::SourceCommit;
@@ -91,7 +91,7 @@ fn hooks(deployment: &Deployment) -> Vec<HookRow> {
     let mut runs: BTreeMap<u64, (u64, HookRun)> = BTreeMap::new();
 
     for revision in deployment.revisions.values() {
-        for run in UpdateRecord::of(&revision.bundle).hooks {
+        for run in revision.update().hooks {
             let first = runs.get(&run.number).map(|(first, _)| *first);
             runs.insert(run.number, (first.unwrap_or(revision.number), run));
         }

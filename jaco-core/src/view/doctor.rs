@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 use super::check::{CheckKind, CheckRow, NetworkCheck};
 use super::{cert, failing, failing_routes, node_loss, replica, rollbacks};
 use crate::cluster::consensus::ConsensusStatus;
-use crate::cluster::deployment::{Deployment, IMAGE_UPDATE, ReplicaState};
+use crate::cluster::deployment::{Deployment, ReplicaState, RevisionCause};
 use crate::cluster::exposure::ApiExposure;
+use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::lost_volumes;
 use crate::cluster::node::{Isolation, MeshBackend, Node, NodeStatus};
@@ -20,7 +21,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::has_slow_engine;
 use crate::cluster::voter_label::may_vote;
 use crate::error::ErrorCode;
-use crate::id::{NodeName, ServiceName};
+use crate::id::{DeploymentKind, NodeName, ServiceName};
 use crate::node::health::host;
 use crate::node::ingress::login_servers;
 use crate::node::network::round_trip;
@@ -183,15 +184,17 @@ pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Proble
     problems.extend(backup(state));
     problems.extend(certificates(state));
     problems.extend(receivers(state));
-    for (topic, problem, advice) in super::source_problems::problems(state) {
+    let of_records = super::source_problems::problems(state)
+        .into_iter()
+        .chain(super::unreadable::problems(state));
+    for (topic, problem, advice) in of_records {
         problems.push(Problem::new(topic, problem, advice));
     }
 
-    // A broken pull request must not wake an operator.
     let watched = state
         .deployments
         .values()
-        .filter(|deployment| !deployment.deleting && !deployment.name.is_preview());
+        .filter(|deployment| !deployment.deleting && deployment.name.kind().is_watched());
     for deployment in watched {
         problems.extend(
             super::volume_copies::problems(state, deployment)
@@ -353,7 +356,7 @@ fn certificates(state: &ClusterState) -> impl Iterator<Item = Problem> {
             .get(&row.domain)
             .map(|certificate| &certificate.deployment);
         let advice = match row.imported_as() {
-            None if owner.is_some_and(|owner| owner.is_preview()) => return None,
+            None if owner.is_some_and(|owner| !owner.kind().is_watched()) => return None,
             // A wildcard is reported once, not for every domain that it covers.
             Some(name) if name != row.domain.as_str() => return None,
             Some(name) => format!(
@@ -423,7 +426,7 @@ fn retry_advice(deployment: &Deployment) -> String {
         return advice;
     };
 
-    if reverted.cause == IMAGE_UPDATE {
+    if reverted.cause() == RevisionCause::ImageUpdate {
         advice += " with --pull, since all images of that update are skipped";
     }
     if deployment
@@ -447,11 +450,14 @@ fn routes(state: &ClusterState, deployment: &Deployment) -> Vec<Problem> {
         .iter()
         .map(|failing| {
             let problem = format!("{}: {}", failing.label(), failing.reason());
-            let advice = format!(
-                "see `jaco status {name}` and `jaco logs {name}/{} --tail 50`; if an update caused \
-                 it, run `jaco rollback {name}`",
-                failing.route.service
-            );
+            let advice = match name.kind() {
+                DeploymentKind::Api => "check `journalctl --unit jaco` on the nodes".to_owned(),
+                _ => format!(
+                    "see `jaco status {name}` and `jaco logs {name}/{} --tail 50`; if an update \
+                     caused it, run `jaco rollback {name}`",
+                    failing.route.service
+                ),
+            };
             Problem::new(failing.topic(), problem, advice)
         })
         .collect()
@@ -464,10 +470,13 @@ fn login_server(state: &ClusterState, deployment: &Deployment) -> Option<Problem
         routes.find_map(|route| Some((route, login_servers::problem(state, route)?)))?;
 
     let name = &deployment.name;
-    let topic = Topic::of(ProblemKind::ReplicaGivenUp, &format!("{name} forward_auth"));
+    let topic = IncidentKind::LoginServerMissing.topic(name.as_str());
     let problem = format!("{}{}: {reason}", route.domain, route.path);
-    let advice =
-        format!("check which deployment should be the login server, then apply {name} again");
+    let step = match name.kind() {
+        DeploymentKind::Api => "run `jaco api expose`".to_owned(),
+        _ => format!("apply {name}"),
+    };
+    let advice = format!("check which deployment should be the login server, then {step} again");
     Some(Problem::new(topic, problem, advice))
 }
 
@@ -508,8 +517,8 @@ fn lost_data(state: &ClusterState, deployment: &Deployment) -> Vec<Problem> {
         .filter(|(volume, _)| is_awaited(volume))
         .map(|(volume, node)| {
             let (problem, advice) = lost_volumes::describe(state, deployment, volume, node);
-            let subject = format!("{}/volume {volume}", deployment.name);
-            let topic = Topic::of(ProblemKind::ReplicaGivenUp, &subject);
+            let subject = format!("{}/{volume}", deployment.name);
+            let topic = IncidentKind::VolumeLost.topic(&subject);
             Problem::new(topic, problem, advice)
         })
         .collect()

@@ -2,7 +2,8 @@
 //! last reported. Such a route can lead to replicas that all look healthy.
 
 use crate::cluster::deployment::Deployment;
-use crate::cluster::incidents::{ProblemKind, Topic};
+use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::Topic;
 use crate::cluster::state::ClusterState;
 use crate::cluster::traffic::Responses;
 use crate::manifest::spec::{Placement, RouteSpec, ServiceSpec};
@@ -32,10 +33,8 @@ impl FailingRoute<'_> {
         format!("{errors} of the last {requests} requests failed with 5xx")
     }
 
-    /// Returns the topic of the incident. Every released version must be able to decode its kind,
-    /// so the subject marks it as a route's.
     pub(super) fn topic(&self) -> Topic {
-        Topic::of(ProblemKind::ReplicaGivenUp, &self.label())
+        IncidentKind::RouteFailing.topic(&name(self.route))
     }
 }
 
@@ -49,13 +48,6 @@ pub(super) fn of<'a>(state: &ClusterState, deployment: &'a Deployment) -> Vec<Fa
         .filter(|failing| failing.responses.errors >= MIN_ERRORS)
         .filter(|failing| is_mostly_errors(&failing.responses))
         .collect()
-}
-
-/// Returns the route's domain and path if the topic is that of a failing route.
-pub(crate) fn route_of(topic: &Topic) -> Option<&str> {
-    let route = topic.subject.strip_prefix(LABEL_PREFIX)?;
-
-    (topic.kind == ProblemKind::ReplicaGivenUp).then_some(route)
 }
 
 /// Returns true if a route has answered successfully, or is no longer open. A lack of requests

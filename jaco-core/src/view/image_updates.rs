@@ -8,17 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::deployment::Deployment;
 use crate::cluster::image_updates::{TagRecords, UsedTag};
-use crate::cluster::incidents::{ProblemKind, Topic};
+use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::Topic;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, ServiceName};
 use crate::images::updates::{delay, next_window, service_obstacle};
 
 /// The time for which checks can fail, or an update can be late, before that is a problem.
 const TOLERANCE: Duration = Duration::from_secs(86_400);
-
-/// The prefixes that mark the subject of an incident, since its kind must be a released one.
-pub(crate) const OUTDATED_PREFIX: &str = "outdated ";
-pub(crate) const UNCHECKED_PREFIX: &str = "unchecked ";
 
 const UNPINNED: &str = "the running image is not pinned to a digest of a registry";
 
@@ -135,11 +132,15 @@ pub(super) fn problems(
 
     for tag in deployment.spec().watched_tags() {
         let image = tag.image;
-        let topic = |prefix| Topic::of(ProblemKind::RolloutFailed, &format!("{prefix}{name}"));
+        let topic = |kind: IncidentKind| kind.topic(name.as_str());
 
         if let Some((reason, advice)) = unchecked(state, &tag, &records) {
             let problem = format!("{image} of {name} is not checked for updates: {reason}");
-            problems.push((topic(UNCHECKED_PREFIX), problem, advice.to_owned()));
+            problems.push((
+                topic(IncidentKind::ImageUnchecked),
+                problem,
+                advice.to_owned(),
+            ));
         }
         if let Some(detail) = outdated(state, deployment, &tag, &records) {
             let problem = format!("the registry has another image for {image} of {name}{detail}");
@@ -147,7 +148,7 @@ pub(super) fn problems(
                 "see `jaco image outdated {name}`; `jaco apply --pull` deploys every moved tag \
                  now, even those that wait or were rolled back"
             );
-            problems.push((topic(OUTDATED_PREFIX), problem, advice));
+            problems.push((topic(IncidentKind::ImageOutdated), problem, advice));
         }
     }
 

@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::certs::import;
 use crate::cluster::ClusterState;
-use crate::cluster::files::RECORD_PREFIX;
 use crate::cluster::keys::{waits_for_ca, waits_for_state_key};
 use crate::cluster::node::Node;
+use crate::codec::file_keys::FileKey;
 use crate::id::{DeploymentName, Domain, NodeName, ReceiverName, ServiceName};
 use crate::images::registries::RegistryName;
 
@@ -141,6 +141,9 @@ pub fn exposed_files(state: &ClusterState) -> Vec<String> {
         .iter()
         .filter(|(_, file)| file.newest().is_some());
     with_blobs
-        .map(|(key, _)| key.trim_start_matches(RECORD_PREFIX).to_owned())
+        .map(|(key, _)| match FileKey::of(key) {
+            FileKey::Record { kind, name } => format!("{kind}/{name}"),
+            FileKey::Shared(_) | FileKey::Variables(_) => key.clone(),
+        })
         .collect()
 }

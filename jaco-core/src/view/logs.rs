@@ -7,7 +7,6 @@ use crate::cluster::apply::service_not_found;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::failed_run::FailedRun;
 use crate::cluster::state::ClusterState;
-use crate::cluster::update::HookKind;
 use crate::error::Error;
 use crate::id::{DeploymentName, ReplicaId, ServiceName};
 use crate::node::containers::log_archive::LogOrigin;
@@ -108,7 +107,7 @@ impl Selection {
             && revision.is_none_or(|it| {
                 it == replica.revision
                     && !replica.is_healthy()
-                    && HookKind::of(&replica.service).is_none()
+                    && replica.service.hook_kind().is_none()
             })
             && match &self.service {
                 Some(service) => deployment.has_log_of(service, replica),

@@ -3,6 +3,7 @@
 //! Tables and JSON output are built from the same types. Field names are stable: adding one is
 //! compatible, but renaming one is not (`jaco-core/tests/view/json_shapes.rs`).
 
+pub mod audit;
 pub mod backup;
 pub mod brief;
 pub mod cert;
@@ -50,6 +51,7 @@ pub mod status;
 #[doc(hidden)]
 pub mod stopping;
 pub mod top;
+mod unreadable;
 pub mod usage_history;
 pub mod variables;
 pub mod volume;

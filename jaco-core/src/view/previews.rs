@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use crate::access::Rights;
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
-use crate::cluster::extension_record::ExtensionRecord;
 use crate::cluster::previews::{self, PreviewRecord};
 use crate::id::{DeploymentName, Identity};
 use crate::time::Timestamp;
@@ -50,7 +49,8 @@ pub enum PreviewState {
 
 /// Lists what `rights` cover. `state` must be complete, since the parents have the lifetimes.
 pub fn list(state: &ClusterState, rights: &Rights, parent: Option<&DeploymentName>) -> PreviewList {
-    let recorded = PreviewRecord::all(state)
+    let recorded = state
+        .records::<PreviewRecord>()
         .into_iter()
         .map(|(name, _)| DeploymentName::new(name));
     let names: BTreeSet<DeploymentName> =
@@ -68,7 +68,7 @@ pub fn list(state: &ClusterState, rights: &Rights, parent: Option<&DeploymentNam
 
 fn row(state: &ClusterState, name: DeploymentName) -> Option<PreviewRow> {
     let deployment = state.deployments.get(&name);
-    let record = PreviewRecord::find(state, name.as_str());
+    let record = state.record::<PreviewRecord>(name.as_str());
     let failure = match &record {
         Some(PreviewRecord::Failed { reason, .. }) => Some(reason.clone()),
         _ => previews::data_failure(state, &name),

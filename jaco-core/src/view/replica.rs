@@ -15,7 +15,6 @@ use crate::cluster::kept_data::keeps_data;
 use crate::cluster::node::NodeCondition;
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::{is_stranded, without_stranded};
-use crate::cluster::update::HookKind;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName, SpecHash};
 use crate::images::PinnedImage;
@@ -209,7 +208,7 @@ pub fn row(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> 
         let waits = waits_for_node(state, deployment, replica);
         row.message = Some(waits.unwrap_or_else(|| {
             let loss_reason = loss_reason(state, &replica.node);
-            if HookKind::of(&replica.service).is_some() {
+            if replica.service.hook_kind().is_some() {
                 format!("{loss_reason}; it may still be running there, and is not repeated")
             } else if is_stranded(state, deployment, replica) {
                 format!("{loss_reason}; waiting for the node, since no other can take the replica")
@@ -218,7 +217,7 @@ pub fn row(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> 
             }
         }));
     }
-    if let Some(kind) = HookKind::of(&replica.service) {
+    if let Some(kind) = replica.service.hook_kind() {
         row.details
             .insert(HOOK.to_owned(), kind.as_str().to_owned());
     }

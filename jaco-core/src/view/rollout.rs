@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::stages;
 use crate::cluster::deployment::Deployment;
+use crate::cluster::one_off::HookKind;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
-use crate::cluster::update::{DataStage, HookKind, UpdateRecord};
+use crate::cluster::update::DataStage;
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::ServiceKind;
@@ -171,7 +172,7 @@ fn steps(deployment: &Deployment) -> Vec<StepRow> {
     let first = deployment.current - u64::from(deployment.is_rolled_back());
     let runs = (first..=deployment.current)
         .filter_map(|number| deployment.revisions.get(&number))
-        .flat_map(|revision| UpdateRecord::of(&revision.bundle).hooks);
+        .flat_map(|revision| revision.update().hooks);
 
     let rows = runs.filter_map(|run| {
         // A step that an earlier revision has made unnecessary has no container.

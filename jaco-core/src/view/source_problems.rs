@@ -3,16 +3,13 @@
 use std::time::Duration;
 
 use crate::cluster::ClusterState;
-use crate::cluster::extension_record::ExtensionRecord;
-use crate::cluster::incidents::{ProblemKind, Topic};
+use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::Topic;
 use crate::cluster::sources::{SourceDrift, SourceFailure, SourceRecord};
 use crate::id::DeploymentName;
 
 /// The subject of a source's entry in the details of a deployment's status.
 pub(super) const LABEL: &str = "git source";
-/// The starts of the subjects of incidents, whose stored kinds cannot grow.
-pub(crate) const FAILING_PREFIX: &str = "source of ";
-pub(crate) const DRIFT_PREFIX: &str = "drift of ";
 
 const UNREACHABLE_TOLERANCE: Duration = Duration::from_secs(5 * 60);
 const IMAGE_TOLERANCE: Duration = Duration::from_secs(30 * 60);
@@ -46,7 +43,7 @@ pub(super) fn status_detail(
 ) -> Option<(String, String)> {
     Some((
         LABEL.to_owned(),
-        describe(&SourceRecord::find(state, name.as_str())?)?,
+        describe(&state.record::<SourceRecord>(name.as_str())?)?,
     ))
 }
 
@@ -54,9 +51,7 @@ pub(super) fn status_detail(
 pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
     let mut problems = Vec::new();
 
-    for (name, record) in SourceRecord::all(state) {
-        let topic = |prefix| Topic::of(ProblemKind::RolloutFailed, &format!("{prefix}{name}"));
-
+    for (name, record) in state.records::<SourceRecord>() {
         if let Some((failure, since)) = &record.failure
             && !record.is_paused
         {
@@ -76,7 +71,11 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
             };
             if state.clock.since(*since) >= tolerance {
                 let problem = format!("{name} is not updated from git: {failure}");
-                problems.push((topic(FAILING_PREFIX), problem, advice.to_owned()));
+                problems.push((
+                    IncidentKind::SourceFailing.topic(&name),
+                    problem,
+                    advice.to_owned(),
+                ));
             }
         }
 
@@ -89,7 +88,7 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
                 "commit what runs now, since the next change in git replaces it"
             };
             problems.push((
-                topic(DRIFT_PREFIX),
+                IncidentKind::SourceDrift.topic(&name),
                 format!("{name} {}", drift(&change)),
                 advice.to_owned(),
             ));

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use super::source_problems::describe;
 use super::status::{WaitOutcome, status, wait_outcome};
 use crate::cluster::ClusterState;
-use crate::cluster::extension_record::ExtensionRecord;
 use crate::cluster::sources::{SourceFailure, SourceRecord};
 use crate::id::DeploymentName;
 
@@ -59,7 +58,8 @@ pub enum SourceState {
 
 /// Lists the sources, or that of one deployment.
 pub fn list(state: &ClusterState, only: Option<&DeploymentName>) -> SourceList {
-    let rows = SourceRecord::all(state)
+    let rows = state
+        .records::<SourceRecord>()
         .into_iter()
         .filter(|(name, _)| only.is_none_or(|only| only.as_str() == name))
         .map(|(name, record)| row(state, DeploymentName::new(name), record));

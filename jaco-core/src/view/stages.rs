@@ -24,6 +24,14 @@ pub(super) fn details(
     state: &ClusterState,
     deployment: &Deployment,
 ) -> BTreeMap<String, StageDetail> {
+    if let Err(error) = deployment.revision().check_records() {
+        let detail = StageDetail {
+            text: format!("held until the next apply: {error}"),
+            is_stuck: true,
+        };
+        return [(format!("revision {}", deployment.current), detail)].into();
+    }
+
     let record = deployment.update();
     let mut details = BTreeMap::new();
     let lost_step = deployment

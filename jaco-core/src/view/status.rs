@@ -14,7 +14,7 @@ use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::is_stranded;
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, ServiceName};
+use crate::id::{DeploymentKind, DeploymentName, ServiceName};
 use crate::manifest::spec::Placement;
 use crate::scheduler::{explain, turns};
 use crate::time::Timestamp;
@@ -90,6 +90,11 @@ pub struct DeploymentRow {
 }
 
 impl DeploymentRow {
+    /// Returns true if lists for people have this row. They omit that of the exposed API.
+    pub fn is_listed(&self) -> bool {
+        self.name.kind() != DeploymentKind::Api
+    }
+
     /// Returns the details as sentences. Current problems come before an earlier rollback.
     #[doc(hidden)]
     pub fn reasons(&self) -> Vec<String> {

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use super::cluster::Usage;
 use super::top::Top;
 use crate::access::Rights;
-use crate::cluster::extension_command::ExtensionCommand;
-use crate::cluster::extension_record::{ExtensionRecord, HistorySetting};
+use crate::cluster::operation::Operation;
+use crate::cluster::usage::HistorySetting;
 use crate::cluster::{ClusterState, Command};
 use crate::id::{DeploymentName, NodeName};
 use crate::time::Timestamp;
@@ -161,10 +161,10 @@ pub fn hours(range: Duration, now: Timestamp) -> RangeInclusive<u64> {
 
 /// Returns true if the nodes keep samples.
 pub fn is_recorded(state: &ClusterState) -> bool {
-    HistorySetting::find(state, "").is_some()
+    state.record::<HistorySetting>("").is_some()
 }
 
 /// Returns the command that makes the nodes keep samples, or remove them.
 pub fn set_recorded(is_on: bool) -> Command {
-    ExtensionCommand::KeepHistory(is_on).encode()
+    Operation::KeepHistory(is_on).into_command()
 }

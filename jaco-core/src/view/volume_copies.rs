@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::Deployment;
+use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::lost_volumes;
 use crate::cluster::state::ClusterState;
@@ -338,7 +339,7 @@ pub(super) fn problems(
     for row in rows(state, deployment) {
         let name = row.name();
         if let Some((problem, advice)) = newer_backup(&row) {
-            let topic = Topic::of(ProblemKind::DataSetAside, &format!("{name} backup"));
+            let topic = IncidentKind::BackupNewer.topic(&name);
             problems.push((topic, problem, advice));
         }
 

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
 use super::Wanted;
 use super::group::VolumeGroup;
 use super::snapshots::SnapshotChoice;
@@ -12,51 +10,11 @@ use super::transfers::{plan_restore, refused, restored_with};
 use super::unprotected::DataPlace;
 use crate::cluster::ClusterState;
 use crate::cluster::lost_volumes::display_key;
-use crate::cluster::volume_copies::{
-    CopyStep, Transfer, TransferKind, TransferStage, VolumeSnapshot,
-};
+use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSnapshot};
 use crate::error::Error;
-use crate::manifest::labels::OPTIONS_LABEL;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
 
-/// The ways in which a restore departs from the safe default.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct RestoreOptions {
-    /// If true, the current data is not saved as a snapshot first.
-    pub skips_save: bool,
-    /// If true, the current data is deleted before the snapshot is unpacked.
-    pub overwrites: bool,
-    /// The Docker name of the volume whose repository has the snapshot, if it is another one.
-    pub source: Option<String>,
-}
-
-impl RestoreOptions {
-    /// Returns the options for one volume of a transfer.
-    pub fn of(transfer: &Transfer, volume: &VolumeSpec) -> Self {
-        let stored = volume
-            .labels
-            .get(OPTIONS_LABEL)
-            .filter(|_| transfer.kind == TransferKind::Restore);
-
-        let decoded = stored.and_then(|json| serde_json::from_str(json).ok());
-        decoded.unwrap_or_default()
-    }
-
-    /// Removes the stored options from a volume that is about to be created.
-    pub fn strip(volume: &mut VolumeSpec) {
-        volume.labels.remove(OPTIONS_LABEL);
-    }
-
-    pub(crate) fn store(&self, volume: &mut VolumeSpec) {
-        Self::strip(volume);
-        if *self != Self::default() {
-            let json = serde_json::to_string(self).expect("plain data can be serialized");
-            volume.labels.insert(OPTIONS_LABEL.to_owned(), json);
-        }
-    }
-}
+pub use crate::cluster::restore_options::RestoreOptions;
 
 /// An operator's request for a restore.
 #[derive(Clone, Debug)]

@@ -200,6 +200,8 @@ impl SavedDeployment {
     /// Returns the bundle with the bytes of its files.
     pub fn bundle(&self) -> Bundle {
         let mut bundle = self.bundle.clone();
+        bundle.remove_records();
+
         for (hash, content) in &mut bundle.contents {
             if let Some(bytes) = self.blob(hash) {
                 *content = Content::of(bytes);

@@ -7,7 +7,7 @@ use super::group::VolumeGroup;
 use super::snapshots::Retention;
 use crate::cluster::ClusterState;
 use crate::cluster::backup::schedule::BackupFailure;
-use crate::cluster::copy_findings::{STANDBY_DAMAGED, escape};
+use crate::cluster::copy_findings::STANDBY_DAMAGED;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::lost_volumes::is_missing;
 use crate::cluster::precheck::check_shared_network;
@@ -15,6 +15,7 @@ use crate::cluster::volume_copies::{
     CopyEvent, CopyKind, CopyRecord, FormerCopy, Transfer, TransferStage, VolumeSnapshot,
 };
 use crate::cluster::volume_users::mounts_volume;
+use crate::codec::commands::escape_reason;
 use crate::engine::VolumeCheck;
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec, VolumeSpec};
@@ -197,7 +198,7 @@ impl CopyTask {
             }
             CopyWork::RemoveMoved | CopyWork::Report(_) => return None,
         };
-        Some(failed(self.names(), kind, escape(reason)))
+        Some(failed(self.names(), kind, escape_reason(reason)))
     }
 }
 

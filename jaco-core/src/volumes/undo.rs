@@ -7,7 +7,7 @@ use super::store::StoreSettings;
 use super::transfers::{plan_restore, refused};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::state::ClusterState;
-use crate::cluster::update::{DataStage, UpdateRecord};
+use crate::cluster::update::DataStage;
 use crate::cluster::update_action::RollbackRisks;
 use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSnapshot};
 use crate::error::{Error, ErrorCode};
@@ -59,7 +59,7 @@ fn may_have_damaged(deployment: &Deployment, earlier: &DataStage, later: &DataSt
     let between = deployment.revisions.range(earlier.revision..later.revision);
 
     between.fold(false, |is_damaged, (number, revision)| {
-        let record = UpdateRecord::of(&revision.bundle);
+        let record = revision.update();
         let is_restore = record.data.as_ref().is_some_and(|data| data.is_restore);
 
         is_damaged && !is_restore || deployment.has_failed(*number) || !record.is_prepared()
@@ -126,6 +126,11 @@ pub fn expired(
     };
 
     let record = deployment.update();
+    // Without the record, any snapshot may be needed to undo this update.
+    if record.is_unreadable() {
+        return Vec::new();
+    }
+
     let is_of_update = |snapshot: &VolumeSnapshot| {
         record
             .snapshot_ids

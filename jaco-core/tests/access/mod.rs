@@ -2,5 +2,6 @@
 
 mod access_props;
 mod image_rights;
+mod sessions;
 mod variable_rights;
 mod workload_rights;

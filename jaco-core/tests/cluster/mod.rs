@@ -17,5 +17,6 @@ mod recover_props;
 mod shared_networks;
 mod state_formats;
 mod traffic_props;
+mod unreadable;
 mod usage_props;
 mod voters_props;

@@ -78,7 +78,9 @@ impl DeploymentCalls for LocalControlPlane {
         let state = self.state(false).await?;
         let size = bytes.len() as u64;
         let contents = &membership.blobs;
-        let hash = contents.store_one(&state, &caller.identity, bytes).await?;
+        let hash = contents
+            .store_one(&state, &caller.identity.origin(), bytes)
+            .await?;
 
         let command = Command::FileSet {
             kind,

@@ -28,7 +28,7 @@ impl Reconciler for AuditLoop {
             .take_while(|event| event.index > self.logged)
             .collect();
         for event in new.into_iter().rev() {
-            tracing::info!(target: "audit", subsystem = "audit", "{}", json!(event));
+            tracing::info!(target: "audit", subsystem = "audit", "{}", json!(event.completed()));
         }
 
         self.logged = state.index;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
-use jaco_core::cluster::exposure::API_DEPLOYMENT;
+use jaco_core::id::DeploymentKind;
 use jaco_core::manifest::spec::Content;
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
 use jaco_core::node::health::supervision::COMPUTE_DEADLINE;
@@ -104,7 +104,10 @@ impl Reconciler for IngressLoop {
         let is_cut_off = ingress::is_cut_off(state, hears_leader, self.member.clock.now());
         let mut table = ingress::table(state, &self.member.name);
         let is_complete = self.load_blobs(&mut table).await;
-        if state.deployments.contains_key(API_DEPLOYMENT)
+        if state
+            .deployments
+            .keys()
+            .any(|name| name.kind() == DeploymentKind::Api)
             && let Some(exposed) = &mut self.exposed
             && let Err(error) = exposed.connect(&mut table)
         {

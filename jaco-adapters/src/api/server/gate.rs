@@ -193,9 +193,9 @@ impl gate::Gate for ApiGate {
             Some(mut caller) => {
                 caller.write_id = write_id(&head);
                 if rpc::of_path(head.uri.path()).is_some_and(|rpc| carries_manifests(rpc.path)) {
-                    let counted = self
-                        .backlog
-                        .enter(&caller.identity, &mut head.extensions, body);
+                    let counted =
+                        self.backlog
+                            .enter(&caller.identity.origin(), &mut head.extensions, body);
                     body = counted.map_err(|error| to_status(&error))?;
                 }
                 head.extensions.insert(caller);

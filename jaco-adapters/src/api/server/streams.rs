@@ -4,10 +4,11 @@
 
 use jaco_client::transport::convert::{JsonReply, answer, document, invalid};
 use jaco_core::cluster::ClusterState;
-use jaco_core::cluster::audit::{Event, EventType};
+use jaco_core::cluster::audit::Event;
 use jaco_core::id::{DeploymentName, ServiceName};
 use jaco_core::time::Timestamp;
 use jaco_core::view;
+use jaco_core::view::audit::AuditFilter;
 use jaco_core::view::cluster::AuditLog;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -63,22 +64,22 @@ impl Audit for Api {
 
     async fn list(&self, request: Request<proto::AuditRequest>) -> JsonReply<AuditLog> {
         let (caller, request) = self.authenticated(request)?;
-        let (since, types) = filter(&request)?;
+        let filter = filter(&request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
-        let events = view::cluster::audit(&state, 0, since, &types);
+        let events = filter.events(&state, 0);
         answer(&AuditLog { events })
     }
 
     async fn follow(&self, request: Request<proto::AuditRequest>) -> Reply<Self::FollowStream> {
         let (caller, request) = self.authenticated(request)?;
-        let (since, types) = filter(&request)?;
+        let filter = filter(&request)?;
         let api = self.clone();
         let (sender, receiver) = mpsc::channel(BUFFERED_MESSAGES);
         tokio::spawn(async move {
             let mut seen = None;
             while let Some(state) = api.next_visible_state(&caller, &sender, seen).await {
                 let after = seen.replace(state.index).unwrap_or_default();
-                for event in view::cluster::audit(&state, after, since, &types) {
+                for event in filter.events(&state, after) {
                     if sender.send(document(&event)).await.is_err() {
                         return;
                     }
@@ -105,18 +106,8 @@ pub(super) fn time(field: &str, text: &str) -> Result<Option<Timestamp>, Status>
     (!text.is_empty()).then(read).transpose()
 }
 
-fn filter(request: &proto::AuditRequest) -> Result<(Option<Timestamp>, Vec<EventType>), Status> {
+fn filter(request: &proto::AuditRequest) -> Result<AuditFilter, Status> {
     let since = time("since", &request.since)?;
-    let find = |name: &String| EventType::ALL.iter().copied().find(|t| t.as_str() == name);
-    let unknown = |name: &String| {
-        let known: Vec<&str> = EventType::ALL.iter().map(|kind| kind.as_str()).collect();
-        let known = known.join(", ");
-        invalid(
-            "type",
-            format!("\"{name}\" is not an event type; expected one of {known}"),
-        )
-    };
-    let types = request.types.iter();
-    let types = types.map(|name| find(name).ok_or_else(|| unknown(name)));
-    Ok((since, types.collect::<Result<_, _>>()?))
+
+    AuditFilter::new(since, &request.types).map_err(refuse)
 }

@@ -25,3 +25,8 @@ fn source_follows_git_and_keeps_rollbacks() {
 fn exposed_domain_serves_the_api_and_the_console() {
     Team::form(bed("exposed", 1)).run("exposed", "main");
 }
+
+#[test]
+fn reserved_names_have_no_effect_at_any_entrance() {
+    Team::form(bed("reserved", 1)).run("reserved_names", "main");
+}

@@ -3,8 +3,11 @@
 use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
 use jaco_client::{Client, GetQuery, messages};
+use jaco_core::cluster::audit::Event;
 use jaco_core::error::{Error, ErrorCode};
-use serde_json::Value;
+use jaco_core::id::{DeploymentKind, DeploymentName};
+use jaco_core::view::status::DeploymentRow;
+use serde_json::{Value, json};
 
 use super::page::{self, BrowserBody, PageBody};
 use super::{actions, logs};
@@ -40,7 +43,11 @@ async fn read(client: &Client, what: &[&str]) -> Result<Value, Failure> {
         ["cluster"] => sorted(&poll(|| client.status_of_member(now)).await?),
         ["doctor"] => sorted(&poll(|| client.diagnose(now)).await?),
         ["rights"] => sorted(&poll(|| client.own_rights(messages::Empty {})).await?),
-        ["status"] => sorted(&poll(|| client.status(messages::StatusRequest::default())).await?),
+        ["status"] => {
+            let mut status = poll(|| client.status(messages::StatusRequest::default())).await?;
+            status.deployments.retain(DeploymentRow::is_listed);
+            sorted(&status)
+        }
         ["top"] => sorted(&poll(|| client.top(now)).await?),
         ["usage", seconds] if let Ok(seconds) = seconds.parse() => {
             sorted(&poll(|| client.usage_history(messages::UsageRequest { seconds })).await?)
@@ -52,7 +59,9 @@ async fn read(client: &Client, what: &[&str]) -> Result<Value, Failure> {
                 since: since_argument(Some(since))?,
                 ..messages::AuditRequest::default()
             };
-            sorted(&poll(|| client.audit(request.clone())).await?)
+            let log = poll(|| client.audit(request.clone())).await?;
+            let events: Vec<Value> = log.events.iter().map(audit_row).collect();
+            Ok(json!({"events": events}))
         }
         ["history", deployment] => sorted(&poll(|| client.history(named(deployment))).await?),
         ["rollout", deployment] => sorted(&poll(|| client.rollout(named(deployment))).await?),
@@ -74,7 +83,7 @@ async fn read(client: &Client, what: &[&str]) -> Result<Value, Failure> {
             };
             sorted(&poll(|| client.variables(request.clone())).await?)
         }
-        ["deployment", name] => {
+        ["deployment", name] if DeploymentName::new(name).kind() != DeploymentKind::Api => {
             sorted(&poll(|| client.get_deployment(GetQuery::named(name))).await?)
         }
         ["replica", name] => sorted(&poll(|| client.get_replica(GetQuery::named(name))).await?),
@@ -83,6 +92,17 @@ async fn read(client: &Client, what: &[&str]) -> Result<Value, Failure> {
             Err(Error::new(ErrorCode::ValidationFailed, message).into())
         }
     }
+}
+
+/// Returns an event as `jaco audit` prints it.
+fn audit_row(event: &Event) -> Value {
+    json!({
+        "index": event.index,
+        "at": event.at,
+        "type": event.exact_type(),
+        "identity": event.identity,
+        "payload": Value::from_iter(event.details()),
+    })
 }
 
 fn named(deployment: &str) -> messages::NameRequest {

@@ -5,6 +5,7 @@
 use futures::future::LocalBoxFuture;
 use jaco_client::{GetQuery, messages};
 use jaco_core::cluster::deployment::ReplicaState;
+use jaco_core::view::status::DeploymentRow;
 use rmcp::model::{JsonObject, Tool, ToolAnnotations};
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
@@ -119,6 +120,7 @@ impl ToolArguments for StatusTool {
         };
         let client = client(&session.context.global)?;
         let mut status = with_retries(|| client.status(request.clone())).await?;
+        status.deployments.retain(DeploymentRow::is_listed);
 
         // A long list loses its end.
         status

@@ -1,26 +1,31 @@
 //! Issues links to the shared console, and opens and ends its sessions.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::time::Duration;
 
 use super::events::record;
 use crate::access::entry::EntryCaller;
 use crate::access::{Rights, Role};
-use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::console_logins::{
     ConsoleLogin, ConsoleSession, LINK_TTL, LoginProof, SESSION_TTL,
 };
+use crate::cluster::event_kind::EventKind;
 use crate::cluster::exposure::ApiExposure;
-use crate::cluster::extension_record::ExtensionRecord;
 use crate::cluster::state::ClusterState;
 use crate::cluster::token::OperatorToken;
+use crate::codec::records::RecordKind;
 use crate::error::{Error, ErrorCode};
 use crate::id::Identity;
+use crate::time::Timestamp;
 
 /// Maximum number of links and sessions with the rights of one token.
 const MAX_PER_ISSUER: usize = 256;
 /// Maximum number of sessions of one person. A further one ends the oldest.
 const MAX_PER_PERSON: usize = 8;
+/// Links and logins can fill at most one in this many entries of the audit log.
+const AUDIT_SHARE_DIVISOR: usize = 10;
 const MAX_PERSON: usize = 100;
 const HASH_LENGTH: usize = 64;
 
@@ -31,7 +36,7 @@ pub(super) fn issue_link(
     person: Option<&str>,
     role: Role,
 ) -> Applied {
-    if hash.len() != HASH_LENGTH || ConsoleLogin::find(state, hash).is_some() {
+    if hash.len() != HASH_LENGTH || state.record::<ConsoleLogin>(hash).is_some() {
         return Err(Error::invalid("link", "the link is malformed"));
     }
 
@@ -42,7 +47,12 @@ pub(super) fn issue_link(
         person.unwrap_or("console"),
     )?;
     link.rights.role = link.rights.role.min(role);
-    link.store(state, hash);
+    state.store_record(hash, &link);
+
+    if state.enter_format_3() {
+        state.remove_unreadable_records(RecordKind::Login);
+        audit(state, &caller.identity, EventKind::ConsoleLinkIssue, &link);
+    }
     Ok(Outcome::Done)
 }
 
@@ -55,7 +65,7 @@ fn derive(
 ) -> Result<ConsoleLogin, Error> {
     end_invalid(state);
     let hash = state.active_token(issuer).map(|(hash, _)| hash.clone());
-    let logins = ConsoleLogin::all(state);
+    let logins = state.records::<ConsoleLogin>();
     let own = logins.iter().filter(|(_, login)| login.issuer == hash);
 
     let rules = [
@@ -74,25 +84,26 @@ fn derive(
     ];
     Error::unless_all_hold("console", &rules)?;
 
-    let person = person.replace(could_mislead, "_");
     Ok(ConsoleLogin {
+        expires_at: expiry(state, hash.as_deref(), LINK_TTL),
         issuer: hash,
-        // The issuer chooses the name, so the audit log shows both.
-        identity: Identity::new(format!("{person} (via {issuer})")),
+        identity: Identity::of_session(person, issuer),
         rights: Rights {
             role: rights.role.min(Role::Deploy),
             ..rights.clone()
         },
-        expires_at: state.clock + LINK_TTL,
         session: None,
     })
 }
 
-/// Returns true for a character with which a name could fake or hide the issuer after it.
-fn could_mislead(letter: char) -> bool {
-    let changes_direction = matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+/// Returns the end of a link or session that begins now. It does not outlast its issuer's token.
+fn expiry(state: &mut ClusterState, issuer: Option<&str>, lifetime: Duration) -> Timestamp {
+    let own = state.clock + lifetime;
 
-    letter.is_control() || changes_direction || matches!(letter, '(' | ')')
+    match issuer.and_then(|hash| state.tokens.get(hash)?.expires_at) {
+        Some(of_issuer) if of_issuer < own && state.enter_format_3() => of_issuer,
+        _ => own,
+    }
 }
 
 pub(super) fn log_in(
@@ -106,8 +117,10 @@ pub(super) fn log_in(
 
     let mut login = match proof {
         LoginProof::Link(hash) => {
-            let link = ConsoleLogin::find(state, &hash).filter(|link| link.session.is_none());
-            ConsoleLogin::remove(state, &hash);
+            let link = state
+                .record::<ConsoleLogin>(&hash)
+                .filter(|link| link.session.is_none());
+            state.remove_record::<ConsoleLogin>(&hash);
             link.ok_or_else(invalid)?
         }
         LoginProof::SignOn { person, token } => {
@@ -124,7 +137,7 @@ pub(super) fn log_in(
     };
     end_oldest_of(state, &login.identity);
 
-    login.expires_at = state.clock + SESSION_TTL;
+    login.expires_at = expiry(state, login.issuer.as_deref(), SESSION_TTL);
     let token = OperatorToken {
         identity: login.identity.clone(),
         rights: login.rights.clone(),
@@ -134,16 +147,51 @@ pub(super) fn log_in(
     };
     state.tokens.insert(session.token_hash.clone(), token);
     login.session = Some(session);
-    login.store(state, cookie_hash);
+    state.store_record(cookie_hash, &login);
 
-    let payload: &[(&str, &dyn Display)] =
-        &[("name", &login.identity), ("role", &login.rights.role)];
-    record(state, &login.identity, EventType::TokenIssue, payload);
+    audit(state, &login.identity, EventKind::ConsoleLogin, &login);
     Ok(Outcome::Done)
 }
 
+fn audit(state: &mut ClusterState, by: &Identity, kind: EventKind, login: &ConsoleLogin) {
+    if let Some(position) = surplus_event(state)
+        && state.enter_format_3()
+    {
+        state.audit.remove(position);
+    }
+
+    let payload: &[(&str, &dyn Display)] =
+        &[("name", &login.identity), ("role", &login.rights.role)];
+    record(state, by, kind, payload);
+}
+
+/// Returns the position of the event to drop if links and logins have filled their share of the
+/// audit log: the oldest of the token that has the most. Even a `read` token causes such events,
+/// and must not be able to push out those of others.
+fn surplus_event(state: &ClusterState) -> Option<usize> {
+    let mut by_token: BTreeMap<Identity, Vec<usize>> = BTreeMap::new();
+    for (position, event) in state.audit.iter().enumerate() {
+        if let EventKind::ConsoleLinkIssue | EventKind::ConsoleLogin = event.exact_kind() {
+            by_token
+                .entry(event.identity.origin())
+                .or_default()
+                .push(position);
+        }
+    }
+
+    let count: usize = by_token.values().map(Vec::len).sum();
+    if count < state.audit_retention / AUDIT_SHARE_DIVISOR {
+        return None;
+    }
+    by_token
+        .into_values()
+        .max_by_key(Vec::len)?
+        .first()
+        .copied()
+}
+
 fn end_oldest_of(state: &mut ClusterState, person: &Identity) {
-    let mut own = ConsoleLogin::all(state);
+    let mut own = state.records::<ConsoleLogin>();
     own.retain(|(_, login)| login.identity == *person && login.session.is_some());
 
     let oldest = own.iter().min_by_key(|(_, login)| login.expires_at);
@@ -153,15 +201,18 @@ fn end_oldest_of(state: &mut ClusterState, person: &Identity) {
 }
 
 pub(super) fn end(state: &mut ClusterState, hash: &str) {
-    if let Some(session) = ConsoleLogin::find(state, hash).and_then(|login| login.session) {
+    if let Some(session) = state
+        .record::<ConsoleLogin>(hash)
+        .and_then(|login| login.session)
+    {
         state.tokens.remove(&session.token_hash);
     }
-    ConsoleLogin::remove(state, hash);
+    state.remove_record::<ConsoleLogin>(hash);
 }
 
 /// Ends the links and sessions that match, and those that are no longer valid.
 pub(super) fn end_where(state: &mut ClusterState, matches: impl Fn(&ConsoleLogin) -> bool) {
-    for (hash, login) in ConsoleLogin::all(state) {
+    for (hash, login) in state.records::<ConsoleLogin>() {
         if matches(&login) || !login.is_valid(state, state.clock) {
             end(state, &hash);
         }

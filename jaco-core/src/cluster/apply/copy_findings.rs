@@ -7,6 +7,7 @@ use super::events::record;
 use super::transfers::forget_users;
 use crate::cluster::audit::EventType;
 use crate::cluster::copy_findings::{CopyFinding, STANDBY_DAMAGED};
+use crate::cluster::event_kind::EventKind;
 use crate::cluster::lost_volumes::{display_key, is_missing};
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{CopyKind, FormerCopy};
@@ -33,7 +34,7 @@ pub(super) fn apply(
                 record.lost_with = Some(node.clone());
             });
             forget_users(state, deployment, &[volume]);
-            audit(state, id, EventType::VolumeRemove, ("outcome", &"missing"));
+            audit(state, id, EventKind::VolumeMissing, &[]);
         }
         CopyFinding::VolumeReturned if !holds(state, deployment, volume, node) => {
             change(state, deployment, volume, |record| {
@@ -47,7 +48,7 @@ pub(super) fn apply(
             require_settled(state, id)?;
             if is_missing(state, deployment, volume) {
                 change(state, deployment, volume, |record| record.lost_with = None);
-                audit(state, id, EventType::VolumeRestore, ("outcome", &"found"));
+                audit(state, id, EventKind::VolumeFound, &[]);
             }
         }
         CopyFinding::StandbyDamaged => change(state, deployment, volume, |record| {
@@ -65,12 +66,21 @@ pub(super) fn apply(
             (record.backup, record.tested, record.answered) = (None, None, None);
         }),
         CopyFinding::BackupsRemoved(count) => {
-            let outcome = format!("retention removed {count} from the store");
-            audit(state, id, EventType::VolumeBackup, ("outcome", &outcome));
+            audit(
+                state,
+                id,
+                EventKind::VolumeBackupsExpired,
+                &[("count", count)],
+            );
         }
         CopyFinding::Inexact(warning) => {
             let warning: String = warning.chars().take(MAX_WARNING).collect();
-            audit(state, id, EventType::VolumeTransfer, ("warning", &warning));
+            audit(
+                state,
+                id,
+                EventType::VolumeTransfer.into(),
+                &[("warning", &warning)],
+            );
         }
     }
     Ok(())
@@ -86,7 +96,12 @@ fn require_settled(state: &ClusterState, id: &VolumeId) -> Result<(), Error> {
 }
 
 /// Records an event. It has no key `volume`, with which a node would take it for a grant of access.
-fn audit(state: &mut ClusterState, id: &VolumeId, kind: EventType, detail: (&str, &dyn Display)) {
+fn audit(
+    state: &mut ClusterState,
+    id: &VolumeId,
+    kind: EventKind,
+    details: &[(&str, &dyn Display)],
+) {
     let deployment = state.deployments.get(&id.deployment);
     let key = deployment.map(|deployment| display_key(deployment.spec(), &id.volume));
     let key = key.unwrap_or(&id.volume).to_owned();
@@ -95,7 +110,11 @@ fn audit(state: &mut ClusterState, id: &VolumeId, kind: EventType, detail: (&str
         ("deployment", &id.deployment),
         ("volumes", &key),
         ("node", &id.node),
-        detail,
     ];
-    record(state, &Identity::system(), kind, payload);
+    record(
+        state,
+        &Identity::system(),
+        kind,
+        &[payload, details].concat(),
+    );
 }

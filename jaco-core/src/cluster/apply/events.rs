@@ -6,8 +6,9 @@ use std::time::Duration;
 use crate::cluster::audit::{Event, EventType};
 use crate::cluster::backup::schedule::BackupStep;
 use crate::cluster::command::Command;
+use crate::cluster::event_kind::EventKind;
 use crate::cluster::state::ClusterState;
-use crate::id::{DeploymentName, Identity};
+use crate::id::Identity;
 
 /// Window in which repeated connections to a forwarded port share one audit event.
 const REPEATED_WITHIN: Duration = Duration::from_secs(600);
@@ -16,38 +17,25 @@ const REPEATED_WITHIN: Duration = Duration::from_secs(600);
 pub(super) fn record(
     state: &mut ClusterState,
     identity: &Identity,
-    kind: EventType,
+    kind: impl Into<EventKind>,
     payload: &[(&str, &dyn Display)],
 ) {
-    let payload = payload
+    let mut payload = payload
         .iter()
-        .map(|(key, value)| ((*key).to_owned(), value.to_string()));
+        .map(|(key, value)| ((*key).to_owned(), value.to_string()))
+        .collect();
+    let kind = kind.into().store(&mut payload);
+
     state.audit.push_back(Event {
         index: state.index,
         at: state.clock,
         kind,
         identity: identity.clone(),
-        payload: payload.collect(),
+        payload,
     });
     while state.audit.len() > state.audit_retention {
         state.audit.pop_front();
     }
-}
-
-/// Appends the event for a setting that has no type of its own.
-pub(super) fn record_setting(
-    state: &mut ClusterState,
-    by: &Identity,
-    deployment: Option<&DeploymentName>,
-    setting: &str,
-    value: &dyn Display,
-) {
-    let mut payload: Vec<(&str, &dyn Display)> = vec![("setting", &setting), ("value", value)];
-    if let Some(deployment) = deployment {
-        payload.push(("deployment", deployment));
-    }
-
-    record(state, by, EventType::ConfigSet, &payload);
 }
 
 /// Drops the event of a forwarded connection if an identical one was recorded recently.

@@ -5,6 +5,8 @@ use super::events::record;
 use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
+use crate::cluster::deployment::RevisionCause;
+use crate::cluster::event_kind::EventKind;
 use crate::cluster::files::{ClusterFile, FileVersion, KEPT_VERSIONS, key, kind_name, used};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
@@ -71,9 +73,13 @@ pub(super) fn set(
     state.files.insert(key, file);
     let payload: &[(&str, &dyn std::fmt::Display)] = &[("name", &name), ("version", &version)];
     record(state, &caller.identity, event(kind), payload);
-    let cause = format!("{} {name} version {version}", kind_name(kind));
+    let cause = RevisionCause::NewFile {
+        kind,
+        name,
+        version,
+    };
     for deployment in users(state, kind, name) {
-        deploy::renew(state, caller, &deployment, &cause)?;
+        deploy::renew(state, caller, &deployment, cause)?;
     }
     Ok(Outcome::Done)
 }
@@ -118,7 +124,11 @@ pub(super) fn remove(
         return Err(refused(message).with("used_by", users));
     }
     state.files.remove(&key);
-    let payload: &[(&str, &dyn std::fmt::Display)] = &[("name", &name), ("removed", &true)];
-    record(state, &caller.identity, event(kind), payload);
+
+    let event = match kind {
+        FileKind::Secret => EventKind::SecretRemove,
+        FileKind::Config | FileKind::Bind => EventKind::ConfigRemove,
+    };
+    record(state, &caller.identity, event, &[("name", &name)]);
     Ok(Outcome::Done)
 }

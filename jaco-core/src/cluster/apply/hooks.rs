@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::deployment::{APPLY, Deployment, Replica, ReplicaState};
-use crate::cluster::one_off::{OneOff, OneOffRequest};
-use crate::cluster::update::{HookKind, HookRun, OpenStage};
+use crate::cluster::deployment::{Deployment, Replica, ReplicaState, RevisionCause};
+use crate::cluster::one_off::{HookKind, OneOff, OneOffRequest};
+use crate::cluster::state::ClusterState;
+use crate::cluster::update::{HookRun, OpenStage};
 use crate::error::ErrorCode;
 use crate::id::ServiceName;
 use crate::manifest::spec::{Resources, ServiceSpec};
-use crate::time::Timestamp;
 
 /// The time after which a hook fails if its image cannot be pulled.
 const PULL_LIMIT: Duration = Duration::from_secs(60);
@@ -52,7 +52,7 @@ pub(super) fn begin(deployment: &mut Deployment, earlier: &[HookRun]) -> Vec<Hoo
 
     let keys: BTreeSet<ServiceName> = runs.iter().map(HookRun::key).collect();
     for (key, one_off) in deployment.one_offs.clone() {
-        if HookKind::of(&key).is_some() && !one_off.is_placed && !keys.contains(&key) {
+        if key.hook_kind().is_some() && !one_off.is_placed && !keys.contains(&key) {
             deployment.one_offs.remove(&key);
         }
     }
@@ -90,7 +90,9 @@ fn known_run(deployment: &Deployment, earlier: &[HookRun], new: &HookRun) -> Opt
     let same = same?;
     let is_kept = match same.open_stage(deployment)? {
         OpenStage::Awaited(_) => deployment.one_offs[&same.key()].is_placed,
-        OpenStage::Failed(_) => !is_rollback && deployment.revision().cause != APPLY,
+        OpenStage::Failed(_) => {
+            !is_rollback && deployment.revision().cause() != RevisionCause::Apply
+        }
     };
     is_kept.then(|| same.clone())
 }
@@ -116,11 +118,16 @@ fn add_container(deployment: &mut Deployment, run: &HookRun, hook: &ServiceSpec)
 }
 
 /// Records the end of a hook, if that is what the node of `replica` has reported.
-pub(super) fn record_outcome(deployment: &mut Deployment, replica: &Replica, now: Timestamp) {
-    if HookKind::of(&replica.service).is_none() {
+pub(super) fn record_outcome(
+    state: &mut ClusterState,
+    deployment: &mut Deployment,
+    replica: &Replica,
+) {
+    if replica.service.hook_kind().is_none() {
         return;
     }
 
+    let now = state.clock;
     let cause = replica.observed.cause.as_ref();
     let reason = cause.map_or("it failed", |cause| &cause.message).to_owned();
     let cannot_pull = cause.is_some_and(|cause| cause.code == Some(ErrorCode::ImagePullFailed));
@@ -144,6 +151,11 @@ pub(super) fn record_outcome(deployment: &mut Deployment, replica: &Replica, now
                 run.millis = run.millis.or(millis);
             }
         });
+    }
+
+    // Writing to an unreadable record would end the hold on its update.
+    if deployment.update().is_unreadable() && state.enter_format_3() {
+        return;
     }
 
     // The time limits of replicas begin now, even if they have waited for an earlier revision.

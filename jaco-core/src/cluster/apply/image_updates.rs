@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use super::deploy;
 use crate::access::entry::EntryCaller;
-use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::deployment::IMAGE_UPDATE;
+use crate::cluster::deployment::RevisionCause;
 use crate::cluster::expected_revision;
 use crate::cluster::files::bind;
 use crate::cluster::image_updates::{TagCommand, TagStep};
@@ -31,7 +30,7 @@ pub(super) fn run(
                 }
             }
 
-            Arc::make_mut(&mut deployment).store_tag_records(&records);
+            Arc::make_mut(&mut deployment).store_tag_records(records);
             state.deployments.insert(name.clone(), deployment);
             Ok(Outcome::Done)
         }
@@ -47,8 +46,15 @@ pub(super) fn run(
             }
 
             let spec = bind(&state.files, &spec)?;
-            let what = (EventType::Apply, IMAGE_UPDATE);
-            deploy::create_revision(state, caller, what, &current.bundle, &spec, current.granted)
+            let cause = RevisionCause::ImageUpdate;
+            deploy::create_revision(
+                state,
+                caller,
+                cause,
+                &current.bundle,
+                &spec,
+                current.granted,
+            )
         }
     }
 }

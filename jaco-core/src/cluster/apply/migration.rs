@@ -5,22 +5,21 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::cluster::command::Command;
-use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::deployment::Revision;
 use crate::cluster::format::FORMAT_2;
+use crate::cluster::operation::Operation;
 use crate::cluster::state::ClusterState;
-use crate::cluster::variables;
 use crate::cluster::volume_copies::{CopyEvent, CopyStep};
 use crate::manifest::spec::{RestartPolicy, ServiceKind};
 
 /// The `max_attempts` that format 1 stored for a service that set none.
 const FORMAT_1_ATTEMPTS: u32 = 3;
 
-/// Migrates the state if every member supports format 2 and `command` has other rules there.
+/// Migrates the state if every member supports format 2 and `operation` has other rules there.
 ///
 /// The last node's report alone does not migrate it, so that a failed upgrade can still be undone.
-pub(super) fn migrate_before(state: &mut ClusterState, command: &Command) {
-    if state.has_format_2() || !depends_on_format(command) || !state.supports_format_2() {
+pub(super) fn migrate_before(state: &mut ClusterState, operation: &Operation<'_>) {
+    if state.has_format_2() || !depends_on_format(operation) || !state.supports_format_2() {
         return;
     }
 
@@ -35,18 +34,14 @@ pub(super) fn migrate_before(state: &mut ClusterState, command: &Command) {
     }
 }
 
-fn depends_on_format(command: &Command) -> bool {
-    if let Command::FileSet { name, .. } = command {
-        return variables::is_reserved(name);
-    }
+fn depends_on_format(operation: &Operation<'_>) -> bool {
+    let Operation::Basic(command) = operation else {
+        return true;
+    };
     if let Command::VolumeCopies(CopyStep::Report { event, .. }) = command {
         // Routine copies continue during an upgrade, and must not end the time in which it can be
         // undone.
-        return match event {
-            CopyEvent::Failed { reason, .. } => CopyFinding::decode(reason).is_some(),
-            CopyEvent::Fenced { .. } => true,
-            _ => false,
-        };
+        return matches!(event, CopyEvent::Fenced { .. });
     }
 
     matches!(

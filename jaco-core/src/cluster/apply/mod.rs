@@ -43,7 +43,6 @@ mod copy_records;
 mod crashes;
 mod deploy;
 mod events;
-mod extensions;
 mod failed_runs;
 mod files;
 mod hooks;
@@ -62,6 +61,7 @@ mod registries;
 mod retries;
 mod rollouts;
 mod schedule;
+mod settings;
 mod source_drift;
 mod sources;
 mod tag_records;
@@ -80,14 +80,16 @@ use std::sync::Arc;
 
 use super::command::{Applied, Command, Entry, Observed, Outcome};
 use super::deployment::Observation;
-use super::image_updates::TagCommand;
+use super::operation::Operation;
 use super::state::{ClusterState, CompletedWrite};
-use super::variables::{is_reserved, stored as stored_variables};
+use super::variables::stored as stored_variables;
+use super::volumes::VolumeId;
 use crate::access::Author;
 use crate::access::entry::{EntryCaller, authorize};
-use crate::cluster::update_action::UpdateAction;
 use crate::error::{Error, ErrorCode};
-use crate::id::{Identity, NodeName};
+use crate::id::{DeploymentKind, DeploymentName, Identity, NodeName};
+use crate::manifest::Bundle;
+use crate::manifest::spec::DeploymentSpec;
 
 pub use super::volume_users::volume_users;
 pub use deploy::{admits, rollback_target, service_not_found};
@@ -119,15 +121,24 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Applied {
         let message = "this node is not part of a cluster yet";
         return Err(Error::new(ErrorCode::ClusterUninitialized, message));
     }
-    let caller = authorize(&next, &entry.proposal)?;
+
+    let command = entry.proposal.command.plain();
+    let operation = Operation::of(command);
+    let caller = authorize(&next, &entry.proposal, &operation)?;
     if let Command::Once { id, .. } = &entry.proposal.command
         && let Some(written) = next.written.get(id)
     {
         return Ok(written.outcome.clone());
     }
-    let command = entry.proposal.command.plain();
-    migration::migrate_before(&mut next, command);
-    let outcome = run(&mut next, &caller, command)?;
+
+    migration::migrate_before(&mut next, &operation);
+    let outcome = if next.has_format_2() {
+        run(&mut next, &caller, operation)?
+    } else {
+        // Format 1 has only the basic operations.
+        run_basic(&mut next, &caller, command)?
+    };
+
     if caller.is_named {
         events::record_command(&mut next, &caller.identity, command);
     }
@@ -176,18 +187,96 @@ fn add_local_user(state: &mut ClusterState, uid: u32, user: &str) {
     }
 }
 
-fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> Applied {
-    if state.has_format_2()
-        && let Some((deployment, action)) = UpdateAction::of(command)
-    {
-        return update_actions::run(state, caller, deployment, action);
-    }
-    if state.has_format_2()
-        && let Some(applied) = extensions::run(state, caller, command)
-    {
-        return applied;
-    }
+fn run(state: &mut ClusterState, caller: &EntryCaller, operation: Operation<'_>) -> Applied {
+    let by = &caller.identity;
 
+    match operation {
+        Operation::Basic(Command::Apply { bundle, spec, .. }) => {
+            apply_files(state, caller, bundle, spec)
+        }
+        Operation::Basic(Command::Delete { deployment }) => delete(state, by, deployment),
+        Operation::Basic(command) => run_basic(state, caller, command),
+        Operation::SteerUpdate(name, action) => update_actions::run(state, caller, name, action),
+        Operation::FollowTags(name, command) => image_updates::run(state, caller, name, command),
+        Operation::SetVariables { basis, hash, size } => {
+            variables::replace(state, caller, &basis, hash, size)
+        }
+        Operation::ReportFinding {
+            node,
+            deployment,
+            volumes,
+            finding,
+        } => {
+            for volume in volumes {
+                let id = VolumeId {
+                    deployment: deployment.clone(),
+                    volume: volume.clone(),
+                    node: node.clone(),
+                };
+                copy_findings::apply(state, &id, &finding)?;
+            }
+            Ok(Outcome::Done)
+        }
+        Operation::ExpirePreviews => previews::expire(state),
+        Operation::AddSource {
+            deployment,
+            source,
+            credential,
+        } => sources::add(state, by, deployment, *source, credential),
+        Operation::SteerSource(name, action) => sources::steer(state, by, name, action),
+        Operation::SourcePolled {
+            deployment,
+            step,
+            outcome,
+        } => sources::record_poll(state, deployment, step, outcome),
+        Operation::Expose(Some(exposure)) => settings::expose(state, caller, &exposure),
+        Operation::Expose(None) => settings::hide(state, by),
+        Operation::IssueLink { hash, person, role } => {
+            console_logins::issue_link(state, caller, &hash, person.as_deref(), role)
+        }
+        Operation::LogIn {
+            proof,
+            cookie_hash,
+            session,
+        } => console_logins::log_in(state, proof, &cookie_hash, session),
+        Operation::LogOut { cookie_hash } => {
+            console_logins::end(state, &cookie_hash);
+            Ok(Outcome::Done)
+        }
+        Operation::KeepHistory(is_on) => settings::keep_history(state, by, is_on),
+    }
+}
+
+fn apply_files(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    bundle: &Arc<Bundle>,
+    spec: &Arc<DeploymentSpec>,
+) -> Applied {
+    match spec.name.kind() {
+        DeploymentKind::Preview | DeploymentKind::Rehearsal => {
+            previews::apply(state, caller, bundle, spec)
+        }
+        DeploymentKind::Ordinary if caller.identity == Identity::of_source(&spec.name) => {
+            sources::apply(state, caller, bundle, spec)
+        }
+        DeploymentKind::Ordinary | DeploymentKind::Api => {
+            deploy::apply(state, caller, bundle, spec)
+        }
+    }
+}
+
+fn delete(state: &mut ClusterState, by: &Identity, name: &DeploymentName) -> Applied {
+    match name.kind() {
+        DeploymentKind::Preview | DeploymentKind::Rehearsal => previews::close(state, by, name),
+        DeploymentKind::Ordinary | DeploymentKind::Api => {
+            sources::after_delete(state, name);
+            deploy::delete(state, by, name)
+        }
+    }
+}
+
+fn run_basic(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> Applied {
     let identity = &caller.identity;
     match command {
         Command::ClusterInit(init) => membership::init(state, identity, init),
@@ -264,9 +353,6 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
             Ok(Outcome::Done)
         }
         Command::FileSet {
-            name, hash, size, ..
-        } if is_reserved(name) => variables::replace(state, caller, name, hash, *size),
-        Command::FileSet {
             kind,
             name,
             hash,
@@ -340,10 +426,7 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
         Command::Restart {
             deployment,
             service,
-        } => match TagCommand::decode(service.as_ref()).filter(|_| state.has_format_2()) {
-            Some(command) => image_updates::run(state, caller, deployment, command),
-            None => deploy::restart(state, caller, deployment, service.as_ref()),
-        },
+        } => deploy::restart(state, caller, deployment, service.as_ref()),
         Command::Maintenance { deployment, mode } => {
             maintenance::set(state, &caller.identity, deployment, mode.as_ref())
         }
@@ -377,7 +460,7 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
             credentials_sealed,
         } => certs::account_gone(state, account, credentials_sealed),
         Command::Observe { node, observations } => observe(state, node, observations),
-        Command::Once { command, .. } => run(state, caller, command),
+        Command::Once { command, .. } => run_basic(state, caller, command),
     }
 }
 
@@ -420,7 +503,7 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
             .replicas
             .insert(seen.replica.clone(), Arc::clone(&replica));
         changed.ground = state.index;
-        hooks::record_outcome(changed, &replica, state.clock);
+        hooks::record_outcome(state, changed, &replica);
         if changed.is_rolled_back() {
             rollouts::settle_jobs(changed);
         }

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use super::{deploy, transfers};
 use crate::access::entry::EntryCaller;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::extension_record::ExtensionRecord;
-use crate::cluster::previews::{self, BLOCKED_FOR, OPENING, PreviewOpening, PreviewRecord};
+use crate::cluster::previews::{self, BLOCKED_FOR, PreviewRecord};
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity};
@@ -29,8 +28,8 @@ pub(super) fn apply(
 ) -> Applied {
     let name = &spec.name;
     let mut bundle = bundle.clone();
-    let opening: PreviewOpening = bundle
-        .take_annotation(OPENING)?
+    let opening = bundle
+        .take_preview_opening()?
         .ok_or_else(|| refused(format!("{name} is a preview; use `jaco preview up`")))?;
 
     let is_outdated = match previews::instance(state, name) {
@@ -54,7 +53,7 @@ pub(super) fn apply(
         applied_at: state.clock,
         terms,
     };
-    record.store(state, name.as_str());
+    state.store_record(name.as_str(), &record);
 
     let subnets = state.subnets.len();
     let outcome = deploy::apply(state, caller, &Arc::new(bundle), spec)?;
@@ -65,7 +64,7 @@ pub(super) fn apply(
 }
 
 fn check_name(state: &ClusterState, name: &DeploymentName, reopens: bool) -> Result<(), Error> {
-    if let Some(PreviewRecord::Closed { at }) = PreviewRecord::find(state, name.as_str())
+    if let Some(PreviewRecord::Closed { at }) = state.record::<PreviewRecord>(name.as_str())
         && state.clock < at + BLOCKED_FOR
         && !reopens
     {
@@ -116,19 +115,24 @@ fn check_subnets(state: &ClusterState) -> Result<(), Error> {
 /// still be running.
 pub(super) fn close(state: &mut ClusterState, by: &Identity, name: &DeploymentName) -> Applied {
     let parent = name.check_preview()?;
-    if previews::instance(state, name).is_some() {
+
+    // A preview also runs without an instance, if its record is unreadable.
+    let is_open = previews::instance(state, name).is_some()
+        || deploy::live(state, name).is_ok() && state.enter_format_3();
+    if is_open {
         deploy::delete(state, by, name)?;
     } else {
         state.deployment(&parent)?;
     }
 
-    PreviewRecord::Closed { at: state.clock }.store(state, name.as_str());
+    state.store_record(name.as_str(), &PreviewRecord::Closed { at: state.clock });
     drop_surplus(state, &parent);
     Ok(Outcome::Done)
 }
 
 fn drop_surplus(state: &mut ClusterState, parent: &DeploymentName) {
-    let closed: Vec<_> = PreviewRecord::all(state)
+    let closed: Vec<_> = state
+        .records::<PreviewRecord>()
         .into_iter()
         .filter(|(name, _)| DeploymentName::new(name).parent().as_ref() == Some(parent))
         .filter_map(|(name, record)| match record {
@@ -138,22 +142,22 @@ fn drop_surplus(state: &mut ClusterState, parent: &DeploymentName) {
         .collect();
 
     if let Some((_, oldest)) = closed.iter().min().filter(|_| closed.len() > MAX_CLOSED) {
-        PreviewRecord::remove(state, oldest);
+        state.remove_record::<PreviewRecord>(oldest);
     }
 }
 
 pub(super) fn expire(state: &mut ClusterState) -> Applied {
-    for (key, record) in PreviewRecord::all(state) {
+    for (key, record) in state.records::<PreviewRecord>() {
         let name = DeploymentName::new(&key);
         if state.clock < record.ends_at(state, &name) {
             continue;
         }
 
-        PreviewRecord::remove(state, &key);
+        state.remove_record::<PreviewRecord>(&key);
         if matches!(record, PreviewRecord::Open { .. }) {
             if let Some(reason) = previews::data_failure(state, &name) {
                 let at = state.clock;
-                PreviewRecord::Failed { at, reason }.store(state, &key);
+                state.store_record(&key, &PreviewRecord::Failed { at, reason });
             }
             deploy::delete(state, &Identity::system(), &name)?;
         }
@@ -164,8 +168,8 @@ pub(super) fn expire(state: &mut ClusterState) -> Applied {
 
 /// Deletes all previews of a restored cluster, which has none of their volumes.
 pub(crate) fn end_all(state: &mut ClusterState) -> Result<(), Error> {
-    for (name, record) in PreviewRecord::all(state) {
-        PreviewRecord::remove(state, &name);
+    for (name, record) in state.records::<PreviewRecord>() {
+        state.remove_record::<PreviewRecord>(&name);
         if matches!(record, PreviewRecord::Open { .. }) {
             deploy::delete(state, &Identity::system(), &DeploymentName::new(name))?;
         }

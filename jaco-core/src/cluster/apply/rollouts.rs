@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::events::record;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::{Cause, Deployment, Observation, Phase, Replica, ReplicaState};
+use crate::cluster::event_kind::EventKind;
 use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::state::ClusterState;
 use crate::cluster::succession::{successor, takes_traffic};
@@ -80,7 +81,7 @@ pub(super) fn record_healthy_revision(deployment: &mut Deployment, at: Option<Ti
 fn is_fully_running(deployment: &Deployment, at: Option<Timestamp>) -> bool {
     let is_open =
         |r: &Rollout| matches!(r.status, RolloutStatus::InProgress | RolloutStatus::Paused);
-    if deployment.rollouts.values().any(is_open) || !deployment.update().has_passed() {
+    if deployment.rollouts.values().any(is_open) || !deployment.recorded_update().has_passed() {
         return false;
     }
     let services = &deployment.spec().services;
@@ -311,16 +312,15 @@ pub(super) fn promote(
         record.canaries.remove(service);
     });
 
-    let cause = format!("promote {service}");
     let revision = deployment.current;
     record(
         state,
         by,
-        EventType::Apply,
+        EventKind::RolloutPromoted,
         &[
             ("deployment", name),
             ("revision", &revision),
-            ("cause", &cause),
+            ("service", service),
         ],
     );
 }

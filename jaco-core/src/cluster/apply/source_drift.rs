@@ -1,15 +1,14 @@
 //! Notes when a deployment departs from the files that its source applied.
 
-use crate::cluster::deployment::{APPLY, Deployment};
-use crate::cluster::extension_record::ExtensionRecord;
+use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::sources::{SourceDrift, SourceRecord};
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, Identity};
 
-/// Updates the record after a new revision. Restarts, new secrets and image updates keep the files.
+/// Updates the record after a new revision.
 pub(super) fn after_revision(state: &mut ClusterState, deployment: &Deployment) {
     let name = deployment.name.as_str();
-    let Some(mut record) = SourceRecord::find(state, name) else {
+    let Some(mut record) = state.record::<SourceRecord>(name) else {
         return;
     };
     let revision = deployment.revision();
@@ -26,10 +25,7 @@ pub(super) fn after_revision(state: &mut ClusterState, deployment: &Deployment) 
 
     if from_git.is_some_and(|from_git| from_git.spec == revision.spec) {
         record.drift = None;
-    } else if revision.cause == APPLY
-        || revision.cause.starts_with("scale ")
-        || deployment.is_rolled_back()
-    {
+    } else if departs_from_files(revision.cause()) {
         record.drift.get_or_insert(SourceDrift {
             cause: revision.cause.clone(),
             by: revision.identity.clone(),
@@ -37,17 +33,27 @@ pub(super) fn after_revision(state: &mut ClusterState, deployment: &Deployment) 
         });
     }
 
-    record.store(state, name);
+    state.store_record(name, &record);
 
     if deployment.is_rolled_back() && revision.identity != Identity::system() {
         after_manual_rollback(state, &deployment.name);
     }
 }
 
+fn departs_from_files(cause: RevisionCause<'_>) -> bool {
+    match cause {
+        RevisionCause::Apply | RevisionCause::Scale { .. } | RevisionCause::Rollback(_) => true,
+        RevisionCause::ImageUpdate
+        | RevisionCause::Restart(_)
+        | RevisionCause::NewFile { .. }
+        | RevisionCause::Other(_) => false,
+    }
+}
+
 /// Pauses a source whose files an operator has rolled back or aborted. A commit that waits for its
 /// image, or a new variable, would bring the bad version back.
 pub(super) fn after_manual_rollback(state: &mut ClusterState, name: &DeploymentName) {
-    let record = SourceRecord::find(state, name.as_str());
+    let record = state.record::<SourceRecord>(name.as_str());
     let Some(mut record) = record.filter(|record| record.drift.is_some()) else {
         return;
     };
@@ -55,5 +61,5 @@ pub(super) fn after_manual_rollback(state: &mut ClusterState, name: &DeploymentN
     record.is_paused = true;
     record.failure = None;
     record.step = state.index;
-    record.store(state, name.as_str());
+    state.store_record(name.as_str(), &record);
 }

@@ -3,16 +3,13 @@
 use std::mem::discriminant;
 use std::sync::Arc;
 
-use super::deploy;
-use super::events::record_setting;
+use super::{deploy, events};
 use crate::access::Rights;
 use crate::access::entry::EntryCaller;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::extension_record::ExtensionRecord;
+use crate::cluster::event_kind::EventKind;
 use crate::cluster::files::FileVersion;
-use crate::cluster::sources::{
-    GitSource, SOURCE_APPLY, SourceAction, SourceApply, SourceFailure, SourceRecord, identity,
-};
+use crate::cluster::sources::{GitSource, SourceAction, SourceApply, SourceFailure, SourceRecord};
 use crate::cluster::state::ClusterState;
 use crate::cluster::token::OperatorToken;
 use crate::error::Error;
@@ -31,14 +28,14 @@ pub(super) fn add(
     credential: Option<(String, u64)>,
 ) -> Applied {
     source.check(name, credential.as_ref().map(|(_, size)| *size))?;
-    let existing = SourceRecord::find(state, name.as_str());
-    if existing.is_none() && SourceRecord::all(state).len() >= MAX_SOURCES {
+    let existing = state.record::<SourceRecord>(name.as_str());
+    if existing.is_none() && state.records::<SourceRecord>().len() >= MAX_SOURCES {
         let message = format!("the cluster already has {MAX_SOURCES} sources, the maximum");
         return Err(Error::invalid("source", message));
     }
 
     let token = OperatorToken {
-        identity: identity(name),
+        identity: Identity::of_source(name),
         rights: Rights {
             deployments: Some([name.clone()].into()),
             allow_host: source.allow_host,
@@ -50,7 +47,12 @@ pub(super) fn add(
     };
     state.tokens.insert(token.identity.to_string(), token);
     let value = format!("{} {}", source.url, source.branch);
-    record_setting(state, by, Some(name), "source", &value);
+    events::record(
+        state,
+        by,
+        EventKind::SourceAdd,
+        &[("deployment", name), ("value", &value)],
+    );
 
     let blob = credential.map(|(hash, size)| FileVersion {
         version: 1,
@@ -66,7 +68,7 @@ pub(super) fn add(
         failure: None,
         ..existing.unwrap_or_default()
     };
-    record.store_with(state, name.as_str(), blob);
+    state.store_record_with(name.as_str(), &record, blob);
     Ok(Outcome::Done)
 }
 
@@ -77,13 +79,13 @@ pub(super) fn steer(
     action: SourceAction,
 ) -> Applied {
     let mut record = find(state, name)?;
-    record_setting(
-        state,
-        by,
-        Some(name),
-        "source",
-        &format!("{action:?}").to_lowercase(),
-    );
+    let event = match action {
+        SourceAction::Sync => EventKind::SourceSync,
+        SourceAction::Pause => EventKind::SourcePause,
+        SourceAction::Resume => EventKind::SourceResume,
+        SourceAction::Remove => EventKind::SourceRemove,
+    };
+    events::record(state, by, event, &[("deployment", name)]);
 
     match action {
         SourceAction::Sync => record.is_forced = true,
@@ -92,37 +94,37 @@ pub(super) fn steer(
             record.is_forced = false;
         }
         SourceAction::Remove => {
-            state.tokens.remove(identity(name).as_str());
-            SourceRecord::remove(state, name.as_str());
+            state.tokens.remove(Identity::of_source(name).as_str());
+            state.remove_record::<SourceRecord>(name.as_str());
             return Ok(Outcome::Done);
         }
     }
 
     record.step = state.index;
     record.failure = None;
-    record.store(state, name.as_str());
+    state.store_record(name.as_str(), &record);
     Ok(Outcome::Done)
 }
 
 /// Pauses the source of a deleted deployment, which the next commit would create again.
 pub(super) fn after_delete(state: &mut ClusterState, name: &DeploymentName) {
-    if let Some(SourceRecord { source, .. }) = SourceRecord::find(state, name.as_str()) {
+    if let Some(SourceRecord { source, .. }) = state.record::<SourceRecord>(name.as_str()) {
         let record = SourceRecord {
             source,
             step: state.index,
             is_paused: true,
             ..SourceRecord::default()
         };
-        record.store(state, name.as_str());
+        state.store_record(name.as_str(), &record);
     }
 }
 
 /// Pauses the sources of a restored cluster, so that no migration runs before its data is back.
 pub(crate) fn pause_all(state: &mut ClusterState) {
-    for (name, mut record) in SourceRecord::all(state) {
+    for (name, mut record) in state.records::<SourceRecord>() {
         record.is_paused = true;
         record.is_forced = false;
-        record.store(state, &name);
+        state.store_record(&name, &record);
     }
 }
 
@@ -149,7 +151,7 @@ pub(super) fn record_poll(
         }
     }
 
-    record.store(state, name.as_str());
+    state.store_record(name.as_str(), &record);
     Ok(Outcome::Done)
 }
 
@@ -167,7 +169,7 @@ pub(super) fn apply(
         fingerprint,
         notices,
     } = bundle
-        .take_annotation(SOURCE_APPLY)?
+        .take_source_apply()?
         .ok_or_else(|| Error::internal("the apply of a source names no poll"))?;
     let before = advance(state, name, step)?;
     let commit = bundle.commit().map(|commit| commit.id);
@@ -182,7 +184,7 @@ pub(super) fn apply(
         notices,
         ..before
     };
-    record.store(state, name.as_str());
+    state.store_record(name.as_str(), &record);
     Ok(outcome)
 }
 
@@ -201,7 +203,7 @@ fn advance(state: &ClusterState, name: &DeploymentName, step: u64) -> Result<Sou
 }
 
 fn find(state: &ClusterState, name: &DeploymentName) -> Result<SourceRecord, Error> {
-    SourceRecord::find(state, name.as_str()).ok_or_else(|| {
+    state.record::<SourceRecord>(name.as_str()).ok_or_else(|| {
         Error::invalid(
             "source",
             format!("\"{name:.80}\" has no source; see `jaco source list`"),

@@ -30,5 +30,5 @@ pub(super) fn inherit(deployment: &mut Deployment, previous: Option<&Deployment>
     let surplus = records.skipped.len().saturating_sub(MAX_SKIPPED);
     records.skipped.drain(..surplus);
 
-    deployment.store_tag_records(&records);
+    deployment.store_tag_records(records);
 }

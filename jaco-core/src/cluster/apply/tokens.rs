@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::console_logins;
 use super::events::record;
 use crate::access::entry::EntryCaller;
-use crate::access::{Rights, Role};
+use crate::access::{Rights, Role, TokenScope};
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::state::ClusterState;
@@ -68,9 +68,11 @@ pub(super) fn issue(
                 format!("a token must be limited to between 1 and {MAX_DEPLOYMENTS} deployments");
             return invalid("deployment", message);
         }
-        let is_invalid = |entry: &&DeploymentName| {
-            let parent = Rights::previewed_by(entry).filter(|_| state.supports_format_2());
-            !parent.as_ref().unwrap_or(entry).is_ordinary()
+        let is_invalid = |entry: &&DeploymentName| match TokenScope::of(entry) {
+            TokenScope::PreviewsOf(parent) if state.supports_format_2() => {
+                !DeploymentName::new(parent).is_ordinary()
+            }
+            _ => !entry.is_ordinary(),
         };
         if let Some(wrong) = bound.and_then(|bound| bound.iter().find(is_invalid)) {
             return invalid(

@@ -45,7 +45,7 @@ fn refused(message: String) -> Error {
 
 fn promote(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Result<(), Error> {
     let name = &deployment.name;
-    let mut canaries = deployment.update().canaries;
+    let mut canaries = deployment.recorded_update().canaries;
     canaries.retain(|service, _| deployment.is_rolling_out(service));
     if canaries.is_empty() {
         return Err(refused(format!(

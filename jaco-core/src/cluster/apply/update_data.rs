@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use super::copy_records::change;
 use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::one_off::HookKind;
 use crate::cluster::state::ClusterState;
-use crate::cluster::update::{DataStage, HookKind, HookRun};
+use crate::cluster::update::{DataStage, HookRun};
 use crate::cluster::volume_copies::{CopyKind, Transfer, TransferStage, VolumeSnapshot};
 use crate::cluster::volume_users::mounts_volume;
 use crate::error::{Error, ErrorCode};
@@ -51,7 +52,7 @@ pub(super) fn begin(
     let has_new_step = hooks
         .iter()
         .any(|run| run.kind == HookKind::PreStart && run.number > previous.last_one_off);
-    let is_midway = !is_replacement && !previous.update().has_passed();
+    let is_midway = !is_replacement && !previous.recorded_update().has_passed();
     let mut pending = saved_volumes(state, spec);
     pending.retain(|volume| !awaits_first_container(state, previous, volume));
     let is_risky =

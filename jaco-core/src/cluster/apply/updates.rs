@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{hooks, rollouts, source_drift, tag_records, update_data};
-use crate::cluster::deployment::Deployment;
+use crate::cluster::deployment::{Deployment, RevisionCause};
+use crate::cluster::one_off::HookKind;
 use crate::cluster::state::ClusterState;
-use crate::cluster::update::{HookKind, HookRun, OpenStage, UpdateRecord};
+use crate::cluster::update::{HookRun, OpenStage, UpdateRecord};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::ServiceKind;
@@ -25,27 +26,47 @@ pub(super) fn begin(
 ) -> Result<(), Error> {
     let mut changed = Arc::clone(state.deployment(name)?);
     let deployment = Arc::make_mut(&mut changed);
-    let before = previous.map(Deployment::update).unwrap_or_default();
+
+    let is_unreadable = |deployment: &Deployment| deployment.revision().check_records().is_err();
+    let is_held = (is_unreadable(deployment) || previous.is_some_and(is_unreadable))
+        && state.enter_format_3();
+    let has_own_files = matches!(
+        deployment.revision().cause(),
+        RevisionCause::Apply | RevisionCause::Rollback(_)
+    );
+    if is_held && !has_own_files {
+        // The revision has inherited the unreadable record, and is held like the previous one.
+        return Ok(());
+    }
+
+    let before = match previous {
+        Some(previous) if is_held => previous.update(),
+        Some(previous) => previous.recorded_update(),
+        None => UpdateRecord::default(),
+    };
 
     // Only the bundle of a rollback comes from the state. A client's may claim anything.
     let earlier = if deployment.is_rolled_back() {
         deployment.update().hooks
     } else {
-        before.hooks
+        before.hooks.clone()
     };
     let mut record = UpdateRecord {
         hooks: hooks::begin(deployment, &earlier),
-        snapshot_ids: before.snapshot_ids,
+        snapshot_ids: before.snapshot_ids.clone(),
         ..UpdateRecord::default()
     };
 
     if let Some(previous) = previous {
         record.followers = followers(deployment, previous, &record.hooks);
-        record.canaries = canaries(deployment, previous);
+        record.canaries = canaries(deployment, previous, &before);
         record.data = update_data::begin(state, deployment, previous, &record.hooks)?;
         add_rollouts(deployment, &record, state.clock);
     }
 
+    if is_held {
+        deployment.clear_records();
+    }
     deployment.change_update(deployment.current, |stored| *stored = record);
     tag_records::inherit(deployment, previous);
     source_drift::after_revision(state, deployment);
@@ -108,13 +129,18 @@ fn followers(
 
 /// Returns the rollouts that hold at a canary. A new secret does not, since the old one may have
 /// been revoked.
-fn canaries(deployment: &Deployment, previous: &Deployment) -> BTreeMap<ServiceName, u8> {
+fn canaries(
+    deployment: &Deployment,
+    previous: &Deployment,
+    before: &UpdateRecord,
+) -> BTreeMap<ServiceName, u8> {
     let spec = deployment.spec();
     let canaries = deployment.rollouts.keys().filter_map(|name| {
         let share = spec.services.get(name)?.extras().rollout.canary?;
         let is_new =
             deployment.revision().is_update() && spec.changes_service(previous.spec(), name);
-        let continues = !deployment.is_rolled_back() && previous.canary_share(name).is_some();
+        let continues =
+            !deployment.is_rolled_back() && before.canary_share(previous, name).is_some();
         let is_return =
             deployment.ran_whole.is_some() && deployment.previous_version(name).is_none();
         let has_old_version = deployment
@@ -131,7 +157,8 @@ fn canaries(deployment: &Deployment, previous: &Deployment) -> BTreeMap<ServiceN
 
 /// Rejects a stop or a restart that would replace the old version next to a canary.
 pub(super) fn require_no_canary(deployment: &Deployment, name: &ServiceName) -> Result<(), Error> {
-    if deployment.canary_share(name).is_none() {
+    let record = deployment.recorded_update();
+    if record.canary_share(deployment, name).is_none() {
         return Ok(());
     }
 
@@ -142,7 +169,8 @@ pub(super) fn require_no_canary(deployment: &Deployment, name: &ServiceName) -> 
 
 /// Rejects a restart that would take the place of a rollout whose stage may still fail.
 pub(super) fn require_no_stage(deployment: &Deployment, name: &ServiceName) -> Result<(), Error> {
-    let Some(OpenStage::Awaited(stage)) = deployment.update().before_end(deployment, name) else {
+    let record = deployment.recorded_update();
+    let Some(OpenStage::Awaited(stage)) = record.before_end(deployment, name) else {
         return Ok(());
     };
 

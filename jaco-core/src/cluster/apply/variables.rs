@@ -4,44 +4,40 @@ use super::events::record;
 use super::files::check_limits;
 use crate::access::entry::EntryCaller;
 use crate::access::{Role, denied};
-use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
+use crate::cluster::event_kind::EventKind;
 use crate::cluster::files::{ClusterFile, FileVersion};
 use crate::cluster::state::ClusterState;
-use crate::cluster::variables;
+use crate::cluster::variables::{self, VariablesBasis};
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
 use crate::manifest::spec::FileKind;
 
-/// Applies a `FileSet` with a reserved name.
 pub(super) fn replace(
     state: &mut ClusterState,
     caller: &EntryCaller,
-    name: &str,
+    basis: &VariablesBasis,
     hash: &str,
     size: u64,
 ) -> Applied {
-    let Some(deployment) = variables::owner(name).filter(|_| state.has_format_2()) else {
-        let message = format!("the name {name:?} is reserved");
-        return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "name"));
-    };
-    if !caller.rights.has(Role::Deploy, Some(&deployment)) {
+    let deployment = &basis.deployment;
+    if !caller.rights.has(Role::Deploy, Some(deployment)) {
         return Err(denied(
             state,
             &caller.identity,
             Role::Deploy,
-            Some(&deployment),
+            Some(deployment),
         ));
     }
-    if name != variables::write_name(&state.files, &deployment) {
+    if *basis != VariablesBasis::current(&state.files, deployment) {
         let message = format!("the variables of \"{deployment}\" have just changed; try again");
         return Err(
             Error::new(ErrorCode::ValidationFailed, message).with("field", variables::CONFLICT)
         );
     }
 
-    let key = variables::key(&deployment);
-    let version = variables::stored(&state.files, &deployment).map_or(1, |last| last.version + 1);
+    let key = variables::key(deployment);
+    let version = variables::stored(&state.files, deployment).map_or(1, |last| last.version + 1);
     if hash == sha256_hex(variables::EMPTY) {
         state.files.remove(&key);
     } else {
@@ -62,10 +58,10 @@ pub(super) fn replace(
     }
 
     let payload: &[(&str, &dyn std::fmt::Display)] = &[
-        ("deployment", &deployment),
+        ("deployment", deployment),
         ("name", &key),
         ("version", &version),
     ];
-    record(state, &caller.identity, EventType::SecretSet, payload);
+    record(state, &caller.identity, EventKind::VariablesSet, payload);
     Ok(Outcome::Done)
 }

@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use super::copy_records::{URGENT_BACKOFF, change, failure, holds, outdated};
 use super::events::record;
-use super::{copy_findings, transfers, update_data};
+use super::{transfers, update_data};
 use crate::backoff::Backoff;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::lost_volumes::is_missing;
 use crate::cluster::node::Node;
 use crate::cluster::state::ClusterState;
@@ -140,17 +139,6 @@ fn report(
             kind,
             reason,
         } => {
-            if has_format_2 && let Some(finding) = CopyFinding::decode(reason) {
-                return volumes.iter().try_for_each(|volume| {
-                    let id = VolumeId {
-                        deployment: deployment.clone(),
-                        volume: volume.clone(),
-                        node: node.clone(),
-                    };
-                    copy_findings::apply(state, &id, &finding)
-                });
-            }
-
             require_holder(state, node, deployment, volumes)?;
             if *kind == CopyKind::Backup {
                 update_data::after_failed_backup(state, deployment, volumes, reason);

@@ -6,13 +6,12 @@
 use std::collections::BTreeSet;
 
 use super::images::HexNames;
-use super::{domains, host, images, reserved, variables};
-use crate::access::entry::{EntryRequirement, need};
+use super::{domains, host, images, variables};
 use crate::access::{Rights, Role};
 use crate::cluster::command::Command;
+use crate::cluster::files;
+use crate::cluster::operation::Operation;
 use crate::cluster::state::ClusterState;
-use crate::cluster::update_action::UpdateAction;
-use crate::cluster::{files, version_skew};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::Bundle;
@@ -47,24 +46,6 @@ pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) ->
         && let Some(deployment) = find(deployment)
     {
         check_unscheduled(deployment.spec(), service)?;
-    }
-
-    if let EntryRequirement::Role(role, deployment) = need(command)
-        && rights.has(role, deployment)
-    {
-        version_skew::check_members(state, command)?;
-        variables::check(state, rights, command)?;
-        if let Some(name) = deployment {
-            reserved::check(name, command)?;
-        }
-    }
-
-    if let Some((deployment, UpdateAction::RollBackData(to, _))) = UpdateAction::of(command) {
-        let rollback = Command::Rollback {
-            deployment: deployment.clone(),
-            to: Some(to),
-        };
-        return check(state, rights, &rollback);
     }
 
     let checked = match command {
@@ -205,10 +186,10 @@ pub fn check_inputs(
 /// Returns true if a command may publish ports. The leader serializes such commands, since
 /// concurrent ones could each pass the limit and exceed it together.
 pub fn may_publish_ports(command: &Command) -> bool {
-    match command.plain() {
-        Command::Apply { spec, .. } => port_count(spec) > 0,
-        Command::Rollback { .. } => true,
-        _ => UpdateAction::of(command).is_some(),
+    match Operation::of(command) {
+        Operation::Basic(Command::Apply { spec, .. }) => port_count(spec) > 0,
+        Operation::Basic(Command::Rollback { .. }) | Operation::SteerUpdate(..) => true,
+        _ => false,
     }
 }
 

@@ -15,14 +15,16 @@ use std::time::Duration;
 use super::audit::EventType;
 use super::command::Command;
 use super::exposure::ApiExposure;
-use super::extension_command::ExtensionCommand;
+use super::operation::Operation;
 use super::state::ClusterState;
+use super::update_action::UpdateAction;
 use super::volumes::VolumeId;
-use super::voter_label;
-use crate::access::{Author, Caller, Rights, Role};
+use super::{version_skew, voter_label};
+use crate::access::entry::EntryRequirement;
+use crate::access::{Author, Caller, Role};
 use crate::cluster::volume_users::volume_users;
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, NodeName};
+use crate::id::{DeploymentName, IdentityKind, NodeName};
 
 pub use deployments::{MAX_CLUSTER_PORTS, check_inputs, check_revision, may_publish_ports};
 pub(crate) use host::check_shared_network;
@@ -46,15 +48,116 @@ pub fn check(state: &ClusterState, caller: &Caller, command: &Command) -> Result
     if matches!(command, Command::LoginFailed { .. }) {
         return check_login_share(state);
     }
-    deployments::check(state, &caller.rights, command.plain())?;
+
+    let operation = Operation::proposed(command)?;
+    check_operation(state, caller, &operation)?;
+
     // Leave unauthorized callers for `apply` to reject, so that these errors leak nothing.
     if !caller.rights.has(Role::Admin, None) {
         return Ok(());
     }
+
+    match operation {
+        Operation::Basic(command) => check_for_admin(state, command),
+        Operation::Expose(Some(new)) => {
+            check_allow_is_kept(state, &new)?;
+            check_groups(&new)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks the rules that both the caller's node and the leader enforce.
+fn check_operation(
+    state: &ClusterState,
+    caller: &Caller,
+    operation: &Operation<'_>,
+) -> Result<(), Error> {
+    if let EntryRequirement::Role(role, deployment) = operation.need()
+        && caller.rights.has(role, deployment)
+    {
+        version_skew::check_members(state, operation)?;
+        if let Some(name) = deployment {
+            reserved::check(name, operation)?;
+            check_readable(state, name, operation)?;
+        }
+    }
+
+    match operation {
+        Operation::Basic(command) => deployments::check(state, &caller.rights, command),
+        Operation::SteerUpdate(deployment, UpdateAction::RollBackData(to, _)) => {
+            let rollback = Command::Rollback {
+                deployment: (*deployment).clone(),
+                to: Some(*to),
+            };
+            deployments::check(state, &caller.rights, &rollback)
+        }
+        Operation::SetVariables { basis, .. } => {
+            variables::check_change(state, &caller.rights, &basis.deployment)
+        }
+        Operation::AddSource {
+            deployment, source, ..
+        } if caller.rights.has(Role::Admin, None) => {
+            variables::check_source(state, deployment, source)
+        }
+        Operation::IssueLink { .. } if caller.identity.kind() != IdentityKind::Direct => {
+            let message = "a session cannot issue links; run `jaco console --link` with a token";
+            Err(Error::new(ErrorCode::PermissionDenied, message))
+        }
+        Operation::SteerUpdate(..)
+        | Operation::FollowTags(..)
+        | Operation::ReportFinding { .. }
+        | Operation::ExpirePreviews
+        | Operation::AddSource { .. }
+        | Operation::SteerSource(..)
+        | Operation::SourcePolled { .. }
+        | Operation::Expose(_)
+        | Operation::IssueLink { .. }
+        | Operation::LogIn { .. }
+        | Operation::LogOut { .. }
+        | Operation::KeepHistory(_) => Ok(()),
+    }
+}
+
+/// Rejects a change that builds on the current revision while one of its records is unreadable.
+fn check_readable(
+    state: &ClusterState,
+    name: &DeploymentName,
+    operation: &Operation<'_>,
+) -> Result<(), Error> {
+    let needs_records = matches!(
+        operation,
+        Operation::Basic(Command::Scale { .. } | Command::Restart { .. })
+            | Operation::SteerUpdate(_, UpdateAction::Promote | UpdateAction::RollBackData(..))
+    );
+    let Some(deployment) = state.deployments.get(name).filter(|_| needs_records) else {
+        return Ok(());
+    };
+
+    deployment
+        .revision()
+        .check_records()
+        .map_err(|error| Error::invalid("deployment", format!("{error}; apply {name} again first")))
+}
+
+/// Rejects a group whose rights would come from a session or a git source.
+fn check_groups(exposure: &ApiExposure) -> Result<(), Error> {
+    let mut groups = exposure.sign_on.iter().flat_map(|sign_on| &sign_on.groups);
+    if groups.all(|(_, token)| token.kind() == IdentityKind::Direct) {
+        return Ok(());
+    }
+
+    Err(Error::invalid(
+        "sso",
+        "each --group must name a token from `jaco token issue`",
+    ))
+}
+
+fn check_for_admin(state: &ClusterState, command: &Command) -> Result<(), Error> {
     let unknown = |field: &str, message: String| {
         Err(Error::new(ErrorCode::ValidationFailed, message).with("field", field))
     };
-    match command.plain() {
+    match command {
         Command::NodeRemove {
             node,
             force: false,
@@ -80,10 +183,7 @@ pub fn check(state: &ClusterState, caller: &Caller, command: &Command) -> Result
             let message = format!("no receiver \"{name}\"; see `jaco notify list`");
             unknown("name", message)
         }
-        other => match ExtensionCommand::of(other) {
-            Some((_, ExtensionCommand::Expose(Some(new)))) => check_allow_is_kept(state, &new),
-            _ => Ok(()),
-        },
+        _ => Ok(()),
     }
 }
 
@@ -113,20 +213,19 @@ pub fn check_on_leader(
     author: &Author,
     command: &Command,
 ) -> Result<(), Error> {
-    let rights = match author {
-        Author::Local { .. } => Some(Rights::every()),
-        Author::Token(hash) => {
-            let token = state.authenticate(hash, state.clock).ok();
-            token.map(|token| token.rights.clone())
-        }
-        Author::Member(_) => None,
-    };
-    match rights {
-        Some(rights) if !is_repeated(state, command) => {
-            deployments::check(state, &rights, command.plain())
-        }
-        _ => Ok(()),
+    if is_repeated(state, command) {
+        return Ok(());
     }
+
+    let operation = Operation::proposed(command)?;
+    let caller = match author {
+        Author::Local { node, uid, user } => Caller::local(node.clone(), *uid, user.clone()),
+        // A new leader may not have applied the entry that issued the token. `apply` decides.
+        Author::Token(hash) if !state.tokens.contains_key(hash) => return Ok(()),
+        Author::Token(hash) => Caller::of_token(state, hash, state.clock)?,
+        Author::Member(_) => return version_skew::check_members(state, &operation),
+    };
+    check_operation(state, &caller, &operation)
 }
 
 fn is_repeated(state: &ClusterState, command: &Command) -> bool {

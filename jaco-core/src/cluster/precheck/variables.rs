@@ -11,28 +11,27 @@ use std::collections::BTreeMap;
 
 use super::host;
 use crate::access::{Rights, Role};
-use crate::cluster::audit::EventType;
-use crate::cluster::command::Command;
-use crate::cluster::extension_command::ExtensionCommand;
-use crate::cluster::extension_record::ExtensionRecord;
+use crate::cluster::event_kind::EventKind;
 use crate::cluster::files::FileVersion;
-use crate::cluster::sources::{self, SourceRecord};
+use crate::cluster::sources::{GitSource, SourceRecord};
 use crate::cluster::state::ClusterState;
 use crate::cluster::variables;
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, Identity};
+use crate::id::{DeploymentName, Identity, IdentityKind};
 use crate::manifest::Bundle;
 use crate::manifest::host_access::Granted;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::variable_sources::reads_cluster;
 use crate::time::Timestamp;
 
-/// Checks a command that changes variables or adds a source.
-pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) -> Result<(), Error> {
-    if let Command::FileSet { name, .. } = command
-        && let Some(owner) = variables::owner(name)
-        && rights.has(Role::Deploy, Some(&owner))
-        && let Some(right) = missing_right(rights, current_access(state, &owner))
+/// Checks a change of the variables of `owner`.
+pub(super) fn check_change(
+    state: &ClusterState,
+    rights: &Rights,
+    owner: &DeploymentName,
+) -> Result<(), Error> {
+    if rights.has(Role::Deploy, Some(owner))
+        && let Some(right) = missing_right(rights, current_access(state, owner))
     {
         let message = format!(
             "\"{owner}\" or its source has access to the host, which its variables can control; \
@@ -41,16 +40,24 @@ pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) ->
         return Err(Error::new(ErrorCode::PermissionDenied, message).with("right", right));
     }
 
-    if let Some((name, ExtensionCommand::AddSource { source, .. })) = ExtensionCommand::of(command)
-        && let Some(stored) = variables::stored(&state.files, name)
-    {
-        let access = Granted {
-            host: source.allow_host,
-            privileged: false,
-        };
-        return check_authors(state, name, stored, access);
-    }
     Ok(())
+}
+
+/// Checks the authors of the variables that a new source would read.
+pub(super) fn check_source(
+    state: &ClusterState,
+    name: &DeploymentName,
+    source: &GitSource,
+) -> Result<(), Error> {
+    let access = Granted {
+        host: source.allow_host,
+        privileged: false,
+    };
+
+    match variables::stored(&state.files, name) {
+        Some(stored) => check_authors(state, name, stored, access),
+        None => Ok(()),
+    }
 }
 
 /// Checks the authors of the variables that an apply has read.
@@ -122,12 +129,11 @@ fn changes<'a>(
     name: &DeploymentName,
     stored: &'a FileVersion,
 ) -> BTreeMap<u64, (&'a Identity, Timestamp)> {
-    let key = variables::key(name);
     let mut changes = BTreeMap::new();
 
     for event in &state.audit {
-        if event.kind == EventType::SecretSet
-            && event.payload.get("name") == Some(&key)
+        if event.exact_kind() == EventKind::VariablesSet
+            && event.deployment().as_ref() == Some(name)
             && let Some(Ok(version)) = event.payload.get("version").map(|text| text.parse::<u64>())
             && version < stored.version
         {
@@ -141,6 +147,13 @@ fn changes<'a>(
 
 /// Returns the rights that an identity had. The name of a revoked token can be issued again.
 fn rights_at(state: &ClusterState, identity: &Identity, at: Timestamp) -> Option<Rights> {
+    // The token of a session is removed when it ends. It had these rights at most.
+    if let IdentityKind::Session { issuer } = identity.kind() {
+        return Some(Rights {
+            role: Role::Deploy,
+            ..rights_at(state, &issuer, at)?
+        });
+    }
     if identity.as_str() == "local" {
         return Some(Rights::every());
     }
@@ -155,7 +168,7 @@ fn rights_at(state: &ClusterState, identity: &Identity, at: Timestamp) -> Option
 
 /// Returns true if a token without this access could have changed the variables.
 fn has_token_without(state: &ClusterState, name: &DeploymentName, access: Granted) -> bool {
-    let source = sources::identity(name);
+    let source = Identity::of_source(name);
 
     state.tokens.values().any(|token| {
         token.identity != source
@@ -184,7 +197,7 @@ fn current_access(state: &ClusterState, name: &DeploymentName) -> Granted {
             access_of(state, &deployment.revision().bundle, deployment.spec())
         });
 
-    let record = SourceRecord::find(state, name.as_str());
+    let record = state.record::<SourceRecord>(name.as_str());
     access.host |= record.is_some_and(|record| record.source.allow_host);
     access
 }

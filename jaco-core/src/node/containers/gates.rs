@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
-use crate::cluster::update::{OpenStage, UpdateRecord};
+use crate::cluster::update::OpenStage;
 use crate::id::ServiceName;
 use crate::manifest::spec::{Condition, Healthcheck, NetworkMode, Placement, ServiceSpec};
 
@@ -55,7 +55,7 @@ pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<DependencyGate> 
 /// Returns the stage of an update that a replica waits for. That is a stage of its own revision: a
 /// rollback must not release the replicas of a version whose migration has failed.
 fn update_gate(deployment: &Deployment, replica: &Replica) -> Option<DependencyGate> {
-    let record = UpdateRecord::of(&deployment.revisions.get(&replica.revision)?.bundle);
+    let record = deployment.revisions.get(&replica.revision)?.update();
 
     let (OpenStage::Awaited(state) | OpenStage::Failed(state)) =
         record.before_start(deployment, &replica.service)?;

@@ -34,7 +34,6 @@ use crate::cluster::addresses::{self, Scope};
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::without_stranded;
-use crate::cluster::update::HookKind;
 use crate::engine::{
     ContainerNetwork, ContainerRequest, ContainerStatus, Endpoint, ObservedContainer, RuntimeError,
 };
@@ -77,8 +76,7 @@ impl DesiredReplica {
 
     /// Returns true for a hook that has had a container. It never gets a second one.
     fn has_used_its_attempt(&self) -> bool {
-        HookKind::of(&self.replica.service).is_some()
-            && self.replica.observed.container_id.is_some()
+        self.replica.service.hook_kind().is_some() && self.replica.observed.container_id.is_some()
     }
 
     /// Returns the trace of the API call that caused this start, unless that call is too old to be

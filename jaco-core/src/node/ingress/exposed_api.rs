@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use super::RouteTable;
 use super::upstreams::Upstream;
-use crate::cluster::exposure::API_DEPLOYMENT;
-use crate::id::ReplicaId;
+use crate::id::{DeploymentKind, ReplicaId};
 
 /// The request header with the listener's secret, followed by the path of the route. Any local
 /// process can connect to the listener, but only the ingress has checked the route's rules.
@@ -16,9 +15,9 @@ pub const PROOF_HEADER: &str = "x-jaco-ingress";
 pub fn connect(table: &mut RouteTable, address: SocketAddrV4, secret: &str) {
     let routes = table.domains.values_mut().flatten();
 
-    for route in routes.filter(|route| route.deployment.as_str() == API_DEPLOYMENT) {
+    for route in routes.filter(|route| route.deployment.kind() == DeploymentKind::Api) {
         route.upstreams = Arc::new(vec![Upstream {
-            replica: ReplicaId::new(API_DEPLOYMENT),
+            replica: ReplicaId::new(route.deployment.as_str()),
             address,
             local: true,
         }]);

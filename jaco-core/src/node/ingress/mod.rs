@@ -387,7 +387,9 @@ fn add_routes(
         }
 
         let mut policy = policy(route, deployment, upstreams, awaits_replica);
-        if let Some(versions) = RouteVersions::of(deployment, &route.service, &serving) {
+        if let Some(versions) =
+            RouteVersions::of(deployment, &route.service, &serving, &upstreams.canaries)
+        {
             policy.get_or_insert_default().versions = Some(Arc::new(versions));
         }
 

@@ -44,6 +44,7 @@ pub(super) struct DeploymentUpstreams<'a> {
     state: &'a ClusterState,
     node: &'a NodeName,
     deployment: &'a Deployment,
+    pub(super) canaries: BTreeSet<&'a ReplicaId>,
     /// The frontends of earlier revisions that replicas still run or that rollouts started from.
     earlier: BTreeMap<u64, BTreeMap<Frontend<'a>, ServicePort<'a>>>,
 }
@@ -65,6 +66,7 @@ impl<'a> DeploymentUpstreams<'a> {
             state,
             node,
             deployment,
+            canaries: deployment.canaries(),
             earlier: earlier.collect(),
         }
     }
@@ -134,7 +136,7 @@ impl<'a> DeploymentUpstreams<'a> {
                 && mesh::reaches(self.state, self.node, &replica.node)
                 && !is_avoided(self.state, self.deployment, replica)
                 && (matches!(frontend, Some(Frontend::Route(..)))
-                    || !self.deployment.is_canary(replica))
+                    || !self.canaries.contains(&replica.id))
         };
         let replicas = self.deployment.replicas_of(backend.0).filter(reached);
         upstreams.extend(replicas.filter_map(|replica| self.upstream(replica, frontend, backend)));

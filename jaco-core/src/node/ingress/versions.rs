@@ -5,12 +5,13 @@
 //! their errors.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
 use super::upstreams::Upstream;
 use crate::cluster::deployment::Deployment;
-use crate::id::{DeploymentName, ServiceName};
+use crate::id::{DeploymentName, ReplicaId, ServiceName};
 
 /// The cookie that keeps a browser on its version while a canary holds. Its value is random.
 const CANARY_COOKIE: &str = "jaco_rollout=";
@@ -43,11 +44,12 @@ impl RouteVersions {
         deployment: &Deployment,
         service: &ServiceName,
         upstreams: &[Upstream],
+        canaries: &BTreeSet<&ReplicaId>,
     ) -> Option<Self> {
         let is_new = |at: &usize| {
             let replica = &deployment.replicas[&upstreams[*at].replica];
             replica.service == *service && deployment.is_up_to_date(replica)
-                || deployment.is_canary(replica)
+                || canaries.contains(&replica.id)
         };
         let (new, old) = (0..upstreams.len()).partition(is_new);
         let versions = Self {

@@ -132,10 +132,11 @@ fn services(
     let members = members
         .filter(|deployment| scope.network.is_shared() || deployment.name == scope.deployment);
     for deployment in members {
+        let canaries = deployment.canaries();
         for replica in deployment.replicas.values() {
             if let Some(address) = replica.addresses.get(&scope.network)
                 && is_long_running(deployment, replica)
-                && !deployment.is_canary(replica)
+                && !canaries.contains(&replica.id)
             {
                 let key = (deployment.name.clone(), replica.service.clone());
                 let service = services.entry(key).or_default();

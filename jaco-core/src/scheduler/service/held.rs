@@ -19,11 +19,12 @@ pub(super) fn outgoing<'a>(
         return None;
     }
 
+    let on_trial = deployment.replicas_on_trial();
     let mut outdated = view.outdated();
     outdated.retain(|replica| view.update.replaces(replica));
     let (mut outgoing, old): (Vec<_>, Vec<_>) = outdated
         .into_iter()
-        .partition(|replica| deployment.is_on_trial(replica));
+        .partition(|replica| on_trial.contains(&replica.id));
 
     let is_served = old.iter().filter(|replica| replica.is_serving()).count() >= view.wanted;
     outgoing.retain(|replica| is_served || !replica.is_serving());
@@ -53,9 +54,10 @@ pub(super) fn heal<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
     } else {
         view.wanted.min(spec.replicas as usize)
     };
+    let on_trial = deployment.replicas_on_trial();
     let old = view
         .all_active()
-        .filter(|replica| view.update.replaces(replica) && !deployment.is_on_trial(replica));
+        .filter(|replica| view.update.replaces(replica) && !on_trial.contains(&replica.id));
     let missing = wanted
         .saturating_sub(old.count())
         .min(plan.addressable(spec));

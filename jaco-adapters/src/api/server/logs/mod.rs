@@ -37,7 +37,7 @@ impl Logs for Api {
 
     async fn stream(&self, request: Request<proto::LogsRequest>) -> Reply<LogStream> {
         let (caller, request) = self.authenticated(request)?;
-        let filter = LineFilter::of(&request, &caller.identity)?;
+        let filter = LineFilter::of(&request, &caller.identity.origin())?;
         if !request.service.is_empty() {
             let deployment = DeploymentName::new(&request.deployment);
             self.require(&caller, Role::Read, &deployment).await?;

@@ -20,7 +20,7 @@ export function previews(parent) {
     ["Commit", (row) => row.commit ?? "–"],
     ["Ends in", (row) => (row.expires_at
       ? span(Math.max(0, Date.parse(row.expires_at) - Date.now())) : "–"), "number"],
-    ["", (row) => row.expires_at && may("deploy", row.deployment)
+    ["", (row) => row.expires_at && may("deploy")
       && button("Close", () => actions.closePreview(row.deployment)), "do"],
   ], rows, (row) => row.deployment, ""));
 }
@@ -32,7 +32,7 @@ export function source(name) {
   }
 
   const pauses = !row.is_paused;
-  const tool = may("deploy", name)
+  const tool = may("deploy")
     && button(pauses ? "Pause" : "Resume", () => actions.pauseSource(name, pauses));
   return section("Git source", tool, facts([
     ["Repository", h("code", null, row.url)],

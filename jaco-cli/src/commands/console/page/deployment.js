@@ -33,7 +33,7 @@ export function deployment(name) {
         `revision ${detail.data.applied_revision}`),
       h("div", { class: "tools" },
         h("a", { class: "button", href: `#/logs/${name}` }, "Logs"),
-        may("deploy", name) && [
+        may("deploy") && [
           button("Restart all", () => actions.restart(name, "")), updateButtons(detail.data),
         ])),
     h("div", { key: "why", class: "reasons" }, reasons(detail.data),
@@ -67,7 +67,7 @@ function updateButtons({ name, status }) {
 
 function variables(deployment) {
   const rows = want(`variables/${deployment}`, 10).data?.variables;
-  const mayChange = may("deploy", deployment);
+  const mayChange = may("deploy");
   const add = mayChange && button("Add variable", () => actions.setVariable(deployment));
 
   return rows && section("Variables", add, table("Variables", [
@@ -87,7 +87,7 @@ function services({ name, services: rows, rollouts = {} }) {
     ["Last rollout", (row) => (rollouts[row.service] ? words(rollouts[row.service]) : "–")],
     ["", (row) => [
       h("a", { class: "button", href: `#/logs/${name}/${row.service}` }, "Logs"),
-      may("deploy", name) && [
+      may("deploy") && [
         button("Scale", () => actions.scale(name, row)),
         button("Restart", () => actions.restart(name, row.service)),
       ],
@@ -138,7 +138,7 @@ export function replica(id) {
       h("div", { class: "tools" }, h("a", {
         class: "button", href: `#/logs/${row.deployment}/${row.service}`,
       }, "Logs"),
-      session()?.shared === false && may("deploy", row.deployment)
+      session()?.shared === false && may("deploy")
         && h("a", { class: "button", href: `#/terminal/${id}` }, "Terminal"))),
     row.message && h("p", { key: "why", class: "why" }, prose(row.message)),
     facts(details),

@@ -85,7 +85,7 @@ function outcome(history, row) {
 function rollbackButton(history, row) {
   const isTarget = !row.current && !hasFailed(history, row) && !isUnfinished(history, row);
 
-  return isTarget && may("deploy", history.deployment)
+  return isTarget && may("deploy")
     && button("Roll back", () => actions.rollback(history.deployment, row.revision));
 }
 

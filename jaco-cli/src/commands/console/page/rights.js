@@ -8,14 +8,10 @@ export function own() {
   return want("rights", 30).data;
 }
 
-/// Returns true if the caller has at least `role`, and can change `deployment` if one is given.
-export function may(role, deployment) {
+/// Returns true if the caller has at least `role`. The page shows only the caller's deployments.
+export function may(role) {
   const rights = own();
-  if (!rights || ROLES.indexOf(rights.role) < ROLES.indexOf(role)) {
-    return false;
-  }
-  // The page shows only what the caller covers. Of that, `jaco api` alone changes this one.
-  return deployment !== "jaco_api";
+  return Boolean(rights) && ROLES.indexOf(rights.role) >= ROLES.indexOf(role);
 }
 
 /// Describes the caller's restrictions. Returns nothing for an unrestricted admin.

@@ -22,10 +22,14 @@ export function routes(rows, status) {
   const settings = (row) => named.get(name(row));
   const target = (row) => (row.service
     ? `${row.deployment}/${row.service}` : `redirect ${settings(row)?.redirect ?? ""}`);
+  // Only the routes of the API belong to no listed deployment.
+  const isApi = (row) => settings(row)
+    && !status.deployments.some((deployment) => deployment.name === row.deployment);
 
   return table("Routes", [
     ["Route", (row) => (settings(row) ? site(settings(row)) : name(row)), "name"],
-    ["Service", (row) => h("a", { href: `#/deployment/${row.deployment}` }, target(row))],
+    ["Service", (row) => (isApi(row)
+      ? "JACO's API" : h("a", { href: `#/deployment/${row.deployment}` }, target(row)))],
     ["Rules", (row) => (settings(row)?.rules ?? []).join("; ")],
     ["Requests", (row) => rate(row.requests_per_minute), "number"],
     ["Errors", (row) => errors(row.errors_per_minute, row.requests_per_minute), "number"],

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::error::{Error, ErrorCode};
-use crate::id::{Domain, NodeName, ServiceName};
+use crate::id::{DeploymentKind, Domain, NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, NetworkMode, Placement, Protocol, ServiceSpec};
 
 /// The index of everything that a deployment claims.
@@ -89,9 +89,13 @@ impl<'a> Claims<'a> {
         let Some(position) = taken.min() else {
             return Ok(());
         };
+        let owner = match other.name.kind() {
+            DeploymentKind::Api => "JACO's API; see `jaco api hide`".to_owned(),
+            _ => format!("deployment \"{}\"", other.name),
+        };
         let message = format!(
-            "domain \"{}\" belongs to deployment \"{}\"",
-            self.spec.routes[*position].domain, other.name
+            "domain \"{}\" belongs to {owner}",
+            self.spec.routes[*position].domain
         );
         Err(Error::new(ErrorCode::ValidationFailed, message)
             .with("field", "routes")

@@ -14,7 +14,7 @@ use crate::access::entry::EntryCaller;
 use crate::cluster::addresses::Scope;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::deployment::{APPLY, Cause, Deployment, ROLLBACK, Replica, Revision};
+use crate::cluster::deployment::{Cause, Deployment, Replica, Revision, RevisionCause};
 use crate::cluster::expected_revision;
 use crate::cluster::files::bind;
 use crate::cluster::rollout::RolloutStatus;
@@ -53,6 +53,12 @@ pub(super) fn apply(
     check(state, spec, caller)?;
     may_use_files(state, caller, spec)?;
     let spec = &bind(&state.files, spec)?;
+
+    // The same files must create a revision if that replaces an unreadable record.
+    let ends_hold = live(state, &spec.name)
+        .is_ok_and(|deployment| deployment.revision().check_records().is_err())
+        && state.enter_format_3();
+
     let existing = state.deployments.get(&spec.name);
     if let Some(existing) = existing.filter(|deployment| !deployment.deleting) {
         rules::check_bind_kinds(existing, bundle)?;
@@ -62,7 +68,7 @@ pub(super) fn apply(
     let is_unchanged = |deployment: &&Arc<Deployment>| {
         let wants_retry = rollouts::wants_retry(deployment)
             || retries_failures && retries::has_failures(deployment);
-        deployment.spec() == spec && !deployment.deleting && !wants_retry
+        deployment.spec() == spec && !deployment.deleting && !wants_retry && !ends_hold
     };
     if let Some(existing) = existing.filter(is_unchanged) {
         return Ok(Outcome::Revision {
@@ -73,8 +79,8 @@ pub(super) fn apply(
     }
 
     audit_privileged(state, &caller.identity, spec);
-    let what = (EventType::Apply, APPLY);
-    let applied = create_revision(state, caller, what, bundle, spec, caller.granted())?;
+    let cause = RevisionCause::Apply;
+    let applied = create_revision(state, caller, cause, bundle, spec, caller.granted())?;
 
     if retries_failures {
         retries::restart_failed(state, &spec.name);
@@ -121,9 +127,8 @@ pub fn rollback_target(state: &ClusterState, name: &DeploymentName) -> Result<u6
 /// Returns true for a revision between the stop of a service and its start, and for the earlier
 /// steps of a stop of several services.
 fn repeats_stop(deployment: &Deployment, revision: &Revision) -> bool {
-    let is_stop = |revision: &Revision| {
-        revision.cause.starts_with("scale ") && revision.cause.ends_with("=0")
-    };
+    let is_stop =
+        |revision: &Revision| matches!(revision.cause(), RevisionCause::Scale { replicas: 0, .. });
     if is_stop(revision) && is_stop(deployment.revision()) {
         return true;
     }
@@ -134,7 +139,7 @@ fn repeats_stop(deployment: &Deployment, revision: &Revision) -> bool {
     };
     let mut services = revision.spec.services.iter();
 
-    revision.cause != APPLY
+    revision.cause() != RevisionCause::Apply
         && services.any(|(name, service)| service.replicas == 0 && runs_now(name))
 }
 
@@ -161,7 +166,7 @@ pub(super) fn rollback(
     };
     let (bundle, spec) = (Arc::clone(&revision.bundle), Arc::clone(&revision.spec));
     let revision_granted = revision.granted;
-    let cause = format!("{ROLLBACK}{}", revision.number);
+    let cause = RevisionCause::Rollback(revision.number);
     // The cluster may have changed since that revision: hosts removed, ports and domains taken.
     check(state, &spec, caller)?;
     // An automatic rollback restores the old secret versions too, since a new one may have caused
@@ -176,8 +181,7 @@ pub(super) fn rollback(
     if caller.is_named {
         audit_privileged(state, &caller.identity, &spec);
     }
-    let what = (EventType::Rollback, cause.as_str());
-    let applied = create_revision(state, caller, what, &bundle, &spec, granted)?;
+    let applied = create_revision(state, caller, cause, &bundle, &spec, granted)?;
     if let Some(deployment) = state.deployments.get_mut(name) {
         rollouts::settle_jobs(Arc::make_mut(deployment));
     }
@@ -255,11 +259,13 @@ pub(super) fn scale(
     }
     scaled.replicas = replicas;
     check(state, &spec, caller)?;
-    let cause = format!("scale {service}={replicas}");
-    let what = (EventType::Apply, cause.as_str());
+    let cause = RevisionCause::Scale {
+        service: service.as_str(),
+        replicas,
+    };
     let (bundle, spec) = (&revision.bundle, Arc::new(spec));
     let granted = inherited_grant(state, caller, revision.granted);
-    create_revision(state, caller, what, bundle, &spec, granted)
+    create_revision(state, caller, cause, bundle, &spec, granted)
 }
 
 /// Returns the rights of a revision that is derived from another. Its caller has not written the
@@ -293,11 +299,10 @@ pub(super) fn restart(
         updates::require_no_stage(deployment, service)?;
     }
 
-    let cause = service.map_or("restart".to_owned(), |service| format!("restart {service}"));
+    let cause = RevisionCause::Restart(service.map(ServiceName::as_str));
     let bundle = &revision.bundle;
     // A restart reuses the same spec and grants, so it requires only the right to deploy.
-    let what = (EventType::Apply, cause.as_str());
-    let applied = create_revision(state, caller, what, bundle, spec, revision.granted)?;
+    let applied = create_revision(state, caller, cause, bundle, spec, revision.granted)?;
 
     let now = state.clock;
     if let Some(deployment) = state.deployments.get_mut(name) {
@@ -320,15 +325,14 @@ pub(super) fn renew(
     state: &mut ClusterState,
     caller: &EntryCaller,
     name: &DeploymentName,
-    cause: &str,
+    cause: RevisionCause<'_>,
 ) -> Applied {
     let revision = Arc::clone(live(state, name)?.revision());
     let spec = bind(&state.files, &revision.spec)?;
-    let what = (EventType::Apply, cause);
     create_revision(
         state,
         caller,
-        what,
+        cause,
         &revision.bundle,
         &spec,
         revision.granted,
@@ -378,7 +382,7 @@ pub fn service_not_found(spec: &DeploymentSpec, service: &ServiceName) -> Error 
 pub(super) fn create_revision(
     state: &mut ClusterState,
     caller: &EntryCaller,
-    (event, cause): (EventType, &str),
+    cause: RevisionCause<'_>,
     bundle: &Arc<Bundle>,
     spec: &Arc<DeploymentSpec>,
     granted: Granted,
@@ -419,7 +423,7 @@ pub(super) fn create_revision(
         number,
         at: state.clock,
         identity: identity.clone(),
-        cause: cause.to_owned(),
+        cause: cause.to_string(),
         bundle: Arc::clone(bundle),
         spec: Arc::clone(spec),
         granted,
@@ -460,7 +464,7 @@ pub(super) fn create_revision(
         ("revision", &number),
         ("cause", &cause),
     ];
-    record(state, identity, event, payload);
+    record(state, identity, cause.event(), payload);
     Ok(Outcome::Revision {
         deployment: name.clone(),
         revision: number,

@@ -282,12 +282,13 @@ impl Zone {
         let replicas = deployment.replicas.values();
         let serving = replicas.filter(|replica| replica.is_serving());
         let served: BTreeSet<&ServiceName> = serving.map(|replica| &replica.service).collect();
+        let canaries = deployment.canaries();
         for replica in deployment.replicas.values() {
             let is_named =
                 replica.is_serving() || replica.is_started() && !served.contains(&replica.service);
             let is_named = is_named
                 && !is_avoided(state, deployment, replica)
-                && !deployment.is_canary(replica);
+                && !canaries.contains(&replica.id);
             zone.add(deployment, replica, network, is_named);
         }
         zone

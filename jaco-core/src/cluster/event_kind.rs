@@ -1,0 +1,68 @@
+//! The kinds of audit event, under the names that users see. See `docs/reference/states.md`.
+
+use super::audit::EventType;
+
+macro_rules! event_kinds {
+    ($($variant:ident = $name:literal,)*) => {
+        /// The kind of an audit event.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum EventKind {
+            /// A kind that has its own variant of [`EventType`].
+            Basic(EventType),
+            $($variant,)*
+        }
+
+        impl EventKind {
+            pub(crate) fn all() -> impl Iterator<Item = Self> {
+                let basic = EventType::ALL.iter().copied().map(Self::Basic);
+
+                basic.chain([$(Self::$variant,)*])
+            }
+
+            pub(crate) fn as_str(self) -> &'static str {
+                match self {
+                    Self::Basic(kind) => kind.as_str(),
+                    $(Self::$variant => $name,)*
+                }
+            }
+        }
+    };
+}
+
+event_kinds! {
+    Scale = "scale",
+    Restart = "restart",
+    ImageUpdate = "image_update",
+    FileUpdate = "file_update",
+    RolloutPromoted = "rollout_promoted",
+    ApiExpose = "api_expose",
+    ApiHide = "api_hide",
+    ApiRoutesSet = "api_routes_set",
+    ApiRoutesRemove = "api_routes_remove",
+    ConsoleLinkIssue = "console_link_issue",
+    ConsoleLogin = "console_login",
+    HistorySet = "history_set",
+    SourceAdd = "source_add",
+    SourceSync = "source_sync",
+    SourcePause = "source_pause",
+    SourceResume = "source_resume",
+    SourceRemove = "source_remove",
+    VariablesSet = "variables_set",
+    SecretRemove = "secret_remove",
+    ConfigRemove = "config_remove",
+    VolumeMissing = "volume_missing",
+    VolumeFound = "volume_found",
+    VolumeBackupsExpired = "volume_backups_expired",
+}
+
+impl EventKind {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        Self::all().find(|kind| kind.as_str() == name)
+    }
+}
+
+impl From<EventType> for EventKind {
+    fn from(kind: EventType) -> Self {
+        Self::Basic(kind)
+    }
+}

@@ -1,0 +1,76 @@
+//! The changes that a log entry can make.
+//!
+//! Authorization, the checks of a proposal and `apply` each match all variants, so a new operation
+//! does not compile until it has a right, a version and an effect.
+
+use std::collections::BTreeSet;
+
+use super::command::Command;
+use super::console_logins::{ConsoleSession, LoginProof};
+use super::copy_findings::CopyFinding;
+use super::exposure::ApiExposure;
+use super::image_updates::TagCommand;
+use super::sources::{GitSource, SourceAction, SourceFailure};
+use super::update_action::UpdateAction;
+use super::variables::VariablesBasis;
+use crate::access::Role;
+use crate::id::{DeploymentName, NodeName};
+
+/// A change to the replicated state.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Operation<'a> {
+    /// A change that has its own variant of [`Command`], other than `Once`.
+    Basic(&'a Command),
+    /// Promotes, aborts or undoes an update.
+    SteerUpdate(&'a DeploymentName, UpdateAction),
+    /// Records the checks of watched tags, or rolls out their new images.
+    FollowTags(&'a DeploymentName, TagCommand),
+    /// Replaces the variables of a deployment by a blob, unless they have changed since `basis`.
+    SetVariables {
+        basis: VariablesBasis,
+        hash: &'a str,
+        size: u64,
+    },
+    /// Records a fact that a node has found out about volumes.
+    ReportFinding {
+        node: &'a NodeName,
+        deployment: &'a DeploymentName,
+        volumes: &'a BTreeSet<String>,
+        finding: CopyFinding,
+    },
+    /// Deletes the previews that are due, and drops the records of closed ones.
+    ExpirePreviews,
+    /// Adds a git source, or replaces its settings.
+    AddSource {
+        deployment: &'a DeploymentName,
+        source: Box<GitSource>,
+        /// The hash and the size of the blob with the key or password.
+        credential: Option<(String, u64)>,
+    },
+    /// Syncs, pauses, resumes or removes a git source.
+    SteerSource(&'a DeploymentName, SourceAction),
+    /// Records a poll that led to no apply: the commit that needs none, or the failure.
+    SourcePolled {
+        deployment: &'a DeploymentName,
+        step: u64,
+        outcome: Result<String, SourceFailure>,
+    },
+    /// Serves the API on a domain, or stops doing so.
+    Expose(Option<ApiExposure>),
+    /// Issues a link to the shared console.
+    IssueLink {
+        hash: String,
+        person: Option<String>,
+        role: Role,
+    },
+    /// Opens a session of the shared console.
+    LogIn {
+        proof: LoginProof,
+        cookie_hash: String,
+        session: ConsoleSession,
+    },
+    /// Ends a session of the shared console.
+    LogOut { cookie_hash: String },
+    /// Turns the history of usage on or off.
+    KeepHistory(bool),
+}

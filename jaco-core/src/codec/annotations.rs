@@ -1,0 +1,142 @@
+//! Stores the facts that a client adds to an apply.
+//!
+//! Each is JSON in [`Bundle::variables`], under a key with a `=`, which no variable's name has.
+//! They never cause a new revision, because only specs are compared.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::json;
+
+use super::payload::{DecodeError, Payload, UnknownFields, decode, payloads};
+use crate::error::Error;
+use crate::id::ServiceName;
+use crate::images::reference::Digest;
+use crate::manifest::annotations::SourceCommit;
+use crate::manifest::bundle::Bundle;
+
+/// The start of every reserved key.
+const RESERVED_PREFIX: &str = "jaco=";
+const EXPECTED_REVISION: &str = "jaco=expected-revision";
+const COMMIT: &str = "jaco=commit";
+const PROMOTED_IMAGES: &str = "jaco=promoted-images";
+const SECRET_VALUES: &str = "jaco=secret-values";
+const PLACEHOLDERS: &str = "jaco=placeholders";
+const REOPEN: &str = "jaco=reopen";
+
+type PromotedDigests = BTreeMap<ServiceName, Digest>;
+
+payloads! {
+    u64, (0, 2), "the expected revision";
+    SourceCommit, (0, 2), "the commit of the apply";
+    PromotedDigests, (0, 2), "the list of promoted images";
+    Vec<String>, (0, 2), "the list of values to redact";
+    bool, (0, 2), "a flag of the apply";
+}
+
+/// Checks an entry of [`Bundle::variables`] from a client.
+pub(super) fn check(key: &str, json: &str) -> Result<(), DecodeError> {
+    match key {
+        EXPECTED_REVISION => check_as::<u64>(json),
+        COMMIT => check_as::<SourceCommit>(json),
+        PROMOTED_IMAGES => check_as::<PromotedDigests>(json),
+        SECRET_VALUES => check_as::<Vec<String>>(json),
+        PLACEHOLDERS | REOPEN => check_as::<bool>(json),
+        _ if key.starts_with(RESERVED_PREFIX) => Err(DecodeError("an entry of the bundle")),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn check_as<T: Payload>(json: &str) -> Result<(), DecodeError> {
+    decode::<T>(json, UnknownFields::Refuse).map(drop)
+}
+
+impl Bundle {
+    /// Requires the deployment to be at `revision`. 0 means that it does not exist.
+    pub fn expect_revision(&mut self, revision: u64) {
+        self.annotate(EXPECTED_REVISION, &revision);
+    }
+
+    /// Returns the revision of [`Self::expect_revision`].
+    ///
+    /// # Errors
+    ///
+    /// `validation_failed` if it is not a number.
+    pub fn expected_revision(&self) -> Result<Option<u64>, Error> {
+        Ok(self.annotation(EXPECTED_REVISION)?)
+    }
+
+    pub(crate) fn has_expected_revision(&self) -> bool {
+        self.variables.contains_key(EXPECTED_REVISION)
+    }
+
+    pub(crate) fn remove_expected_revision(&mut self) {
+        self.variables.remove(EXPECTED_REVISION);
+    }
+
+    /// Returns true if the bundle has a condition that a daemon of version 0.1 would ignore.
+    pub fn needs_checked_apply(&self) -> bool {
+        self.has_expected_revision() || self.variables.contains_key(PROMOTED_IMAGES)
+    }
+
+    /// Records the commit for `jaco history`.
+    pub fn set_commit(&mut self, commit: &SourceCommit) {
+        self.annotate(COMMIT, commit);
+    }
+
+    pub(crate) fn commit(&self) -> Option<SourceCommit> {
+        self.annotation(COMMIT).ok()?
+    }
+
+    pub(crate) fn set_promoted_images(&mut self, digests: &PromotedDigests) {
+        self.annotate(PROMOTED_IMAGES, digests);
+    }
+
+    pub(crate) fn promoted_images(&self) -> Result<PromotedDigests, Error> {
+        Ok(self.annotation(PROMOTED_IMAGES)?.unwrap_or_default())
+    }
+
+    /// Records values to redact even if no service has them in its `environment`.
+    pub(crate) fn set_secret_values(&mut self, values: &BTreeSet<&str>) {
+        if !values.is_empty() {
+            let values: Vec<String> = values.iter().map(ToString::to_string).collect();
+            self.annotate(SECRET_VALUES, &values);
+        }
+    }
+
+    pub(crate) fn secret_values(&self) -> Vec<String> {
+        self.annotation(SECRET_VALUES)
+            .ok()
+            .flatten()
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn mark_placeholders(&mut self) {
+        self.annotate(PLACEHOLDERS, &true);
+    }
+
+    /// Returns true if the client could not read the deployment's variables.
+    pub(crate) fn has_placeholders(&self) -> bool {
+        self.variables.contains_key(PLACEHOLDERS)
+    }
+
+    /// Allows the apply to create a preview that was closed recently.
+    pub fn reopen_preview(&mut self) {
+        self.annotate(REOPEN, &true);
+    }
+
+    pub(crate) fn reopens_preview(&self) -> bool {
+        self.variables.contains_key(REOPEN)
+    }
+
+    pub(super) fn annotate(&mut self, key: &str, value: &impl Payload) {
+        self.variables
+            .insert(key.to_owned(), json!(value).to_string());
+    }
+
+    pub(super) fn annotation<T: Payload>(&self, key: &str) -> Result<Option<T>, DecodeError> {
+        self.variables
+            .get(key)
+            .map(|json| decode(json, UnknownFields::Ignore))
+            .transpose()
+    }
+}

@@ -1,0 +1,348 @@
+//! Stores each [`Operation`] as a [`Command`].
+
+use serde::{Deserialize, Serialize};
+
+use super::file_keys::VARIABLES_PREFIX;
+use super::payload::{DecodeError, Payload, UnknownFields, decode, encode, payloads};
+use super::{applies, restores};
+use crate::access::Role;
+use crate::cluster::command::Command;
+use crate::cluster::console_logins::{ConsoleSession, LoginProof};
+use crate::cluster::copy_findings::CopyFinding;
+use crate::cluster::exposure::ApiExposure;
+use crate::cluster::image_updates::TagCommand;
+use crate::cluster::operation::Operation;
+use crate::cluster::sources::{GitSource, SourceAction, SourceFailure};
+use crate::cluster::state::ClusterState;
+use crate::cluster::update_action::UpdateAction;
+use crate::cluster::variables::VariablesBasis;
+use crate::cluster::volume_copies::{CopyEvent, CopyKind, CopyStep};
+use crate::error::{Error, ErrorCode};
+use crate::id::{DeploymentName, ServiceName};
+use crate::manifest::spec::FileKind;
+use crate::release::Version;
+
+/// The start of every service name that holds an operation.
+const OPERATION_MARK: char = '@';
+const UPDATE_PREFIX: &str = "@update:";
+const TAGS_PREFIX: &str = "@images:";
+const ENVELOPE_PREFIX: &str = "@extension:";
+/// The start of a failure's reason that holds a finding.
+const FINDING_PREFIX: &str = "jaco.finding:";
+
+/// The stored form of most operations, and of all future ones. The deployment, if there is one, is
+/// that of the restart.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum OperationEnvelope {
+    ExpirePreviews,
+    AddSource {
+        source: Box<GitSource>,
+        credential: Option<(String, u64)>,
+    },
+    SteerSource(SourceAction),
+    SourcePolled {
+        step: u64,
+        outcome: Result<String, SourceFailure>,
+    },
+    Expose(Option<ApiExposure>),
+    IssueLink {
+        hash: String,
+        person: Option<String>,
+        role: Role,
+    },
+    LogIn {
+        proof: LoginProof,
+        cookie_hash: String,
+        session: ConsoleSession,
+    },
+    LogOut {
+        cookie_hash: String,
+    },
+    KeepHistory(bool),
+}
+
+payloads! {
+    OperationEnvelope, (0, 2), "the command";
+    UpdateAction, (0, 2), "the action on the update";
+    TagCommand, (0, 2), "the command about watched tags";
+    CopyFinding, (0, 2), "the report about a volume";
+}
+
+impl<'a> Operation<'a> {
+    /// Decodes a command that is not in the log yet. Fails unless this version supports all of it.
+    pub(crate) fn proposed(command: &'a Command) -> Result<Self, DecodeError> {
+        let command = command.plain();
+
+        match command {
+            Command::Apply { bundle, spec, .. } => applies::check(bundle, spec)?,
+            Command::VolumeCopies(CopyStep::Begin { transfers, .. }) => restores::check(transfers)?,
+            _ => {}
+        }
+        decode_command(command, UnknownFields::Refuse)
+    }
+
+    /// Decodes a command as every version does in the log. If its payload is unreadable, it keeps
+    /// its literal meaning.
+    pub(crate) fn of(command: &'a Command) -> Self {
+        let command = command.plain();
+
+        decode_command(command, UnknownFields::Ignore).unwrap_or(Self::Basic(command))
+    }
+
+    /// Returns the first version that decodes the operation, or `None` if every version does.
+    pub(crate) fn since(&self) -> Option<Version> {
+        match self {
+            Self::Basic(_) => None,
+            Self::SteerUpdate(..) => Some(UpdateAction::SINCE),
+            Self::FollowTags(..) => Some(TagCommand::SINCE),
+            Self::ReportFinding { .. } => Some(CopyFinding::SINCE),
+            Self::SetVariables { .. } => Some(Version::new(0, 2, 0)),
+            Self::ExpirePreviews
+            | Self::AddSource { .. }
+            | Self::SteerSource(..)
+            | Self::SourcePolled { .. }
+            | Self::Expose(_)
+            | Self::IssueLink { .. }
+            | Self::LogIn { .. }
+            | Self::LogOut { .. }
+            | Self::KeepHistory(_) => Some(OperationEnvelope::SINCE),
+        }
+    }
+
+    /// Returns the command to write to the log.
+    pub(crate) fn into_command(self) -> Command {
+        match self {
+            Self::Basic(command) => command.clone(),
+            Self::SteerUpdate(deployment, action) => carry(deployment, UPDATE_PREFIX, &action),
+            Self::FollowTags(deployment, command) => carry(deployment, TAGS_PREFIX, &command),
+            Self::SetVariables { basis, hash, size } => Command::FileSet {
+                kind: FileKind::Secret,
+                name: basis.file_name(),
+                hash: hash.to_owned(),
+                size,
+            },
+            Self::ReportFinding {
+                node,
+                deployment,
+                volumes,
+                finding,
+            } => Command::VolumeCopies(CopyStep::Report {
+                node: node.clone(),
+                deployment: deployment.clone(),
+                event: finding.as_failure(volumes.iter().cloned()),
+            }),
+            Self::ExpirePreviews => OperationEnvelope::ExpirePreviews.about_cluster(),
+            Self::AddSource {
+                deployment,
+                source,
+                credential,
+            } => OperationEnvelope::AddSource { source, credential }.about(deployment),
+            Self::SteerSource(deployment, action) => {
+                OperationEnvelope::SteerSource(action).about(deployment)
+            }
+            Self::SourcePolled {
+                deployment,
+                step,
+                outcome,
+            } => OperationEnvelope::SourcePolled { step, outcome }.about(deployment),
+            Self::Expose(exposure) => OperationEnvelope::Expose(exposure).about_cluster(),
+            Self::IssueLink { hash, person, role } => {
+                OperationEnvelope::IssueLink { hash, person, role }.about_cluster()
+            }
+            Self::LogIn {
+                proof,
+                cookie_hash,
+                session,
+            } => OperationEnvelope::LogIn {
+                proof,
+                cookie_hash,
+                session,
+            }
+            .about_cluster(),
+            Self::LogOut { cookie_hash } => {
+                OperationEnvelope::LogOut { cookie_hash }.about_cluster()
+            }
+            Self::KeepHistory(is_on) => OperationEnvelope::KeepHistory(is_on).about_cluster(),
+        }
+    }
+}
+
+impl Command {
+    /// Returns the restart of a service that a user has named, or of all services.
+    ///
+    /// # Errors
+    ///
+    /// `permission_denied` if the name would turn the restart into another operation, and
+    /// `service_not_found` for any other reserved name.
+    pub(crate) fn restart(
+        deployment: &DeploymentName,
+        service: Option<ServiceName>,
+    ) -> Result<Self, Error> {
+        let command = Self::Restart {
+            deployment: deployment.clone(),
+            service,
+        };
+        let code = match Operation::proposed(&command) {
+            Ok(Operation::Basic(_)) => return Ok(command),
+            Ok(_) => ErrorCode::PermissionDenied,
+            Err(_) => ErrorCode::ServiceNotFound,
+        };
+
+        let message = format!(
+            "names that begin with {OPERATION_MARK} are reserved; name a service from `jaco status \
+             {deployment:.80}`"
+        );
+        Err(Error::new(code, message).with("field", "service"))
+    }
+}
+
+fn decode_command(command: &Command, unknown: UnknownFields) -> Result<Operation<'_>, DecodeError> {
+    match command {
+        Command::Restart {
+            deployment,
+            service: Some(service),
+        } if service.as_str().starts_with(OPERATION_MARK) => {
+            decode_service(deployment, service.as_str(), unknown)
+        }
+        Command::FileSet {
+            name, hash, size, ..
+        } if let Some(basis) = name.strip_prefix(VARIABLES_PREFIX) => Ok(Operation::SetVariables {
+            basis: VariablesBasis::decode(basis)?,
+            hash,
+            size: *size,
+        }),
+        Command::VolumeCopies(CopyStep::Report {
+            node,
+            deployment,
+            event: CopyEvent::Failed {
+                volumes, reason, ..
+            },
+        }) if let Some(json) = reason.strip_prefix(FINDING_PREFIX) => {
+            Ok(Operation::ReportFinding {
+                node,
+                deployment,
+                volumes,
+                finding: decode(json, unknown)?,
+            })
+        }
+        _ => Ok(Operation::Basic(command)),
+    }
+}
+
+fn decode_service<'a>(
+    deployment: &'a DeploymentName,
+    service: &str,
+    unknown: UnknownFields,
+) -> Result<Operation<'a>, DecodeError> {
+    if let Some(json) = service.strip_prefix(UPDATE_PREFIX) {
+        Ok(Operation::SteerUpdate(deployment, decode(json, unknown)?))
+    } else if let Some(json) = service.strip_prefix(TAGS_PREFIX) {
+        Ok(Operation::FollowTags(deployment, decode(json, unknown)?))
+    } else if let Some(json) = service.strip_prefix(ENVELOPE_PREFIX) {
+        Ok(decode::<OperationEnvelope>(json, unknown)?.open(deployment))
+    } else {
+        Err(DecodeError(OperationEnvelope::NAME))
+    }
+}
+
+fn carry(deployment: &DeploymentName, prefix: &str, payload: &impl Payload) -> Command {
+    Command::Restart {
+        deployment: deployment.clone(),
+        service: Some(ServiceName::new(format!("{prefix}{}", encode(payload)))),
+    }
+}
+
+impl OperationEnvelope {
+    fn about(&self, deployment: &DeploymentName) -> Command {
+        carry(deployment, ENVELOPE_PREFIX, self)
+    }
+
+    fn about_cluster(&self) -> Command {
+        self.about(&DeploymentName::new(""))
+    }
+
+    fn open(self, deployment: &DeploymentName) -> Operation<'_> {
+        match self {
+            Self::ExpirePreviews => Operation::ExpirePreviews,
+            Self::AddSource { source, credential } => Operation::AddSource {
+                deployment,
+                source,
+                credential,
+            },
+            Self::SteerSource(action) => Operation::SteerSource(deployment, action),
+            Self::SourcePolled { step, outcome } => Operation::SourcePolled {
+                deployment,
+                step,
+                outcome,
+            },
+            Self::Expose(exposure) => Operation::Expose(exposure),
+            Self::IssueLink { hash, person, role } => Operation::IssueLink { hash, person, role },
+            Self::LogIn {
+                proof,
+                cookie_hash,
+                session,
+            } => Operation::LogIn {
+                proof,
+                cookie_hash,
+                session,
+            },
+            Self::LogOut { cookie_hash } => Operation::LogOut { cookie_hash },
+            Self::KeepHistory(is_on) => Operation::KeepHistory(is_on),
+        }
+    }
+}
+
+impl UpdateAction {
+    /// Returns the command that performs the action on a deployment.
+    pub fn command(self, deployment: &DeploymentName) -> Command {
+        Operation::SteerUpdate(deployment, self).into_command()
+    }
+}
+
+impl VariablesBasis {
+    /// Returns the name under which `set_file` replaces these variables.
+    pub(crate) fn file_name(&self) -> String {
+        let hash = self.hash.as_deref().unwrap_or_default();
+
+        format!("{VARIABLES_PREFIX}{}@{hash}", self.deployment)
+    }
+
+    fn decode(text: &str) -> Result<Self, DecodeError> {
+        let (deployment, hash) = text
+            .split_once('@')
+            .ok_or(DecodeError("the change of variables"))?;
+
+        Ok(Self {
+            deployment: deployment.into(),
+            hash: (!hash.is_empty()).then(|| hash.to_owned()),
+        })
+    }
+}
+
+impl CopyFinding {
+    /// Returns the event that reports the finding, or `None` while an older member would record it
+    /// as a failed backup.
+    pub fn event(&self, state: &ClusterState, volume: &str) -> Option<CopyEvent> {
+        state
+            .supports_format_2()
+            .then(|| self.as_failure([volume.to_owned()]))
+    }
+
+    fn as_failure(&self, volumes: impl IntoIterator<Item = String>) -> CopyEvent {
+        CopyEvent::Failed {
+            volumes: volumes.into_iter().collect(),
+            kind: CopyKind::Backup,
+            reason: format!("{FINDING_PREFIX}{}", encode(self)),
+        }
+    }
+}
+
+/// Keeps the text of an error, which a container can influence, from being read as a finding.
+pub(crate) fn escape_reason(reason: String) -> String {
+    if reason.starts_with(FINDING_PREFIX) {
+        format!("{reason:?}")
+    } else {
+        reason
+    }
+}

@@ -1,0 +1,182 @@
+//! Stores an [`EventKind`] as the nearest [`EventType`], with marks in the payload.
+//!
+//! The kinds of version 0.2 are recognized by the fields that it wrote. Every later kind has its
+//! name in the field `exact_type`.
+
+use std::collections::BTreeMap;
+
+use super::file_keys::FileKey;
+use super::names::API_DEPLOYMENT;
+use crate::cluster::audit::{Event, EventType};
+use crate::cluster::deployment::RevisionCause;
+use crate::cluster::event_kind::EventKind;
+use crate::id::{DeploymentName, Identity, IdentityKind};
+use crate::images::reference::built_for;
+
+const EXACT_TYPE: &str = "exact_type";
+const PROMOTION_PREFIX: &str = "promote ";
+const RETENTION_PREFIX: &str = "retention removed ";
+
+impl EventKind {
+    /// Adds the marks of this kind to a payload, and returns the type to store with it.
+    pub(crate) fn store(self, payload: &mut BTreeMap<String, String>) -> EventType {
+        use EventType::{Apply, ConfigSet, SecretSet, TokenIssue};
+
+        let mut take = |key| payload.remove(key).unwrap_or_default();
+        let (stored, marks): (EventType, &[(&str, &str)]) = match self {
+            Self::Basic(kind) => (kind, &[]),
+            Self::Scale
+            | Self::Restart
+            | Self::ImageUpdate
+            | Self::FileUpdate
+            | Self::ApiRoutesSet => (Apply, &[]),
+            Self::RolloutPromoted => (
+                Apply,
+                &[("cause", &format!("{PROMOTION_PREFIX}{}", take("service")))],
+            ),
+            Self::ApiRoutesRemove => (EventType::Delete, &[]),
+            Self::ApiExpose => (ConfigSet, &[("setting", "api")]),
+            Self::ApiHide => (ConfigSet, &[("setting", "api"), ("value", "null")]),
+            Self::ConsoleLinkIssue => (TokenIssue, &[(EXACT_TYPE, self.as_str())]),
+            Self::ConsoleLogin => (TokenIssue, &[]),
+            Self::HistorySet => (ConfigSet, &[("setting", "history")]),
+            Self::SourceAdd => (ConfigSet, &[("setting", "source")]),
+            Self::SourceSync => (ConfigSet, &[("setting", "source"), ("value", "sync")]),
+            Self::SourcePause => (ConfigSet, &[("setting", "source"), ("value", "pause")]),
+            Self::SourceResume => (ConfigSet, &[("setting", "source"), ("value", "resume")]),
+            Self::SourceRemove => (ConfigSet, &[("setting", "source"), ("value", "remove")]),
+            Self::VariablesSet => (SecretSet, &[]),
+            Self::SecretRemove => (SecretSet, &[("removed", "true")]),
+            Self::ConfigRemove => (ConfigSet, &[("removed", "true")]),
+            Self::VolumeMissing => (EventType::VolumeRemove, &[("outcome", "missing")]),
+            Self::VolumeFound => (EventType::VolumeRestore, &[("outcome", "found")]),
+            Self::VolumeBackupsExpired => (
+                EventType::VolumeBackup,
+                &[(
+                    "outcome",
+                    &format!("{RETENTION_PREFIX}{} from the store", take("count")),
+                )],
+            ),
+        };
+
+        for (key, value) in marks {
+            payload.insert((*key).to_owned(), (*value).to_owned());
+        }
+        stored
+    }
+}
+
+impl Event {
+    /// Returns the name of the event, such as `api_expose`. [`Self::kind`] has only the nearest of
+    /// a fixed set of types, such as `config_set`.
+    pub fn exact_type(&self) -> &str {
+        match self.payload.get(EXACT_TYPE) {
+            Some(name) => name,
+            None => self.exact_kind().as_str(),
+        }
+    }
+
+    /// Returns the fields of the payload that add something to [`Self::exact_type`].
+    pub fn details(&self) -> impl Iterator<Item = (&str, &str)> {
+        let kind = self.exact_kind();
+        let mut marks = BTreeMap::new();
+        kind.store(&mut marks);
+
+        self.payload
+            .iter()
+            .filter(move |(key, value)| marks.get(*key) != Some(value))
+            .map(|(key, value)| (key.as_str(), value.as_str()))
+            .filter(move |field| match field {
+                (EXACT_TYPE, _) | ("deployment", API_DEPLOYMENT) => false,
+                ("name", _) => kind != EventKind::VariablesSet,
+                _ => true,
+            })
+    }
+
+    /// Returns the event as the API reports it: its payload has the deployment, and the exact type
+    /// if that differs.
+    #[must_use]
+    pub fn completed(&self) -> Self {
+        let mut event = self.clone();
+
+        let name = self.exact_type();
+        if name != self.kind.as_str() {
+            event.payload.insert(EXACT_TYPE.to_owned(), name.to_owned());
+        }
+        if let Some(name) = self.deployment() {
+            event
+                .payload
+                .insert("deployment".to_owned(), name.to_string());
+        }
+        event
+    }
+
+    /// Returns the deployment whose tokens see the event.
+    pub(crate) fn deployment(&self) -> Option<DeploymentName> {
+        match self.kind {
+            EventType::ImagePush => built_for(self.field("image")),
+            _ => self.payload.get("deployment").map(DeploymentName::new),
+        }
+    }
+
+    pub(crate) fn exact_kind(&self) -> EventKind {
+        let exact = match self.payload.get(EXACT_TYPE) {
+            Some(name) => EventKind::parse(name),
+            None => self.kind_by_fields(),
+        };
+
+        exact.unwrap_or(EventKind::Basic(self.kind))
+    }
+
+    fn kind_by_fields(&self) -> Option<EventKind> {
+        let is_api = self.field("deployment") == API_DEPLOYMENT;
+        let is_removal = self.payload.contains_key("removed");
+        let cause = self.field("cause");
+        let outcome = self.field("outcome");
+        let name = self.field("name");
+
+        match self.kind {
+            EventType::Apply if is_api => Some(EventKind::ApiRoutesSet),
+            EventType::Apply if cause.starts_with(PROMOTION_PREFIX) => {
+                Some(EventKind::RolloutPromoted)
+            }
+            EventType::Apply => Some(RevisionCause::of(cause).event()),
+            EventType::Delete if is_api => Some(EventKind::ApiRoutesRemove),
+            EventType::ConfigSet if is_removal => Some(EventKind::ConfigRemove),
+            EventType::ConfigSet => kind_of_setting(self.field("setting"), self.field("value")),
+            EventType::SecretSet if is_removal => Some(EventKind::SecretRemove),
+            EventType::SecretSet if let FileKey::Variables(_) = FileKey::of(name) => {
+                Some(EventKind::VariablesSet)
+            }
+            EventType::TokenIssue
+                if let IdentityKind::Session { .. } = Identity::new(name).kind() =>
+            {
+                Some(EventKind::ConsoleLogin)
+            }
+            EventType::VolumeRemove if outcome == "missing" => Some(EventKind::VolumeMissing),
+            EventType::VolumeRestore if outcome == "found" => Some(EventKind::VolumeFound),
+            EventType::VolumeBackup if outcome.starts_with(RETENTION_PREFIX) => {
+                Some(EventKind::VolumeBackupsExpired)
+            }
+            _ => None,
+        }
+    }
+
+    fn field(&self, key: &str) -> &str {
+        self.payload.get(key).map_or("", String::as_str)
+    }
+}
+
+fn kind_of_setting(setting: &str, value: &str) -> Option<EventKind> {
+    match (setting, value) {
+        ("api", "null") => Some(EventKind::ApiHide),
+        ("api", _) => Some(EventKind::ApiExpose),
+        ("history", _) => Some(EventKind::HistorySet),
+        ("source", "sync") => Some(EventKind::SourceSync),
+        ("source", "pause") => Some(EventKind::SourcePause),
+        ("source", "resume") => Some(EventKind::SourceResume),
+        ("source", "remove") => Some(EventKind::SourceRemove),
+        ("source", _) => Some(EventKind::SourceAdd),
+        _ => None,
+    }
+}

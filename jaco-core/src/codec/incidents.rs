@@ -1,0 +1,101 @@
+//! Stores an [`IncidentKind`] as the nearest [`ProblemKind`], with a mark in the subject. Each mark
+//! has a space, which the names of deployments, services and volumes do not.
+
+use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::{ProblemKind, Topic};
+
+/// The kinds that have a mark.
+pub(super) const MARKED: [IncidentKind; 9] = [
+    IncidentKind::RouteFailing,
+    IncidentKind::ImageOutdated,
+    IncidentKind::ImageUnchecked,
+    IncidentKind::SourceFailing,
+    IncidentKind::SourceDrift,
+    IncidentKind::VolumeLost,
+    IncidentKind::BackupNewer,
+    IncidentKind::LoginServerMissing,
+    IncidentKind::RecordUnreadable,
+];
+
+enum SubjectMark {
+    Prefix(&'static str),
+    Suffix(&'static str),
+    /// Takes the place of the slash in `deployment/volume`.
+    Separator(&'static str),
+}
+
+impl IncidentKind {
+    /// Returns the topic of a problem that concerns no particular node.
+    pub(crate) fn topic(self, subject: &str) -> Topic {
+        let (kind, mark) = self.stored();
+        let subject = match mark {
+            SubjectMark::Prefix(prefix) => format!("{prefix}{subject}"),
+            SubjectMark::Suffix(suffix) => format!("{subject}{suffix}"),
+            SubjectMark::Separator(separator) => subject.replacen('/', separator, 1),
+        };
+
+        Topic::of(kind, &subject)
+    }
+
+    fn stored(self) -> (ProblemKind, SubjectMark) {
+        use ProblemKind::{DataSetAside, ReplicaGivenUp, RolloutFailed};
+        use SubjectMark::{Prefix, Separator, Suffix};
+
+        match self {
+            Self::Basic(kind) => (kind, Prefix("")),
+            Self::RouteFailing => (ReplicaGivenUp, Prefix("route ")),
+            Self::ImageOutdated => (RolloutFailed, Prefix("outdated ")),
+            Self::ImageUnchecked => (RolloutFailed, Prefix("unchecked ")),
+            Self::SourceFailing => (RolloutFailed, Prefix("source of ")),
+            Self::SourceDrift => (RolloutFailed, Prefix("drift of ")),
+            Self::VolumeLost => (ReplicaGivenUp, Separator("/volume ")),
+            Self::BackupNewer => (DataSetAside, Suffix(" backup")),
+            Self::LoginServerMissing => (ReplicaGivenUp, Suffix(" forward_auth")),
+            Self::RecordUnreadable => (RolloutFailed, Prefix("record of ")),
+        }
+    }
+
+    /// Returns the subject without its mark, if the topic is of this kind.
+    fn subject_in(self, topic: &Topic) -> Option<String> {
+        let (kind, mark) = self.stored();
+        if kind != topic.kind {
+            return None;
+        }
+
+        match mark {
+            SubjectMark::Prefix(prefix) => topic.subject.strip_prefix(prefix).map(str::to_owned),
+            SubjectMark::Suffix(suffix) => topic.subject.strip_suffix(suffix).map(str::to_owned),
+            SubjectMark::Separator(separator) => {
+                let (deployment, volume) = topic.subject.split_once(separator)?;
+                Some(format!("{deployment}/{volume}"))
+            }
+        }
+    }
+}
+
+impl Topic {
+    /// Returns the kind of the incident, and its subject.
+    pub(crate) fn exact(&self) -> (IncidentKind, String) {
+        // Try suffixes first, since a deployment with a login server can be named `route`.
+        MARKED
+            .into_iter()
+            .rev()
+            .find_map(|kind| Some((kind, kind.subject_in(self)?)))
+            .unwrap_or_else(|| (IncidentKind::Basic(self.kind), self.subject.clone()))
+    }
+
+    /// Returns the `kind` and `subject` of a webhook message, which keep the values of version 0.2.
+    pub(crate) fn released(&self) -> (IncidentKind, String) {
+        use IncidentKind::{
+            ImageOutdated, ImageUnchecked, RouteFailing, SourceDrift, SourceFailing,
+        };
+
+        let (kind, subject) = self.exact();
+        match kind {
+            RouteFailing | ImageOutdated | ImageUnchecked | SourceFailing | SourceDrift => {
+                (kind, subject)
+            }
+            _ => (IncidentKind::Basic(self.kind), self.subject.clone()),
+        }
+    }
+}

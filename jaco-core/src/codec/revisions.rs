@@ -1,0 +1,89 @@
+//! Stores the records of a revision in its bundle, under reserved keys of `Bundle::variables`.
+
+use std::sync::Arc;
+
+use super::payload::{DecodeError, Payload, UnknownFields, encode, payloads};
+use crate::cluster::deployment::{Deployment, Revision};
+use crate::cluster::image_updates::TagRecords;
+use crate::cluster::update::UpdateRecord;
+use crate::manifest::Bundle;
+
+pub(super) const UPDATE_KEY: &str = "jaco=update";
+pub(super) const TAGS_KEY: &str = "jaco=tags";
+
+payloads! {
+    UpdateRecord, (0, 2), "the record of the update";
+    TagRecords, (0, 2), "the record of watched tags";
+}
+
+impl Revision {
+    /// Returns the stages of the revision. If they are unreadable, none of them passes.
+    pub(crate) fn update(&self) -> UpdateRecord {
+        self.read(UPDATE_KEY)
+            .unwrap_or_else(|_| UpdateRecord::held(self))
+    }
+
+    /// Checks that this version can read all records of the revision.
+    pub(crate) fn check_records(&self) -> Result<(), DecodeError> {
+        self.read::<UpdateRecord>(UPDATE_KEY)?;
+        self.read::<TagRecords>(TAGS_KEY)?;
+        self.spec.check_extras(UnknownFields::Ignore)
+    }
+
+    fn read<T: Payload + Default>(&self, key: &str) -> Result<T, DecodeError> {
+        Ok(self.bundle.annotation(key)?.unwrap_or_default())
+    }
+}
+
+impl Deployment {
+    /// Returns the stages of the current revision for `apply`. The released versions took an
+    /// unreadable record for an empty one, and their log entries must keep that effect.
+    pub(crate) fn recorded_update(&self) -> UpdateRecord {
+        self.revision().read(UPDATE_KEY).unwrap_or_default()
+    }
+
+    /// Changes the stages of a revision.
+    pub(crate) fn change_update(&mut self, number: u64, change: impl FnOnce(&mut UpdateRecord)) {
+        self.change_record(number, UPDATE_KEY, change);
+    }
+
+    /// Returns the checks of the watched tags. An unreadable record has none.
+    pub(crate) fn tag_records(&self) -> TagRecords {
+        self.revision().read(TAGS_KEY).unwrap_or_default()
+    }
+
+    pub(crate) fn store_tag_records(&mut self, records: TagRecords) {
+        self.change_record(self.current, TAGS_KEY, |stored| *stored = records);
+    }
+
+    /// Empties the records of the current revision.
+    pub(crate) fn clear_records(&mut self) {
+        let bundle = bundle_mut(&mut self.revisions[&self.current]);
+
+        bundle.variables.remove(UPDATE_KEY);
+        bundle.variables.remove(TAGS_KEY);
+    }
+
+    fn change_record<T>(&mut self, number: u64, key: &str, change: impl FnOnce(&mut T))
+    where
+        T: Payload + Clone + Default + PartialEq,
+    {
+        let Some(revision) = self.revisions.get_mut(&number) else {
+            return;
+        };
+        let before: T = revision.read(key).unwrap_or_default();
+        let mut record = before.clone();
+        change(&mut record);
+
+        // Revisions share their bundles until one of them changes.
+        if record != before {
+            bundle_mut(revision)
+                .variables
+                .insert(key.to_owned(), encode(&record));
+        }
+    }
+}
+
+fn bundle_mut(revision: &mut Arc<Revision>) -> &mut Bundle {
+    Arc::make_mut(&mut Arc::make_mut(revision).bundle)
+}

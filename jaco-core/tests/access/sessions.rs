@@ -1,0 +1,202 @@
+//! A session of the console ends with its token, and the audit log shows what it derives from.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jaco_core::access::{Author, Caller, Rights};
+use jaco_core::cluster::admission::check_version;
+use jaco_core::cluster::audit::Event;
+use jaco_core::cluster::exposure::ApiExposure;
+use jaco_core::cluster::{Applied, Command, Entry, Proposal, apply, precheck};
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::hash::sha256_hex;
+use jaco_core::use_cases::exposure::expose;
+use jaco_core::view::audit::AuditFilter;
+use jaco_testkit::builders::Cluster;
+use serde_json::json;
+
+use crate::support::shop;
+
+const TOKEN_TTL: Duration = Duration::from_secs(60);
+
+/// Returns a cluster with a shared console and two tokens, whose last node runs `version`.
+fn shared(version: &str) -> Cluster {
+    let mut cluster = Cluster::of(3);
+    cluster.report_version("n3", version);
+
+    let mut exposure = ApiExposure::default();
+    exposure.domain = "ops.test".to_owned();
+    exposure.console = true;
+    cluster.must(expose(Some(exposure)));
+
+    for name in ["blog", "shop"] {
+        cluster.must(Command::TokenIssue {
+            hash: name.to_owned(),
+            name: name.into(),
+            rights: Rights {
+                deployments: Some([name.into()].into()),
+                ..Rights::default()
+            },
+            ttl: Some(TOKEN_TTL),
+        });
+    }
+    cluster
+}
+
+/// Commits a command without the checks of a proposal, as a leader of version 0.2 would.
+fn commit(cluster: &mut Cluster, author: Author, command: Command) -> Applied {
+    let proposal = Proposal {
+        at: cluster.now,
+        identity: author.identity(&cluster.state),
+        author: Some(author),
+        command,
+    };
+    let index = cluster.state.index + 1;
+
+    apply(&mut cluster.state, &Entry { index, proposal })
+}
+
+fn link(person: &str) -> Command {
+    let link = json!({"hash": sha256_hex(person.as_bytes()), "person": person, "role": "deploy"});
+
+    shop::restart(&format!("@extension:{}", json!({"issue_link": link})))
+}
+
+/// Opens a session whose token has the person's name as its hash.
+fn sign_in(cluster: &mut Cluster, issuer: &str, person: &str) {
+    commit(cluster, Author::Token(issuer.to_owned()), link(person)).unwrap();
+
+    let login = json!({"log_in": {
+        "proof": {"link": sha256_hex(person.as_bytes())},
+        "cookie_hash": format!("cookie of {person}"),
+        "session": {"salt": "", "token_hash": person},
+    }});
+    let command = shop::restart(&format!("@extension:{login}"));
+    commit(cluster, Author::Member("n1".into()), command).unwrap();
+}
+
+fn caller(cluster: &Cluster, hash: &str) -> Result<Caller, Error> {
+    Caller::of_token(&cluster.state, hash, cluster.now)
+}
+
+fn events(cluster: &Cluster, rights: &Rights, kind: &str) -> Vec<Event> {
+    let visible = Arc::new(cluster.state.clone()).visible_to(rights);
+
+    AuditFilter::new(None, &[kind.to_owned()])
+        .unwrap()
+        .events(&visible, 0)
+}
+
+#[test]
+fn session_issues_no_links() {
+    let mut cluster = shared("0.3.0");
+    sign_in(&mut cluster, "blog", "first");
+    let session = caller(&cluster, "first").unwrap();
+
+    for checked in [
+        precheck::check(&cluster.state, &session, &link("second")),
+        precheck::check_on_leader(&cluster.state, &session.author, &link("second")),
+    ] {
+        assert_eq!(checked.unwrap_err().code, ErrorCode::PermissionDenied);
+    }
+}
+
+#[test]
+fn stored_session_of_a_session_has_no_rights() {
+    let mut cluster = shared("0.2.0");
+    sign_in(&mut cluster, "blog", "first");
+    sign_in(&mut cluster, "first", "second");
+
+    assert!(caller(&cluster, "first").is_ok());
+    assert!(caller(&cluster, "second").is_err());
+
+    let author = Author::Token("second".to_owned());
+    let command = Command::Delete {
+        deployment: "blog".into(),
+    };
+    assert!(precheck::check_on_leader(&cluster.state, &author, &command).is_err());
+}
+
+#[test]
+fn session_expires_with_its_token() {
+    for (version, format) in [("0.2.0", 2), ("0.3.0", 3)] {
+        let mut cluster = shared(version);
+        sign_in(&mut cluster, "blog", "person");
+        assert!(caller(&cluster, "person").is_ok());
+
+        cluster.now = cluster.now + TOKEN_TTL;
+        assert_eq!(
+            caller(&cluster, "person").unwrap_err().code,
+            ErrorCode::TokenRevoked
+        );
+
+        let tokens = &cluster.state.tokens;
+        assert_eq!(cluster.state.format, format);
+        assert_eq!(
+            tokens["person"].expires_at == tokens["blog"].expires_at,
+            format == 3
+        );
+        assert_eq!(
+            check_version(&cluster.state, &"n4".into(), "0.2.0").is_ok(),
+            format == 2
+        );
+    }
+}
+
+#[test]
+fn links_are_audited_and_push_out_no_other_event() {
+    let mut cluster = shared("0.3.0");
+    cluster.state.audit_retention = 100;
+    sign_in(&mut cluster, "shop", "reviewer");
+    let before = cluster.state.audit.clone();
+
+    for number in 0..100 {
+        sign_in(&mut cluster, "blog", &format!("person {number}"));
+    }
+
+    assert!(
+        before
+            .iter()
+            .all(|event| cluster.state.audit.contains(event))
+    );
+    let links = events(&cluster, &Rights::every(), "console_link_issue");
+    assert_eq!(links[0].payload["name"], "reviewer (via shop)");
+    assert_eq!(
+        links.last().unwrap().payload["name"],
+        "person 99 (via blog)"
+    );
+    assert_eq!(
+        caller(&cluster, "person 99").unwrap().identity.origin(),
+        "blog".into()
+    );
+}
+
+#[test]
+fn token_sees_the_pushes_of_its_images() {
+    let mut cluster = shared("0.3.0");
+    let push = Command::ImagePush {
+        image: "jaco/blog/web:1".to_owned(),
+        id: "id".to_owned(),
+    };
+    commit(&mut cluster, Author::Token("blog".to_owned()), push).unwrap();
+
+    let seen_by = |name| {
+        events(
+            &cluster,
+            &caller(&cluster, name).unwrap().rights,
+            "image_push",
+        )
+    };
+    assert_eq!(seen_by("blog")[0].payload["deployment"], "blog");
+    assert_eq!(seen_by("shop"), []);
+}
+
+#[test]
+fn event_has_its_exact_type_next_to_the_released_one() {
+    let cluster = shared("0.3.0");
+    let exposed = events(&cluster, &Rights::every(), "api_expose");
+
+    assert_eq!(exposed, events(&cluster, &Rights::every(), "config_set"));
+    assert_eq!(json!(exposed[0])["type"], "config_set");
+    assert_eq!(exposed[0].payload["exact_type"], "api_expose");
+}
