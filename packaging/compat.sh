@@ -58,8 +58,10 @@ compare_api() {
 
 check_api() {
     export PATH=$PATH:$work/bin
+    # Its own profile optimizes 400 dependencies, which takes far longer than the checks.
     command -v cargo-semver-checks >/dev/null || CARGO_PROFILE_DEV_DEBUG=false \
-        cargo install cargo-semver-checks@0.51.0 --locked --debug --root "$work"
+        cargo install cargo-semver-checks@0.51.0 --locked --debug --root "$work" \
+        --config 'profile.dev.package."*".opt-level=0'
 
     # With `--examples`, the dependencies have the same features as in `make test`.
     describe_api . "$work/api" --workspace --examples
