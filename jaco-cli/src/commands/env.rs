@@ -115,6 +115,14 @@ async fn change(
 
 /// Removes and returns the first word if it can name a deployment, or else returns the folder's.
 fn take_deployment(context: &Context, words: &mut Vec<String>) -> Result<String, Failure> {
+    if let Some(word) = words.first()
+        && let Ok(parent) = DeploymentName::new(word).check_preview()
+    {
+        return Err(invalid(format!(
+            "{word} has no variables of its own; all previews share those of {parent}.preview"
+        )));
+    }
+
     let is_named = words.first().is_some_and(|word| is_deployment_name(word));
 
     deployment_or_local(context, is_named.then(|| words.remove(0)))
