@@ -157,11 +157,17 @@ pub(crate) fn denied(
     role: Role,
     deployment: Option<&DeploymentName>,
 ) -> Error {
+    // A limited token sees only the admins, and not the names of other teams.
+    let is_limited = state
+        .active_token(identity)
+        .is_some_and(|(_, token)| token.rights.deployments.is_some());
+    let shown = if is_limited { Role::Admin } else { role };
+
     // Sessions of the console and git sources have tokens that no client can use.
     let holders: BTreeSet<&str> = state
         .tokens
         .values()
-        .filter(|token| token.is_active(state.clock) && token.rights.has(role, deployment))
+        .filter(|token| token.is_active(state.clock) && token.rights.has(shown, deployment))
         .filter(|token| token.identity.kind() == IdentityKind::Direct)
         .map(|token| token.identity.as_str())
         .collect();

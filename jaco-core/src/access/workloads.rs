@@ -90,7 +90,7 @@ pub const WORKLOAD_RULES: &[WorkloadRule] = &[
         declared: "",
     },
     WorkloadRule {
-        access: "A cluster secret that the deployment does not use yet",
+        access: "A cluster secret or config that the deployment does not use yet",
         right: ExtraRight::AllDeployments,
         example: "secrets: [key]",
         declared: "secrets: {key: {external: true}}",

@@ -200,3 +200,15 @@ fn event_has_its_exact_type_next_to_the_released_one() {
     assert_eq!(json!(exposed[0])["type"], "config_set");
     assert_eq!(exposed[0].payload["exact_type"], "api_expose");
 }
+
+#[test]
+fn refusal_hides_the_tokens_of_other_teams() {
+    let mut cluster = shared("0.3.0");
+    let refused = commit(
+        &mut cluster,
+        Author::Token("blog".to_owned()),
+        shop::restart("web"),
+    );
+
+    assert_eq!(refused.unwrap_err().details["holders"], "bootstrap");
+}

@@ -6,6 +6,7 @@ use jaco_core::access::{Rights, Role};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::apply::admits;
 use jaco_core::cluster::deployment::{Deployment, ReplicaState};
+use jaco_core::cluster::precheck::check_revision;
 use jaco_core::error::ErrorCode;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::DeploymentName;
@@ -74,6 +75,21 @@ fn missing_cluster_secret_is_rejected_with_a_hint() {
         "the cluster has no secret \"api-key\"; set it first: `jaco secret set api-key`"
     );
     assert!(admits(&cluster.state, &spec(), &Rights::every()).is_err());
+}
+
+#[test]
+fn limited_token_mounts_only_configs_that_were_granted() {
+    let mut cluster = with_files();
+    let limited = Rights {
+        deployments: Some(["shop".into()].into()),
+        ..Rights::default()
+    };
+
+    let refused = check_revision(&cluster.state, &spec(), &limited).unwrap_err();
+    assert!(refused.message.contains("config \"site\""), "{refused}");
+
+    cluster.deploy(spec()).unwrap();
+    check_revision(&cluster.state, &spec(), &limited).unwrap();
 }
 
 #[test]

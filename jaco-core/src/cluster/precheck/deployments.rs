@@ -161,6 +161,7 @@ pub fn check_revision(
     if rights.deployments.is_some() && !spec.name.is_preview() {
         check_shared_networks(state, spec)?;
         domains::check(state, spec, current_spec(state, &spec.name), rights)?;
+        check_configs(state, spec)?;
         check_login_secrets(state, spec)?;
         check_preview_logins(state, spec)?;
     }
@@ -210,6 +211,30 @@ fn check_shared_networks(state: &ClusterState, spec: &DeploymentSpec) -> Result<
     Err(Error::new(ErrorCode::PermissionDenied, message)
         .with("right", "deploy, all deployments")
         .with("network", network))
+}
+
+/// Rejects a cluster config that no kept revision has, as `apply` does for a new secret. It may be
+/// another team's.
+fn check_configs(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
+    let granted: BTreeSet<(FileKind, &str)> = state
+        .deployments
+        .get(&spec.name)
+        .into_iter()
+        .flat_map(|deployment| deployment.revisions.values())
+        .flat_map(|revision| files::mounted(&revision.spec))
+        .collect();
+
+    let is_new = |file: &(FileKind, &str)| file.0 == FileKind::Config && !granted.contains(file);
+    let Some((_, name)) = files::mounted(spec).find(is_new) else {
+        return Ok(());
+    };
+
+    let message = format!(
+        "\"{}\" did not use the cluster config \"{name}\" before; granting it requires a token for \
+         all deployments",
+        spec.name
+    );
+    Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "deploy, all deployments"))
 }
 
 /// Rejects mounting a secret that the deployment had only for `basic_auth`. Its users may also open
