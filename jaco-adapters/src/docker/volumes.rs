@@ -10,7 +10,7 @@ use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::node::containers::labels::{DEPLOYMENT_LABEL, REPLICA_LABEL, VOLUMES_LABEL};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::EngineVolume;
-use jaco_core::volumes::ownership::is_own;
+use jaco_core::volumes::ownership::{check_options, is_own};
 
 use super::convert::map;
 use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
@@ -27,8 +27,7 @@ pub(super) async fn ensure(
     let docker = engine.client().await?.docker;
     let existing = docker.inspect_volume(&spec.engine_name);
     match engine.within(SHORT_TIMEOUT, existing).await {
-        Ok(volume) if spec.external => check_external(spec, &volume.labels, granted),
-        Ok(volume) => check_owner(spec, volume.labels, granted),
+        Ok(volume) => check_existing(spec, volume, granted),
         Err(failure) if failure.is_not_found() && spec.external => Err(
             RuntimeError::ExternalVolumeMissing(spec.engine_name.clone()),
         ),
@@ -104,6 +103,22 @@ async fn create(engine: &DockerEngine, spec: &VolumeSpec) -> Result<(), RuntimeE
         .await?;
     // If a concurrent call created the volume first, the engine returns the existing one.
     check_owner(spec, volume.labels, Granted::NONE)
+}
+
+fn check_existing(spec: &VolumeSpec, volume: Volume, granted: Granted) -> Result<(), RuntimeError> {
+    if spec.external {
+        check_external(spec, &volume.labels, granted)?;
+    } else {
+        check_owner(spec, volume.labels.clone(), granted)?;
+    }
+
+    let existing = VolumeSpec {
+        driver: Some(volume.driver),
+        driver_opts: volume.options.into_iter().collect(),
+        labels: volume.labels.into_iter().collect(),
+        ..spec.clone()
+    };
+    check_options(spec, &existing, granted)
 }
 
 /// Checks that an external volume does not belong to another deployment, unless host access was

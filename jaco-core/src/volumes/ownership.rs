@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::OwnedVolume;
 use super::presence::Presence;
 use crate::cluster::state::ClusterState;
-use crate::engine::LocalVolume;
+use crate::engine::{LocalVolume, RuntimeError};
 use crate::id::{DeploymentName, NodeName, is_dns_label};
-use crate::manifest::host_access::Granted;
+use crate::manifest::host_access::{Class, Granted, RESERVED_PATHS, of_volume};
 use crate::manifest::is_same_path;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
 use crate::node::containers::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL, VOLUME_LABEL};
@@ -31,6 +31,37 @@ pub fn is_own(volume: &VolumeSpec, labels: &BTreeMap<String, String>, granted: G
     is_same(CLUSTER_LABEL)
         && is_same(DEPLOYMENT_LABEL)
         && is_same_path(&key(labels), &key(&volume.labels))
+}
+
+/// Checks the driver and options of the `existing` volume, which Docker keeps when they leave the
+/// compose file. A volume that an operator has prepared for the deployment needs no right.
+///
+/// # Errors
+///
+/// [`RuntimeError::Denied`] if they need a right that the revision lacks.
+pub fn check_options(
+    declared: &VolumeSpec,
+    existing: &VolumeSpec,
+    granted: Granted,
+) -> Result<(), RuntimeError> {
+    let name = &existing.engine_name;
+    let class = |volume| of_volume(name, volume, &RESERVED_PATHS).map(|demand| demand.class);
+
+    // The rights for the declared options have been checked with the rest of the spec.
+    if class(existing) == class(declared) || !existing.labels.contains_key(CLUSTER_LABEL) {
+        return Ok(());
+    }
+
+    let missing = match class(existing) {
+        Some(Class::Host) if !granted.host => Class::Host,
+        Some(Class::Privileged) if !granted.privileged => Class::Privileged,
+        _ => return Ok(()),
+    };
+    Err(RuntimeError::Denied(format!(
+        "volume \"{name}\" was created with a driver or options that require the right \"{}\"; \
+         give the volume another name",
+        missing.as_str()
+    )))
 }
 
 /// Returns the owner of a node's unlabelled volume, by the rules of [`is_own`].

@@ -1,22 +1,26 @@
-//! Variables get only the host access that all their authors have.
+//! Variables, pushed images and existing volumes give a token no access that it lacks.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::access::{Author, Rights};
-use jaco_core::cluster::sources::GitSource;
+use jaco_core::cluster::sources::{GitSource, SourceAction};
 use jaco_core::cluster::{Command, Entry, Proposal, apply, precheck};
 use jaco_core::error::Error;
 use jaco_core::hash::sha256_hex;
+use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::manifest::{Bundle, parse};
 use jaco_core::use_cases::sources;
+use jaco_core::volumes::ownership::check_options;
 use jaco_testkit::builders::Cluster;
+
+use crate::support::Project;
 
 const BIND: &str = "volumes: ['/srv:/srv']";
 const PRIVILEGED: &str = "privileged: true, labels: {jaco.io/allow-privileged: 'true'}";
 
-/// A cluster with the tokens `plain`, `host` and `admin`.
+/// A cluster with the tokens `plain`, `limited`, `host` and `admin`.
 struct Team {
     cluster: Cluster,
     /// The hash of the current variables.
@@ -33,6 +37,13 @@ impl Team {
 
         for (name, rights) in [
             ("plain", Rights::default()),
+            (
+                "limited",
+                Rights {
+                    deployments: Some(["shop".into()].into()),
+                    ..Rights::default()
+                },
+            ),
             ("host", host),
             ("admin", Rights::every()),
         ] {
@@ -162,4 +173,131 @@ fn source_of_an_earlier_version_applies_no_untrusted_value() {
 
     let error = team.write("git:shop", files("cluster", BIND)).unwrap_err();
     assert_eq!(error.details["right"], "host");
+}
+
+/// Returns the apply of a compose file, into which the client has interpolated `value`.
+fn interpolated(compose: &str, value: &str) -> Command {
+    let bundle = Bundle {
+        jaco: "deployment: shop\nenvironment: [cluster]".to_owned(),
+        compose: compose.to_owned(),
+        variables: [("jaco=secret-values".to_owned(), format!("[{value:?}]"))].into(),
+        ..Bundle::default()
+    };
+
+    Command::Apply {
+        spec: Arc::new(parse(&bundle).unwrap()),
+        bundle: Arc::new(bundle),
+        privileged: false,
+    }
+}
+
+#[test]
+fn variable_of_a_limited_token_selects_nothing_foreign() {
+    for compose in [
+        "services: {web: {image: 'jaco/other/web:1'}}",
+        "services: {web: {image: web, secrets: [other]}}\nsecrets: {other: {external: true}}",
+        "services: {web: {image: web, networks: [other]}}\nnetworks: {other: {external: true}}",
+    ] {
+        for (author, value, is_accepted) in [
+            ("limited", "other", false),
+            ("limited", "unrelated", true),
+            ("plain", "other", true),
+        ] {
+            let mut team = Team::new();
+            team.set(author, "values").unwrap();
+
+            let admin = Author::Token("admin".to_owned());
+            let checked = precheck::check_on_leader(
+                &team.cluster.state,
+                &admin,
+                &interpolated(compose, value),
+            );
+            assert_eq!(checked.is_ok(), is_accepted, "{author}: {compose}");
+        }
+    }
+}
+
+#[test]
+fn push_needs_the_host_access_that_its_image_would_get() {
+    let push = || Command::ImagePush {
+        image: "jaco/shop/web:1".to_owned(),
+        id: "id".to_owned(),
+    };
+
+    for grant in [files(".env", BIND), source(true)] {
+        let mut team = Team::new();
+        team.write("limited", push()).unwrap();
+
+        team.write("admin", grant).unwrap();
+        assert_eq!(
+            team.write("limited", push()).unwrap_err().details["right"],
+            "host"
+        );
+        team.write("host", push()).unwrap();
+    }
+}
+
+#[test]
+fn volume_needs_the_rights_for_its_former_options() {
+    let declare = |keys: &str| {
+        let service = "services: {web: {image: web, volumes: ['data:/d']}}";
+        interpolated(&format!("{service}\nvolumes: {{data: {{{keys}}}}}"), "")
+    };
+    let mut team = Team::new();
+    team.write("admin", declare("driver_opts: {o: bind, device: /srv}"))
+        .unwrap();
+
+    for keys in ["", "external: true, name: jaco_shop_data"] {
+        assert_eq!(
+            team.write("limited", declare(keys)).unwrap_err().details["right"],
+            "host"
+        );
+    }
+
+    // After a delete, only the node has the options.
+    let mut existing = team.cluster.state.deployments["shop"].spec().volumes["data"].clone();
+    let mut declared = existing.clone();
+    declared.driver_opts.clear();
+    assert!(check_options(&declared, &existing, Granted::NONE).is_ok());
+
+    existing
+        .labels
+        .insert("jaco.cluster_id".to_owned(), "cluster".to_owned());
+    let host = Granted {
+        host: true,
+        privileged: false,
+    };
+    assert!(check_options(&declared, &existing, Granted::NONE).is_err());
+    assert!(check_options(&declared, &existing, host).is_ok());
+}
+
+#[test]
+fn source_with_a_revoked_token_cannot_be_resumed() {
+    let resume = || sources::steer(&"shop".into(), SourceAction::Resume);
+    let mut team = Team::new();
+    team.write("admin", source(true)).unwrap();
+    team.write("limited", resume()).unwrap();
+
+    team.cluster.must(Command::TokenRevoke {
+        name: "git:shop".into(),
+        force: false,
+    });
+    assert!(team.write("limited", resume()).is_err());
+}
+
+#[test]
+fn domain_of_a_kept_revision_stays_with_its_deployment() {
+    let spec = |name: &str, domain: &str| {
+        let jaco =
+            format!("deployment: {name}\nroutes: [{{domain: {domain}, service: a, port: 80}}]");
+        Project::default().spec(&jaco, "services: {a: {image: web}}")
+    };
+    let mut cluster = Team::new().cluster;
+    cluster.deploy(spec("blog", "old.test")).unwrap();
+    cluster.deploy(spec("blog", "new.test")).unwrap();
+
+    let limited = &cluster.state.tokens["limited"].rights;
+    let check = |domain| precheck::check_revision(&cluster.state, &spec("shop", domain), limited);
+    assert!(check("old.test").is_err());
+    check("free.test").unwrap();
 }

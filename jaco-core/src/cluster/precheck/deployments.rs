@@ -58,6 +58,7 @@ pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) ->
         Command::Rollback { deployment, to } => find(deployment)
             .and_then(|it| it.revisions.get(&to.or_else(|| it.previous())?))
             .map(|revision| check_revision(state, &revision.spec, rights)),
+        Command::ImagePush { image, .. } => Some(images::check_push(state, rights, image)),
         _ if rights.allow_host => None,
         Command::Scale { deployment, .. } => {
             find(deployment).map(|it| host::check(state, it.spec(), it.spec().services.keys()))

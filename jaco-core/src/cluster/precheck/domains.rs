@@ -37,6 +37,8 @@ pub(super) fn check(
             "it would get the requests for every host"
         } else if others.have_previews_at(domain) {
             "another deployment has its previews there"
+        } else if others.former.contains(domain) {
+            "another deployment needs it for a rollback"
         } else if others.serve(domain) {
             "a wildcard route of another deployment serves it"
         } else {
@@ -147,6 +149,8 @@ struct ForeignDomains<'a> {
     customers: BTreeSet<String>,
     /// The wildcards of `previews.domain`.
     previews: BTreeSet<String>,
+    /// The domains that only their earlier revisions have.
+    former: BTreeSet<&'a str>,
 }
 
 impl<'a> ForeignDomains<'a> {
@@ -171,7 +175,17 @@ impl<'a> ForeignDomains<'a> {
         let customers = state.certs.keys().filter(is_foreign).map(Domain::as_str);
         let customers = customers.flat_map(|host| [Some(host.to_owned()), wildcard_of(host)]);
 
+        let mut former: BTreeSet<&str> = others
+            .iter()
+            .flat_map(|deployment| deployment.revisions.values())
+            .flat_map(|revision| domains(&revision.spec))
+            .collect();
+        for route in &routes {
+            former.remove(route.domain.as_str());
+        }
+
         Self {
+            former,
             login_servers: (routes.iter().filter_map(|route| route.rules.auth_domain())).collect(),
             patterns: (routes
                 .iter()

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use crate::access::{Rights, Role};
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::ServiceName;
 use crate::manifest::host_access::{
-    Allowed, Class, Granted, HostAccessDemand, foreign_names, normal, prechecked_demands,
-    replicated_demands,
+    Allowed, Class, Granted, HostAccessDemand, foreign_names, normal, of_volume,
+    prechecked_demands, replicated_demands,
 };
 use crate::manifest::spec::{
     DeploymentSpec, MountSource, NetworkMode, Placement, ServiceSpec, VolumeSpec,
@@ -20,6 +21,7 @@ pub(super) fn check<'a>(
     spec: &DeploymentSpec,
     names: impl IntoIterator<Item = &'a ServiceName>,
 ) -> Result<(), Error> {
+    let with_options = volumes_with_options(state, spec);
     let mut protected = None;
     for (name, service) in names
         .into_iter()
@@ -31,6 +33,16 @@ pub(super) fn check<'a>(
         let mut claims = foreign_names(spec, service);
         if let Some((_, demand)) = claims.find(|(volume, _)| !declares(state, spec, volume)) {
             return Err(demand.refusal(name));
+        }
+
+        for key in service.volume_keys() {
+            if let Some(volume) = spec.volumes.get(key)
+                && with_options.contains(&volume.engine_name)
+                && of_volume(key, volume, &[]).is_none()
+            {
+                let value = format!("{key} (Docker keeps its former driver_opts; rename it)");
+                return Err(HostAccessDemand::host("volumes", value).refusal(name));
+            }
         }
 
         // Docker resolves a path again after the node has checked it. In between, a container that
@@ -57,6 +69,23 @@ pub(super) fn check<'a>(
     Ok(())
 }
 
+/// Returns the Docker names of the volumes that have a driver or options in a kept revision. For
+/// older ones, the node checks the volume itself.
+fn volumes_with_options<'a>(
+    state: &'a ClusterState,
+    spec: &DeploymentSpec,
+) -> BTreeSet<&'a String> {
+    state
+        .deployments
+        .get(&spec.name)
+        .into_iter()
+        .flat_map(|deployment| deployment.revisions.values())
+        .flat_map(|revision| &revision.spec.volumes)
+        .filter(|(key, volume)| of_volume(key, volume, &[]).is_some())
+        .map(|(_, volume)| &volume.engine_name)
+        .collect()
+}
+
 /// Returns the rights that a caller needs to apply `spec`.
 pub(super) fn required_rights(state: &ClusterState, spec: &DeploymentSpec) -> Granted {
     let mut rights = Granted {
@@ -74,6 +103,17 @@ pub(super) fn required_rights(state: &ClusterState, spec: &DeploymentSpec) -> Gr
         }
     }
     rights
+}
+
+/// Returns the name of a right that `access` needs. An admin can issue any right, so it lacks none.
+pub(super) fn missing_right(rights: &Rights, access: Granted) -> Option<&'static str> {
+    if rights.role == Role::Admin {
+        None
+    } else if access.host && !rights.allow_host {
+        Some("host")
+    } else {
+        (access.privileged && !rights.allow_privileged).then_some("privileged")
+    }
 }
 
 /// Returns true if the running revision has a volume of this name. Earlier versions accepted any

@@ -9,12 +9,15 @@
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
-use crate::access::Rights;
+use super::host;
+use crate::access::{Rights, Role};
+use crate::cluster::sources::SourceRecord;
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::images::reference::{Digest, Reference, image_owner};
 use crate::manifest::Bundle;
+use crate::manifest::host_access::Granted;
 use crate::manifest::spec::DeploymentSpec;
 
 const ID_PREFIX: &str = "sha256:";
@@ -50,6 +53,53 @@ pub(super) fn check(
     }
 
     let promoted: BTreeSet<Digest> = bundle.promoted_images()?.into_values().collect();
+    let mut refusals = refusals(state, spec, rights, &promoted, hex_names).into_iter();
+
+    refusals.next().map_or(Ok(()), |(_, error)| Err(error))
+}
+
+/// Returns the names of the images of `spec` that a limited token could not run.
+pub(super) fn refused(state: &ClusterState, spec: &DeploymentSpec, rights: &Rights) -> Vec<String> {
+    refusals(state, spec, rights, &BTreeSet::new(), HexNames::Compared)
+        .into_iter()
+        .map(|(name, _)| name)
+        .collect()
+}
+
+/// Rejects the push of code that a source, or the apply of another caller, would run with more
+/// access to the host than the pusher has.
+pub(super) fn check_push(state: &ClusterState, rights: &Rights, image: &str) -> Result<(), Error> {
+    let Some(owner) = image_owner(image).filter(|owner| rights.has(Role::Deploy, Some(owner)))
+    else {
+        return Ok(());
+    };
+
+    let deployment = state.deployments.get(&owner);
+    let mut access = deployment.map_or(Granted::NONE, |deployment| {
+        host::required_rights(state, deployment.spec())
+    });
+    let record = state.record::<SourceRecord>(owner.as_str());
+    access.host |= record.is_some_and(|record| record.source.allow_host);
+
+    let Some(right) = host::missing_right(rights, access) else {
+        return Ok(());
+    };
+    let message = format!(
+        "\"{owner}\" or its source has access to the host, which its images would get; push them \
+         with a token that was issued with --allow-{right}"
+    );
+    Err(Error::new(ErrorCode::PermissionDenied, message).with("right", right))
+}
+
+/// Returns the name of each image that the token cannot run, with the error.
+fn refusals(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    rights: &Rights,
+    promoted: &BTreeSet<Digest>,
+    hex_names: HexNames,
+) -> Vec<(String, Error)> {
+    let mut refusals = Vec::new();
     let own = LazyCell::new(|| kept_images(state, |name| rights.covers(name)));
     let foreign_ids = LazyCell::new(|| foreign_ids(state, rights));
 
@@ -90,13 +140,14 @@ pub(super) fn check(
         if !own.contains(&image) {
             let name = &image.name;
             let message = format!("service \"{service}\" cannot run \"{name:.200}\": {reason}");
-            return Err(Error::new(ErrorCode::PermissionDenied, message)
+            let error = Error::new(ErrorCode::PermissionDenied, message)
                 .with("right", "deploy, all deployments")
                 .with("service", service)
-                .with("key", "image"));
+                .with("key", "image");
+            refusals.push((image.name, error));
         }
     }
-    Ok(())
+    refusals
 }
 
 impl UsedImage {

@@ -16,6 +16,7 @@ use super::audit::EventType;
 use super::command::Command;
 use super::exposure::ApiExposure;
 use super::operation::Operation;
+use super::sources::{SourceAction, SourceRecord};
 use super::state::ClusterState;
 use super::update_action::UpdateAction;
 use super::volumes::VolumeId;
@@ -24,7 +25,7 @@ use crate::access::entry::EntryRequirement;
 use crate::access::{Author, Caller, Role};
 use crate::cluster::volume_users::volume_users;
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, IdentityKind, NodeName};
+use crate::id::{DeploymentName, Identity, IdentityKind, NodeName};
 
 pub use deployments::{MAX_CLUSTER_PORTS, check_inputs, check_revision, may_publish_ports};
 pub(crate) use host::check_shared_network;
@@ -100,6 +101,9 @@ fn check_operation(
         } if caller.rights.has(Role::Admin, None) => {
             variables::check_source(state, deployment, source)
         }
+        Operation::SteerSource(name, SourceAction::Resume) if caller.rights.covers(name) => {
+            check_source_token(state, name)
+        }
         Operation::IssueLink { .. } if caller.identity.kind() != IdentityKind::Direct => {
             let message = "a session cannot issue links; run `jaco console --link` with a token";
             Err(Error::new(ErrorCode::PermissionDenied, message))
@@ -138,6 +142,19 @@ fn check_readable(
         .revision()
         .check_records()
         .map_err(|error| Error::invalid("deployment", format!("{error}; apply {name} again first")))
+}
+
+/// Rejects resuming a source whose token was revoked, since it could apply nothing.
+fn check_source_token(state: &ClusterState, name: &DeploymentName) -> Result<(), Error> {
+    let token = Identity::of_source(name);
+    if state.active_token(&token).is_some() || state.record::<SourceRecord>(name.as_str()).is_none()
+    {
+        return Ok(());
+    }
+
+    let message =
+        format!("the token {token} was revoked; an admin can run `jaco source add` again");
+    Err(Error::invalid("source", message))
 }
 
 /// Rejects a group whose rights would come from a session or a git source.

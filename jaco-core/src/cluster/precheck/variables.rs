@@ -1,4 +1,4 @@
-//! Keeps the variables of `jaco env` from giving host access to a token that lacks it.
+//! Keeps the variables of `jaco env` from giving a token access that it lacks.
 //!
 //! A variable can choose a path, an image or a command, and the next apply uses it with the rights
 //! of another caller or of a git source.
@@ -7,12 +7,13 @@
 //! authors have. While a deployment has such access, a change requires it. An apply or a source
 //! with such access checks the authors of all earlier changes, since each keeps the other values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::host;
+use super::host::{self, missing_right};
+use super::images;
 use crate::access::{Rights, Role};
 use crate::cluster::event_kind::EventKind;
-use crate::cluster::files::FileVersion;
+use crate::cluster::files::{self, FileVersion};
 use crate::cluster::sources::{GitSource, SourceRecord};
 use crate::cluster::state::ClusterState;
 use crate::cluster::variables;
@@ -66,10 +67,97 @@ pub(super) fn check_apply(
     bundle: &Bundle,
     spec: &DeploymentSpec,
 ) -> Result<(), Error> {
-    match variables::stored(&state.files, &spec.name) {
-        Some(stored) => check_authors(state, &spec.name, stored, access_of(state, bundle, spec)),
-        None => Ok(()),
+    let Some(stored) = variables::stored(&state.files, &spec.name) else {
+        return Ok(());
+    };
+
+    check_authors(state, &spec.name, stored, access_of(state, bundle, spec))?;
+    if reads_cluster(&bundle.jaco) {
+        check_chosen_names(state, bundle, spec, stored)?;
     }
+    Ok(())
+}
+
+/// Rejects an image, a cluster file or a shared network that a limited token has named through a
+/// variable, and could not have added itself.
+fn check_chosen_names(
+    state: &ClusterState,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+    stored: &FileVersion,
+) -> Result<(), Error> {
+    let values = bundle.secret_values();
+    let is_chosen = |name: &str| {
+        values
+            .iter()
+            .any(|value| !value.is_empty() && name.contains(value))
+    };
+
+    for rights in limited_authors(state, &spec.name, stored) {
+        let mut names = images::refused(state, spec, &rights);
+        names.extend(new_grants(state, spec));
+
+        if let Some(chosen) = names.iter().find(|name| is_chosen(name)) {
+            let name = &spec.name;
+            let message = format!(
+                "a variable of \"{name}\" selects \"{chosen:.200}\", and its author may lack the \
+                 right to that; review the variables with `jaco env list {name} --show-secrets`, \
+                 remove all, and set them again with a token for all deployments"
+            );
+            return Err(Error::new(ErrorCode::PermissionDenied, message)
+                .with("right", "deploy, all deployments"));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the distinct rights of the limited tokens that have changed the variables. An author
+/// who is no longer known counts as limited to this deployment.
+fn limited_authors(
+    state: &ClusterState,
+    name: &DeploymentName,
+    stored: &FileVersion,
+) -> Vec<Rights> {
+    let narrowest = || Some(BTreeSet::from([name.clone()]));
+    let changes = changes(state, name, stored);
+
+    let mut scopes = BTreeSet::new();
+    if changes.len() as u64 != stored.version {
+        scopes.extend(narrowest());
+    }
+    for (author, at) in changes.into_values() {
+        let rights = rights_at(state, author, at);
+        scopes.extend(rights.map_or_else(narrowest, |rights| rights.deployments));
+    }
+
+    scopes
+        .into_iter()
+        .map(|scope| Rights {
+            deployments: Some(scope),
+            ..Rights::default()
+        })
+        .collect()
+}
+
+/// Returns the names of the cluster files and shared networks that are new to the deployment.
+fn new_grants(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
+    let grants = |spec: &DeploymentSpec| -> BTreeSet<(&'static str, String)> {
+        let networks = spec.networks.keys().filter(|network| network.is_shared());
+
+        files::mounted(spec)
+            .map(|(kind, name)| (files::kind_name(kind), name.to_owned()))
+            .chain(networks.map(|network| ("network", network.to_string())))
+            .collect()
+    };
+    let current = state.deployments.get(&spec.name);
+    let had = current
+        .map(|current| grants(current.spec()))
+        .unwrap_or_default();
+
+    grants(spec)
+        .difference(&had)
+        .map(|(_, name)| name.clone())
+        .collect()
 }
 
 fn check_authors(
@@ -175,17 +263,6 @@ fn has_token_without(state: &ClusterState, name: &DeploymentName, access: Grante
             && token.rights.has(Role::Deploy, Some(name))
             && missing_right(&token.rights, access).is_some()
     })
-}
-
-/// Returns the name of a right that `access` needs. An admin can issue any right, so it lacks none.
-fn missing_right(rights: &Rights, access: Granted) -> Option<&'static str> {
-    if rights.role == Role::Admin {
-        None
-    } else if access.host && !rights.allow_host {
-        Some("host")
-    } else {
-        (access.privileged && !rights.allow_privileged).then_some("privileged")
-    }
 }
 
 /// Returns the access that the variables of a deployment control now.
