@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::{join, join_all};
 use jaco_core::access::Caller;
-use jaco_core::cluster::Command;
+use jaco_core::cluster::{Command, precheck};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::NodeName;
 use jaco_core::images::building::NodeBuild;
@@ -29,6 +29,13 @@ impl ActiveMember {
     ) -> Result<PushPlan, Error> {
         let state = self.member.state();
         let scope = PushScope::of(&state, caller, &offer.name)?;
+
+        // Refuse now, since a client sends no push if the nodes already have the image.
+        let record = Command::ImagePush {
+            image: offer.name.clone(),
+            id: offer.image.id.clone(),
+        };
+        precheck::check(&state, caller, &record)?;
 
         let prefix = &scope.prefix();
         let requests = offer.targets(&state)?.into_iter().map(|node| async move {
