@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use jaco_core::access::{Author, Rights};
 use jaco_core::cluster::sources::{GitSource, SourceAction};
+use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
 use jaco_core::cluster::{Command, Entry, Proposal, apply, precheck};
 use jaco_core::error::Error;
 use jaco_core::hash::sha256_hex;
@@ -300,4 +302,70 @@ fn domain_of_a_kept_revision_stays_with_its_deployment() {
     let check = |domain| precheck::check_revision(&cluster.state, &spec("shop", domain), limited);
     assert!(check("old.test").is_err());
     check("free.test").unwrap();
+}
+
+#[test]
+fn host_access_covers_the_other_services_and_volumes() {
+    let mut team = Team::new();
+    let with_agent = format!("init: true}}, agent: {{image: agent, {BIND}");
+    team.write("admin", files(".env", &with_agent)).unwrap();
+    team.cluster.settle();
+
+    let deployment = || "shop".into();
+    let id = VolumeId {
+        deployment: deployment(),
+        volume: "jaco_shop_data".into(),
+        node: "n1".into(),
+    };
+    for command in [
+        Command::Exec {
+            deployment: deployment(),
+            replica: "shop-web-1".into(),
+            port: None,
+        },
+        Command::Volume {
+            id,
+            access: VolumeAccess::Restore,
+        },
+        Command::Delete {
+            deployment: deployment(),
+        },
+        files(".env", "command: attack"),
+    ] {
+        let check = |token: &str| {
+            precheck::check_on_leader(&team.cluster.state, &Author::Token(token.into()), &command)
+        };
+        assert_eq!(check("plain").unwrap_err().details["right"], "host");
+        check("host").unwrap();
+    }
+
+    team.write(
+        "plain",
+        Command::Restart {
+            deployment: deployment(),
+            service: None,
+        },
+    )
+    .unwrap();
+}
+
+#[test]
+fn abort_returns_a_secret_only_to_the_token_that_removed_it() {
+    for (remover, is_allowed) in [("admin", false), ("limited", true)] {
+        let mut team = Team::new();
+        let secret = Command::FileSet {
+            kind: FileKind::Secret,
+            name: "key".into(),
+            hash: sha256_hex(b"key"),
+            size: 3,
+        };
+        team.write("admin", secret).unwrap();
+        let mounted = "secrets: [key]}}\nsecrets: {key: {external: true";
+        team.write("admin", files(".env", mounted)).unwrap();
+        team.cluster.settle();
+        team.write(remover, files(".env", "init: true")).unwrap();
+
+        let abort = UpdateAction::Abort.command(&"shop".into());
+        assert_eq!(team.write("limited", abort).is_ok(), is_allowed);
+    }
 }

@@ -9,9 +9,8 @@
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
-use super::host;
+use super::{host, reach};
 use crate::access::{Rights, Role};
-use crate::cluster::sources::SourceRecord;
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
@@ -75,13 +74,11 @@ pub(super) fn check_push(state: &ClusterState, rights: &Rights, image: &str) -> 
     };
 
     let deployment = state.deployments.get(&owner);
-    let mut access = deployment.map_or(Granted::NONE, |deployment| {
+    let access = deployment.map_or(Granted::NONE, |deployment| {
         host::required_rights(state, deployment.spec())
     });
-    let record = state.record::<SourceRecord>(owner.as_str());
-    access.host |= record.is_some_and(|record| record.source.allow_host);
 
-    let Some(right) = host::missing_right(rights, access) else {
+    let Some(right) = host::missing_right(rights, reach::with_source(state, &owner, access)) else {
         return Ok(());
     };
     let message = format!(

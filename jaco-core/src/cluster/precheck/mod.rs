@@ -7,6 +7,7 @@ mod deployments;
 mod domains;
 mod host;
 mod images;
+mod reach;
 mod reserved;
 mod variables;
 
@@ -81,9 +82,20 @@ fn check_operation(
         if let Some(name) = deployment {
             reserved::check(name, operation)?;
             check_readable(state, name, operation)?;
+            check_arguments(state, caller, operation)?;
+            return reach::check(state, caller, name, operation);
         }
     }
 
+    check_arguments(state, caller, operation)
+}
+
+/// Checks the rules that are particular to each operation.
+fn check_arguments(
+    state: &ClusterState,
+    caller: &Caller,
+    operation: &Operation<'_>,
+) -> Result<(), Error> {
     match operation {
         Operation::Basic(command) => deployments::check(state, &caller.rights, command),
         Operation::SteerUpdate(deployment, UpdateAction::RollBackData(to, _)) => {

@@ -10,11 +10,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::host::{self, missing_right};
-use super::images;
+use super::{images, reach};
 use crate::access::{Rights, Role};
 use crate::cluster::event_kind::EventKind;
 use crate::cluster::files::{self, FileVersion};
-use crate::cluster::sources::{GitSource, SourceRecord};
+use crate::cluster::sources::GitSource;
 use crate::cluster::state::ClusterState;
 use crate::cluster::variables;
 use crate::error::{Error, ErrorCode};
@@ -267,16 +267,14 @@ fn has_token_without(state: &ClusterState, name: &DeploymentName, access: Grante
 
 /// Returns the access that the variables of a deployment control now.
 fn current_access(state: &ClusterState, name: &DeploymentName) -> Granted {
-    let mut access = state
+    let access = state
         .deployments
         .get(name)
         .map_or(Granted::NONE, |deployment| {
             access_of(state, &deployment.revision().bundle, deployment.spec())
         });
 
-    let record = state.record::<SourceRecord>(name.as_str());
-    access.host |= record.is_some_and(|record| record.source.allow_host);
-    access
+    reach::with_source(state, name, access)
 }
 
 fn access_of(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Granted {

@@ -1,0 +1,114 @@
+//! Keeps a token from using access that another caller has given to its deployment.
+//!
+//! The services of a deployment share volumes and networks. Code in one of them can write a script
+//! that another runs, or call its proxy for Docker's socket. Host access therefore belongs to the
+//! entire deployment, and supplying code or data to any part of it needs that right.
+
+use std::collections::BTreeSet;
+
+use super::host::{missing_right, required_rights};
+use crate::access::{Caller, Rights};
+use crate::cluster::command::Command;
+use crate::cluster::deployment::{Deployment, Revision};
+use crate::cluster::files;
+use crate::cluster::operation::Operation;
+use crate::cluster::sources::SourceRecord;
+use crate::cluster::state::ClusterState;
+use crate::cluster::update_action::UpdateAction;
+use crate::error::{Error, ErrorCode};
+use crate::id::DeploymentName;
+use crate::manifest::host_access::Granted;
+use crate::manifest::spec::FileKind;
+
+/// Checks an operation of a caller that may deploy `name`.
+pub(super) fn check(
+    state: &ClusterState,
+    caller: &Caller,
+    name: &DeploymentName,
+    operation: &Operation<'_>,
+) -> Result<(), Error> {
+    let Some(deployment) = state.deployments.get(name) else {
+        return Ok(());
+    };
+
+    match operation {
+        // These run only what is there already, or nothing.
+        Operation::Basic(
+            Command::Restart { .. } | Command::Maintenance { .. } | Command::ShowSecrets { .. },
+        )
+        | Operation::SteerSource(..) => Ok(()),
+        Operation::SteerUpdate(_, UpdateAction::Abort) => {
+            check_host_access(state, &caller.rights, deployment)?;
+            check_withdrawn_secrets(caller, deployment)
+        }
+        _ => check_host_access(state, &caller.rights, deployment),
+    }
+}
+
+/// Adds the host access that the next commit of a deployment's source may have.
+pub(super) fn with_source(state: &ClusterState, name: &DeploymentName, access: Granted) -> Granted {
+    let record = state.record::<SourceRecord>(name.as_str());
+
+    Granted {
+        host: access.host || record.is_some_and(|record| record.source.allow_host),
+        ..access
+    }
+}
+
+fn check_host_access(
+    state: &ClusterState,
+    rights: &Rights,
+    deployment: &Deployment,
+) -> Result<(), Error> {
+    for revision in deployment.active_revisions() {
+        // A token must be able to replace what an earlier version accepted from it.
+        let access = required_rights(state, &revision.spec).and(revision.granted);
+
+        if let Some(right) = missing_right(rights, access) {
+            let message = format!(
+                "revision {} of \"{}\" has access to the host, which all its services and volumes \
+                 can reach; use a token that was issued with --allow-{right}",
+                revision.number, deployment.name
+            );
+            return Err(Error::new(ErrorCode::PermissionDenied, message).with("right", right));
+        }
+    }
+    Ok(())
+}
+
+/// Rejects a limited token's abort of an update in which another caller has removed a secret.
+fn check_withdrawn_secrets(caller: &Caller, deployment: &Deployment) -> Result<(), Error> {
+    let targets = deployment.rollouts.values().map(|rollout| rollout.from);
+    let Some(restored) = targets
+        .max()
+        .and_then(|number| deployment.revisions.get(&number))
+        .filter(|_| caller.rights.deployments.is_some())
+    else {
+        return Ok(());
+    };
+
+    for secret in secrets(restored).difference(&secrets(deployment.revision())) {
+        let newest_first = deployment.revisions.values().rev();
+        let removal = newest_first
+            .take_while(|revision| !secrets(revision).contains(secret))
+            .last();
+
+        if removal.is_some_and(|revision| revision.identity != caller.identity) {
+            let message = format!(
+                "an abort would give \"{}\" the cluster secret \"{secret}\" back; granting it \
+                 requires a token for all deployments",
+                deployment.name
+            );
+            return Err(Error::new(ErrorCode::PermissionDenied, message)
+                .with("right", "deploy, all deployments"));
+        }
+    }
+    Ok(())
+}
+
+fn secrets(revision: &Revision) -> BTreeSet<&str> {
+    files::mounted(&revision.spec)
+        .filter(|(kind, _)| *kind == FileKind::Secret)
+        .map(|(_, name)| name)
+        .collect()
+}
