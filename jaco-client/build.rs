@@ -44,7 +44,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed={ROOT}");
     let paths = FILES.iter().map(|file| Path::new(ROOT).join(file));
     let mut descriptors = protox::compile(paths, [ROOT])?;
-    let mut builder = with_json_requests(tonic_prost_build::configure());
+    let mut builder = with_json_requests(tonic_prost_build::configure())
+        .message_attribute(".jaco.v1.PromoteRequest", "#[non_exhaustive]");
     let public = descriptors
         .file
         .iter_mut()

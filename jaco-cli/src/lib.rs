@@ -190,28 +190,36 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Cp(args) => commands::copy::run(context, &args).await,
         CliCommand::Forward(args) => commands::forward::run(context, args).await,
         CliCommand::Logs(args) => commands::logs::run(context, &args).await,
-        CliCommand::Delete { deployment, yes } => {
-            commands::revisions::delete(context, deployment, yes).await
-        }
+        CliCommand::Delete {
+            deployment,
+            yes,
+            waiting,
+        } => commands::revisions::delete(context, deployment, yes, waiting).await,
         CliCommand::Rollback(args) if args.data => {
             commands::rollout::rollback_data(context, args).await
         }
-        CliCommand::Rollback(args) => {
-            commands::revisions::rollback(context, args.deployment, args.to).await
-        }
+        CliCommand::Rollback(args) => commands::revisions::rollback(context, args).await,
         CliCommand::Rollout(command) => commands::rollout::run(context, command).await,
         CliCommand::History(args) => commands::history::run(context, args).await,
-        CliCommand::Scale { target, yes } => commands::revisions::scale(context, target, yes).await,
+        CliCommand::Scale {
+            target,
+            yes,
+            waiting,
+        } => commands::revisions::scale(context, target, yes, waiting).await,
         CliCommand::Plan(args) => commands::plan::run(context, &args).await,
         CliCommand::Why { replica } => commands::plan::why(context, replica).await,
         CliCommand::Maintenance(command) => commands::maintenance::run(context, command).await,
-        CliCommand::Restart { target } => {
-            commands::revisions::restart(context, target.as_deref()).await
+        CliCommand::Restart { target, waiting } => {
+            commands::revisions::restart(context, target.as_deref(), waiting).await
         }
-        CliCommand::Stop { target, yes } => {
-            commands::stop::stop(context, target.as_deref(), yes).await
+        CliCommand::Stop {
+            target,
+            yes,
+            waiting,
+        } => commands::stop::stop(context, target.as_deref(), yes, waiting).await,
+        CliCommand::Start { target, waiting } => {
+            commands::stop::start(context, target.as_deref(), waiting).await
         }
-        CliCommand::Start { target } => commands::stop::start(context, target.as_deref()).await,
         CliCommand::Cert(command) => commands::cert::run(context, command).await,
         CliCommand::Token(command) => commands::token::run(context, command).await,
         CliCommand::Context(command) => commands::context::run(context, command).await,

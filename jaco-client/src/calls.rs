@@ -4,6 +4,9 @@
 //! `stubs.rs` turns each row into a method of [`Client`](super::Client). A caller or handler that
 //! uses a different type does not compile. Paths of response types are relative to `jaco_core`.
 //!
+//! A released response type cannot grow. Its call then gets a second row, whose type reads the same
+//! document with the newer fields.
+//!
 //! Calls that carry bytes (archives, logs and exec) have protobuf responses and are defined in
 //! `client.rs`.
 
@@ -58,6 +61,8 @@ calls! {
         /// Promotes the canaries of a deployment.
         promote_rollout = DeployClient::promote_rollout(NameRequest)
             -> view::changes::AppliedRevision;
+        /// Promotes the canaries of a deployment, unless it is at another revision.
+        promote_revision = CanaryClient::promote(PromoteRequest) -> view::changes::AppliedRevision;
         /// Stops the update in progress, and returns to the last healthy revision.
         abort_rollout = DeployClient::abort_rollout(NameRequest) -> view::changes::AppliedRevision;
         /// Orders a certificate now.
@@ -143,6 +148,8 @@ calls! {
         check_network = ClusterClient::check_network(Empty) -> view::check::NetworkCheck;
         /// Returns current and upcoming problems.
         diagnose = ClusterClient::diagnose(ReadRequest) -> view::doctor::Diagnosis;
+        /// Returns current and upcoming problems, each with its severity.
+        rated_diagnosis = ClusterClient::diagnose(ReadRequest) -> view::doctor::RatedDiagnosis;
         /// Returns the resource usage of nodes and replicas.
         top = ClusterClient::top(ReadRequest) -> view::top::Top;
         /// Returns the slow requests of all nodes by path.
@@ -163,6 +170,9 @@ calls! {
         rollout = DeployClient::rollout(NameRequest) -> view::rollout::RolloutReport;
         /// Returns deployments, replicas, routes and certificates.
         status = DeployClient::status(StatusRequest) -> view::status::Status;
+        /// Returns deployments with their verdicts, replicas, routes and certificates.
+        #[doc(hidden)]
+        sent_report = DeployClient::status(StatusRequest) -> view::status::StatusReport;
         /// Lists the retained revisions of a deployment.
         history = DeployClient::history(NameRequest) -> view::commits::CommitHistory;
         /// Compares two revisions of a deployment.
@@ -209,6 +219,9 @@ calls! {
     streams {
         /// Streams the current status, then the status after each change.
         watch_status = WatchClient::status(StatusRequest) -> view::status::Status;
+        /// Streams the status with its verdicts.
+        #[doc(hidden)]
+        sent_reports = WatchClient::status(StatusRequest) -> view::status::StatusReport;
         /// Streams matching audit events, including future ones.
         follow_audit = AuditClient::follow(AuditRequest) -> cluster::audit::Event;
     }

@@ -25,7 +25,15 @@ impl Client {
     /// Fails if the daemon is unreachable or rejects the call.
     pub async fn offer_image(&self, offer: &ImageOffer) -> Result<Option<PushPlan>, CallError> {
         match self.plan_push(first_piece(offer)?).await {
-            Err(CallError::Refused(error)) if error.message.starts_with("unknown RPC") => Ok(None),
+            // A daemon refuses the path of a call that it lacks.
+            Err(CallError::Refused(error))
+                if error
+                    .details
+                    .get("field")
+                    .is_some_and(|field| field == "path") =>
+            {
+                Ok(None)
+            }
             planned => planned.map(Some),
         }
     }

@@ -3,13 +3,14 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::{Stream, StreamExt, TryStreamExt};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::status::{DeploymentRow, Status, WaitOutcome, wait_outcome};
-use tokio::time::{sleep, timeout};
+use jaco_core::view::status::{Status, StatusReport};
+use jaco_core::view::waiting::{RevisionOutcome, RevisionWait};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::messages::{ApplyRequest, StatusRequest};
 use crate::client::{CallError, Client};
@@ -84,44 +85,97 @@ impl Client {
         }
     }
 
-    /// Waits until a revision has converged, and passes each new status to `on_status`. It survives
-    /// the loss of a node and has no timeout.
+    /// Returns the status, with the verdict on each deployment.
     ///
     /// # Errors
     ///
-    /// Fails if the revision is stuck, replaced or deleted, or if no daemon is reachable.
+    /// Fails if no daemon is reachable, or the deployment does not exist.
+    pub async fn report(&self, request: StatusRequest) -> Result<StatusReport, CallError> {
+        self.sent_report(request).await.map(StatusReport::completed)
+    }
+
+    /// Streams the current [`report`](Self::report), then that after each change.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no daemon is reachable.
+    pub async fn watch_reports(
+        &self,
+        request: StatusRequest,
+    ) -> Result<impl Stream<Item = Result<StatusReport, CallError>> + use<>, CallError> {
+        Ok(self
+            .sent_reports(request)
+            .await?
+            .map_ok(StatusReport::completed))
+    }
+
+    /// Waits until a revision is complete, or its canary waits for an operator, and passes each new
+    /// report to `on_report`. It survives the loss of a node and has no timeout.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the revision is blocked, replaced or deleted, or if no daemon is reachable.
+    pub async fn await_verdict(
+        &self,
+        applied: &AppliedRevision,
+        on_report: impl FnMut(&StatusReport),
+    ) -> Result<StatusReport, RolloutError> {
+        let goals = [RevisionOutcome::Complete, RevisionOutcome::AwaitsPromotion];
+
+        self.follow(applied, &goals, on_report).await
+    }
+
+    /// Waits like [`Self::await_verdict`], but also beyond the promotion of a canary.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the revision is blocked, replaced or deleted, or if no daemon is reachable.
     pub async fn follow_rollout(
         &self,
         applied: &AppliedRevision,
         mut on_status: impl FnMut(&Status),
     ) -> Result<Status, RolloutError> {
+        let on_report = move |report: &StatusReport| on_status(&report.status);
+
+        Ok(self
+            .follow(applied, &[RevisionOutcome::Complete], on_report)
+            .await?
+            .status)
+    }
+
+    async fn follow(
+        &self,
+        applied: &AppliedRevision,
+        goals: &[RevisionOutcome],
+        mut on_report: impl FnMut(&StatusReport),
+    ) -> Result<StatusReport, RolloutError> {
         let request = StatusRequest {
             deployment: applied.deployment.to_string(),
             ..StatusRequest::default()
         };
+        let began_at = Instant::now();
+        let mut wait = RevisionWait::new(applied.revision);
 
         let mut last = None;
         loop {
-            let watch = || self.watch_status(request.clone());
-            let mut statuses = pin!(with_retries(watch, self.on_retry).await?);
+            let watch = || self.watch_reports(request.clone());
+            let mut reports = pin!(with_retries(watch, self.on_retry).await?);
 
-            while let Ok(Some(Ok(status))) = timeout(CONFIRM_AFTER, statuses.next()).await {
-                let seen = status.deployments.first().map(|row| row.applied_revision);
-                if seen < Some(applied.revision) {
-                    // This node has not applied the new revision yet.
-                    continue;
+            while let Ok(Some(Ok(report))) = timeout(CONFIRM_AFTER, reports.next()).await {
+                let seen = report.verdicts.first().map(|verdict| verdict.revision);
+                if seen >= Some(applied.revision) && last.as_ref() != Some(&report) {
+                    on_report(last.insert(report.clone()));
                 }
 
-                if last.as_ref() != Some(&status) {
-                    on_status(last.insert(status.clone()));
-                }
-                if seen > Some(applied.revision) {
-                    return Err(RolloutError::Superseded(superseded_reason(&status)));
-                }
-                match wait_outcome(&status) {
-                    WaitOutcome::Steady => return Ok(status),
-                    WaitOutcome::Stuck(reason) => return Err(RolloutError::Stuck(reason)),
-                    WaitOutcome::Moving => {}
+                match wait.check(&report, began_at.elapsed()) {
+                    Some(RevisionOutcome::Blocked(reason)) => {
+                        return Err(RolloutError::Stuck(reason));
+                    }
+                    Some(RevisionOutcome::Superseded(reason)) => {
+                        return Err(RolloutError::Superseded(reason));
+                    }
+                    Some(outcome) if goals.contains(&outcome) => return Ok(report),
+                    _ => {}
                 }
             }
 
@@ -153,18 +207,5 @@ impl Client {
             ));
         }
         Ok(())
-    }
-}
-
-/// Returns the reason why the awaited revision was superseded.
-fn superseded_reason(status: &Status) -> String {
-    let row = status.deployments.first();
-    if let Some(reason) = row.and_then(DeploymentRow::rollback_or_pause) {
-        return reason;
-    }
-
-    match row.and_then(DeploymentRow::rollout_failure) {
-        Some(state) => format!("superseded by a newer revision: {state}"),
-        None => "superseded by a newer revision".to_owned(),
     }
 }

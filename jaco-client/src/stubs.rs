@@ -2,7 +2,7 @@
 
 macro_rules! calls {
     ($($section:ident { $($rows:tt)* })*) => {
-        use futures::Stream;
+        use futures::{Stream, StreamExt};
         use tonic::{Status, async_trait};
 
         use crate::client::{CallError, Client, GetQuery};
@@ -13,6 +13,7 @@ macro_rules! calls {
         use crate::transport::json_calls::JsonCall;
         use crate::transport::proto::v1 as proto;
         use crate::transport::proto::v1::audit_client::AuditClient;
+        use crate::transport::proto::v1::canary_client::CanaryClient;
         use crate::transport::proto::v1::cluster_client::ClusterClient;
         use crate::transport::proto::v1::deploy_client::DeployClient;
         use crate::transport::proto::v1::exposure_client::ExposureClient;
@@ -23,16 +24,18 @@ macro_rules! calls {
         use crate::transport::proto::v1::token_client::TokenClient;
         use crate::transport::proto::v1::volume_client::VolumeClient;
         use crate::transport::proto::v1::watch_client::WatchClient;
-        use jaco_core::access::rpc::Rpc;
+        use jaco_core::access::rpc::{RPCS, Rpc};
         use jaco_core::{cluster, view};
 
         $($section! { $($rows)* })*
 
         /// Returns the calls that the exposed domain serves as JSON.
         pub fn json_calls() -> impl Iterator<Item = (&'static Rpc, &'static JsonCall)> {
-            let all = READS.iter().chain([&GET]).chain(WRITES);
-
-            all.filter_map(|call| Some((call.rpc().filter(|rpc| rpc.is_exposed())?, call)))
+            RPCS.iter().filter(|rpc| rpc.is_exposed()).filter_map(|rpc| {
+                // The last row of a call has its newest type.
+                let mut all = READS.iter().chain([&GET]).chain(WRITES);
+                Some((rpc, all.rfind(|call| call.is_for(rpc))?))
+            })
         }
     };
 }
@@ -88,7 +91,7 @@ macro_rules! reads {
                 let mut client = $client::new(daemon.channel())
                     .max_decoding_message_size(MAX_MESSAGE)
                     .max_encoding_message_size(MAX_MESSAGE);
-                parse(&daemon.message(client.$rpc(self.signed(message)).await)?)
+                parse(&daemon.message(client.$rpc(self.signed(message)).await)?.cast())
             }
         )*}
     };
@@ -108,7 +111,8 @@ macro_rules! streams {
                 let daemon = self.daemons.current();
                 let mut client = $client::new(daemon.channel())
                     .max_decoding_message_size(MAX_MESSAGE);
-                daemon.documents(client.$rpc(self.signed(message)).await)
+                let documents = daemon.messages(client.$rpc(self.signed(message)).await)?;
+                Ok(documents.map(|document| parse(&document?.cast())))
             }
         )*}
     };

@@ -618,3 +618,29 @@ fn restore_ends_previews_and_pauses_sources() {
     );
     assert!(view::sources::list(&state, None).sources[0].is_paused);
 }
+
+#[test]
+fn rehearsal_needs_a_backup_of_all_data() {
+    let (mut cluster, node) = with_store(WITH_DATA, COMPOSE);
+    back_up(&mut cluster, &node);
+    let compose = "services: {db: {image: db, volumes: ['db:/db', 'more:/more']}}\n\
+                   volumes: {db: {}, more: {}}";
+
+    for (settings, is_accepted) in [
+        ("", false),
+        ("services: [{name: db, disposable: [/more]}]", true),
+    ] {
+        shop::apply(&mut cluster, settings, compose).unwrap();
+        let resolved = Project::default().resolve(JACO, compose);
+        let mut spec = resolved.spec.unwrap();
+        spec.name = "shop.rehearsal-1".into();
+
+        let prepared = prepare(
+            &cluster.state,
+            &limited_to("shop"),
+            &mut resolved.bundle.unwrap(),
+            &mut spec,
+        );
+        assert_eq!(prepared.is_ok(), is_accepted, "{prepared:?}");
+    }
+}

@@ -106,6 +106,24 @@ fn plan_offloads_its_work_and_writes_nothing() {
 }
 
 #[test]
+fn plan_places_nothing_after_the_loss_of_the_majority() {
+    for (lost, has_majority) in [("n1", false), ("n2", true)] {
+        let query = PlanQuery {
+            lose: Some(lost.into()),
+            ..blog()
+        };
+        let forecast =
+            ready(Follower::new().plan(&root(), query, &CountingExecutor::default())).unwrap();
+
+        assert_eq!(forecast.placed.is_empty(), !has_majority);
+        assert_eq!(
+            forecast.notices.concat().contains("no majority"),
+            !has_majority
+        );
+    }
+}
+
+#[test]
 fn plan_rejects_a_deployment_outside_the_callers_scope() {
     let mut caller = reader();
     caller.rights.deployments = Some(BTreeSet::from([shop()]));
@@ -379,7 +397,10 @@ impl StateCalls for Follower {
     }
 
     fn consensus(&self) -> ConsensusStatus {
-        unreachable!()
+        ConsensusStatus {
+            voters: [1].into(),
+            ..ConsensusStatus::default()
+        }
     }
 
     async fn changed_after(&self, _: u64) {

@@ -40,7 +40,8 @@ const LAYERS: [(&str, &str); 7] = [
     ),
     (
         "decisions",
-        "images node notify previews scheduler sources view",
+        "images node notify previews scheduler sources view codec::messages::checks \
+         codec::messages::status",
     ),
     (
         "interfaces",

@@ -1,4 +1,4 @@
-//! Checks that only the codec has the reserved prefixes and keys, and that no new code recognizes
+//! Checks that only the codec has the reserved prefixes and keys, and that no other code recognizes
 //! one of JACO's own messages.
 
 use std::collections::BTreeSet;
@@ -8,9 +8,6 @@ use crate::workspace_rules::{files, product_sources};
 const CODEC: &str = "jaco-core/src/codec/";
 /// The names that `reserved_names.py` sends through every entrance.
 const SENT_NAMES: &str = include_str!("../../jaco-bin/tests/team/reserved_names.txt");
-/// The remaining matches on JACO's own messages, as `file: pattern`. This list may only shrink.
-const OWN_MESSAGES: &str = include_str!("matched_messages.txt");
-const MAX_OWN_MESSAGES: usize = 25;
 
 /// The files whose phrases are keys, syntax, or the output of other programs.
 const MATCHING_OTHER_TEXT: &[&str] = &[
@@ -26,6 +23,7 @@ const MATCHING_OTHER_TEXT: &[&str] = &[
     "jaco-core/src/context.rs",
     "jaco-core/src/manifest/dotenv/mod.rs",
     "jaco-core/src/node/health/usage.rs",
+    "jaco-core/src/node/network/bridges.rs",
     "jaco-core/src/node/network/firewall/forwards.rs",
     "jaco-core/src/provision/upgrade.rs",
     "jaco-core/src/release.rs",
@@ -75,7 +73,7 @@ fn reserved_literals() -> BTreeSet<String> {
     let sources = product_sources();
     let literals: BTreeSet<String> = sources
         .iter()
-        .filter(|(path, _)| path.starts_with(CODEC))
+        .filter(|(path, _)| path.starts_with(CODEC) && !path.contains("/messages/"))
         .flat_map(|(_, source)| constants(source))
         .map(|(_, value)| value.to_owned())
         .collect();
@@ -145,7 +143,7 @@ fn matched_phrases(line: &str, phrases: &BTreeSet<&str>) -> Vec<String> {
 }
 
 #[test]
-fn no_further_code_matches_own_messages() {
+fn only_the_codec_matches_own_messages() {
     let sources = product_sources();
     let phrases: BTreeSet<&str> = sources
         .iter()
@@ -162,10 +160,9 @@ fn no_further_code_matches_own_messages() {
         }
     }
 
-    let listed = String::from_iter(found);
     assert!(
-        listed == OWN_MESSAGES,
-        "use a type, or shorten the list to:\n{listed}"
+        found.is_empty(),
+        "use a type:\n{}",
+        String::from_iter(found)
     );
-    assert!(OWN_MESSAGES.lines().count() <= MAX_OWN_MESSAGES);
 }

@@ -15,7 +15,7 @@ migrate_in_a_job() {
 services:
   migrate:
     image: $REGISTRY/sleep:1
-    entrypoint: [sh, -c, "sleep 12; $2"]
+    entrypoint: [sh, -c, "sleep 7; $2"]
     deploy: {mode: replicated-job}
     volumes: ["$1"]
 END
@@ -23,6 +23,7 @@ END
 
 main() {
     write_shop
+    echo "services: [{name: web, verify: test ! -e /data/renamed}]" >>jaco.yaml
     deploy_with_backup
 
     migrate_with 'grep private-person /data/index.html && rm /data/index.html'
@@ -31,10 +32,15 @@ main() {
     migrate_with 'echo no such column; exit 1'
     expect 4 'no such column.*of web failed in [0-9.]+ s.*the update failed' jaco plan --rehearse
 
+    migrate_with 'touch /data/renamed'
+    sed -i 's/verify: test !/verify: test/' jaco.yaml
+    expect 4 'the old version fails.*verify of web failed' jaco plan --rehearse
+    sed -i 's/verify: test/verify: test !/' jaco.yaml
+
     migrate_in_a_job /srv:/data true
     fails 'migrate cannot access its host' jaco plan --rehearse
 
-    # The job fails after its deployment has become active.
+    # The job fails after it has counted as running.
     migrate_in_a_job data:/data 'echo no such table; exit 1'
     expect 4 'no such table.*the update failed' jaco plan --rehearse
 

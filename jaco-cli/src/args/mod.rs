@@ -15,6 +15,7 @@ mod up;
 mod upgrade;
 mod values;
 mod volume;
+mod waiting;
 
 use std::path::PathBuf;
 
@@ -38,7 +39,8 @@ pub(crate) use source::{AddSource, FollowedSource, SourceCommand};
 pub(crate) use up::{Down, Up};
 pub(crate) use upgrade::{ClusterUpgrade, SelfUpgrade};
 pub(crate) use values::{LabelChange, Scaling, domain};
-pub(crate) use volume::{NoWait, VolumeCommand, VolumeName, VolumeStoreArgs};
+pub(crate) use volume::{VolumeCommand, VolumeName, VolumeStoreArgs};
+pub(crate) use waiting::WaitArgs;
 
 /// JACO runs compose files on a cluster of Docker hosts.
 #[derive(Debug, Parser)]
@@ -157,6 +159,8 @@ pub(crate) enum CliCommand {
         /// Do not ask for confirmation on a terminal
         #[arg(short, long)]
         yes: bool,
+        #[command(flatten)]
+        waiting: WaitArgs,
     },
     /// Roll back to an earlier revision
     Rollback(RollbackArgs),
@@ -173,6 +177,8 @@ pub(crate) enum CliCommand {
         /// Do not ask for confirmation on a terminal
         #[arg(short, long)]
         yes: bool,
+        #[command(flatten)]
+        waiting: WaitArgs,
     },
     /// Preview the effect of an apply or of losing a node
     Plan(PlanArgs),
@@ -185,6 +191,8 @@ pub(crate) enum CliCommand {
     Restart {
         /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml)
         target: Option<String>,
+        #[command(flatten)]
+        waiting: WaitArgs,
     },
     /// Scale a deployment or service to zero; named volumes are kept
     Stop {
@@ -193,11 +201,15 @@ pub(crate) enum CliCommand {
         /// Do not ask for confirmation on a terminal
         #[arg(short, long)]
         yes: bool,
+        #[command(flatten)]
+        waiting: WaitArgs,
     },
     /// Return a stopped deployment or service to its number of replicas before the stop
     Start {
         /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml)
         target: Option<String>,
+        #[command(flatten)]
+        waiting: WaitArgs,
     },
     /// Close a deployment's routes for maintenance, or open them again
     #[command(subcommand)]
@@ -342,6 +354,8 @@ pub(crate) struct DeployArgs {
     /// Build on this node instead of with the local Docker
     #[arg(long, value_name = "NODE")]
     pub(crate) on: Option<String>,
+    #[command(flatten)]
+    pub(crate) waiting: WaitArgs,
 }
 
 #[derive(Debug, Args)]
@@ -368,15 +382,8 @@ pub(crate) struct Apply {
     /// Show what would change without applying it
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Wait until the deployment is ready (default on a terminal)
-    #[arg(long, overrides_with = "no_wait")]
-    pub(crate) wait: bool,
-    /// Return as soon as the revision is committed
-    #[arg(long)]
-    pub(crate) no_wait: bool,
-    /// Maximum time to wait, such as 90s or 10m
-    #[arg(long, default_value = "10m", value_parser = seconds)]
-    pub(crate) timeout: u64,
+    #[command(flatten)]
+    pub(crate) waiting: WaitArgs,
 }
 
 #[derive(Debug, Args)]
@@ -514,6 +521,8 @@ pub(crate) enum FileCommand {
         /// File that contains the value (default: prompt on a terminal, otherwise read standard
         /// input)
         file: Option<PathBuf>,
+        #[command(flatten)]
+        waiting: WaitArgs,
     },
     /// List names and the deployments that use them
     List,
@@ -661,5 +670,7 @@ pub(crate) enum MaintenanceCommand {
     Off {
         /// Deployment name
         deployment: String,
+        #[command(flatten)]
+        waiting: WaitArgs,
     },
 }

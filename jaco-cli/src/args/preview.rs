@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use super::inputs::{ComposeFiles, InputArgs};
-use super::values::seconds;
+use super::waiting::WaitArgs;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PreviewCommand {
@@ -24,6 +24,7 @@ pub(crate) enum PreviewCommand {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("timeout", |arg| arg.default_value("30m")))]
 pub(crate) struct PreviewUp {
     /// Name of the preview, such as pr-12
     pub(crate) name: String,
@@ -43,7 +44,6 @@ pub(crate) struct PreviewUp {
     /// Create the preview even if `jaco preview down` closed it within the last hour
     #[arg(long)]
     pub(crate) reopen: bool,
-    /// Maximum time to wait for its data, and then for its services
-    #[arg(long, default_value = "30m", value_parser = seconds)]
-    pub(crate) timeout: u64,
+    #[command(flatten)]
+    pub(crate) waiting: WaitArgs,
 }

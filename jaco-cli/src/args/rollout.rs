@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 
 use super::volume::RestoreRisks;
+use super::waiting::WaitArgs;
 
 #[derive(Debug, Args)]
 #[command(mut_group("RestoreRisks", |group| group.requires("data")))]
@@ -21,6 +22,8 @@ pub(crate) struct RollbackArgs {
     /// Do not ask for confirmation on a terminal
     #[arg(short, long)]
     pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) waiting: WaitArgs,
 }
 
 #[derive(Debug, Subcommand)]
@@ -34,11 +37,18 @@ pub(crate) enum RolloutCommand {
     Promote {
         /// Deployment name (default: the deployment of ./jaco.yaml)
         deployment: Option<String>,
+        /// Fail unless this is still the current revision
+        #[arg(long, value_name = "REVISION")]
+        if_revision: Option<u64>,
+        #[command(flatten)]
+        waiting: WaitArgs,
     },
     /// Stop the update, even a running pre_start, and return to the last healthy revision. After
     /// a failed `rollback --data`, this accepts the half-restored data
     Abort {
         /// Deployment name (default: the deployment of ./jaco.yaml)
         deployment: Option<String>,
+        #[command(flatten)]
+        waiting: WaitArgs,
     },
 }

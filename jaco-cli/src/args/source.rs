@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use super::values::seconds;
+use super::waiting::WaitArgs;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SourceCommand {
@@ -35,9 +36,8 @@ pub(crate) enum SourceCommand {
 pub(crate) struct FollowedSource {
     /// Deployment name, as in the repository's jaco.yaml
     pub(crate) deployment: String,
-    /// Maximum time to wait for the commit, and then for its rollout
-    #[arg(long, default_value = "10m", value_parser = seconds)]
-    pub(crate) timeout: u64,
+    #[command(flatten)]
+    pub(crate) waiting: WaitArgs,
 }
 
 #[derive(Debug, Args)]

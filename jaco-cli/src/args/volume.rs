@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 
 use super::backup::BucketArgs;
 use super::values::{InvalidArgument, seconds};
+use super::waiting::WaitArgs;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
@@ -25,8 +26,9 @@ pub(crate) enum VolumeCommand {
     Snapshot {
         /// <deployment>, or <deployment>/<volume>
         target: String,
-        #[command(flatten)]
-        no_wait: NoWait,
+        /// Return as soon as the backup has begun; `jaco volume status` shows its end
+        #[arg(long)]
+        no_wait: bool,
     },
     /// List the backups of a deployment in the store
     Snapshots {
@@ -42,7 +44,7 @@ pub(crate) enum VolumeCommand {
         #[arg(long, value_name = "NODE")]
         to: Option<String>,
         #[command(flatten)]
-        no_wait: NoWait,
+        waiting: WaitArgs,
     },
     /// Continue from the standby copy of a volume whose node is lost
     Promote {
@@ -53,7 +55,7 @@ pub(crate) enum VolumeCommand {
         #[arg(short, long)]
         yes: bool,
         #[command(flatten)]
-        no_wait: NoWait,
+        waiting: WaitArgs,
     },
     /// Abandon the move, promotion or restore of a volume
     Cancel {
@@ -98,7 +100,7 @@ pub(crate) enum VolumeCommand {
         #[arg(short, long)]
         yes: bool,
         #[command(flatten)]
-        no_wait: NoWait,
+        waiting: WaitArgs,
     },
     /// Restore a deployment from the store, with its files, secrets and volumes
     RestoreDeployment {
@@ -113,7 +115,7 @@ pub(crate) enum VolumeCommand {
         #[arg(short, long)]
         yes: bool,
         #[command(flatten)]
-        no_wait: NoWait,
+        waiting: WaitArgs,
     },
     /// Copy a local directory into a new or empty volume
     Import {
@@ -130,13 +132,6 @@ pub(crate) enum VolumeCommand {
         #[arg(short, long)]
         yes: bool,
     },
-}
-
-#[derive(Clone, Copy, Debug, Args)]
-pub(crate) struct NoWait {
-    /// Return as soon as the work has begun; `jaco volume status` shows its end
-    #[arg(long = "no-wait")]
-    pub(crate) is_set: bool,
 }
 
 /// The safeguards that a restore from the store can do without.

@@ -1,20 +1,17 @@
 //! `jaco apply`: resolves the manifests, shows the changes, commits them and waits for the rollout.
 
 use std::collections::BTreeSet;
-use std::io::IsTerminal;
 
 use jaco_client::{messages, project};
 use jaco_core::error::Error;
 use jaco_core::manifest::bundle::take_bytes;
-use jaco_core::view::brief::brief;
 use jaco_core::view::changes::{AppliedRevision, Change, ChangeAction};
 use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::status::Status;
 
 use super::build::{self, BuildSettings, ImageReuse};
-use super::follow::{awaits_promotion, converge};
 use super::inputs::{BundlePurpose, LoadedProject, print_notices};
-use super::logs;
+use super::waiting::conclude;
 use crate::args::Apply;
 use crate::connection::{client, with_retries};
 use crate::printer::Printer;
@@ -68,10 +65,7 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
 
     let planned: AppliedRevision =
         with_retries(|| client.apply_for(&bundle, request(true))).await?;
-    for change in &planned.changes {
-        context.printer.note(&describe(change));
-    }
-    print_notices(context, &planned.notices);
+    print_changes(context, &planned);
 
     if args.dry_run {
         context.printer.document(&planned, |planned| {
@@ -92,37 +86,20 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
     })
     .await?;
 
-    let on_terminal = std::io::stdout().is_terminal() && context.printer.is_table();
-    let wait = args.wait || (on_terminal && !args.no_wait);
-    if context.printer.is_table() {
-        context.printer.document(&applied, revision_line)?;
+    let line = revision_line(&applied);
+    if let Some(report) = conclude(context, &mut applied, args.waiting, line).await? {
+        print_implicit_volumes(context, &planned.changes, &report.status);
+        print_urls(context.printer, &report.status);
     }
+    Ok(applied)
+}
 
-    let converged = if wait {
-        Some(converge(context, &applied, args.timeout).await?)
-    } else {
-        None
-    };
-    if let Some(Ok(status)) = &converged {
-        print_implicit_volumes(context, &planned.changes, status);
-        print_urls(context.printer, status);
+/// Prints what a revision changes, and its notices.
+pub(super) fn print_changes(context: &Context, applied: &AppliedRevision) {
+    for change in &applied.changes {
+        context.printer.note(&describe(change));
     }
-    if let Some(Err(_)) = converged {
-        logs::show_failed(context, &applied.deployment, applied.revision).await;
-    }
-
-    if !context.printer.is_table() {
-        applied.converged = converged.as_ref().map(|result| {
-            result
-                .as_ref()
-                .is_ok_and(|status| !awaits_promotion(status))
-        });
-        context.printer.document(&applied, |_| String::new())?;
-    }
-    match converged {
-        Some(Err(reason)) => Err(Failure::NotConverged(brief(&reason.to_string()))),
-        _ => Ok(applied),
-    }
+    print_notices(context, &applied.notices);
 }
 
 fn revision_line(applied: &AppliedRevision) -> String {

@@ -10,9 +10,6 @@ use super::{apply, init};
 use crate::args::{Apply, ComposeFiles, DeployArgs};
 use crate::{Context, Failure, exit};
 
-/// Maximum time to wait for the deployment to become ready, in seconds.
-const READY_TIMEOUT: u64 = 600;
-
 pub(crate) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failure> {
     let directory = &args.directory;
     if directory.is_file() {
@@ -45,9 +42,7 @@ pub(crate) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
         on: args.on,
         pull: false,
         dry_run: false,
-        wait: true,
-        no_wait: false,
-        timeout: READY_TIMEOUT,
+        waiting: args.waiting.by_default(),
     };
     let applied = apply::apply(context, &apply).await?;
 

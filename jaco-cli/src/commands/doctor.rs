@@ -1,7 +1,7 @@
 //! `jaco doctor`: reports problems of the cluster and how to fix them.
 
 use jaco_client::messages;
-use jaco_core::view::doctor::Diagnosis;
+use jaco_core::view::doctor::{Diagnosis, Finding};
 
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
@@ -13,8 +13,15 @@ pub(crate) async fn run(context: &Context) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let consistent = context.global.consistent;
     let request = messages::ReadRequest { consistent };
-    let diagnosis: Diagnosis = with_retries(|| client.diagnose(request)).await?;
-    context.printer.document(&diagnosis, render)?;
+    let diagnosis = with_retries(|| client.rated_diagnosis(request)).await?;
+    context.printer.document(&diagnosis, |diagnosis| {
+        let findings = diagnosis.findings.iter();
+        join(
+            findings
+                .map(|rated| format!("[{}] {}", rated.severity.as_str(), describe(&rated.finding))),
+        )
+    })?;
+
     if diagnosis.findings.is_empty() {
         Ok(())
     } else {
@@ -23,14 +30,18 @@ pub(crate) async fn run(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) fn render(diagnosis: &Diagnosis) -> String {
-    let findings = diagnosis.findings.iter().map(|finding| {
-        let place = finding.node.as_ref().map(|node| format!("{node}: "));
-        let place = place.unwrap_or_default();
-        let problem = &finding.problem;
-        let advice = finding.advice.replace('\n', "\n     ");
-        format!("{place}{problem}\n  -> {advice}\n")
-    });
+    join(diagnosis.findings.iter().map(describe))
+}
 
+fn describe(finding: &Finding) -> String {
+    let place = finding.node.as_ref().map(|node| format!("{node}: "));
+    let place = place.unwrap_or_default();
+    let problem = &finding.problem;
+    let advice = finding.advice.replace('\n', "\n     ");
+    format!("{place}{problem}\n  -> {advice}\n")
+}
+
+fn join(findings: impl Iterator<Item = String>) -> String {
     let text: String = findings.collect();
     if text.is_empty() {
         "No problems found\n".to_owned()

@@ -9,10 +9,12 @@ use jaco_core::cluster::files::kind_name;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::node::ingress::htpasswd;
-use jaco_core::view::file::{FileList, FileRow};
+use jaco_core::view::file::{FileList, FileRow, renewed_in};
 
 use super::confirm::confirm;
-use crate::args::FileCommand;
+use super::preview::named;
+use super::waiting::{for_revision, known_revision};
+use crate::args::{FileCommand, WaitArgs};
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table};
 use crate::{Context, Failure, exit};
@@ -31,27 +33,41 @@ pub(crate) async fn run(
     };
 
     match command {
-        FileCommand::Set { name, file } => {
-            let request = messages::SetFileRequest {
+        FileCommand::Set {
+            name,
+            file,
+            waiting,
+        } => {
+            let change = messages::SetFileRequest {
                 kind: word.to_owned(),
                 data: value(file.as_deref(), word, &name)?,
                 name: name.clone(),
             };
-            if kind == FileKind::Secret && is_line(&request.data) {
+            if kind == FileKind::Secret && is_line(&change.data) {
                 context.printer.note(
                     "notice: the value ends with a newline, which programs will read as part of \
                      it; use `printf %s` to omit it",
                 );
             }
             if kind == FileKind::Secret {
-                for notice in htpasswd::notices(&String::from_utf8_lossy(&request.data)) {
+                for notice in htpasswd::notices(&String::from_utf8_lossy(&change.data)) {
                     context.printer.note(&format!("notice: {notice}"));
                 }
             }
 
-            let set = with_retries(|| client.set_file(request.clone())).await?;
+            let set = with_retries(|| client.set_file(change.clone())).await?;
             let line = format!("Set {word} {name}\n");
-            context.printer.document(&set, |_| line)
+            context.printer.document(&set, |_| line)?;
+
+            let all = messages::FileRequest {
+                consistent: true,
+                ..request("")
+            };
+            let list: FileList = with_retries(|| client.files(all.clone())).await?;
+            match list.files.iter().find(|file| file.name == name) {
+                Some(file) => await_users(context, kind, file, waiting).await,
+                None => Ok(()),
+            }
         }
         FileCommand::List => {
             let list: FileList = with_retries(|| client.files(request(""))).await?;
@@ -72,6 +88,38 @@ pub(crate) async fn run(
             let line = format!("Removed {word} {name}\n");
             context.printer.document(&removed, |_| line)
         }
+    }
+}
+
+/// Names the deployments that get the newest version of a file, and waits until each runs with it.
+async fn await_users(
+    context: &Context,
+    kind: FileKind,
+    file: &FileRow,
+    waiting: WaitArgs,
+) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let mut failures = Vec::new();
+
+    for name in &file.deployments {
+        let history = with_retries(|| client.history(named(name))).await?.history;
+        let Some(revision) = renewed_in(&history, kind, file) else {
+            continue;
+        };
+
+        context
+            .printer
+            .note(&format!("{name} gets it with revision {revision}"));
+        match for_revision(context, &known_revision(name.as_str(), revision), waiting).await {
+            Err(Failure::NotConverged(reason)) => failures.push(format!("{name}: {reason}")),
+            outcome => drop(outcome?),
+        }
+    }
+
+    if failures.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::NotConverged(failures.join("; ")))
     }
 }
 

@@ -8,8 +8,8 @@ use jaco_core::cluster::rollout::RolloutStatus;
 use jaco_core::view::brief::brief;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::progress::RolloutProgress;
-use jaco_core::view::status::{DeploymentRow, DeploymentStatus, Status, first_failure_reason};
-use tokio::sync::watch;
+use jaco_core::view::status::{DeploymentStatus, Status, StatusReport};
+use jaco_core::view::verdict::Verdict;
 use tokio::time::timeout;
 
 use super::hook_output::HookOutput;
@@ -18,45 +18,30 @@ use crate::connection::{client, print_retry};
 use crate::printer::Printer;
 use crate::{Context, Failure};
 
-/// The time for which a canary must hold before the command ends, since it may fail at once.
-const CANARY_WATCHED_FOR: Duration = Duration::from_secs(5);
-
 /// Maximum time to read the last output of hooks, and the report of the update.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The reason why a revision did not converge.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum NotConverged {
-    #[error("timed out after {timeout} s")]
-    TimedOut { timeout: u64 },
-    #[error("timed out after {timeout} s: {obstacle}")]
-    Blocked { timeout: u64, obstacle: String },
-    #[error(transparent)]
-    Ended(RolloutError),
-}
-
-/// Watches the deployment until it converges, waits for a promotion, gets stuck or times out. The
-/// inner error is the reason why it did not converge.
-pub(super) async fn converge(
+/// Watches a revision until it is complete or waits for a promotion. If it is blocked, replaced or
+/// late, fails with the last lines of the failed containers.
+pub(super) async fn require_converged(
     context: &Context,
     applied: &AppliedRevision,
     seconds: u64,
-) -> Result<Result<Status, NotConverged>, Failure> {
+) -> Result<StatusReport, Failure> {
     let client = client(&context.global)?.on_retry(print_retry);
     let display = RefCell::new(ProgressDisplay::new(context.printer));
-    let (latest, statuses) = watch::channel(Status::default());
+    let mut latest = StatusReport::default();
     let print = |line: &str| display.borrow().print_above(line);
     let hooks = HookOutput::new(&client, &print);
 
-    let follow = client.follow_rollout(applied, |status| {
-        display.borrow_mut().update(status);
-        let is_first = latest.borrow().deployments.is_empty();
-        hooks.notice(status, is_first && applied.changes.is_empty());
-        latest.send_replace(status.clone());
+    let follow = client.await_verdict(applied, |report| {
+        display.borrow_mut().update(report);
+        let is_first = latest.verdicts.is_empty();
+        hooks.notice(&report.status, is_first && applied.changes.is_empty());
+        latest.clone_from(report);
     });
     let result = tokio::select! {
         result = timeout(Duration::from_secs(seconds), follow) => result,
-        Some(status) = held_at_canary(statuses) => Ok(Ok(status)),
         never = hooks.stream() => match never {},
     };
 
@@ -75,7 +60,7 @@ pub(super) async fn converge(
     })
     .await;
 
-    if !matches!(result, Ok(Ok(_))) && is_updating(&latest.borrow(), applied) {
+    if !matches!(result, Ok(Ok(_))) && is_updating(&latest.status, applied) {
         context.printer.note(&format!(
             "notice: the update is still open, and continues when it can; `jaco rollout abort {}` \
              ends it",
@@ -83,29 +68,18 @@ pub(super) async fn converge(
         ));
     }
 
-    match result {
-        Ok(Ok(status)) => {
-            print_replica_notices(context.printer, &status);
-            Ok(Ok(status))
+    let reason = match result {
+        Ok(Ok(report)) => {
+            print_replica_notices(context.printer, &report.status);
+            return Ok(report);
         }
-        Ok(Err(RolloutError::Call(error))) => Err(error.into()),
-        Ok(Err(reason)) => Ok(Err(NotConverged::Ended(reason))),
-        Err(_) => Ok(Err(timed_out(&latest.borrow(), seconds))),
-    }
-}
+        Ok(Err(RolloutError::Call(error))) => return Err(error.into()),
+        Ok(Err(reason)) => reason.to_string(),
+        Err(_) => timed_out(&latest, seconds),
+    };
 
-/// Waits like [`converge`], and fails with the last lines of the failed containers.
-pub(super) async fn require_converged(
-    context: &Context,
-    applied: &AppliedRevision,
-    seconds: u64,
-) -> Result<Status, Failure> {
-    let outcome = converge(context, applied, seconds).await?;
-    if outcome.is_err() {
-        logs::show_failed(context, &applied.deployment, applied.revision).await;
-    }
-
-    outcome.map_err(|reason| Failure::NotConverged(brief(&reason.to_string())))
+    logs::show_failed(context, &applied.deployment, applied.revision).await;
+    Err(Failure::NotConverged(brief(&reason)))
 }
 
 fn is_updating(status: &Status, applied: &AppliedRevision) -> bool {
@@ -118,30 +92,11 @@ fn is_updating(status: &Status, applied: &AppliedRevision) -> bool {
         .any(|rollout| *rollout == RolloutStatus::InProgress)
 }
 
-pub(super) fn awaits_promotion(status: &Status) -> bool {
-    status
-        .deployments
-        .iter()
-        .any(DeploymentRow::awaits_promotion)
-}
-
-async fn held_at_canary(mut statuses: watch::Receiver<Status>) -> Option<Status> {
-    loop {
-        let held = statuses.wait_for(awaits_promotion).await.ok()?.clone();
-
-        let released = statuses.wait_for(|status| !awaits_promotion(status));
-        if timeout(CANARY_WATCHED_FOR, released).await.is_err() {
-            return Some(held);
-        }
-    }
-}
-
-fn timed_out(last: &Status, timeout: u64) -> NotConverged {
-    let of_deployment = || last.deployments.first()?.reasons().into_iter().next();
-
-    match first_failure_reason(last).or_else(of_deployment) {
-        Some(obstacle) => NotConverged::Blocked { timeout, obstacle },
-        None => NotConverged::TimedOut { timeout },
+fn timed_out(last: &StatusReport, seconds: u64) -> String {
+    match last.verdicts.first().and_then(Verdict::obstacle) {
+        _ if last.stale => format!("timed out after {seconds} s: the cluster has no leader"),
+        Some(obstacle) => format!("timed out after {seconds} s: {}", obstacle.sentence()),
+        None => format!("timed out after {seconds} s"),
     }
 }
 
@@ -212,8 +167,12 @@ impl ProgressDisplay {
         }
     }
 
-    fn update(&mut self, status: &Status) {
-        let milestones = self.progress.update(status, self.started.elapsed());
+    fn update(&mut self, report: &StatusReport) {
+        for line in self.progress.new_delays(&report.verdicts) {
+            self.print_above(&line);
+        }
+
+        let milestones = self.progress.update(&report.status, self.started.elapsed());
         if !self.printer.is_live() {
             for line in milestones {
                 self.printer.note(&line);

@@ -6,6 +6,7 @@ use jaco_core::view::deployment::DeploymentDetail;
 use jaco_core::view::network::NetworkDetail;
 use jaco_core::view::replica::ReplicaDetail;
 use jaco_core::view::route::DomainDetail;
+use jaco_core::view::status::StatusReport;
 
 use super::status;
 use crate::args::GetCommand;
@@ -26,7 +27,10 @@ pub(crate) async fn run(context: &Context, command: GetCommand) -> Result<(), Fa
     match command {
         GetCommand::Deployments => {
             let list = with_retries(|| client.get_deployments(query(""))).await?;
-            printer.document(&sorted(&list)?, |_| status::deployments(&list.deployments))
+            let report = status::verdicts(context, "").await?;
+            printer.document(&sorted(&list)?, |_| {
+                status::deployments(&report, &list.deployments)
+            })
         }
         GetCommand::Replicas {
             deployment,
@@ -51,7 +55,8 @@ pub(crate) async fn run(context: &Context, command: GetCommand) -> Result<(), Fa
                 ..query(&name)
             };
             let detail = with_retries(|| client.get_deployment(query.clone())).await?;
-            printer.document(&detail, deployment)
+            let report = status::verdicts(context, &name).await?;
+            printer.document(&detail, |detail| deployment(detail, &report))
         }
         GetCommand::Replica { id } => {
             let detail = with_retries(|| client.get_replica(query(&id))).await?;
@@ -68,7 +73,7 @@ pub(crate) async fn run(context: &Context, command: GetCommand) -> Result<(), Fa
     }
 }
 
-fn deployment(detail: &DeploymentDetail) -> String {
+fn deployment(detail: &DeploymentDetail, report: &StatusReport) -> String {
     let rows = detail.services.iter().map(|service| {
         row![
             service.service,
@@ -81,7 +86,7 @@ fn deployment(detail: &DeploymentDetail) -> String {
     let compose = serde_saphyr::to_string(&detail.compose).unwrap_or_default();
     format!(
         "{}\n{}\n# jaco.yaml\n{}\n# compose, resolved\n{compose}",
-        status::deployments(std::slice::from_ref(&detail.row)),
+        status::deployments(report, std::slice::from_ref(&detail.row)),
         table(&["SERVICE", "READY", "LEAVING", "FAILED"], rows),
         detail.jaco
     )

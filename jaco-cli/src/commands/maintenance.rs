@@ -3,12 +3,18 @@
 use jaco_client::messages;
 use jaco_core::view::receipt::MaintenanceSet;
 
+use super::waiting::for_deployment;
 use crate::args::MaintenanceCommand;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
 
 pub(crate) async fn run(context: &Context, command: MaintenanceCommand) -> Result<(), Failure> {
     let client = client(&context.global)?;
+    // Only open routes have services to wait for.
+    let waiting = match &command {
+        MaintenanceCommand::On { .. } => None,
+        MaintenanceCommand::Off { waiting, .. } => Some(*waiting),
+    };
     let request = match command {
         MaintenanceCommand::On {
             deployment,
@@ -20,13 +26,17 @@ pub(crate) async fn run(context: &Context, command: MaintenanceCommand) -> Resul
             message: message.unwrap_or_default(),
             hold_seconds: hold.unwrap_or_default(),
         },
-        MaintenanceCommand::Off { deployment } => messages::MaintenanceRequest {
+        MaintenanceCommand::Off { deployment, .. } => messages::MaintenanceRequest {
             deployment,
             ..messages::MaintenanceRequest::default()
         },
     };
 
     let set: MaintenanceSet = with_retries(|| client.maintenance(request.clone())).await?;
+    if let Some(waiting) = waiting {
+        for_deployment(context, &request.deployment, waiting).await?;
+    }
+
     context.printer.document(&set, |set| {
         let name = &set.deployment;
         if set.maintenance {

@@ -62,3 +62,4 @@ mod value_commands;
 pub(crate) mod volume;
 mod volume_copies;
 mod volume_store;
+mod waiting;

@@ -12,6 +12,7 @@ use jaco_core::scheduler::forecast::Forecast;
 use jaco_core::time::format_duration;
 use jaco_core::view::plan::DetailedForecast;
 use jaco_core::view::replica::ReplicaDetail;
+use jaco_core::view::verdict::DeploymentCondition;
 use serde::Serialize;
 
 use super::build::{self, BuildSettings, ImageReuse};
@@ -218,7 +219,47 @@ pub(crate) async fn why(context: &Context, replica: String) -> Result<(), Failur
         ..GetQuery::named(replica)
     };
     let detail = with_retries(|| client.get_replica(query.clone())).await?;
-    context.printer.document(&detail, reasons)
+    let explained = ExplainedReplica::of(context, detail).await?;
+
+    context.printer.document(&explained, |explained| {
+        let mut text = reasons(&explained.detail);
+        for condition in &explained.conditions {
+            text += &format!(
+                "[{}] {}\n",
+                condition.severity.as_str(),
+                condition.sentence()
+            );
+        }
+        text
+    })
+}
+
+/// The output of `jaco why`.
+#[derive(serde::Serialize)]
+pub(super) struct ExplainedReplica {
+    #[serde(flatten)]
+    detail: ReplicaDetail,
+    /// The conditions of its service, and those that concern no single service.
+    conditions: Vec<DeploymentCondition>,
+}
+
+impl ExplainedReplica {
+    pub(super) async fn of(context: &Context, detail: ReplicaDetail) -> Result<Self, Failure> {
+        let report = super::status::verdicts(context, detail.row.deployment.as_str()).await?;
+        let conditions = report
+            .verdicts
+            .into_iter()
+            .flat_map(|verdict| verdict.conditions)
+            .filter(|condition| {
+                condition
+                    .service
+                    .as_ref()
+                    .is_none_or(|name| *name == detail.row.service)
+            })
+            .collect();
+
+        Ok(Self { detail, conditions })
+    }
 }
 
 fn reasons(detail: &ReplicaDetail) -> String {

@@ -85,7 +85,7 @@ async fn up(context: &Context, client: &Client, args: &PreviewUp) -> Result<(), 
         pull: args.no_build,
     };
 
-    let removal = || wait_while(client, &name, PreviewState::Removing, args.timeout);
+    let removal = || wait_while(client, &name, PreviewState::Removing, args.waiting.timeout);
     removal().await?;
     if resets {
         // Files that the cluster refuses must not cost the preview.
@@ -105,8 +105,16 @@ async fn up(context: &Context, client: &Client, args: &PreviewUp) -> Result<(), 
     .await?;
     print_notices(context, &applied.notices);
 
-    let preview = await_data(client, &name, args.timeout).await?;
-    let status = require_converged(context, &applied, args.timeout).await?;
+    if args.waiting.is_declined() {
+        return context
+            .printer
+            .document(&applied, |_| format!("Starting {name}\n"));
+    }
+
+    let preview = await_data(client, &name, args.waiting.timeout).await?;
+    let status = require_converged(context, &applied, args.waiting.timeout)
+        .await?
+        .status;
     if status.certs.iter().any(|cert| cert.not_after.is_none()) {
         context
             .printer

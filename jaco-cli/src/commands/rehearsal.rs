@@ -4,7 +4,6 @@
 //! that cannot start in isolation would look like a failed migration.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 use jaco_client::system::SystemIds;
 use jaco_client::{Client, messages};
@@ -12,7 +11,6 @@ use jaco_core::id::{DeploymentName, REHEARSAL_PREFIX};
 use jaco_core::ports::Ids;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::rollout::StepRow;
-use jaco_core::view::status::{WaitOutcome, wait_outcome};
 use serde::Serialize;
 #[cfg(unix)]
 use tokio::signal::unix::{SignalKind, signal};
@@ -21,8 +19,6 @@ use super::follow::require_converged;
 use super::preview::{await_data, named};
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The findings of a rehearsal.
 #[derive(Default, Serialize)]
@@ -144,7 +140,8 @@ impl RehearsedUpdate<'_> {
             return Ok(Some(reason));
         }
 
-        // The services that the update did not change have not started on this data yet.
+        // The services that the update did not change have not started on this data yet. In a
+        // rehearsal, a restart also runs each `verify`.
         context.printer.note("Restarting the copy");
         let restart = messages::RestartRequest {
             deployment: name.to_string(),
@@ -159,41 +156,10 @@ impl RehearsedUpdate<'_> {
         context: &Context,
         applied: &AppliedRevision,
     ) -> Result<Option<String>, Failure> {
-        match self.await_end(context, applied).await {
-            Ok(()) => Ok(None),
+        match require_converged(context, applied, self.timeout).await {
+            Ok(_) => Ok(None),
             Err(Failure::NotConverged(reason)) => Ok(Some(reason)),
             Err(failure) => Err(failure),
-        }
-    }
-
-    /// Waits until a revision has converged and its jobs have completed. A job that still runs may
-    /// be the migration.
-    async fn await_end(&self, context: &Context, applied: &AppliedRevision) -> Result<(), Failure> {
-        require_converged(context, applied, self.timeout).await?;
-
-        let client = client(&context.global)?;
-        let request = messages::StatusRequest {
-            deployment: applied.deployment.to_string(),
-            ..messages::StatusRequest::default()
-        };
-        let began = Instant::now();
-
-        loop {
-            let report = with_retries(|| client.rollout(named(&applied.deployment))).await?;
-            let Some(job) = report.unfinished_jobs.first() else {
-                return Ok(());
-            };
-            if began.elapsed().as_secs() >= self.timeout {
-                let reason = format!("the job {job} has not completed after {} s", self.timeout);
-                return Err(Failure::NotConverged(reason));
-            }
-
-            // This reports a job that has failed, with its output.
-            let status = with_retries(|| client.status(request.clone())).await?;
-            if wait_outcome(&status) != WaitOutcome::Steady {
-                require_converged(context, applied, self.timeout).await?;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -5,9 +5,11 @@ use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::deployment::DeploymentDetail;
 use jaco_core::view::volume::VolumeList;
 
+use super::apply::print_changes;
 use super::confirm::confirm;
 use super::target::{CommandTarget, deployment_or_local};
-use crate::args::Scaling;
+use super::waiting::{conclude, for_deletion};
+use crate::args::{RollbackArgs, Scaling, WaitArgs};
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure, go_output};
 
@@ -15,6 +17,7 @@ pub(crate) async fn delete(
     context: &Context,
     deployment: String,
     yes: bool,
+    waiting: WaitArgs,
 ) -> Result<(), Failure> {
     let consequence = format!(
         "This stops {deployment} and deletes its revisions, logs and unnamed volumes. Named \
@@ -34,27 +37,31 @@ pub(crate) async fn delete(
             format!("Deleting {deployment}\n"),
             format!("Deleted deployment: {deployment}\n"),
         )
-    })
+    })?;
+    for_deletion(context, &deployment, waiting).await
 }
 
-pub(crate) async fn rollback(
-    context: &Context,
-    deployment: Option<String>,
-    to: Option<u64>,
-) -> Result<(), Failure> {
-    let deployment = deployment_or_local(context, deployment)?;
+pub(crate) async fn rollback(context: &Context, args: RollbackArgs) -> Result<(), Failure> {
+    let deployment = deployment_or_local(context, args.deployment)?;
     let client = client(&context.global)?;
-    let request = messages::RollbackRequest { deployment, to };
+    let request = messages::RollbackRequest {
+        deployment,
+        to: args.to,
+    };
     let applied: AppliedRevision = with_retries(|| client.rollback(request.clone())).await?;
     super::source::note_pause(context, &client, &request.deployment).await;
 
-    context.printer.document(&applied, |applied| {
-        let go = format!("Rolled back to revision: {}\n", applied.revision);
-        go_output::either(revision(applied), go)
-    })
+    let go = format!("Rolled back to revision: {}\n", applied.revision);
+    let line = go_output::either(revision(&applied), go);
+    finish(context, applied, args.waiting, line).await
 }
 
-pub(crate) async fn scale(context: &Context, target: Scaling, yes: bool) -> Result<(), Failure> {
+pub(crate) async fn scale(
+    context: &Context,
+    target: Scaling,
+    yes: bool,
+    waiting: WaitArgs,
+) -> Result<(), Failure> {
     let name = deployment_or_local(context, target.deployment.clone())?;
     let client = client(&context.global)?;
     let query = GetQuery::named(&name);
@@ -96,7 +103,9 @@ pub(crate) async fn scale(context: &Context, target: Scaling, yes: bool) -> Resu
              the files; to keep this one, set `replicas` in jaco.yaml",
         );
     }
-    context.printer.document(&applied, revision)
+
+    let line = revision(&applied);
+    finish(context, applied, waiting, line).await
 }
 
 /// Warns that new replicas start without data, and asks for confirmation on a terminal.
@@ -137,7 +146,11 @@ async fn confirm_shared_data(
     confirm(context, consequence, yes)
 }
 
-pub(crate) async fn restart(context: &Context, target: Option<&str>) -> Result<(), Failure> {
+pub(crate) async fn restart(
+    context: &Context,
+    target: Option<&str>,
+    waiting: WaitArgs,
+) -> Result<(), Failure> {
     let target = CommandTarget::resolve(context, target).await?;
     if let Some(service) = &target.shadowed_service {
         let name = &target.deployment;
@@ -152,7 +165,23 @@ pub(crate) async fn restart(context: &Context, target: Option<&str>) -> Result<(
         service: target.service,
     };
     let applied: AppliedRevision = with_retries(|| client.restart(request.clone())).await?;
-    context.printer.document(&applied, revision)
+
+    let line = revision(&applied);
+    finish(context, applied, waiting, line).await
+}
+
+/// Prints what a revision changes, and waits for it if the flags ask for that.
+pub(super) async fn finish(
+    context: &Context,
+    mut applied: AppliedRevision,
+    waiting: WaitArgs,
+    line: String,
+) -> Result<(), Failure> {
+    print_changes(context, &applied);
+
+    conclude(context, &mut applied, waiting, line)
+        .await
+        .map(drop)
 }
 
 fn revision(applied: &AppliedRevision) -> String {

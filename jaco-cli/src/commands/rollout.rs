@@ -1,22 +1,16 @@
 //! `jaco rollout` and `jaco rollback --data`.
 
 use jaco_client::messages;
-use jaco_core::view::brief::brief;
-use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::rollout::{RolloutReport, SavedData};
 
 use super::confirm::confirm;
-use super::follow::converge;
-use super::inputs::print_notices;
+use super::revisions::finish;
 use super::target::deployment_or_local;
 use super::volume_copies::{age, await_transfers};
 use crate::args::{RollbackArgs, RolloutCommand};
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table};
 use crate::{Context, Failure};
-
-/// Maximum time to wait for replicas, in seconds. It is the default of `jaco apply`.
-const TIMEOUT: u64 = 600;
 
 pub(crate) async fn run(context: &Context, command: RolloutCommand) -> Result<(), Failure> {
     let client = client(&context.global)?;
@@ -33,27 +27,40 @@ pub(crate) async fn run(context: &Context, command: RolloutCommand) -> Result<()
             let report = with_retries(|| client.rollout(request.clone())).await?;
             context.printer.document(&report, render)
         }
-        RolloutCommand::Promote { deployment } => {
+        RolloutCommand::Promote {
+            deployment,
+            if_revision,
+            waiting,
+        } => {
             let request = request(deployment)?;
-            let applied = with_retries(|| client.promote_rollout(request.clone())).await?;
+            let applied = match if_revision {
+                Some(revision) => {
+                    let mut checked = messages::PromoteRequest::default();
+                    checked.deployment = request.name;
+                    checked.revision = revision;
+                    with_retries(|| client.promote_revision(checked.clone())).await?
+                }
+                None => with_retries(|| client.promote_rollout(request.clone())).await?,
+            };
 
             let line = format!("Promoted revision: {}\n", applied.revision);
-            finish(context, applied, line).await
+            finish(context, applied, waiting.by_default(), line).await
         }
-        RolloutCommand::Abort { deployment } => {
+        RolloutCommand::Abort {
+            deployment,
+            waiting,
+        } => {
             let request = request(deployment)?;
             let applied = with_retries(|| client.abort_rollout(request.clone())).await?;
-            print_notices(context, &applied.notices);
             super::source::note_pause(context, &client, &request.name).await;
 
-            context.printer.document(&applied, |applied| {
-                let revision = applied.revision;
-                if applied.changed {
-                    format!("Aborted; rolling back as revision {revision}\n")
-                } else {
-                    format!("Aborted; revision {revision} stays current: see `jaco status`\n")
-                }
-            })
+            let revision = applied.revision;
+            let line = if applied.changed {
+                format!("Aborted; rolling back as revision {revision}\n")
+            } else {
+                format!("Aborted; revision {revision} stays current: see `jaco status`\n")
+            };
+            finish(context, applied, waiting, line).await
         }
     }
 }
@@ -91,6 +98,12 @@ pub(crate) async fn rollback_data(context: &Context, args: RollbackArgs) -> Resu
     };
     let applied = with_retries(|| client.rollback_data(request.clone())).await?;
     super::source::note_pause(context, &client, &request.deployment).await;
+
+    let line = format!("Applied revision: {}\n", applied.revision);
+    if args.waiting.is_declined() {
+        return finish(context, applied, args.waiting, line).await;
+    }
+
     context
         .printer
         .note("The restore continues if you interrupt this command; `jaco volume cancel` ends it.");
@@ -102,8 +115,7 @@ pub(crate) async fn rollback_data(context: &Context, args: RollbackArgs) -> Resu
 
     // The data stays restored even if the revision does not converge.
     context.printer.note("Restored the data.");
-    let line = format!("Applied revision: {}\n", applied.revision);
-    finish(context, applied, line).await
+    finish(context, applied, args.waiting.by_default(), line).await
 }
 
 fn loss(deployment: &str, saved: &SavedData, no_save: bool) -> String {
@@ -128,19 +140,6 @@ fn loss(deployment: &str, saved: &SavedData, no_save: bool) -> String {
     }
 
     text
-}
-
-/// Waits for a revision, and prints `line` if it converges.
-async fn finish(
-    context: &Context,
-    mut applied: AppliedRevision,
-    line: String,
-) -> Result<(), Failure> {
-    let converged = converge(context, &applied, TIMEOUT).await?;
-    converged.map_err(|reason| Failure::NotConverged(brief(&reason.to_string())))?;
-
-    applied.converged = Some(true);
-    context.printer.document(&applied, |_| line)
 }
 
 fn render(report: &RolloutReport) -> String {

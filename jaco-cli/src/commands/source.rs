@@ -10,9 +10,11 @@ use jaco_core::error::Error;
 use jaco_core::id::short_id;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::sources::{SourceList, SourceRow, SourceState};
+use jaco_core::view::verdict::ChangeState;
 
 use super::file::read_secret;
 use super::follow::require_converged;
+use super::waiting::known_revision;
 use crate::args::{AddSource, FollowedSource, SourceCommand};
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table, upper};
@@ -80,7 +82,11 @@ async fn add(context: &Context, client: &Client, args: &AddSource) -> Result<Sou
 
     let known = before.and_then(|row| row.revision);
     let list = follow(context, client, &args.followed, known).await?;
-    match list.sources.first() {
+    match list
+        .sources
+        .first()
+        .filter(|_| !args.followed.waiting.is_declined())
+    {
         Some(SourceRow {
             state: SourceState::Paused,
             ..
@@ -188,6 +194,9 @@ async fn follow(
     args: &FollowedSource,
     known: Option<u64>,
 ) -> Result<SourceList, Failure> {
+    if args.waiting.is_declined() {
+        return with_retries(|| client.sources(named(&args.deployment))).await;
+    }
     let row = await_poll(context, client, args).await?;
 
     if let Some(revision) = row.revision
@@ -198,14 +207,10 @@ async fn follow(
                 == revision)
     {
         let applied = AppliedRevision {
-            deployment: row.deployment,
-            revision,
             changed: true,
-            changes: Vec::new(),
-            notices: Vec::new(),
-            converged: None,
+            ..known_revision(&args.deployment, revision)
         };
-        require_converged(context, &applied, args.timeout).await?;
+        require_converged(context, &applied, args.waiting.timeout).await?;
     }
 
     with_retries(|| client.sources(named(&args.deployment))).await
@@ -219,7 +224,7 @@ async fn await_poll(
     let began = Instant::now();
     let mut shown = None;
 
-    while began.elapsed().as_secs() < args.timeout {
+    while began.elapsed().as_secs() < args.waiting.timeout {
         let mut list = with_retries(|| client.sources(named(&args.deployment))).await?;
         let row = list
             .sources
@@ -243,7 +248,7 @@ async fn await_poll(
 
     Err(Failure::NotConverged(format!(
         "timed out after {} s; the cluster keeps trying",
-        args.timeout
+        args.waiting.timeout
     )))
 }
 
@@ -253,12 +258,19 @@ fn render(list: &SourceList) -> String {
     }
 
     let rows = list.sources.iter().map(|source| {
+        let state = match (source.state, source.change) {
+            (SourceState::Applied, Some(change)) if change != ChangeState::Complete => {
+                "ROLLING_OUT".to_owned()
+            }
+            (state, _) => upper(&state),
+        };
+
         row![
             source.deployment,
             source.url,
             source.branch,
             source.commit.as_deref().map_or("-", short_id),
-            upper(&source.state),
+            state,
             source.detail.as_deref().unwrap_or_default()
         ]
     });

@@ -9,7 +9,7 @@ use jaco_core::id::{DeploymentKind, DeploymentName, ServiceName};
 use jaco_core::view::brief::brief;
 use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::route::RouteRow;
-use jaco_core::view::status::{DeploymentRow, ReplicaList, ScheduledJobRow, Status as StatusView};
+use jaco_core::view::status::{DeploymentRow, ReplicaList, ScheduledJobRow, StatusReport};
 
 use super::cert;
 use super::target::{CommandTarget, deployment_of_environment, local_deployment};
@@ -19,19 +19,22 @@ use crate::connection::{client, with_retries};
 use crate::printer::{out, row, table, upper};
 use crate::{Context, Failure};
 
+const STALE: &str =
+    "STALE: this node has no leader, and shows what it last knew; see `jaco doctor`";
+
 pub(crate) async fn run(context: &Context, args: &StatusArgs) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let selected = deployment_of_environment(context)?;
     let request = request(context, args.target.as_deref().or(selected.as_deref())).await?;
 
     if !args.watch {
-        let status: StatusView = with_retries(|| client.status(request.clone())).await?;
-        return context.printer.document(&status, render);
+        let report = with_retries(|| client.report(request.clone())).await?;
+        return context.printer.document(&report, render);
     }
 
     let in_place = std::io::stdout().is_terminal() && context.printer.is_table();
     loop {
-        let mut stream = Box::pin(with_retries(|| client.watch_status(request.clone())).await?);
+        let mut stream = Box::pin(with_retries(|| client.watch_reports(request.clone())).await?);
         while let Some(status) = stream.next().await {
             let Ok(status) = status else { break };
             if in_place {
@@ -49,9 +52,13 @@ pub(crate) async fn ps(context: &Context, target: Option<&str>) -> Result<(), Fa
     let local = local_deployment(context)?;
     let request = request(context, target.or(local.as_deref())).await?;
 
-    let status: StatusView = with_retries(|| client.status(request.clone())).await?;
+    let report = with_retries(|| client.report(request.clone())).await?;
+    if report.stale {
+        context.printer.note(STALE);
+    }
+
     let list = ReplicaList {
-        replicas: status.replicas,
+        replicas: report.status.replicas,
     };
     context
         .printer
@@ -75,10 +82,11 @@ async fn request(
     })
 }
 
-pub(super) fn render(status: &StatusView) -> String {
-    let mut parts = Vec::new();
+fn render(report: &StatusReport) -> String {
+    let status = &report.status;
+    let mut parts = Vec::from_iter(report.stale.then(|| format!("{STALE}\n")));
     if status.deployments.iter().any(DeploymentRow::is_listed) {
-        parts.push(deployments(&status.deployments));
+        parts.push(deployments(report, &status.deployments));
     } else {
         parts.push("no deployments: run `jaco apply <jaco.yaml>` to create one\n".to_owned());
     }
@@ -101,15 +109,37 @@ pub(super) fn render(status: &StatusView) -> String {
     parts.join("\n")
 }
 
-pub(super) fn deployments(rows: &[DeploymentRow]) -> String {
-    let rows = rows.iter().filter(|row| row.is_listed()).map(|row| {
-        let why: Vec<String> = row.reasons().iter().map(|reason| brief(reason)).collect();
-        row![
-            row.name,
-            row.applied_revision,
-            upper(&row.status),
-            why.join("; ")
-        ]
+/// Reads the verdicts for a table of deployments: of one, or of all for an empty name.
+pub(super) async fn verdicts(context: &Context, deployment: &str) -> Result<StatusReport, Failure> {
+    let client = client(&context.global)?;
+    let request = messages::StatusRequest {
+        deployment: deployment.to_owned(),
+        service: String::new(),
+        consistent: context.global.consistent,
+    };
+
+    with_retries(|| client.report(request.clone())).await
+}
+
+/// Formats the verdicts on the `shown` deployments.
+pub(super) fn deployments(report: &StatusReport, shown: &[DeploymentRow]) -> String {
+    let all = report.status.deployments.iter().zip(&report.verdicts);
+    let listed =
+        all.filter(|(row, _)| row.is_listed() && shown.iter().any(|other| other.name == row.name));
+
+    let rows = listed.map(|(row, verdict)| {
+        let why: Vec<String> = verdict
+            .conditions
+            .iter()
+            .map(|condition| brief(&condition.sentence()))
+            .collect();
+        let headline = if report.stale {
+            "UNKNOWN".to_owned()
+        } else {
+            upper(&verdict.headline)
+        };
+
+        row![row.name, row.applied_revision, headline, why.join("; ")]
     });
     table(&["DEPLOYMENT", "REVISION", "STATUS", "WHY"], rows)
 }

@@ -5,12 +5,15 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::ServiceName;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::deployment::{DeploymentDetail, History};
-use jaco_core::view::status::{ServiceProgress, Status};
+use jaco_core::view::status::Status;
 use jaco_core::view::stopping;
 use serde::Serialize;
 
 use super::confirm::confirm;
+use super::preview::named;
 use super::target::CommandTarget;
+use super::waiting::{for_deployment, for_revision, known_revision};
+use crate::args::WaitArgs;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
 
@@ -32,30 +35,26 @@ pub(crate) async fn stop(
     context: &Context,
     target: Option<&str>,
     yes: bool,
+    waiting: WaitArgs,
 ) -> Result<(), Failure> {
     let target = CommandTarget::resolve_exactly(context, target).await?;
     let (deployment, status) = read(context, &target).await?;
 
-    let mut changes = Vec::new();
-    for row in selected(&deployment, &target).into_iter().rev() {
-        let service = &row.service;
-        // The cluster rejects a scheduled service that was named explicitly, with the reason.
-        let is_scheduled = is_scheduled(&status, service);
+    let client = client(&context.global)?;
+    // An older daemon lacks this call, and has no canaries.
+    let update = client.rollout(named(&deployment.row.name)).await.ok();
+    let only = service_of(&target);
+    let services =
+        stopping::services_to_stop(&deployment, &status, update.as_ref(), only.as_ref())?;
 
-        if is_scheduled && target.service.is_empty() {
-            context
-                .printer
-                .note(&format!("notice: {service} keeps running on its schedule"));
-        } else if is_scheduled || row.wanted > 0 && !stopping::has_completed(&status, service) {
-            changes.push((service.clone(), 0));
-        }
+    for job in status.schedules.iter().filter(|_| only.is_none()) {
+        context.printer.note(&format!(
+            "notice: {} keeps running on its schedule",
+            job.service
+        ));
     }
-
-    if !changes.is_empty() {
-        let names: Vec<&str> = changes
-            .iter()
-            .map(|(service, _)| service.as_str())
-            .collect();
+    if !services.is_empty() {
+        let names: Vec<&str> = services.iter().map(ServiceName::as_str).collect();
         let consequence = format!(
             "This removes the containers of {} in {}. Named volumes are kept.",
             names.join(", "),
@@ -64,10 +63,15 @@ pub(crate) async fn stop(
         confirm(context, &consequence, yes)?;
     }
 
-    scale(context, &target, changes, "Nothing to stop").await
+    let changes = services.into_iter().map(|service| (service, 0)).collect();
+    scale(context, &target, changes, waiting, "Nothing to stop").await
 }
 
-pub(crate) async fn start(context: &Context, target: Option<&str>) -> Result<(), Failure> {
+pub(crate) async fn start(
+    context: &Context,
+    target: Option<&str>,
+    waiting: WaitArgs,
+) -> Result<(), Failure> {
     let target = CommandTarget::resolve_exactly(context, target).await?;
     let (deployment, status) = read(context, &target).await?;
 
@@ -82,12 +86,7 @@ pub(crate) async fn start(context: &Context, target: Option<&str>) -> Result<(),
 
     // Read all counts first, because each new revision can displace an old one.
     let mut changes = Vec::new();
-    for row in selected(&deployment, &target) {
-        let service = &row.service;
-        if row.wanted > 0 || is_scheduled(&status, service) {
-            continue;
-        }
-
+    for service in stopping::services_to_start(&deployment, &status, service_of(&target).as_ref()) {
         let replicas = match replicas_before_stop(context, &history, service).await? {
             Some(replicas) => replicas,
             None => declared_replicas(context, &deployment, service),
@@ -97,7 +96,7 @@ pub(crate) async fn start(context: &Context, target: Option<&str>) -> Result<(),
         }
     }
 
-    scale(context, &target, changes, "Nothing to start").await
+    scale(context, &target, changes, waiting, "Nothing to start").await
 }
 
 /// Reads the target's deployment and status. Fails if the service does not exist.
@@ -121,18 +120,8 @@ async fn read(
     Ok((deployment, status))
 }
 
-/// Returns the target's services in the order in which they start.
-fn selected<'a>(
-    deployment: &'a DeploymentDetail,
-    target: &CommandTarget,
-) -> Vec<&'a ServiceProgress> {
-    let mut services = stopping::start_order(deployment);
-    services.retain(|row| target.service.is_empty() || row.service.as_str() == target.service);
-    services
-}
-
-fn is_scheduled(status: &Status, service: &ServiceName) -> bool {
-    status.schedules.iter().any(|job| job.service == *service)
+fn service_of(target: &CommandTarget) -> Option<ServiceName> {
+    (!target.service.is_empty()).then(|| target.service.as_str().into())
 }
 
 /// Returns the number of replicas before the service was stopped, if those revisions are kept.
@@ -182,6 +171,7 @@ async fn scale(
     context: &Context,
     target: &CommandTarget,
     changes: Vec<(ServiceName, u32)>,
+    waiting: WaitArgs,
     if_unchanged: &str,
 ) -> Result<(), Failure> {
     let client = client(&context.global)?;
@@ -231,5 +221,13 @@ async fn scale(
         .document(&scaled, |scaled| match scaled.services.last() {
             Some(last) => format!("Applied revision: {}\n", last.revision),
             None => format!("{if_unchanged}\n"),
-        })
+        })?;
+
+    match scaled.services.last() {
+        Some(last) => {
+            let last = known_revision(&scaled.deployment, last.revision);
+            for_revision(context, &last, waiting).await.map(drop)
+        }
+        None => for_deployment(context, &scaled.deployment, waiting).await,
+    }
 }

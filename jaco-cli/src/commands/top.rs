@@ -6,9 +6,10 @@ use std::time::Duration;
 use jaco_client::messages;
 use jaco_core::view::cluster::{NodeRow, Usage};
 use jaco_core::view::slow_paths::{SlowPath, SlowPaths};
+use jaco_core::view::status::StatusReport;
 use jaco_core::view::top::{ReplicaUsage, RouteUsage, Top};
 
-use super::status::{backend, deployments};
+use super::status::{backend, deployments, verdicts};
 use crate::connection::{client, with_retries};
 use crate::printer::{out, row, table, upper};
 use crate::{Context, Failure};
@@ -23,12 +24,18 @@ pub(crate) async fn run(context: &Context) -> Result<(), Failure> {
 
     loop {
         let top: Top = with_retries(read).await?;
+        let report = if top.changing.is_empty() {
+            StatusReport::default()
+        } else {
+            verdicts(context, "").await?
+        };
+
         if !is_live {
-            return context.printer.document(&top, render);
+            return context.printer.document(&top, |top| render(top, &report));
         }
 
         let height = crossterm::terminal::size().map_or(usize::MAX, |(_, rows)| rows.into());
-        let text = render(&top);
+        let text = render(&top, &report);
         // Leave the last line free for the cursor.
         let lines: Vec<&str> = text.lines().take(height.saturating_sub(1)).collect();
         out(&format!("\x1b[H\x1b[2J{}\n", lines.join("\n")))?;
@@ -70,7 +77,7 @@ fn slow_path(path: &SlowPath) -> Vec<String> {
     ]
 }
 
-fn render(top: &Top) -> String {
+fn render(top: &Top, report: &StatusReport) -> String {
     let nodes = top.nodes.iter().map(|node: &NodeRow| {
         row![
             node.hostname,
@@ -91,7 +98,7 @@ fn render(top: &Top) -> String {
 
     let mut parts = vec![table(&["NODE", "STATUS", "CORES", "MEMORY"], nodes)];
     if !top.changing.is_empty() {
-        parts.push(deployments(&top.changing));
+        parts.push(deployments(report, &top.changing));
     }
 
     let active = top.routes.iter().filter(|row| row.requests_per_minute > 0);

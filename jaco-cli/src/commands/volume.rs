@@ -57,7 +57,7 @@ pub(crate) async fn run(context: &Context, command: VolumeCommand) -> Result<(),
             at,
             risks,
             yes,
-            no_wait,
+            waiting,
             ..
         } => {
             let request = messages::SnapshotRequest {
@@ -69,14 +69,14 @@ pub(crate) async fn run(context: &Context, command: VolumeCommand) -> Result<(),
                 no_save: risks.no_save,
                 overwrite: risks.overwrite,
             };
-            copies::restore(context, request, yes, no_wait).await
+            copies::restore(context, request, yes, waiting).await
         }
         VolumeCommand::RestoreDeployment {
             deployment,
             at,
             risks,
             yes,
-            no_wait,
+            waiting,
         } => {
             let request = messages::SnapshotRequest {
                 deployment,
@@ -85,7 +85,7 @@ pub(crate) async fn run(context: &Context, command: VolumeCommand) -> Result<(),
                 overwrite: risks.overwrite,
                 ..messages::SnapshotRequest::default()
             };
-            copies::restore(context, request, yes, no_wait).await
+            copies::restore(context, request, yes, waiting).await
         }
         VolumeCommand::Status { deployment } => copies::status(context, deployment).await,
         VolumeCommand::Store(args) => volume_store::set(context, args).await,
@@ -95,13 +95,13 @@ pub(crate) async fn run(context: &Context, command: VolumeCommand) -> Result<(),
         VolumeCommand::Snapshots { deployment } => {
             volume_store::snapshots(context, deployment).await
         }
-        VolumeCommand::Move { name, to, no_wait } => {
+        VolumeCommand::Move { name, to, waiting } => {
             let request = request(&VolumeName { name, node: to });
-            copies::move_volume(context, request, no_wait).await
+            copies::move_volume(context, request, waiting).await
         }
-        VolumeCommand::Promote { name, yes, no_wait } => {
+        VolumeCommand::Promote { name, yes, waiting } => {
             let request = request(&VolumeName { name, node: None });
-            copies::promote(context, request, yes, no_wait).await
+            copies::promote(context, request, yes, waiting).await
         }
         VolumeCommand::Cancel { name } => {
             copies::cancel(context, request(&VolumeName { name, node: None })).await

@@ -8,12 +8,13 @@ use jaco_core::cluster::volume_copies::{CopyKind, TransferKind, TransferStage};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::is_same_path;
 use jaco_core::time::{Timestamp, format_duration};
-use jaco_core::view::status::{WaitOutcome, wait_outcome};
+use jaco_core::view::verdict::ConditionKind;
 use jaco_core::view::volume_copies::{CopyRow, CopyStatus, TransferRow};
 
 use super::confirm::{confirm, is_asking};
 use super::target::{target, time, time_field};
-use crate::args::NoWait;
+use super::waiting::{self, for_deployment};
+use crate::args::WaitArgs;
 use crate::clock::now;
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table};
@@ -21,9 +22,6 @@ use crate::{Context, Failure, archive};
 
 /// Interval between polls of work in progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-/// Maximum time to wait for services to start once their volumes are in place.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Converts an `--at` value to the text of a request.
 pub(super) fn time_argument(text: Option<&str>) -> Result<String, Failure> {
@@ -197,11 +195,7 @@ async fn wait(
     }
 }
 
-pub(super) async fn snapshot(
-    context: &Context,
-    name: &str,
-    no_wait: NoWait,
-) -> Result<(), Failure> {
+pub(super) async fn snapshot(context: &Context, name: &str, no_wait: bool) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let (deployment, volume) = target(Some(name));
     let request = messages::VolumeRequest {
@@ -220,7 +214,7 @@ pub(super) async fn snapshot(
             Some((kind, reason)) => {
                 Err(failed(row, &format!("{} failed: {reason}", kind.as_str())))
             }
-            None => Ok(no_wait.is_set || !row.is_requested),
+            None => Ok(no_wait || !row.is_requested),
         }
     };
     let keys = busy(&status, |row| {
@@ -252,7 +246,7 @@ fn report(
 async fn transferred(
     context: &Context,
     status: CopyStatus,
-    no_wait: NoWait,
+    no_wait: bool,
 ) -> Result<CopyStatus, Failure> {
     for notice in &status.notices {
         context.printer.note(&format!("notice: {notice}"));
@@ -276,7 +270,7 @@ async fn transferred(
             if shown.insert(note.clone()) {
                 context.printer.note(&note);
             }
-            Ok(no_wait.is_set)
+            Ok(no_wait)
         }
         (None, Some(reason)) => Err(failed(row, &format!("nothing was changed: {reason}"))),
         (None, None) => Ok(true),
@@ -287,17 +281,6 @@ async fn transferred(
     for notice in &status.notices[early_notices..] {
         context.printer.note(&format!("notice: {notice}"));
     }
-
-    if let Some(row) = status.volumes.first().filter(|_| !no_wait.is_set) {
-        let started = services_started(context, row.deployment.as_str());
-        let late = || Ok(Some("the services are still starting".to_owned()));
-        let problem = tokio::time::timeout(START_TIMEOUT, started).await;
-        if let Some(problem) = problem.unwrap_or_else(|_| late())? {
-            context
-                .printer
-                .note(&format!("notice: {problem}; see `jaco status`"));
-        }
-    }
     Ok(status)
 }
 
@@ -305,22 +288,7 @@ async fn transferred(
 pub(super) async fn await_transfers(context: &Context, deployment: &str) -> Result<(), Failure> {
     let status = read(context, deployment, true).await?;
 
-    transferred(context, status, NoWait { is_set: false })
-        .await
-        .map(drop)
-}
-
-/// Waits for the services of a deployment to run. Returns the reason if they will not.
-async fn services_started(context: &Context, deployment: &str) -> Result<Option<String>, Failure> {
-    let client = client(&context.global)?;
-    let request = status_request(deployment, true);
-    loop {
-        match wait_outcome(&with_retries(|| client.status(request.clone())).await?) {
-            WaitOutcome::Steady => return Ok(None),
-            WaitOutcome::Stuck(reason) => return Ok(Some(reason)),
-            WaitOutcome::Moving => tokio::time::sleep(POLL_INTERVAL).await,
-        }
-    }
+    transferred(context, status, false).await.map(drop)
 }
 
 fn arrival(row: &CopyRow) -> String {
@@ -345,22 +313,33 @@ fn arrival(row: &CopyRow) -> String {
     }
 }
 
-async fn finish(context: &Context, status: CopyStatus, no_wait: NoWait) -> Result<(), Failure> {
-    report(
-        context,
-        &transferred(context, status, no_wait).await?,
-        arrival,
-    )
+/// Waits for the transfers in `status`, and then for the services that use their volumes.
+async fn finish(context: &Context, status: CopyStatus, waiting: WaitArgs) -> Result<(), Failure> {
+    let status = transferred(context, status, waiting.is_declined()).await?;
+
+    report(context, &status, arrival)?;
+    await_services(context, &status, waiting.by_default()).await
+}
+
+async fn await_services(
+    context: &Context,
+    status: &CopyStatus,
+    waiting: WaitArgs,
+) -> Result<(), Failure> {
+    match status.volumes.first() {
+        Some(row) => for_deployment(context, row.deployment.as_str(), waiting).await,
+        None => Ok(()),
+    }
 }
 
 pub(super) async fn move_volume(
     context: &Context,
     request: messages::VolumeRequest,
-    no_wait: NoWait,
+    waiting: WaitArgs,
 ) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let status = with_retries(|| client.move_volume(request.clone())).await?;
-    finish(context, status, no_wait).await
+    finish(context, status, waiting).await
 }
 
 /// Moves all volumes of a node to other nodes, one group at a time. A volume that cannot move does
@@ -392,7 +371,15 @@ pub(super) async fn move_all(context: &Context, node: &str) -> Result<(), Failur
         };
         let moved = async {
             let status = with_retries(|| client.move_volume(request.clone())).await?;
-            transferred(context, status, NoWait { is_set: false }).await
+            let status = transferred(context, status, false).await?;
+
+            // Another of its volumes may have to move before the deployment can run.
+            if let Err(failure) = await_services(context, &status, WaitArgs::FOR_STEP).await {
+                context
+                    .printer
+                    .note(&format!("notice: {failure}; see `jaco status`"));
+            }
+            Ok::<_, Failure>(status)
         };
 
         match moved.await {
@@ -415,7 +402,7 @@ pub(super) async fn promote(
     context: &Context,
     request: messages::VolumeRequest,
     yes: bool,
-    no_wait: NoWait,
+    waiting: WaitArgs,
 ) -> Result<(), Failure> {
     let status = read(context, &request.deployment, true).await?;
     let row = status
@@ -440,7 +427,7 @@ pub(super) async fn promote(
     }
     let client = client(&context.global)?;
     let status = with_retries(|| client.promote_volume(request.clone())).await?;
-    finish(context, status, no_wait).await
+    finish(context, status, waiting).await
 }
 
 /// Restores a volume, or a whole deployment if the request names none.
@@ -448,7 +435,7 @@ pub(super) async fn restore(
     context: &Context,
     request: messages::SnapshotRequest,
     yes: bool,
-    no_wait: NoWait,
+    waiting: WaitArgs,
 ) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let is_whole = request.volume.is_empty();
@@ -477,7 +464,7 @@ pub(super) async fn restore(
     } else {
         with_retries(|| client.restore_snapshot(request.clone())).await?
     };
-    finish(context, status, no_wait).await
+    finish(context, status, waiting).await
 }
 
 pub(super) async fn cancel(
@@ -489,12 +476,14 @@ pub(super) async fn cancel(
 
     // A volume that had no data before the transfer is now lost, and the notice has the remedies.
     let name = format!("{}/{}", request.deployment, request.volume);
-    let notices = read(context, &request.deployment, true).await?.notices;
-    for notice in notices
-        .iter()
-        .filter(|notice| notice.contains(&format!("{name} ")))
-    {
-        context.printer.note(&format!("notice: {notice}"));
+    for verdict in waiting::read(context, &request.deployment).await?.verdicts {
+        for condition in verdict.conditions {
+            if let (ConditionKind::DataAtRisk, Some(advice)) = (condition.kind, condition.advice) {
+                context
+                    .printer
+                    .note(&format!("notice: {}; {advice}", condition.message));
+            }
+        }
     }
 
     let line = format!("{name} stays as it was\n");

@@ -70,14 +70,16 @@ impl JsonCall {
     }
 
     pub(crate) fn rpc(&self) -> Option<&'static Rpc> {
-        let [client, method] = self.name;
-        let path = format!(
-            "{}/{}",
-            client.trim_end_matches("Client"),
-            method.replace('_', "")
-        );
+        RPCS.iter().find(|rpc| self.is_for(rpc))
+    }
 
-        RPCS.iter().find(|rpc| rpc.path.eq_ignore_ascii_case(&path))
+    pub(crate) fn is_for(&self, rpc: &Rpc) -> bool {
+        let [client, method] = self.name;
+
+        rpc.path.split_once('/').is_some_and(|(service, name)| {
+            client.strip_suffix("Client") == Some(service)
+                && name.eq_ignore_ascii_case(&method.replace('_', ""))
+        })
     }
 
     pub(crate) fn summary(&self) -> &'static str {

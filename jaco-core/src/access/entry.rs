@@ -52,9 +52,10 @@ impl<'a> Operation<'a> {
         match self {
             Self::Basic(command) => need_of_basic(command),
             Self::ReportFinding { node, .. } => EntryRequirement::Own(node),
-            Self::FollowTags(..) | Self::ExpirePreviews | Self::SourcePolled { .. } => {
-                EntryRequirement::Leader
-            }
+            Self::FollowTags(..)
+            | Self::DoubtCanaries { .. }
+            | Self::ExpirePreviews
+            | Self::SourcePolled { .. } => EntryRequirement::Leader,
             Self::LogIn { .. } | Self::LogOut { .. } => EntryRequirement::Member,
             Self::AddSource { .. }
             | Self::SteerSource(_, SourceAction::Remove)

@@ -241,6 +241,12 @@ pub const RPCS: &[Rpc] = &[
     rpc("Exposure/Expose", ADMIN, false, "api expose"),
     rpc("Exposure/Hide", ADMIN, false, "api hide"),
     rpc("Exposure/IssueLink", READ, false, "console --link"),
+    rpc(
+        "Canary/Promote",
+        DEPLOY,
+        true,
+        "rollout promote --if-revision 7",
+    ),
 ];
 
 /// Looks up the call for a path such as `/jaco.v1.Cluster/Init`. Unlisted calls must be rejected.

@@ -2,9 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The recorded failure of a standby copy that has lost files.
-pub(crate) const STANDBY_DAMAGED: &str = "it was damaged on its node, and is being sent again";
-
 /// A fact that a node has found out about a volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

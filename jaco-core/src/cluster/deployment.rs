@@ -19,7 +19,7 @@ use crate::manifest::spec::{DeploymentSpec, FileKind, ServiceSpec};
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
 
-pub(crate) use super::replica::{AWAITED_VOLUME, EXIT_CODE, NEVER_HEALTHY, SILENT_PORTS};
+pub(crate) use super::replica::{AWAITED_VOLUME, EXIT_CODE, SILENT_PORTS};
 pub use super::replica::{
     Cause, Observation, Phase, RESET_FAILURES_AFTER, Replacement, Replica, ReplicaState, Restarts,
 };
@@ -210,6 +210,13 @@ impl Deployment {
     /// Returns true while a rollout of `service` is in progress.
     pub(crate) fn is_rolling_out(&self, service: &ServiceName) -> bool {
         self.rollouts.get(service).is_some_and(Rollout::is_moving)
+    }
+
+    /// Returns true while a failed update is being reverted.
+    pub(crate) fn is_rolling_back(&self) -> bool {
+        self.rollouts
+            .values()
+            .any(|rollout| rollout.is_moving() && rollout.is_rollback)
     }
 
     /// Returns the revision before the current one, if it is still kept.

@@ -11,7 +11,9 @@
 //! rights.
 //!
 //! In format 3, links to the console are audited, and a session expires with its token. An
-//! unreadable record of an update stays until an apply or a rollback replaces it.
+//! unreadable record of an update stays until an apply or a rollback replaces it. A changed route
+//! has a rollout, every update runs each `verify`, hooks can time out, and doubts about a canary
+//! are recorded.
 
 use super::state::{ClusterState, STATE_FORMAT};
 use crate::id::NodeName;
@@ -27,7 +29,7 @@ pub(crate) const FORMAT_2_SINCE: Version = Version::new(0, 2, 0);
 const FORMAT_3: u32 = 3;
 
 /// The first version that supports [`FORMAT_3`].
-const FORMAT_3_SINCE: Version = Version::new(0, 3, 0);
+pub(super) const FORMAT_3_SINCE: Version = Version::new(0, 3, 0);
 
 /// The newest format that this version supports.
 pub const NEWEST_FORMAT: u32 = FORMAT_3;
@@ -48,13 +50,19 @@ impl ClusterState {
         self.has_format_2() || self.has_only_members_since(FORMAT_2_SINCE)
     }
 
+    /// Returns true if the rules of format 3 apply, or will as soon as one makes a difference.
+    pub(crate) fn supports_format_3(&self) -> bool {
+        self.format >= FORMAT_3
+            || self.format == FORMAT_2 && self.has_only_members_since(FORMAT_3_SINCE)
+    }
+
     /// Returns true if the rules of format 3 apply, and moves to it if every member supports it.
     ///
     /// No data needs a migration, so each rule calls this where it would make a difference. Until
     /// then, a node can still return to version 0.2.
     pub(super) fn enter_format_3(&mut self) -> bool {
-        if self.format == FORMAT_2 && self.has_only_members_since(FORMAT_3_SINCE) {
-            self.format = FORMAT_3;
+        if self.supports_format_3() {
+            self.format = self.format.max(FORMAT_3);
         }
 
         self.format >= FORMAT_3

@@ -17,6 +17,8 @@ pub(crate) enum IncidentKind {
     BackupNewer,
     LoginServerMissing,
     RecordUnreadable,
+    ServiceDown,
+    ChangeStuck,
     /// A kind that has its own variant of [`ProblemKind`].
     #[serde(untagged)]
     Basic(ProblemKind),

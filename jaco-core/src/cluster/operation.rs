@@ -14,7 +14,7 @@ use super::sources::{GitSource, SourceAction, SourceFailure};
 use super::update_action::UpdateAction;
 use super::variables::VariablesBasis;
 use crate::access::Role;
-use crate::id::{DeploymentName, NodeName};
+use crate::id::{DeploymentName, NodeName, ServiceName};
 
 /// A change to the replicated state.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,6 +23,12 @@ pub(crate) enum Operation<'a> {
     Basic(&'a Command),
     /// Promotes, aborts or undoes an update.
     SteerUpdate(&'a DeploymentName, UpdateAction),
+    /// Records which canaries of a revision get more errors than their old version.
+    DoubtCanaries {
+        deployment: &'a DeploymentName,
+        revision: u64,
+        services: BTreeSet<ServiceName>,
+    },
     /// Records the checks of watched tags, or rolls out their new images.
     FollowTags(&'a DeploymentName, TagCommand),
     /// Replaces the variables of a deployment by a blob, unless they have changed since `basis`.

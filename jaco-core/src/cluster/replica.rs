@@ -135,26 +135,7 @@ impl Observation {
         let cause = self.cause.as_ref();
         cause.is_some_and(|cause| cause.details.contains_key(AWAITED_VOLUME))
     }
-
-    /// Returns true if the container is unhealthy and has not passed any check since its start.
-    pub(crate) fn was_never_healthy(&self) -> bool {
-        let cause = self.cause.as_ref();
-        cause.is_some_and(|cause| cause.message == NEVER_HEALTHY)
-    }
-
-    /// Returns the routed and published ports that are known to have no listener.
-    pub fn silent_ports(&self) -> BTreeSet<u16> {
-        let cause = self.cause.as_ref();
-        let cause = cause.filter(|cause| cause.code == Some(ErrorCode::PortNotListening));
-        let ports = cause.and_then(|cause| cause.details.get(SILENT_PORTS));
-        let ports = ports.into_iter().flat_map(|ports| ports.split(", "));
-        ports.filter_map(|port| port.parse().ok()).collect()
-    }
 }
-
-/// The cause of a container that became unhealthy without ever being healthy.
-pub(crate) const NEVER_HEALTHY: &str =
-    "its health check is failing and has never passed; if it starts slowly, raise `start_period`";
 
 /// The key of the detail that names a volume being restored.
 pub(crate) const AWAITED_VOLUME: &str = "awaited_volume";

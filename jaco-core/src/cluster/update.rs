@@ -21,7 +21,7 @@ use super::rollout::RolloutStatus;
 use super::volume_copies::VolumeSnapshot;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ReplicaId, ServiceName, SpecHash};
-use crate::manifest::spec::{FailureAction, ServiceSpec};
+use crate::manifest::spec::{FailureAction, RouteSpec, ServiceSpec};
 use crate::time::Timestamp;
 
 /// The stages of one revision. Most revisions have none.
@@ -35,6 +35,9 @@ pub(crate) struct UpdateRecord {
     pub(crate) followers: BTreeSet<ServiceName>,
     /// The share of each canary that has not been promoted, in percent.
     pub(crate) canaries: BTreeMap<ServiceName, u8>,
+    /// The services whose canary gets more errors than their old version.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) doubted: BTreeSet<ServiceName>,
     /// The time at which a stage last passed.
     pub(crate) passed_at: Timestamp,
     /// The short IDs of the snapshots of this and earlier updates, oldest first.
@@ -89,6 +92,12 @@ pub(crate) enum OpenStage {
     Failed(String),
     /// The stage with this name has yet to end.
     Awaited(String),
+}
+
+impl OpenStage {
+    pub(crate) fn has_failed(&self) -> bool {
+        matches!(self, Self::Failed(_))
+    }
 }
 
 impl Revision {
@@ -320,6 +329,42 @@ impl Deployment {
                     .get(name)
                     .is_some_and(|service| spec.stops_for_pre_start(service))
         })
+    }
+
+    /// Returns the time at which a hook exceeds `hook_timeout`. The current revision's limit comes
+    /// first, so that an apply can end a step that hangs.
+    pub(crate) fn hook_deadline(&self, hook: &Replica) -> Option<Timestamp> {
+        let current = self.spec().services.get(&hook.service.base());
+        let mut versions = current.into_iter().chain(self.service_of(hook));
+
+        Some(hook.placed_at + versions.find_map(|service| service.extras().hook_timeout)?)
+    }
+
+    /// Returns true if a service keeps its containers, and a route leads to a port of them that it
+    /// did not lead to in the last healthy revision. Another name for a routed port does not count.
+    pub(crate) fn is_rerouted(&self, name: &ServiceName) -> bool {
+        let Some(healthy) = self
+            .ran_whole
+            .and_then(|number| self.revisions.get(&number))
+        else {
+            return false;
+        };
+        let is_changed = |route: &RouteSpec| {
+            let has_backend = |old: &RouteSpec| old.service == *name && old.port == route.port;
+            let before = &healthy.spec.routes;
+
+            match before
+                .iter()
+                .find(|old| old.domain == route.domain && old.path == route.path)
+            {
+                Some(old) => !has_backend(old),
+                None => !before.iter().any(has_backend),
+            }
+        };
+
+        let mut routes = self.spec().routes.iter();
+        !self.spec().changes_service(&healthy.spec, name)
+            && routes.any(|route| route.service == *name && is_changed(route))
     }
 
     /// Returns true if a replica has the spec that the current revision asks for.

@@ -13,6 +13,8 @@ pub enum UpdateAction {
     Abort,
     /// Restores this revision, and the data that was saved when it was replaced.
     RollBackData(u64, RollbackRisks),
+    /// Promotes only if this revision is the current one.
+    PromoteRevision(u64),
 }
 
 /// The safeguards that a rollback with data does without.

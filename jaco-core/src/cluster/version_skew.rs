@@ -3,7 +3,7 @@
 //! [`Command::is_optional_record`] lists the audit records that are skipped instead.
 
 use super::command::Command;
-use super::format::FORMAT_2_SINCE;
+use super::format::{FORMAT_2_SINCE, FORMAT_3_SINCE};
 use super::operation::Operation;
 use super::state::ClusterState;
 use super::voter_label::VOTER_LABEL;
@@ -73,6 +73,14 @@ fn check_reported(state: &ClusterState, feature: &str, needed: Version) -> Resul
 /// Returns a feature that older members would apply differently, and the first version that has it.
 fn replicated_feature(operation: &Operation<'_>) -> Option<(&'static str, Version)> {
     match operation {
+        Operation::Basic(Command::Apply { spec, .. })
+            if spec
+                .services
+                .values()
+                .any(|service| service.extras().hook_timeout.is_some()) =>
+        {
+            Some(("`hook_timeout`", FORMAT_3_SINCE))
+        }
         Operation::Basic(command) => Some((format_2_feature(command)?, FORMAT_2_SINCE)),
         Operation::SetVariables { .. } => Some(("`jaco env`", operation.since()?)),
         _ => Some(("this command", operation.since()?)),

@@ -14,7 +14,7 @@ impl Revision {
 }
 
 impl<'a> RevisionCause<'a> {
-    pub(super) fn of(text: &'a str) -> Self {
+    pub(crate) fn of(text: &'a str) -> Self {
         Self::parse(text).unwrap_or(Self::Other(text))
     }
 

@@ -1,5 +1,7 @@
 //! Stores each [`Operation`] as a [`Command`].
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::file_keys::VARIABLES_PREFIX;
@@ -60,11 +62,15 @@ enum OperationEnvelope {
         cookie_hash: String,
     },
     KeepHistory(bool),
+    DoubtCanaries {
+        revision: u64,
+        services: BTreeSet<ServiceName>,
+    },
 }
 
 payloads! {
-    OperationEnvelope, (0, 2), "the command";
-    UpdateAction, (0, 2), "the action on the update";
+    OperationEnvelope, (0, 3), "the command";
+    UpdateAction, (0, 3), "the action on the update";
     TagCommand, (0, 2), "the command about watched tags";
     CopyFinding, (0, 2), "the report about a volume";
 }
@@ -94,11 +100,13 @@ impl<'a> Operation<'a> {
     pub(crate) fn since(&self) -> Option<Version> {
         match self {
             Self::Basic(_) => None,
-            Self::SteerUpdate(..) => Some(UpdateAction::SINCE),
+            Self::SteerUpdate(_, UpdateAction::PromoteRevision(_)) => Some(UpdateAction::SINCE),
+            Self::DoubtCanaries { .. } => Some(OperationEnvelope::SINCE),
             Self::FollowTags(..) => Some(TagCommand::SINCE),
             Self::ReportFinding { .. } => Some(CopyFinding::SINCE),
-            Self::SetVariables { .. } => Some(Version::new(0, 2, 0)),
-            Self::ExpirePreviews
+            Self::SteerUpdate(..)
+            | Self::SetVariables { .. }
+            | Self::ExpirePreviews
             | Self::AddSource { .. }
             | Self::SteerSource(..)
             | Self::SourcePolled { .. }
@@ -106,7 +114,7 @@ impl<'a> Operation<'a> {
             | Self::IssueLink { .. }
             | Self::LogIn { .. }
             | Self::LogOut { .. }
-            | Self::KeepHistory(_) => Some(OperationEnvelope::SINCE),
+            | Self::KeepHistory(_) => Some(Version::new(0, 2, 0)),
         }
     }
 
@@ -132,6 +140,11 @@ impl<'a> Operation<'a> {
                 deployment: deployment.clone(),
                 event: finding.as_failure(volumes.iter().cloned()),
             }),
+            Self::DoubtCanaries {
+                deployment,
+                revision,
+                services,
+            } => OperationEnvelope::DoubtCanaries { revision, services }.about(deployment),
             Self::ExpirePreviews => OperationEnvelope::ExpirePreviews.about_cluster(),
             Self::AddSource {
                 deployment,
@@ -264,6 +277,11 @@ impl OperationEnvelope {
 
     fn open(self, deployment: &DeploymentName) -> Operation<'_> {
         match self {
+            Self::DoubtCanaries { revision, services } => Operation::DoubtCanaries {
+                deployment,
+                revision,
+                services,
+            },
             Self::ExpirePreviews => Operation::ExpirePreviews,
             Self::AddSource { source, credential } => Operation::AddSource {
                 deployment,

@@ -11,7 +11,7 @@ use crate::manifest::extras::ServiceExtras;
 use crate::manifest::spec::{ContainerSpec, DeploymentSpec, ServiceSpec};
 
 payloads! {
-    ServiceExtras, (0, 2), "the record of a service's settings";
+    ServiceExtras, (0, 3), "the record of a service's settings";
 }
 
 impl ServiceExtras {

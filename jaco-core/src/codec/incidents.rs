@@ -5,7 +5,9 @@ use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{ProblemKind, Topic};
 
 /// The kinds that have a mark.
-pub(super) const MARKED: [IncidentKind; 9] = [
+pub(super) const MARKED: [IncidentKind; 11] = [
+    IncidentKind::ServiceDown,
+    IncidentKind::ChangeStuck,
     IncidentKind::RouteFailing,
     IncidentKind::ImageOutdated,
     IncidentKind::ImageUnchecked,
@@ -52,6 +54,8 @@ impl IncidentKind {
             Self::BackupNewer => (DataSetAside, Suffix(" backup")),
             Self::LoginServerMissing => (ReplicaGivenUp, Suffix(" forward_auth")),
             Self::RecordUnreadable => (RolloutFailed, Prefix("record of ")),
+            Self::ServiceDown => (ReplicaGivenUp, Prefix("outage of ")),
+            Self::ChangeStuck => (RolloutFailed, Prefix("change of ")),
         }
     }
 

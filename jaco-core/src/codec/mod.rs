@@ -19,6 +19,7 @@
 //! | `scopes` | `TokenScope` | the deployments of a token |
 //! | `addresses` | `AddressKeeper` | the replica ID of an address |
 //! | `events`, `incidents` | their exact kinds | the nearest released kind, and a mark |
+//! | `messages` | causes and details that have no code | their text |
 //!
 //! # Invariants
 //!
@@ -42,6 +43,7 @@ mod events;
 mod extras;
 pub(crate) mod file_keys;
 mod incidents;
+pub(crate) mod messages;
 pub(crate) mod names;
 pub(crate) mod payload;
 pub(crate) mod records;

@@ -12,7 +12,7 @@ pub(super) const UPDATE_KEY: &str = "jaco=update";
 pub(super) const TAGS_KEY: &str = "jaco=tags";
 
 payloads! {
-    UpdateRecord, (0, 2), "the record of the update";
+    UpdateRecord, (0, 3), "the record of the update";
     TagRecords, (0, 2), "the record of watched tags";
 }
 

@@ -65,10 +65,16 @@ fn for_each_operation(check: impl FnMut(Operation<'_>)) {
             cookie_hash: text(),
         },
         Operation::KeepHistory(true),
+        Operation::DoubtCanaries {
+            deployment,
+            revision: 2,
+            services: ["web".into()].into(),
+        },
     ];
 
     for action in [
         UpdateAction::Promote,
+        UpdateAction::PromoteRevision(2),
         UpdateAction::Abort,
         UpdateAction::RollBackData(3, RollbackRisks::default()),
     ] {

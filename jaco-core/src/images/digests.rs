@@ -177,8 +177,51 @@ pub fn pin_promoted(bundle: &Bundle, spec: &mut DeploymentSpec) -> Result<(), Er
     Ok(())
 }
 
-/// Returns an error for the first image of `new` that neither its registry nor any node has.
+/// Returns an error for the first image of `new` that neither its registry nor any node has, or
+/// whose registry has failed a lookup that `pull` or `pull_policy: always` asks for.
 pub fn missing(
+    old: Option<&Deployment>,
+    new: &DeploymentSpec,
+    pull: bool,
+    answers: &BTreeMap<String, DigestLookup>,
+) -> Option<Error> {
+    unknown_image(old, new, pull, answers).or_else(|| failed_pull(old, new, pull, answers))
+}
+
+fn failed_pull(
+    old: Option<&Deployment>,
+    new: &DeploymentSpec,
+    pull: bool,
+    answers: &BTreeMap<String, DigestLookup>,
+) -> Option<Error> {
+    let of_services = new.services.iter().filter_map(|(name, service)| {
+        let image = &service.container.image;
+        let is_requested = match service.pull_policy {
+            PullPolicy::Always => true,
+            PullPolicy::Missing => pull,
+            PullPolicy::Never => false,
+        };
+        is_requested.then(|| (image.clone(), before(old, name, image)))
+    });
+    let of_steps = step_images(new).into_iter().filter(|_| pull).map(|image| {
+        let before = step_digest(old, &image);
+        (image, before)
+    });
+
+    of_services.chain(of_steps).find_map(|(image, before)| {
+        let answer = answers.get(&image)?;
+        let reason = answer.registry.as_ref().err()?;
+
+        // An image that was loaded onto the nodes has no registry to ask.
+        let (digest, _) = choose_digest(&image, answer, before);
+        (!matches!(digest, Some(Digest::Loaded(_)))).then(|| {
+            let message = format!("cannot pull \"{image}\", so nothing was changed: {reason}");
+            Error::new(ErrorCode::ImagePullFailed, message).with("field", "image")
+        })
+    })
+}
+
+fn unknown_image(
     old: Option<&Deployment>,
     new: &DeploymentSpec,
     pull: bool,

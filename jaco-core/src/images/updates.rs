@@ -24,7 +24,8 @@ use crate::id::DeploymentName;
 use crate::manifest::extras::ImageUpdatePolicy;
 use crate::manifest::parse;
 use crate::time::Timestamp;
-use crate::view::status::{WaitOutcome, status, wait_outcome};
+use crate::view::verdict::change;
+use crate::view::volume_copies;
 use crate::volumes::unprotected::uncopied_path;
 
 /// The interval at which the leader looks for work.
@@ -205,14 +206,14 @@ pub(crate) fn service_obstacle(
 }
 
 fn deployment_obstacle(state: &ClusterState, deployment: &Deployment) -> Option<&'static str> {
-    let status = status(state, Some(&deployment.name), None).unwrap_or_default();
+    let volumes = volume_copies::rows(state, deployment);
     let spec = deployment.spec();
 
     if deployment.maintenance.is_some() {
         Some("the deployment is under maintenance")
-    } else if wait_outcome(&status) != WaitOutcome::Steady {
+    } else if !change::is_complete(state, deployment) {
         Some("the deployment has not converged")
-    } else if status.volumes.iter().any(|row| row.transfer.is_some()) {
+    } else if volumes.iter().any(|row| row.transfer.is_some()) {
         Some("a volume is being moved or restored")
     } else if bind(&state.files, spec).as_ref() != Ok(spec) {
         // The new revision would bring that version back.

@@ -472,6 +472,7 @@ fn extras(service: &ComposeService, entry: Option<&Override>) -> ServiceExtras {
         verify: entry
             .and_then(|entry| Some(entry.verify.clone()?.value))
             .unwrap_or_default(),
+        hook_timeout: entry.and_then(|entry| entry.hook_timeout),
         rollout: entry
             .and_then(|entry| Some(entry.rollout.as_ref()?.value))
             .unwrap_or_default(),

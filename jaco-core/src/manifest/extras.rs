@@ -35,6 +35,9 @@ pub struct ServiceExtras {
     /// The command that must succeed before a rollout completes, or empty for none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub verify: Vec<String>,
+    /// The time after which each step of `pre_start`, and `verify`, is stopped and has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hook_timeout: Option<Duration>,
     /// The canary of rollouts, and whether their responses are judged.
     #[serde(skip_serializing_if = "RolloutSettings::is_default")]
     pub rollout: RolloutSettings,

@@ -73,6 +73,7 @@ pub(crate) struct Override {
     /// True for `volumes: shared`, false for `volumes: per-node`.
     pub(crate) shares_volumes: Option<Located<bool>>,
     pub(crate) verify: Option<Located<Vec<String>>>,
+    pub(crate) hook_timeout: Option<Duration>,
     pub(crate) rollout: Option<Located<RolloutSettings>>,
     pub(crate) update: Option<Located<ImageUpdatePolicy>>,
 }
@@ -368,6 +369,7 @@ fn service(view: View<'_>) -> Option<Override> {
             .collect(),
         group: fields.take("group", group_name),
         verify: fields.take("verify", located(command)),
+        hook_timeout: fields.take("hook_timeout", at_least(Duration::from_secs(1))),
         rollout: fields.take("rollout", located(rollout)),
         update: fields.take("update", located(image_update_key::decode)),
         shares_volumes: fields.take("volumes", located(choice(VOLUME_SHARING))),

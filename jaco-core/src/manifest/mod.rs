@@ -44,7 +44,7 @@ pub mod settings;
 mod size;
 pub mod spec;
 pub mod spec_hash;
-mod starter;
+pub(crate) mod starter;
 mod tuning;
 mod validate;
 pub mod variable_sources;

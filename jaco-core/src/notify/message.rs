@@ -45,7 +45,7 @@ struct Row<'a> {
 /// Returns the body of a test message, which checks that a receiver is reachable.
 pub fn test(state: &ClusterState, kind: ReceiverKind, now: Timestamp) -> String {
     let text = "test message; notifications from this cluster will arrive here";
-    body(state, kind, text, Vec::new(), now)
+    body(state, kind, text, text, Vec::new(), now)
 }
 
 /// Returns the body of a message that reports these incidents.
@@ -77,12 +77,22 @@ pub(super) fn incident_report(
             over_at: incident.over_at,
         }
     });
-    body(state, kind, &lines.join("\n"), rows.collect(), now)
+
+    let first = changes.first().map(|(_, incident, _)| headline(incident));
+    body(
+        state,
+        kind,
+        &first.unwrap_or_default(),
+        &lines.join("\n"),
+        rows.collect(),
+        now,
+    )
 }
 
 fn body(
     state: &ClusterState,
     kind: ReceiverKind,
+    headline: &str,
     text: &str,
     incidents: Vec<Row<'_>>,
     now: Timestamp,
@@ -102,8 +112,7 @@ fn body(
             json!({ "text": text }).to_string()
         }
         ReceiverKind::Email => {
-            let first = lines.lines().next().unwrap_or_default();
-            let first = first.split(". What to do:").next().unwrap_or_default();
+            let first = headline.lines().next().unwrap_or_default();
             let first: String = first.chars().take(MAX_SUBJECT).collect();
             let more = match more {
                 0 => String::new(),
@@ -125,14 +134,23 @@ fn body(
 }
 
 fn line(incident: &Incident) -> String {
+    let headline = headline(incident);
+
+    match incident.over_at {
+        None => format!(
+            "{headline}. What to do: {}",
+            incident.advice.replace('\n', " ")
+        ),
+        Some(_) => headline,
+    }
+}
+
+fn headline(incident: &Incident) -> String {
     let node = incident.topic.node.as_ref();
     let node = node.map(|node| format!("{node}: ")).unwrap_or_default();
     let problem = format!("{node}{}", incident.problem);
     match incident.over_at {
-        None => format!(
-            "PROBLEM: {problem}. What to do: {}",
-            incident.advice.replace('\n', " ")
-        ),
+        None => format!("PROBLEM: {problem}"),
         Some(at) => {
             let lasted = format_duration(at.since(incident.began_at));
             format!("RESOLVED after {lasted}: {problem}")

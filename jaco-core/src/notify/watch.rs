@@ -13,6 +13,7 @@ use crate::id::DeploymentName;
 use crate::time::Timestamp;
 use crate::view::doctor::{self, Finding};
 use crate::view::failing_routes;
+use crate::view::verdict::{ChangeState, Verdict, verdict};
 
 /// Time for which a problem must persist before it opens an incident. Daemon restarts and leader
 /// changes stay below it.
@@ -97,8 +98,16 @@ fn since<'a>(
 fn is_visible(state: &ClusterState, topic: &Topic) -> bool {
     use ProblemKind::{DockerDown, NodeLost, ReplicaGivenUp, RolloutFailed};
 
-    if let (IncidentKind::RouteFailing, route) = topic.exact() {
-        return failing_routes::has_recovered(state, &route);
+    match topic.exact() {
+        (IncidentKind::RouteFailing, route) => return failing_routes::has_recovered(state, &route),
+        (IncidentKind::ServiceDown, target) => return !is_down(state, &target),
+        // Another finding may have taken over, such as that of a lost node.
+        (IncidentKind::ChangeStuck, name) => {
+            return judge(state, &name).is_none_or(|verdict| {
+                !matches!(verdict.change, ChangeState::Blocked | ChangeState::Stalled)
+            });
+        }
+        _ => {}
     }
 
     let node = topic.node.as_ref().and_then(|name| state.nodes.get(name));
@@ -114,4 +123,15 @@ fn is_visible(state: &ClusterState, topic: &Topic) -> bool {
         }
         _ => true,
     }
+}
+
+/// Returns true if `<deployment>/<service>` has an outage, whichever finding reports it now.
+fn is_down(state: &ClusterState, target: &str) -> bool {
+    let (deployment, service) = target.split_once('/').unwrap_or_default();
+
+    judge(state, deployment).is_some_and(|verdict| verdict.is_down(&service.into()))
+}
+
+fn judge(state: &ClusterState, deployment: &str) -> Option<Verdict> {
+    Some(verdict(state, state.deployments.get(deployment)?))
 }

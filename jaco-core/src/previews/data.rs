@@ -8,7 +8,7 @@ use crate::engine::{LocalVolume, VolumeCheck};
 use crate::error::Error;
 use crate::id::DeploymentKind;
 use crate::manifest::extras::PreviewPolicy;
-use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
+use crate::manifest::spec::{DeploymentSpec, MountSource, VolumeSpec};
 use crate::volumes::restores::RestoreOptions;
 use crate::volumes::tasks::check_in;
 use crate::volumes::transfers::plan_restore;
@@ -53,6 +53,14 @@ pub(super) fn transfers(
             None if is_wanted && policy.is_some() => {
                 return Err(no_backup(&format!("volume {key}")));
             }
+            None if policy.is_none() && holds_data(parent, key) => {
+                let message = format!(
+                    "volume {key} has no good backup, so the rehearsal would miss its data; run \
+                     `jaco volume snapshot {}` first, or list its path under `disposable`",
+                    parent.name
+                );
+                return Err(Error::invalid("data", message));
+            }
             None => notices.push(format!("volume {key} starts empty")),
         }
     }
@@ -77,6 +85,16 @@ pub(super) fn transfers(
         options.store(volume);
     }
     Ok(transfers)
+}
+
+/// Returns true if a service mounts the volume at a path that is not `disposable`.
+fn holds_data(spec: &DeploymentSpec, key: &str) -> bool {
+    spec.mounting(key).any(|(_, service)| {
+        service.container.mounts.iter().any(|mount| {
+            matches!(&mount.source, MountSource::Volume { key: own, .. } if own == key)
+                && service.keeps(&mount.target)
+        })
+    })
 }
 
 /// Returns a notice for each volume of `previews.data` that a later commit adds.

@@ -217,12 +217,12 @@ impl Facts {
             report(problem, "free up 2 GB under /var/lib");
         }
         if let Err(error) = self.address(takes_public) {
-            let problem = error.message.split("; ").next().unwrap_or_default();
+            let problem = error.details.get("reason").unwrap_or(&error.message);
             let advice = match self.address(true) {
                 Ok(_) => "pass --public to let the nodes reach each other over the internet",
                 Err(_) => "set `advertise_addr: <address>` in /etc/jaco/jacod.yaml on the host",
             };
-            report(problem.to_owned(), advice);
+            report(problem.clone(), advice);
         }
     }
 

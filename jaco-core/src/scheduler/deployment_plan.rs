@@ -1,7 +1,6 @@
 //! The in-progress plan for one deployment: its inputs and the steps so far.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use super::placement::{Occupancy, PlacementRequest};
 use crate::cluster::command::Step;
@@ -14,7 +13,7 @@ use crate::time::Timestamp;
 
 pub(super) struct DeploymentPlan<'a, 'p> {
     pub(super) state: &'a ClusterState,
-    pub(super) deployment: &'a Arc<Deployment>,
+    pub(super) deployment: &'a Deployment,
     pub(super) now: Timestamp,
     pub(super) occupancy: &'p mut Occupancy,
     /// The remaining free addresses of each network, computed on first use.
@@ -25,7 +24,7 @@ pub(super) struct DeploymentPlan<'a, 'p> {
 impl<'a, 'p> DeploymentPlan<'a, 'p> {
     pub(super) fn new(
         state: &'a ClusterState,
-        deployment: &'a Arc<Deployment>,
+        deployment: &'a Deployment,
         now: Timestamp,
         occupancy: &'p mut Occupancy,
         steps: &'p mut Vec<Step>,

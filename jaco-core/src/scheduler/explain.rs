@@ -91,9 +91,43 @@ pub fn pending(
         return None;
     }
     let verdicts = placement(state, deployment, name, service);
-    if let Placement::Hosts(_) = &service.placement {
-        return unsatisfied_hosts(&verdicts, service);
+    match &service.placement {
+        Placement::Hosts(_) => unsatisfied_hosts(&verdicts, service),
+        _ => rejected_everywhere(&verdicts, name),
     }
+}
+
+/// Describes why the planner has found no node for another replica of a service.
+pub(crate) fn no_node(
+    state: &ClusterState,
+    deployment: &Deployment,
+    name: &ServiceName,
+    service: &ServiceSpec,
+) -> String {
+    let mut verdicts = placement(state, deployment, name, service);
+
+    // The record of a stopped replica with data ties its replacement to the same node.
+    let stopped = deployment
+        .replicas_of(name)
+        .find(|replica| replica.phase != Phase::Active);
+    if let Some(replica) = stopped.filter(|_| keeps_data(state, &deployment.name, name, service)) {
+        verdicts.retain(|(node, _)| *node == replica.node);
+    }
+
+    let cause = pending(state, deployment, name, service);
+    cause
+        .or_else(|| rejected_everywhere(&verdicts, name))
+        .map_or_else(
+            || format!("no node has room for \"{name}\" next to the other services"),
+            |cause| cause.message,
+        )
+}
+
+/// Lists the reason of each node. Returns `None` if one of them accepts the replica.
+fn rejected_everywhere(
+    verdicts: &[(NodeName, Option<Rejection>)],
+    name: &ServiceName,
+) -> Option<Cause> {
     if verdicts.iter().any(|(_, verdict)| verdict.is_none()) {
         return None;
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::order::stage_notices;
 use super::{Planner, decide, explain};
 use crate::cluster::command::{Applied, Entry, Observed, Outcome, Proposal};
-use crate::cluster::consensus::{ConsensusError, MAX_ENTRY};
+use crate::cluster::consensus::{ConsensusError, ConsensusStatus, MAX_ENTRY};
 use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, ReplicaState};
 use crate::cluster::node::NodeCondition;
 use crate::cluster::stranded::is_stranded;
@@ -161,6 +161,57 @@ pub fn predict(
     forecast.short = short(after);
     forecast.notices.extend(replaced_in_place(&before, after));
     Ok(forecast)
+}
+
+impl Forecast {
+    /// Corrects the outlook for the loss of a node that the majority depends on. Without a leader,
+    /// nothing is placed and no standby copy is promoted.
+    pub(crate) fn account_for_majority(
+        &mut self,
+        state: &ClusterState,
+        consensus: &ConsensusStatus,
+    ) {
+        let Some(lost) = &self.node else {
+            return;
+        };
+        let voters = consensus.voters.iter().filter_map(|id| state.member(*id));
+        let left = voters
+            .filter(|node| node.name != *lost && node.condition != NodeCondition::Unreachable);
+        if left.count() > consensus.voters.len() / 2 {
+            return;
+        }
+
+        let reason =
+            format!("without {lost}, the cluster has no majority, and replaces no replica");
+        let affected: BTreeSet<(&DeploymentName, &ServiceName)> = state
+            .replicas()
+            .filter(|replica| {
+                replica.node == *lost && !replica.has_completed() && !replica.service.is_one_off()
+            })
+            .map(|replica| (&replica.deployment, &replica.service))
+            .collect();
+        let short = affected.into_iter().map(|(deployment, service)| Shortfall {
+            deployment: deployment.clone(),
+            service: service.clone(),
+            reason: reason.clone(),
+        });
+        self.short = short.collect();
+        self.placed.clear();
+
+        if state.nodes.len() == 1 {
+            return;
+        }
+        self.notices
+            .push(format!("{reason} until `jaco cluster recover`"));
+        for volume in &mut self.volumes {
+            volume.insert_str(0, "after `jaco cluster recover`, ");
+        }
+        for volume in volume_copies::leased(state) {
+            self.notices.push(format!(
+                "the containers on {volume} would be killed, because of `promote_after`"
+            ));
+        }
+    }
 }
 
 /// Rejects a deployment that would not fit in a log entry or would take too long to forecast.

@@ -9,7 +9,7 @@ use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::one_off::{HookKind, OneOff};
 use crate::cluster::update::{HookRun, UpdateRecord};
 use crate::id::{NodeName, ServiceName};
-use crate::manifest::spec::ServiceSpec;
+use crate::manifest::spec::{ServiceKind, ServiceSpec};
 
 /// Places the next hook that is ready. One per plan, so that the next plan sees it running.
 pub(super) fn plan(plan: &mut DeploymentPlan<'_, '_>) {
@@ -70,8 +70,33 @@ fn is_ready(deployment: &Deployment, record: &UpdateRecord, run: &HookRun) -> bo
                 .iter()
                 .all(|replica| deployment.is_up_to_date(replica))
                 && replicas.iter().any(|replica| is_up(replica))
+                && awaited_by_verify(deployment, &run.service).is_none()
         }
     }
+}
+
+/// Returns a changed service that is not in place yet, if `name` has no rollout of its own. Its
+/// `verify` then tests the others, and would pass on their old version.
+pub(super) fn awaited_by_verify<'a>(
+    deployment: &'a Deployment,
+    name: &ServiceName,
+) -> Option<&'a ServiceName> {
+    let healthy = deployment.revisions.get(&deployment.ran_whole?)?;
+    if deployment.is_rolling_out(name) {
+        return None;
+    }
+
+    let spec = deployment.spec();
+    let (awaited, _) = spec.services.iter().find(|(other, service)| {
+        let is_in_place = deployment.replicas_of(other).any(|replica| {
+            let serves = service.kind == ServiceKind::Service && replica.is_serving();
+            deployment.is_up_to_date(replica) && (serves || replica.is_done(service))
+        });
+        let is_due = service.replicas > 0 && spec.changes_service(&healthy.spec, other);
+
+        *other != name && (deployment.is_rolling_out(other) || is_due && !is_in_place)
+    })?;
+    Some(awaited)
 }
 
 /// Chooses the node of a hook. One with volumes runs where a replica of its service has them.

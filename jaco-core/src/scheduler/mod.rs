@@ -9,7 +9,8 @@
 //!
 //! 1. `planner` skips converged deployments, and rebalances if there is nothing else to do.
 //! 2. `plan` orders the services of one deployment.
-//! 3. `service` retires, restarts and places the replicas of one service.
+//! 3. `service` retires, restarts and places the replicas of one service, and returns its
+//!    `Blocker`, which the verdict shows.
 //! 4. `placement` chooses their nodes.
 //! 5. `floor` drops the steps that would take a service below its minimum. It shares no code with
 //!    the planner, so that one bug cannot affect both.
@@ -39,6 +40,7 @@
 //! failed, and ends it with `EndRollout` or `RollBack`.
 
 pub mod barrier;
+pub(crate) mod blocker;
 pub(crate) mod canary;
 mod converged;
 mod deployment_plan;
@@ -51,7 +53,7 @@ pub mod judge;
 mod one_off;
 mod order;
 pub mod placement;
-mod plan;
+pub(crate) mod plan;
 pub mod planner;
 mod pressure;
 mod rebalance;
@@ -61,7 +63,7 @@ mod rollout;
 mod service;
 mod timetable;
 mod traces;
-pub(crate) mod turns;
+mod turns;
 mod waiting;
 mod wake;
 

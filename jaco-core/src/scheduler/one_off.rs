@@ -44,7 +44,8 @@ pub(super) fn plan<'a>(
             plan.forget(replica);
         }
     } else if replica.phase == Phase::Active
-        && (is_over || expires_at(one_off, replica).is_some_and(|at| at <= plan.now))
+        && (is_over
+            || expires_at(plan.deployment, one_off, replica).is_some_and(|at| at <= plan.now))
     {
         // No drain is needed, since nothing is routed to it.
         plan.stop(replica);
@@ -80,26 +81,27 @@ pub(super) fn are_at_rest(state: &ClusterState, deployment: &Deployment) -> bool
         let replica = deployment.replicas.get(&one_off.replica);
         replica.is_some_and(|replica| {
             replica.phase == Phase::Active
-                && expires_at(one_off, replica).is_none()
+                && expires_at(deployment, one_off, replica).is_none()
                 && !is_over(state, deployment, name, one_off)
                 && (!state.is_lost(&replica.node) || is_kept(state, one_off, replica))
         })
     })
 }
 
-/// Returns the times at which exited one-off containers expire.
+/// Returns the times at which exited one-off containers expire, and hooks time out.
 pub(super) fn expiries(deployment: &Deployment) -> impl Iterator<Item = Timestamp> {
     let all = deployment.one_offs.values();
     all.filter_map(|one_off| {
         let replica = deployment.replicas.get(&one_off.replica)?;
-        expires_at(one_off, replica)
+        expires_at(deployment, one_off, replica)
     })
 }
 
-fn expires_at(one_off: &OneOff, replica: &Replica) -> Option<Timestamp> {
+fn expires_at(deployment: &Deployment, one_off: &OneOff, replica: &Replica) -> Option<Timestamp> {
     let ttl = match one_off.kind(&replica.service) {
         RunKind::Attached(_) => ORPHAN_TTL,
         RunKind::Scheduled => return None,
+        RunKind::Hook(_) if !replica.has_ended() => return deployment.hook_deadline(replica),
         RunKind::Hook(_) => HOOK_TTL,
     };
 

@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::blocker::Blocker;
+use super::converged::{Nodes, is_converged};
 use super::deployment_plan::{DeploymentPlan, is_gone};
 use super::placement::Occupancy;
 use super::service::{self, ServiceView};
@@ -19,19 +21,42 @@ use crate::id::ServiceName;
 use crate::manifest::spec::{DeploymentSpec, NetworkMode, ServiceSpec};
 use crate::time::Timestamp;
 
-/// Appends the next steps for one deployment.
-pub(super) fn plan_deployment(
-    state: &ClusterState,
-    deployment: &Arc<Deployment>,
+/// The planner's findings about one deployment.
+#[derive(Default)]
+pub(crate) struct PlanOutlook<'a> {
+    pub(crate) blockers: BTreeMap<&'a ServiceName, Blocker<'a>>,
+    /// True if the planner has no step to take.
+    pub(crate) is_idle: bool,
+}
+
+/// Plans a deployment as the leader would, to find what holds its services back.
+pub(crate) fn outlook<'a>(state: &'a ClusterState, deployment: &'a Deployment) -> PlanOutlook<'a> {
+    if is_converged(&Nodes::of(state), deployment) && deployment.update().has_passed() {
+        return PlanOutlook::default();
+    }
+
+    let mut steps = Vec::new();
+    let mut occupancy = Occupancy::of(state);
+    PlanOutlook {
+        blockers: plan_deployment(state, deployment, state.clock, &mut occupancy, &mut steps),
+        is_idle: steps.is_empty(),
+    }
+}
+
+/// Appends the next steps for one deployment, and returns the blockers of its services.
+pub(super) fn plan_deployment<'a>(
+    state: &'a ClusterState,
+    deployment: &'a Deployment,
     now: Timestamp,
     occupancy: &mut Occupancy,
     steps: &mut Vec<Step>,
-) {
+) -> BTreeMap<&'a ServiceName, Blocker<'a>> {
+    let mut blockers = BTreeMap::new();
     let first = steps.len();
     let plan = &mut DeploymentPlan::new(state, deployment, now, occupancy, steps);
     if deployment.deleting {
         plan_delete(plan);
-        return;
+        return blockers;
     }
     plan.occupancy.select_deployment(state, deployment);
     let spec = deployment.spec();
@@ -49,7 +74,7 @@ pub(super) fn plan_deployment(
     for (name, service) in in_placement_order(spec) {
         let replicas = by_service.remove(name).unwrap_or_default();
         let view = ServiceView::of(plan, name, service, replicas);
-        service::plan(&view, plan);
+        blockers.extend(service::plan(&view, plan).map(|blocker| (name, blocker)));
     }
     for (name, one_off) in &deployment.one_offs {
         one_off::plan(name, one_off, plan);
@@ -62,6 +87,7 @@ pub(super) fn plan_deployment(
         steps.swap(first, first + i);
         steps.truncate(first + 1);
     }
+    blockers
 }
 
 /// Orders the services so that each comes after the one whose network it shares.

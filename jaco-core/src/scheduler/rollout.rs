@@ -17,6 +17,9 @@ use crate::time::Timestamp;
 /// Maximum duration of a rollout step, unless the service's health check needs longer.
 const STEP_LIMIT: Duration = Duration::from_secs(60);
 
+/// Minimum time for which a changed route is watched, so that nodes can probe its port twice.
+const ROUTE_WATCH: Duration = Duration::from_secs(3);
+
 /// Docker's default interval and retry count for health checks.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 const RETRIES: u32 = 3;
@@ -39,8 +42,10 @@ pub(super) struct Update<'a> {
     /// True if an old replica may stop first: its replacement can start, or only `pre_start`
     /// waits for its volumes.
     may_vacate: bool,
-    /// True while a snapshot or `pre_start` keeps new containers from starting.
-    is_gated: bool,
+    /// The snapshot or `pre_start` that keeps new containers from starting.
+    before_start: Option<OpenStage>,
+    /// True if the rollout replaces no replica, and only watches a changed route.
+    is_rerouted: bool,
     /// The snapshot or hook that keeps the rollout from completing.
     open_stage: Option<OpenStage>,
     /// The time at which the first running replica of the new version will have been up for
@@ -74,15 +79,18 @@ impl<'a> Update<'a> {
             has_unnamed_volume: has_unnamed_volume(deployment, name, spec),
             awaits_turn: false,
             may_vacate: declared.are_met() && (before_start.is_none() || is_in_the_way()),
-            is_gated: before_start.is_some(),
+            is_rerouted: deployment.is_rolling_out(name) && deployment.is_rerouted(name),
             dependencies: declared.after(before_start.as_ref(), record.passed_at),
             open_stage: record
                 .open_data_stage()
                 .or_else(|| record.before_end(deployment, name)),
+            before_start,
             proven_at: None,
             now,
         };
-        if update.is_moving() {
+        if let Some(rollout) = update.moving().filter(|_| update.is_rerouted) {
+            update.proven_at = Some(rollout.started_at + update.config().monitor.max(ROUTE_WATCH));
+        } else if update.is_moving() {
             let new = deployment.replicas_of(name);
             let new = new.filter(|replica| replica.is_serving() && !update.replaces(replica));
             let first_start = new.map(|replica| container_start(replica)).min();
@@ -123,7 +131,22 @@ impl<'a> Update<'a> {
 
     /// Returns true while the old replicas must stay, because a stage holds back their successors.
     pub(super) fn is_held(&self) -> bool {
-        self.rollout.is_some() && self.is_gated && !self.may_vacate
+        self.rollout.is_some() && self.before_start.is_some() && !self.may_vacate
+    }
+
+    pub(super) fn stage_before_start(&self) -> Option<&OpenStage> {
+        self.before_start.as_ref()
+    }
+
+    pub(super) fn stage_before_end(&self) -> Option<&OpenStage> {
+        self.open_stage.as_ref()
+    }
+
+    pub(super) fn open_dependency(&self) -> Option<&ServiceName> {
+        match &self.dependencies {
+            Dependencies::Open(service) => service.as_ref(),
+            Dependencies::Met { .. } | Dependencies::Failed(_) => None,
+        }
     }
 
     /// Returns true if `replica` must be replaced.
@@ -262,7 +285,7 @@ impl<'a> Update<'a> {
             _ if replica.observed.awaits_volume() => return None,
             _ => match self.dependencies {
                 Dependencies::Met { since } => replica.placed_at.max(since),
-                Dependencies::Open | Dependencies::Failed(_) => return None,
+                Dependencies::Open(_) | Dependencies::Failed(_) => return None,
             },
         };
         Some(begun + step_limit(self.spec))
@@ -279,7 +302,9 @@ impl<'a> Update<'a> {
     fn failure(&self, replica: &Replica) -> Option<Cause> {
         let rollout = self.moving()?;
         if replica.placed_at < rollout.started_at {
-            return None;
+            let is_watched = self.proven_at.is_some_and(|at| at <= self.now);
+            let is_closed = self.is_rerouted && is_watched && self.has_silent_ports(replica);
+            return replica.observed.cause.clone().filter(|_| is_closed);
         }
         let late = match replica.state() {
             ReplicaState::Failed | ReplicaState::Degraded => false,

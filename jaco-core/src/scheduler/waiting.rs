@@ -13,8 +13,8 @@ use crate::time::Timestamp;
 pub(super) enum Dependencies {
     /// All dependencies have been met since this time.
     Met { since: Timestamp },
-    /// Some dependencies are not met yet.
-    Open,
+    /// The condition on this service is not met yet, or else a stage has not passed.
+    Open(Option<ServiceName>),
     /// A job has failed permanently, so the dependencies will never be met.
     Failed(Cause),
 }
@@ -30,8 +30,8 @@ impl Dependencies {
         if let Some(cause) = failures.next() {
             return Self::Failed(cause);
         }
-        if !closed.is_empty() {
-            return Self::Open;
+        if let Some(gate) = closed.first() {
+            return Self::Open(Some(gate.service.clone()));
         }
         let awaited = gates
             .iter()
@@ -45,7 +45,7 @@ impl Dependencies {
     /// Adds the stages that come before the containers of a service.
     pub(super) fn after(self, stage: Option<&OpenStage>, passed_at: Timestamp) -> Self {
         match self {
-            Self::Met { .. } if stage.is_some() => Self::Open,
+            Self::Met { .. } if stage.is_some() => Self::Open(None),
             Self::Met { since } => Self::Met {
                 since: since.max(passed_at),
             },

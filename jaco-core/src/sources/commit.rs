@@ -122,12 +122,9 @@ fn fingerprint(bundle: &Bundle, cluster: &BTreeMap<String, String>) -> String {
 
 /// Returns the place of a violation, without anything that a variable could have supplied.
 fn masked(violation: &Violation) -> String {
-    let missing = violation.message.split_once(" is missing a value");
-    let name = missing.and_then(|(start, _)| start.split_once("required variable "));
-
     located(&Violation {
-        message: match name {
-            Some((_, name)) => format!("required variable {name} is missing; see `jaco env set`"),
+        message: match violation.details.get("variable") {
+            Some(name) => format!("required variable {name} is missing; see `jaco env set`"),
             None => "this is invalid with the variables of the cluster".to_owned(),
         },
         ..violation.clone()

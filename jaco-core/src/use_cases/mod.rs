@@ -109,6 +109,9 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         let mut forecast = executor
             .offload(move || forecast::predict(&state, &scenario, state.clock))
             .await?;
+        if forecast.node.is_some() {
+            forecast.account_for_majority(&complete.visible_to(&caller.rights), &self.consensus());
+        }
         forecast.notices.extend(notices);
         Ok(DetailedForecast { forecast, ..plan })
     }

@@ -1,6 +1,6 @@
 //! Detects current and upcoming problems in the cluster, each with advice.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,22 +8,19 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::check::{CheckKind, CheckRow, NetworkCheck};
-use super::{cert, failing, failing_routes, node_loss, replica, rollbacks};
+use super::verdict::{Severity, verdict};
+use super::{cert, node_loss};
 use crate::cluster::consensus::ConsensusStatus;
-use crate::cluster::deployment::{Deployment, ReplicaState, RevisionCause};
+use crate::cluster::deployment::Deployment;
 use crate::cluster::exposure::ApiExposure;
-use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{ProblemKind, Topic};
-use crate::cluster::lost_volumes;
 use crate::cluster::node::{Isolation, MeshBackend, Node, NodeStatus};
-use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::has_slow_engine;
 use crate::cluster::voter_label::may_vote;
-use crate::error::ErrorCode;
-use crate::id::{DeploymentKind, NodeName, ServiceName};
+use crate::codec::messages::host_problem;
+use crate::id::NodeName;
 use crate::node::health::host;
-use crate::node::ingress::login_servers;
 use crate::node::network::round_trip;
 use crate::time::format_duration;
 
@@ -33,8 +30,26 @@ const BACKUP_DUE: Duration = Duration::from_secs(7 * 86_400);
 /// The output of `jaco doctor`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Diagnosis {
-    /// The cluster-wide findings, followed by those of each node.
+    /// The findings. The API sends the most severe first.
     pub findings: Vec<Finding>,
+}
+
+/// The output of `jaco doctor`, with the severity of each finding.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RatedDiagnosis {
+    /// The findings, most severe first.
+    pub findings: Vec<RatedFinding>,
+}
+
+/// A finding and its severity.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RatedFinding {
+    #[serde(default)]
+    pub severity: Severity,
+    #[serde(flatten)]
+    pub finding: Finding,
 }
 
 /// A problem that needs the operator's attention.
@@ -85,6 +100,28 @@ pub fn examine(state: &ClusterState, consensus: &ConsensusStatus) -> Diagnosis {
     Diagnosis {
         findings: findings.collect(),
     }
+}
+
+/// Returns the problems of the state and of a check of the network, most severe first.
+pub fn diagnose(
+    state: &ClusterState,
+    consensus: &ConsensusStatus,
+    network: Option<&NetworkCheck>,
+) -> RatedDiagnosis {
+    let of_state = rated_problems(state, consensus).into_iter();
+    let of_network = network
+        .into_iter()
+        .flat_map(|checked| of_network(state, checked));
+
+    let mut findings: Vec<RatedFinding> = locked_out_groups(state)
+        .map(|finding| (Severity::Warning, finding))
+        .chain(of_state.map(|(severity, problem)| (severity, problem.finding)))
+        .chain(of_network.map(|finding| (Severity::Failure, finding)))
+        .map(|(severity, finding)| RatedFinding { severity, finding })
+        .collect();
+
+    findings.sort_by_key(|rated| rated.severity);
+    RatedDiagnosis { findings }
 }
 
 /// Returns the groups of single sign-on that have no active token. They open no incident, since an
@@ -178,6 +215,64 @@ fn finding(row: &CheckRow) -> Finding {
 
 /// Returns all problems with their topics. No two have the same topic.
 pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Problem> {
+    let rated = rated_problems(state, consensus).into_iter();
+
+    rated.map(|(_, problem)| problem).collect()
+}
+
+fn rated_problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<(Severity, Problem)> {
+    let rate = |problem: Problem| (severity(state, &problem.topic), problem);
+    let mut problems = Vec::from_iter(of_cluster(state, consensus).into_iter().map(rate));
+
+    for deployment in state.deployments.values() {
+        if deployment.name.kind().is_watched() {
+            problems.extend(of_deployment(state, deployment));
+        }
+    }
+    for node in state.nodes.values() {
+        let own = of_node(state, node)
+            .into_iter()
+            .chain(backup_on(state, node));
+        problems.extend(own.map(rate));
+    }
+    problems
+}
+
+/// Returns the severity of a problem of the cluster or of a node.
+fn severity(state: &ClusterState, topic: &Topic) -> Severity {
+    use ProblemKind::{
+        BackupOld, DockerDown, HostLimit, MixedVersions, NoSpareVote, NodeLost, SlowMesh,
+    };
+
+    match (topic.kind, &topic.node) {
+        (NodeLost | DockerDown, Some(node)) if node_loss::services_down(state, node).is_some() => {
+            Severity::Outage
+        }
+        (NoSpareVote | MixedVersions | BackupOld | HostLimit, _) => Severity::Warning,
+        (SlowMesh, _) => Severity::Note,
+        _ => Severity::Failure,
+    }
+}
+
+/// Returns the incidents of a verdict. The cause of an outage is as severe as the outage.
+fn of_deployment(state: &ClusterState, deployment: &Deployment) -> Vec<(Severity, Problem)> {
+    let verdict = verdict(state, deployment);
+
+    let problems = verdict.conditions.iter().filter_map(|condition| {
+        let (topic, problem) = condition.incident.clone()?;
+        let severity = match &condition.service {
+            Some(service) if verdict.is_down(service) => Severity::Outage,
+            _ => condition.severity,
+        };
+        Some((
+            severity,
+            Problem::new(topic, problem, condition.advice.as_ref()?),
+        ))
+    });
+    problems.collect()
+}
+
+fn of_cluster(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Problem> {
     let mut problems: Vec<Problem> = votes(state, consensus).into_iter().collect();
     problems.extend(versions(state));
     problems.extend(slow_mesh(state));
@@ -189,32 +284,6 @@ pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Proble
         .chain(super::unreadable::problems(state));
     for (topic, problem, advice) in of_records {
         problems.push(Problem::new(topic, problem, advice));
-    }
-
-    let watched = state
-        .deployments
-        .values()
-        .filter(|deployment| !deployment.deleting && deployment.name.kind().is_watched());
-    for deployment in watched {
-        problems.extend(
-            super::volume_copies::problems(state, deployment)
-                .into_iter()
-                .chain(super::image_updates::problems(state, deployment))
-                .map(|(topic, problem, advice)| Problem::new(topic, problem, advice)),
-        );
-        problems.extend(rollout(deployment));
-        problems.extend(exhausted_replicas(state, deployment));
-        problems.extend(lost_data(state, deployment));
-        problems.extend(routes(state, deployment));
-        problems.extend(login_server(state, deployment));
-        let failing = failing::services(state, deployment).into_iter();
-        problems.extend(
-            failing.map(|it| Problem::new(Topic::of(it.kind, &it.target), it.problem, it.advice)),
-        );
-    }
-    for node in state.nodes.values() {
-        problems.extend(of_node(state, node));
-        problems.extend(backup_on(state, node));
     }
     problems
 }
@@ -385,145 +454,6 @@ fn receivers(state: &ClusterState) -> impl Iterator<Item = Problem> {
     })
 }
 
-/// Reports a deployment whose latest rollout failed, until the next one starts.
-fn rollout(deployment: &Deployment) -> Option<Problem> {
-    let rollouts = deployment.rollouts.iter();
-    let failed = rollouts.filter(|(_, rollout)| match rollout.status {
-        RolloutStatus::Paused => true,
-        RolloutStatus::InProgress | RolloutStatus::RolledBack => rollout.is_rollback,
-        RolloutStatus::Completed | RolloutStatus::Aborted => false,
-    });
-    let (service, rollout) = failed.max_by_key(|(_, rollout)| rollout.started_at)?;
-    let name = &deployment.name;
-    let outcome = if rollout.is_rollback {
-        "was rolled back"
-    } else {
-        "is paused"
-    };
-    let cause = rollout.cause.as_ref();
-    let failed = cause.and_then(|cause| rollbacks::failed_service(deployment, cause));
-    let service = failed.unwrap_or(service);
-    let cause = cause.map_or_else(String::new, |cause| format!(": {}", cause.message));
-    let problem = format!("the rollout of {name} {outcome}: {service}{cause}");
-    let topic = Topic {
-        rollout: Some(rollout.started_at),
-        ..Topic::of(ProblemKind::RolloutFailed, name.as_str())
-    };
-
-    let advice = match deployment.partial_restore() {
-        Some(partial) => partial.advice(name),
-        None => retry_advice(deployment),
-    };
-    Some(Problem::new(topic, problem, advice))
-}
-
-/// Returns the next step after a failed rollout.
-fn retry_advice(deployment: &Deployment) -> String {
-    let previous = deployment.revisions.get(&(deployment.current - 1));
-    let reverted = previous.filter(|revision| deployment.has_failed(revision.number));
-    let mut advice = "fix the cause, then apply again".to_owned();
-    let Some(reverted) = reverted else {
-        return advice;
-    };
-
-    if reverted.cause() == RevisionCause::ImageUpdate {
-        advice += " with --pull, since all images of that update are skipped";
-    }
-    if deployment
-        .undo_points()
-        .any(|data| data.revision == reverted.number)
-    {
-        advice += &format!(
-            "; if the old version does not work with the data, `jaco rollback {} --data` restores \
-             the snapshot from before the update",
-            deployment.name
-        );
-    }
-    advice
-}
-
-/// Reports the routes that answer most requests with a server error.
-fn routes(state: &ClusterState, deployment: &Deployment) -> Vec<Problem> {
-    let name = &deployment.name;
-
-    failing_routes::of(state, deployment)
-        .iter()
-        .map(|failing| {
-            let problem = format!("{}: {}", failing.label(), failing.reason());
-            let advice = match name.kind() {
-                DeploymentKind::Api => "check `journalctl --unit jaco` on the nodes".to_owned(),
-                _ => format!(
-                    "see `jaco status {name}` and `jaco logs {name}/{} --tail 50`; if an update \
-                     caused it, run `jaco rollback {name}`",
-                    failing.route.service
-                ),
-            };
-            Problem::new(failing.topic(), problem, advice)
-        })
-        .collect()
-}
-
-/// Reports the first route of a deployment that cannot reach its login server.
-fn login_server(state: &ClusterState, deployment: &Deployment) -> Option<Problem> {
-    let mut routes = deployment.spec().routes.iter();
-    let (route, reason) =
-        routes.find_map(|route| Some((route, login_servers::problem(state, route)?)))?;
-
-    let name = &deployment.name;
-    let topic = IncidentKind::LoginServerMissing.topic(name.as_str());
-    let problem = format!("{}{}: {reason}", route.domain, route.path);
-    let step = match name.kind() {
-        DeploymentKind::Api => "run `jaco api expose`".to_owned(),
-        _ => format!("apply {name}"),
-    };
-    let advice = format!("check which deployment should be the login server, then {step} again");
-    Some(Problem::new(topic, problem, advice))
-}
-
-/// Reports the services with replicas that have used up their restarts.
-fn exhausted_replicas(state: &ClusterState, deployment: &Deployment) -> Vec<Problem> {
-    let mut services: BTreeMap<ServiceName, Vec<String>> = BTreeMap::new();
-    let failed = deployment.replicas.values();
-    for replica in failed.filter(|replica| replica.state() == ReplicaState::Failed) {
-        let row = replica::row(state, deployment, replica);
-        if row.code == Some(ErrorCode::RestartExhausted) {
-            let words = format!("{}: {}", row.id, row.message.unwrap_or_default());
-            services.entry(row.service).or_default().push(words);
-        }
-    }
-    let problem = |(service, replicas): (ServiceName, Vec<String>)| {
-        let target = format!("{}/{service}", deployment.name);
-        let problem = match replicas.as_slice() {
-            [one] => one.clone(),
-            all => format!("{} replicas of {target} failed; {}", all.len(), all[0]),
-        };
-        let advice =
-            format!("see `jaco logs {target}`, fix the cause, then run `jaco restart {target}`");
-        let topic = Topic::of(ProblemKind::ReplicaGivenUp, &target);
-        Problem::new(topic, problem, advice)
-    };
-    services.into_iter().map(problem).collect()
-}
-
-/// Reports the volumes that services wait for because they are missing, or were lost with a node.
-fn lost_data(state: &ClusterState, deployment: &Deployment) -> Vec<Problem> {
-    let spec = deployment.spec();
-    let is_awaited = |volume: &str| {
-        let mut services = spec.services.iter();
-        services.any(|service| lost_volumes::is_mounted(spec, service, volume))
-    };
-
-    lost_volumes::all(state, deployment)
-        .filter(|(volume, _)| is_awaited(volume))
-        .map(|(volume, node)| {
-            let (problem, advice) = lost_volumes::describe(state, deployment, volume, node);
-            let subject = format!("{}/{volume}", deployment.name);
-            let topic = IncidentKind::VolumeLost.topic(&subject);
-            Problem::new(topic, problem, advice)
-        })
-        .collect()
-}
-
 fn of_node(state: &ClusterState, node: &Node) -> Vec<Problem> {
     let name = &node.name;
     let mut found = Vec::new();
@@ -583,7 +513,7 @@ fn of_node(state: &ClusterState, node: &Node) -> Vec<Problem> {
         report_problem(ProblemKind::PortClosed, address, &problem, advice);
     }
     for (limit, text) in &report.host {
-        let (problem, advice) = text.split_once("; ").unwrap_or((text, ""));
+        let (problem, advice) = host_problem(text);
         let kind = if host::is_disk(limit) {
             ProblemKind::DiskFull
         } else {

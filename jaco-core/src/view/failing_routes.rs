@@ -12,7 +12,7 @@ use crate::manifest::spec::{Placement, RouteSpec, ServiceSpec};
 const MIN_ERRORS: u64 = 5;
 
 /// The prefix of a route's label. Names of deployments and services contain no space.
-pub(super) const LABEL_PREFIX: &str = "route ";
+pub(crate) const LABEL_PREFIX: &str = "route ";
 
 /// A route that answers most requests with a status of 500 or above.
 pub(super) struct FailingRoute<'a> {
@@ -21,11 +21,6 @@ pub(super) struct FailingRoute<'a> {
 }
 
 impl FailingRoute<'_> {
-    /// Returns a label such as `route shop.example.com/api`.
-    pub(super) fn label(&self) -> String {
-        format!("{LABEL_PREFIX}{}", name(self.route))
-    }
-
     pub(super) fn reason(&self) -> String {
         let errors = self.responses.errors;
         let requests = self.responses.count();
@@ -63,7 +58,7 @@ pub(crate) fn has_recovered(state: &ClusterState, route_name: &str) -> bool {
 }
 
 /// Returns the routes that should answer. Errors during maintenance or a stop are intended.
-fn open_routes(deployment: &Deployment) -> impl Iterator<Item = &RouteSpec> {
+pub(super) fn open_routes(deployment: &Deployment) -> impl Iterator<Item = &RouteSpec> {
     let spec = deployment.spec();
     let is_open = !deployment.deleting && deployment.maintenance.is_none();
 
@@ -98,6 +93,11 @@ fn is_mostly_errors(responses: &Responses) -> bool {
 }
 
 /// Returns the name under which nodes report the route's traffic.
-fn name(route: &RouteSpec) -> String {
+pub(super) fn name(route: &RouteSpec) -> String {
     format!("{}{}", route.domain, route.path)
+}
+
+/// Returns a label such as `route shop.example.com/api`.
+pub(super) fn label(route: &RouteSpec) -> String {
+    format!("{LABEL_PREFIX}{}", name(route))
 }

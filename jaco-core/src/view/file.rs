@@ -3,7 +3,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::deployment::History;
 use crate::cluster::apply::file_users;
+use crate::cluster::deployment::RevisionCause;
 use crate::cluster::files::FileVersion;
 use crate::cluster::state::ClusterState;
 use crate::cluster::variables;
@@ -57,4 +59,20 @@ pub fn list(state: &ClusterState, kind: FileKind) -> FileList {
     FileList {
         files: files.collect(),
     }
+}
+
+/// Returns the revision that has brought the newest version of a file, if the history has it.
+pub fn renewed_in(history: &History, kind: FileKind, file: &FileRow) -> Option<u64> {
+    let renewal = RevisionCause::NewFile {
+        kind,
+        name: &file.name,
+        version: file.versions.last()?.version,
+    };
+
+    let mut revisions = history.revisions.iter();
+    Some(
+        revisions
+            .find(|row| RevisionCause::of(&row.cause) == renewal)?
+            .revision,
+    )
 }

@@ -8,11 +8,12 @@
 //!   web: 3 running (14 s)
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::replica::ReplicaRow;
 use super::status::Status;
+use super::verdict::{ConditionKind, Verdict};
 use crate::cluster::deployment::ReplicaState;
 use crate::cluster::rollout::RolloutStatus;
 use crate::id::ServiceName;
@@ -22,6 +23,7 @@ use crate::time::format_duration;
 #[derive(Debug, Default)]
 pub struct RolloutProgress {
     services: BTreeMap<ServiceName, ServiceLine>,
+    shown_delays: BTreeSet<String>,
 }
 
 #[derive(Debug)]
@@ -76,6 +78,19 @@ impl RolloutProgress {
         }
 
         reached
+    }
+
+    /// Returns a line for each new reason to keep waiting although all replicas run.
+    pub fn new_delays(&mut self, verdicts: &[Verdict]) -> Vec<String> {
+        use ConditionKind::{AwaitsJob, CanaryInDoubt, PortClosed};
+
+        verdicts
+            .iter()
+            .flat_map(|verdict| &verdict.conditions)
+            .filter(|condition| matches!(condition.kind, AwaitsJob | CanaryInDoubt | PortClosed))
+            .map(|condition| format!("  {}; waiting", condition.sentence()))
+            .filter(|line| self.shown_delays.insert(line.clone()))
+            .collect()
     }
 
     /// Returns the current line of every service.

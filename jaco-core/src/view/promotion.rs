@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::status::{WaitOutcome, status, wait_outcome};
+use super::verdict::change;
 use crate::cluster::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
@@ -44,10 +44,7 @@ pub fn running_images(state: &ClusterState, name: &DeploymentName) -> Result<Run
             "the last update of \"{name}\" was rolled back; deploy a working version there first"
         )));
     }
-    if !matches!(
-        wait_outcome(&status(state, Some(name), None)?),
-        WaitOutcome::Steady
-    ) {
+    if !change::is_complete(state, deployment) {
         return Err(refused(format!(
             "revision {revision} of \"{name}\" is not running completely; see `jaco status {name}`"
         )));

@@ -25,7 +25,13 @@ use crate::scheduler::{explain, restart};
 use crate::time::Timestamp;
 
 /// The detail of a failed replica that counts its restarts since it last ran for ten seconds.
-pub(super) const RESTARTS_IN_A_ROW: &str = "restarts_in_a_row";
+const RESTARTS_IN_A_ROW: &str = "restarts_in_a_row";
+
+/// Number of failed pull attempts after which an image counts as missing.
+const MAX_PULL_ATTEMPTS: u64 = 3;
+
+/// Number of restarts in a row, about a minute of them, after which a replica counts as stuck.
+const MAX_RESTARTS: u64 = 7;
 
 /// The detail that names the kind of a hook.
 const HOOK: &str = "hook";
@@ -71,6 +77,29 @@ impl ReplicaRow {
         !self.outgoing && !self.one_off
     }
 
+    /// Returns the reason why the replica will not run in this revision, unless it still may.
+    pub(crate) fn stuck_reason(&self, revision: u64) -> Option<String> {
+        let id = &self.id;
+        let message = self.message.as_deref().unwrap_or_default();
+        let number = |key| self.details.get(key)?.parse::<u64>().ok();
+        if let Some(restarts @ MAX_RESTARTS..) = number(RESTARTS_IN_A_ROW) {
+            return Some(format!(
+                "{id}: still failing after {restarts} restarts, which continue: {message}"
+            ));
+        }
+
+        let is_stuck = match self.code? {
+            ErrorCode::RestartExhausted => true,
+            // A new revision retries at once, so the failures of older ones do not count.
+            ErrorCode::ImagePullFailed => {
+                number("revision").is_none_or(|pulled_for| pulled_for >= revision)
+                    && number("attempt") >= Some(MAX_PULL_ATTEMPTS)
+            }
+            _ => false,
+        };
+        is_stuck.then(|| format!("{id}: {message}"))
+    }
+
     /// Returns `pre_start` or `verify` for the container of such a hook.
     pub fn hook(&self) -> Option<&str> {
         self.details.get(HOOK).map(String::as_str)
@@ -95,7 +124,7 @@ fn is_on_lost_node(state: &ClusterState, replica: &Replica) -> bool {
 }
 
 /// Returns a message if a stateful replica is waiting for its lost node.
-pub(super) fn waits_for_node(
+fn waits_for_node(
     state: &ClusterState,
     deployment: &Deployment,
     replica: &Replica,

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::stages;
+use super::verdict::model::ChangeEffect;
+use super::verdict::{ConditionKind, change};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::one_off::HookKind;
 use crate::cluster::rollout::RolloutStatus;
@@ -32,7 +33,7 @@ pub struct RolloutReport {
     /// The steps of `pre_start` that have ended in this revision, or in the update that it undoes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<StepRow>,
-    /// The jobs that have not completed. A deployment is active as soon as its jobs run.
+    /// The jobs that have not completed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unfinished_jobs: Vec<ServiceName>,
 }
@@ -85,16 +86,19 @@ pub struct SavedData {
 /// `deployment_not_found`.
 pub fn report(state: &ClusterState, name: &DeploymentName) -> Result<RolloutReport, Error> {
     let deployment = state.deployment(name)?;
-    let stages = stages::details(state, deployment);
+    let mut open = change::conditions(state, deployment);
+    open.retain(|condition| condition.kind.effect() != ChangeEffect::None);
+    let record = deployment.update();
 
     let services = deployment.spec().services.keys().filter_map(|service| {
         let rollout = deployment.rollouts.get(service);
-        let stage = stages
-            .get(service.as_str())
-            .or(rollout.and(stages.get("volumes")));
+        let stage = open.iter().find(|condition| match &condition.service {
+            Some(owner) => owner == service,
+            None => condition.kind != ConditionKind::PortClosed,
+        });
         let status = match rollout {
             Some(rollout) => rollout.status,
-            None if stage?.is_stuck => RolloutStatus::Paused,
+            None if record.before_end(deployment, service)?.has_failed() => RolloutStatus::Paused,
             None => RolloutStatus::InProgress,
         };
         let cause = rollout.and_then(|rollout| Some(&rollout.cause.as_ref()?.message));
@@ -102,7 +106,7 @@ pub fn report(state: &ClusterState, name: &DeploymentName) -> Result<RolloutRepo
         Some(RolloutRow {
             service: service.clone(),
             status,
-            detail: cause.or(stage.map(|stage| &stage.text)).cloned(),
+            detail: cause.or(stage.map(|stage| &stage.message)).cloned(),
             canary: deployment.canary_share(service),
         })
     });

@@ -6,10 +6,10 @@ use crate::cluster::ClusterState;
 use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::Topic;
 use crate::cluster::sources::{SourceDrift, SourceFailure, SourceRecord};
-use crate::id::DeploymentName;
+use crate::id::Identity;
 
 /// The subject of a source's entry in the details of a deployment's status.
-pub(super) const LABEL: &str = "git source";
+pub(crate) const LABEL: &str = "git source";
 
 const UNREACHABLE_TOLERANCE: Duration = Duration::from_secs(5 * 60);
 const IMAGE_TOLERANCE: Duration = Duration::from_secs(30 * 60);
@@ -36,23 +36,19 @@ fn drift(SourceDrift { cause, by, at }: &SourceDrift) -> String {
     format!("differs from git since {at} ({cause} by {by})")
 }
 
-/// Returns the entry for the status of a deployment, unless it follows its branch.
-pub(super) fn status_detail(
-    state: &ClusterState,
-    name: &DeploymentName,
-) -> Option<(String, String)> {
-    Some((
-        LABEL.to_owned(),
-        describe(&state.record::<SourceRecord>(name.as_str())?)?,
-    ))
-}
-
 /// Returns each problem with its topic and advice.
 pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
     let mut problems = Vec::new();
 
     for (name, record) in state.records::<SourceRecord>() {
-        if let Some((failure, since)) = &record.failure
+        let token = Identity::of_source(&name.as_str().into());
+        if state.active_token(&token).is_none() && !record.is_paused {
+            problems.push((
+                IncidentKind::SourceFailing.topic(&name),
+                format!("{name} is not updated from git: the token {token} was revoked"),
+                "run `jaco source add` again, or `jaco source remove`".to_owned(),
+            ));
+        } else if let Some((failure, since)) = &record.failure
             && !record.is_paused
         {
             let (tolerance, advice) = match failure {

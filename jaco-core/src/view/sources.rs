@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::source_problems::describe;
-use super::status::{WaitOutcome, status, wait_outcome};
+use super::verdict::{ChangeState, Severity, verdict};
 use crate::cluster::ClusterState;
 use crate::cluster::sources::{SourceFailure, SourceRecord};
 use crate::id::DeploymentName;
@@ -26,6 +26,9 @@ pub struct SourceRow {
     pub path: String,
     pub environment: Option<String>,
     pub state: SourceState,
+    /// The state of the deployment's current revision, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<ChangeState>,
     pub is_paused: bool,
     /// The newest commit that was applied, or that left the files as they were.
     pub commit: Option<String>,
@@ -37,7 +40,7 @@ pub struct SourceRow {
     pub notices: Vec<String>,
 }
 
-/// The relation of a deployment to its branch. `jaco status` has the progress of its rollout.
+/// The relation of a deployment to its branch. `change` has the progress of its rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -52,7 +55,7 @@ pub enum SourceState {
     Paused,
     /// The branch could not be read, or its files were rejected.
     Failing,
-    /// The files were applied, but the deployment cannot converge without a change.
+    /// The files were applied, but the deployment is blocked or makes no progress.
     Stuck,
 }
 
@@ -70,7 +73,11 @@ pub fn list(state: &ClusterState, only: Option<&DeploymentName>) -> SourceList {
 }
 
 fn row(state: &ClusterState, deployment: DeploymentName, record: SourceRecord) -> SourceRow {
+    let current = state.deployments.get(&deployment);
+    let verdict = current.map(|current| verdict(state, current));
+
     let mut row = SourceRow {
+        change: verdict.as_ref().map(|verdict| verdict.change),
         deployment,
         state: source_state(&record),
         is_paused: record.is_paused,
@@ -86,11 +93,12 @@ fn row(state: &ClusterState, deployment: DeploymentName, record: SourceRecord) -
 
     // A first rollout that fails has no revision to go back to, so it causes no drift.
     if row.state == SourceState::Applied
-        && let Ok(status) = status(state, Some(&row.deployment), None)
-        && let WaitOutcome::Stuck(reason) = wait_outcome(&status)
+        && let Some(obstacle) = verdict.as_ref().and_then(|verdict| verdict.obstacle())
     {
-        row.state = SourceState::Stuck;
-        row.detail = Some(reason);
+        row.detail = Some(obstacle.sentence());
+        if obstacle.severity <= Severity::Failure {
+            row.state = SourceState::Stuck;
+        }
     }
     row
 }

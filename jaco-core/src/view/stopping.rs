@@ -9,9 +9,70 @@ use serde_json::Value;
 
 use super::deployment::{DeploymentDetail, History};
 use super::revision_diff::RevisionDiff;
+use super::rollout::RolloutReport;
 use super::status::{ServiceProgress, Status};
-use crate::cluster::deployment::ReplicaState;
+use crate::cluster::deployment::{ReplicaState, RevisionCause};
+use crate::error::Error;
 use crate::id::ServiceName;
+
+/// Returns the services to scale to zero, dependents first: `only` that one, or all that run.
+///
+/// # Errors
+///
+/// `validation_failed` if one has a canary. The cluster would refuse it after stopping the others.
+pub fn services_to_stop(
+    deployment: &DeploymentDetail,
+    status: &Status,
+    update: Option<&RolloutReport>,
+    only: Option<&ServiceName>,
+) -> Result<Vec<ServiceName>, Error> {
+    let running = selected(deployment, only).rev().filter(|row| {
+        if is_scheduled(status, &row.service) {
+            // The cluster refuses a scheduled service that was named, with the reason.
+            only.is_some()
+        } else {
+            row.wanted > 0 && !has_completed(status, &row.service)
+        }
+    });
+    let services: Vec<ServiceName> = running.map(|row| row.service.clone()).collect();
+
+    let mut rollouts = update.into_iter().flat_map(|update| &update.services);
+    let Some(held) = rollouts.find(|row| row.canary.is_some() && services.contains(&row.service))
+    else {
+        return Ok(services);
+    };
+
+    let message = format!(
+        "{} has a canary; run `jaco rollout promote` or `jaco rollout abort` first",
+        held.service
+    );
+    Err(Error::invalid("service", message))
+}
+
+/// Returns the services to scale up again, dependencies first: `only` that one, or all at zero.
+pub fn services_to_start<'a>(
+    deployment: &'a DeploymentDetail,
+    status: &Status,
+    only: Option<&ServiceName>,
+) -> Vec<&'a ServiceName> {
+    selected(deployment, only)
+        .filter(|row| row.wanted == 0 && !is_scheduled(status, &row.service))
+        .map(|row| &row.service)
+        .collect()
+}
+
+fn selected<'a>(
+    deployment: &'a DeploymentDetail,
+    only: Option<&ServiceName>,
+) -> impl DoubleEndedIterator<Item = &'a ServiceProgress> {
+    let services = start_order(deployment).into_iter();
+
+    services.filter(move |row| only.is_none_or(|name| *name == row.service))
+}
+
+fn is_scheduled(status: &Status, service: &ServiceName) -> bool {
+    status.schedules.iter().any(|job| job.service == *service)
+}
 
 /// Returns the services, each after those that it depends on.
 pub fn start_order(deployment: &DeploymentDetail) -> Vec<&ServiceProgress> {
@@ -46,13 +107,16 @@ pub fn has_completed(status: &Status, service: &ServiceName) -> bool {
 
 /// Returns the revision that scaled the service to zero, unless files were applied since.
 pub fn stopped_in(history: &History, service: &ServiceName) -> Option<u64> {
-    let cause = format!("scale {service}=0");
+    let stop = RevisionCause::Scale {
+        service: service.as_str(),
+        replicas: 0,
+    };
 
     history
         .revisions
         .iter()
-        .take_while(|row| row.cause != "apply")
-        .find(|row| row.cause == cause)
+        .take_while(|row| RevisionCause::of(&row.cause) != RevisionCause::Apply)
+        .find(|row| RevisionCause::of(&row.cause) == stop)
         .map(|row| row.revision)
 }
 

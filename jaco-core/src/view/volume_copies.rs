@@ -416,7 +416,7 @@ fn is_unguarded(state: &ClusterState, deployment: &Deployment, row: &CopyRow) ->
 }
 
 /// Returns the volumes whose containers are killed while the cluster has no majority.
-pub(super) fn leased(state: &ClusterState) -> Vec<String> {
+pub(crate) fn leased(state: &ClusterState) -> Vec<String> {
     let deployments = state.deployments.values();
     let groups = deployments.flat_map(|deployment| VolumeGroup::protected(deployment));
 

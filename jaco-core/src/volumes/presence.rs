@@ -135,7 +135,10 @@ impl VolumeLedger {
 
         let seen = self.seen(id);
         if is_missing(state, deployment, volume) {
-            let is_back = presence == Presence::Labelled || Some(presence) == seen;
+            // A restored cluster has no ledger, and an adopted volume has no labels.
+            let is_adopted =
+                presence == Presence::Unlabelled && seen.is_none() && state.restored_at.is_some();
+            let is_back = presence == Presence::Labelled || Some(presence) == seen || is_adopted;
             return (is_settled && is_back).then_some(CopyFinding::VolumeReturned);
         }
 

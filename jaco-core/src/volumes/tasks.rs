@@ -7,7 +7,6 @@ use super::group::VolumeGroup;
 use super::snapshots::Retention;
 use crate::cluster::ClusterState;
 use crate::cluster::backup::schedule::BackupFailure;
-use crate::cluster::copy_findings::STANDBY_DAMAGED;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::lost_volumes::is_missing;
 use crate::cluster::precheck::check_shared_network;
@@ -386,7 +385,7 @@ fn standby(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Opt
 fn is_standby_damaged(state: &ClusterState, group: &VolumeGroup<'_>) -> bool {
     let records = group.records(state).flatten();
     let mut failures = records.filter_map(|record| record.failures.get(&CopyKind::Standby));
-    failures.any(|failure| failure.reason == STANDBY_DAMAGED)
+    failures.any(BackupFailure::is_damaged_standby)
 }
 
 /// Returns the time of a volume's next scheduled backup.

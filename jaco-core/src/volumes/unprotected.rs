@@ -108,7 +108,17 @@ pub fn unprotected(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Unprotect
             }
         });
 
-    named.chain(local).collect()
+    let unstored = state
+        .volume_copies
+        .store
+        .is_none()
+        .then(|| UnprotectedData {
+            name: deployment.to_string(),
+            problem: format!("no volume of {deployment} is backed up, because there is no store"),
+            advice: "set one with `jaco volume store`".to_owned(),
+        });
+
+    unstored.into_iter().chain(named).chain(local).collect()
 }
 
 fn is_written(spec: &DeploymentSpec, key: &str) -> bool {
@@ -164,6 +174,21 @@ fn is_volatile(path: &str) -> bool {
     folder.ends_with(".sock/")
         || folder == "/etc/localtime/"
         || VOLATILE.iter().any(|volatile| folder.starts_with(volatile))
+}
+
+/// Returns a notice if `promote_after` can take a healthy service down, as in a cluster of two.
+pub fn fragile_lease(state: &ClusterState, spec: &DeploymentSpec) -> Option<String> {
+    let (key, _) = spec
+        .policies
+        .iter()
+        .find(|(_, policy)| policy.promote_after.is_some())?;
+
+    (state.nodes.len() == 2).then(|| {
+        format!(
+            "with two nodes, losing the voter kills the containers on volume {key} wherever they \
+             run; add a third node, or remove `promote_after`"
+        )
+    })
 }
 
 /// Returns a notice for each new volume that takes the place of one with data, as after a rename.

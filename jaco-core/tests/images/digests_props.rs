@@ -341,3 +341,29 @@ fn image_stays_unpinned_if_nodes_disagree() {
     assert_eq!(tag, text);
     assert!(notices[0].contains("n0 has 10, n1 has 11"), "{notices:?}");
 }
+
+#[test]
+fn requested_lookup_that_fails_is_an_error() {
+    let fails = |policy, pull, nodes: &[&str]| {
+        let local = |node: &&str| (NodeName::new(*node), LocalImage::default());
+        let answer = DigestLookup {
+            registry: Err("403 Forbidden".to_owned()),
+            nodes: nodes.iter().map(local).collect(),
+        };
+        missing(
+            None,
+            &spec(&[(1, policy)]),
+            pull,
+            &[("image:1".to_owned(), answer)].into(),
+        )
+        .is_some()
+    };
+
+    assert!(fails(PullPolicy::Missing, true, &[]));
+    assert!(fails(PullPolicy::Always, false, &[]));
+    assert!(!fails(PullPolicy::Missing, false, &[]));
+    assert!(
+        !fails(PullPolicy::Missing, true, &["n1"]),
+        "it was loaded by hand"
+    );
+}

@@ -1,13 +1,17 @@
 //! Rollouts that are judged by their responses.
 
+use std::time::Duration;
+
 use jaco_core::node::ingress::response_samples::ResponseSamples;
 use jaco_core::node::ingress::table;
 use jaco_core::scheduler::judge::ResponseJudge;
 use jaco_core::scheduler::plan;
-use jaco_core::view::status::WaitOutcome;
+use jaco_core::view::status::StatusReport;
+use jaco_core::view::verdict::verdict;
+use jaco_core::view::waiting::{RevisionOutcome, RevisionWait};
 
 use crate::support::shop;
-use crate::support::updates::{deployed, outcome, run_nodes, serving};
+use crate::support::updates::{deployed, run_nodes, serving};
 
 const ROUTE: &str = "routes: [{domain: shop.test, service: web, port: 80}]\n";
 const ROUTED: &str = "services: {web: {image: 'app:TAG', scale: 2}}";
@@ -20,6 +24,7 @@ fn roll_out(settings: &str, compose: &str, status: impl Fn(u32, bool) -> u16) ->
     let mut cluster = deployed(&settings, compose);
     shop::apply(&mut cluster, &settings, &compose.replace("TAG", "2")).unwrap();
     let mut judge = ResponseJudge::default();
+    let mut wait = RevisionWait::new(2);
 
     for second in 0..300 {
         let table = table(&cluster.state, &"n1".into());
@@ -50,11 +55,20 @@ fn roll_out(settings: &str, compose: &str, status: impl Fn(u32, bool) -> u16) ->
             cluster.now,
         );
         cluster.execute(steps);
+        for command in judge.changed_doubts(&cluster.state) {
+            cluster.must(command);
+        }
         run_nodes(&mut cluster);
 
-        match outcome(&cluster) {
-            _ if cluster.state.deployments["shop"].is_rolled_back() => return None,
-            WaitOutcome::Steady => return Some(second),
+        let mut report = StatusReport::default();
+        report
+            .verdicts
+            .push(verdict(&cluster.state, &cluster.state.deployments["shop"]));
+        match wait.check(&report, Duration::from_secs(second.into())) {
+            Some(RevisionOutcome::Superseded(_)) => return None,
+            Some(RevisionOutcome::Complete | RevisionOutcome::AwaitsPromotion) => {
+                return Some(second);
+            }
             _ => {}
         }
     }
@@ -113,4 +127,23 @@ fn few_browsers_suffice_to_fail_a_canary() {
     let settings = "services: [{name: web, rollout: {canary: 10, for: 10s}}]";
 
     assert_eq!(roll_out(settings, ROUTED, broken), None);
+}
+
+#[test]
+fn wait_outlasts_the_doubt_about_a_canary() {
+    let settings = "services: [{name: web, rollout: {canary: 10}}]";
+
+    assert_eq!(roll_out(settings, ROUTED, broken), None);
+    assert!(roll_out(settings, ROUTED, |_, _| 200).is_some());
+}
+
+#[test]
+fn api_that_breaks_both_frontends_is_rolled_back() {
+    let both = "services: {web: {image: 'web:TAG', scale: 2}, app: {image: 'app:TAG'}}";
+
+    assert_eq!(
+        roll_out("", both, |second, _| broken(second, second > 0)),
+        None
+    );
+    assert!(roll_out("", both, |_, _| 200).is_some());
 }

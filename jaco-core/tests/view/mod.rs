@@ -12,3 +12,4 @@ mod revision_diff;
 mod slow_paths;
 mod stopping;
 mod top;
+mod verdicts;

@@ -112,6 +112,7 @@ impl LocalControlPlane {
         spec: &DeploymentSpec,
     ) -> Vec<String> {
         let mut notices = unprotected::replaced_volumes(state, spec);
+        notices.extend(unprotected::fragile_lease(state, spec));
         let unprotected = unprotected::unprotected(state, spec);
         notices.extend(unprotected.iter().map(unprotected::UnprotectedData::notice));
 

@@ -72,6 +72,11 @@ impl Reconciler for SchedulerLoop {
             commit(member, &*self.tracer, state, steps).await;
         }
 
+        let doubts = self.evidence.judge.lock().changed_doubts(state);
+        for command in doubts {
+            member.write_as_leader(command).await;
+        }
+
         self.meter.record(Measured::Reconcile(started.elapsed()));
         Ok(intervals::wait(self.planner.due(now), now))
     }

@@ -15,7 +15,7 @@ use jaco_core::use_cases::{Offload, sources};
 
 use crate::member::LocalMember;
 use crate::ports::Compute;
-use crate::supervisor::{LoopSpec, Reconciler, TaskSet, Wake};
+use crate::supervisor::{LoopSpec, Reconciler, TaskSet};
 
 pub(super) struct SourceLoop {
     pub(super) poller: Arc<SourcePoller>,
@@ -43,7 +43,8 @@ impl Offload for SourcePoller {
 #[async_trait]
 impl Reconciler for SourceLoop {
     const SPEC: LoopSpec = LoopSpec {
-        wake: Wake::Timer,
+        // `jaco source sync` changes the state, and waits for the poll.
+        debounce: Duration::from_millis(100),
         ..LoopSpec::new("sources", "scheduler")
     };
     type Error = Infallible;

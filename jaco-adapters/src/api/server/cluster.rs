@@ -37,6 +37,7 @@ use super::nodes::NodeAnswers;
 use super::permits::STATUS_PERMITS;
 use super::{Api, refuse};
 use crate::system::SystemClock;
+use crate::transport::json::Json;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::cluster_server::Cluster;
 use crate::transport::{Reply, incoming};
@@ -260,13 +261,11 @@ impl Cluster for Api {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
         let consensus = self.control_plane.consensus();
-        let mut diagnosis = view::doctor::examine(&state, &consensus);
         // Ignore errors: outside a cluster, there is no network to check.
-        if let Ok(checked) = self.control_plane.check_network().await {
-            let found = view::doctor::of_network(&state, &checked);
-            diagnosis.findings.extend(found);
-        }
-        answer(&diagnosis)
+        let network = self.control_plane.check_network().await.ok();
+
+        let diagnosis = view::doctor::diagnose(&state, &consensus, network.as_ref());
+        Ok(answer(&diagnosis)?.map(Json::cast))
     }
 
     async fn top(&self, request: Request<proto::ReadRequest>) -> JsonReply<Top> {

@@ -44,6 +44,7 @@ use super::permits::{MANIFEST_PERMITS, ManifestExecutor, READER_PERMITS};
 use super::streams::JsonStream;
 use super::{Api, backlog, non_empty, refuse};
 use crate::transport::Reply;
+use crate::transport::json::Json;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::deploy_server::Deploy;
 
@@ -319,8 +320,11 @@ impl Deploy for Api {
         let state = self.visible_state(&caller, request.consistent).await?;
         let deployment = non_empty(request.deployment);
         let service = non_empty(request.service);
-        let status = view::status::status(&state, deployment.as_ref(), service.as_ref());
-        answer(&status.map_err(refuse)?)
+        let consensus = self.control_plane.consensus();
+
+        let report =
+            view::status::report(&state, &consensus, deployment.as_ref(), service.as_ref());
+        Ok(answer(&report.map_err(refuse)?)?.map(Json::cast))
     }
 
     async fn get(&self, request: Request<proto::GetRequest>) -> Reply<proto::Document> {

@@ -2,6 +2,7 @@
 
 mod archives;
 mod backlog;
+mod canaries;
 mod cluster;
 mod deploy;
 mod exec;
@@ -35,6 +36,7 @@ use tonic::{Request, Status};
 use super::exec::RIGHTS_CHECK_INTERVAL;
 use crate::system::SystemClock;
 use crate::transport::proto::v1::audit_server::AuditServer;
+use crate::transport::proto::v1::canary_server::CanaryServer;
 use crate::transport::proto::v1::cluster_server::ClusterServer;
 use crate::transport::proto::v1::deploy_server::DeployServer;
 use crate::transport::proto::v1::exec_server::ExecServer;
@@ -100,6 +102,7 @@ pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
         .add_service(VolumeServer::new(api.clone()))
         .add_service(ExposureServer::new(api.clone()))
         .add_service(PreviewServer::new(api.clone()))
+        .add_service(CanaryServer::new(api.clone()))
         .add_service(SourceServer::new(api.clone()))
         .add_service(LogsServer::new(api))
 }

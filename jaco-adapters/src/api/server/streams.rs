@@ -3,7 +3,6 @@
 //! If a stream's token is revoked or expires, the stream ends with `token_revoked` within a second.
 
 use jaco_client::transport::convert::{JsonReply, answer, document, invalid};
-use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::audit::Event;
 use jaco_core::id::{DeploymentName, ServiceName};
 use jaco_core::time::Timestamp;
@@ -38,13 +37,21 @@ impl Watch for Api {
         let (sender, receiver) = mpsc::channel(BUFFERED_MESSAGES);
         tokio::spawn(async move {
             let (mut last, mut seen) = (None, None);
+            let mut leader = None;
             while let Some(state) = api.next_visible_state(&caller, &sender, seen).await {
-                // The state is unchanged; this wake-up only checked the token.
-                if seen == Some(state.index) {
+                let consensus = api.control_plane.consensus();
+                // Nothing has changed; this wake-up only checked the token.
+                if seen == Some(state.index) && leader == consensus.leader {
                     continue;
                 }
                 seen = Some(state.index);
-                let next = status_of(&state, deployment.as_ref(), service.as_ref());
+                leader = consensus.leader;
+
+                let next =
+                    view::status::report(&state, &consensus, deployment.as_ref(), service.as_ref())
+                        .map_err(refuse)
+                        .and_then(|report| document(&report))
+                        .map(Json::cast);
                 if last.as_ref() != next.as_ref().ok() {
                     last = next.as_ref().ok().cloned();
                     let is_last = next.is_err();
@@ -88,15 +95,6 @@ impl Audit for Api {
         });
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
-}
-
-#[allow(clippy::result_large_err)] // the generated traits return `Status`
-fn status_of(
-    state: &ClusterState,
-    deployment: Option<&DeploymentName>,
-    service: Option<&ServiceName>,
-) -> Result<Json<view::status::Status>, Status> {
-    document(&view::status::status(state, deployment, service).map_err(refuse)?)
 }
 
 /// Parses an RFC 3339 time. Returns `None` for an empty string.

@@ -13,6 +13,7 @@ use jaco_core::id::{DeploymentName, ReplicaId, ServiceName};
 use jaco_core::node::health::supervision::LoopStatus;
 use jaco_core::ports::Consensus;
 use jaco_core::trace::TraceParent;
+use jaco_core::view::verdict::verdict;
 use jaco_core::view::volume_copies::{self, CopyRow};
 use jaco_core::view::{doctor, replica};
 use jaco_daemon::Supervisor;
@@ -61,6 +62,24 @@ impl Tracer for OpenTelemetryTracer {
 /// Delay before retrying when the metrics port cannot be bound.
 const METRICS_RETRY_AFTER: Duration = Duration::from_secs(30);
 
+fn count_conditions(raft: &RaftConsensus) -> BTreeMap<[String; 3], u64> {
+    let state = raft.snapshot();
+    let mut counts = BTreeMap::new();
+
+    for (name, deployment) in &state.deployments {
+        for condition in verdict(&state, deployment).conditions {
+            let kind = serde_json::json!(condition.kind);
+            let labels = [
+                name.as_str(),
+                condition.severity.as_str(),
+                kind.as_str().unwrap_or_default(),
+            ];
+            *counts.entry(labels.map(str::to_owned)).or_default() += 1;
+        }
+    }
+    counts
+}
+
 /// Serves metrics if `metrics_addr` is set, and pushes them to the collector if one is configured.
 pub(in crate::daemon) fn serve_metrics(
     supervisor: &Arc<Supervisor>,
@@ -88,6 +107,12 @@ pub(in crate::daemon) fn serve_metrics(
     };
 
     add_loop_metrics(metrics, supervisor);
+    metrics.add_gauge(
+        "jaco_deployment_conditions",
+        "Conditions of each deployment, as `jaco status` shows them",
+        ["deployment", "severity", "kind"],
+        while_open(raft, count_conditions),
+    );
     add_volume_metrics(raft, metrics);
     metrics.add_gauge(
         "jaco_replica_state",

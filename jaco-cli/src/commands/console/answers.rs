@@ -6,7 +6,6 @@ use jaco_client::{Client, GetQuery, messages};
 use jaco_core::cluster::audit::Event;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentKind, DeploymentName};
-use jaco_core::view::status::DeploymentRow;
 use serde_json::{Value, json};
 
 use super::page::{self, BrowserBody, PageBody};
@@ -41,12 +40,12 @@ async fn read(client: &Client, what: &[&str]) -> Result<Value, Failure> {
     let now = messages::ReadRequest { consistent: false };
     match *what {
         ["cluster"] => sorted(&poll(|| client.status_of_member(now)).await?),
-        ["doctor"] => sorted(&poll(|| client.diagnose(now)).await?),
+        ["doctor"] => sorted(&poll(|| client.rated_diagnosis(now)).await?),
         ["rights"] => sorted(&poll(|| client.own_rights(messages::Empty {})).await?),
         ["status"] => {
-            let mut status = poll(|| client.status(messages::StatusRequest::default())).await?;
-            status.deployments.retain(DeploymentRow::is_listed);
-            sorted(&status)
+            let mut report = poll(|| client.report(messages::StatusRequest::default())).await?;
+            report.retain_listed();
+            sorted(&report)
         }
         ["top"] => sorted(&poll(|| client.top(now)).await?),
         ["usage", seconds] if let Ok(seconds) = seconds.parse() => {

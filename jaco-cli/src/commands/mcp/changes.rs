@@ -12,7 +12,8 @@ use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::output::ValidateOutput;
 use jaco_core::manifest::{Builds, Bundle, KeyClass};
 use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::status::{DeploymentRow, Status, first_failure_reason};
+use jaco_core::view::status::StatusReport;
+use jaco_core::view::verdict::DeploymentCondition;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
@@ -21,6 +22,7 @@ use super::session::{McpSession, ToolArguments, ToolResult, WriteAccess, invalid
 use crate::args::{ComposeFiles, InputArgs};
 use crate::commands::build::{self, ImageReuse};
 use crate::commands::inputs::{BundlePurpose, LoadedProject};
+use crate::commands::waiting::is_complete;
 use crate::connection::{client, with_retries};
 use crate::printer::sorted;
 use crate::{Failure, git};
@@ -176,12 +178,12 @@ impl ToolArguments for RollbackTool {
 }
 
 async fn await_rollout(client: &Client, mut applied: AppliedRevision) -> ToolResult {
-    let mut latest = Status::default();
-    let follow = client.follow_rollout(&applied, |status| latest.clone_from(status));
+    let mut latest = StatusReport::default();
+    let follow = client.await_verdict(&applied, |report| latest.clone_from(report));
     let outcome = tokio::time::timeout(ROLLOUT_WAIT, follow).await;
 
     let has_converged = match outcome {
-        Ok(Ok(_)) => true,
+        Ok(Ok(report)) => is_complete(&report),
         Err(_) | Ok(Err(RolloutError::Call(_))) => false,
         Ok(Err(reason)) => {
             return Err(Failure::NotConverged(format!(
@@ -194,8 +196,11 @@ async fn await_rollout(client: &Client, mut applied: AppliedRevision) -> ToolRes
     applied.converged = Some(has_converged);
     let mut document = sorted(&applied)?;
     if !has_converged {
-        let reasons = latest.deployments.iter().flat_map(DeploymentRow::reasons);
-        document["waiting_for"] = reasons.chain(first_failure_reason(&latest)).collect();
+        let conditions = latest
+            .verdicts
+            .iter()
+            .flat_map(|verdict| &verdict.conditions);
+        document["waiting_for"] = conditions.map(DeploymentCondition::sentence).collect();
         document["hint"] = json!("the rollout is still in progress; see `status`");
     }
     Ok(document)

@@ -5,7 +5,6 @@
 use futures::future::LocalBoxFuture;
 use jaco_client::{GetQuery, messages};
 use jaco_core::cluster::deployment::ReplicaState;
-use jaco_core::view::status::DeploymentRow;
 use rmcp::model::{JsonObject, Tool, ToolAnnotations};
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
@@ -15,6 +14,7 @@ use serde_json::{Value, json};
 use super::changes::{ApplyTool, PlanTool, RollbackTool, ValidateTool};
 use super::logs::LogsTool;
 use super::session::{McpSession, ToolArguments, ToolResult, invalid};
+use crate::commands::plan::ExplainedReplica;
 use crate::commands::{explain, history, target};
 use crate::connection::{client, with_retries};
 use crate::printer::sorted;
@@ -119,17 +119,19 @@ impl ToolArguments for StatusTool {
             consistent: false,
         };
         let client = client(&session.context.global)?;
-        let mut status = with_retries(|| client.status(request.clone())).await?;
-        status.deployments.retain(DeploymentRow::is_listed);
+        let mut report = with_retries(|| client.report(request.clone())).await?;
+        report.retain_listed();
 
         // A long list loses its end.
+        report.verdicts.sort_by_key(|verdict| verdict.headline);
+        let status = &mut report.status;
         status
             .deployments
             .sort_by_key(|row| row.status_details.is_empty());
         status
             .replicas
             .sort_by_key(|row| row.state == ReplicaState::Running);
-        sorted(&status)
+        sorted(&report)
     }
 }
 
@@ -142,7 +144,7 @@ impl ToolArguments for DoctorTool {
     async fn call(self, session: &McpSession) -> ToolResult {
         let client = client(&session.context.global)?;
 
-        sorted(&with_retries(|| client.diagnose(messages::ReadRequest::default())).await?)
+        sorted(&with_retries(|| client.rated_diagnosis(messages::ReadRequest::default())).await?)
     }
 }
 
@@ -158,7 +160,8 @@ impl ToolArguments for WhyTool {
     async fn call(self, session: &McpSession) -> ToolResult {
         let client = client(&session.context.global)?;
 
-        sorted(&with_retries(|| client.get_replica(GetQuery::named(&self.replica))).await?)
+        let detail = with_retries(|| client.get_replica(GetQuery::named(&self.replica))).await?;
+        sorted(&ExplainedReplica::of(&session.context, detail).await?)
     }
 }
 

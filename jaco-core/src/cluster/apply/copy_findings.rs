@@ -6,12 +6,13 @@ use super::copy_records::{URGENT_BACKOFF, change, failure, holds, outdated};
 use super::events::record;
 use super::transfers::forget_users;
 use crate::cluster::audit::EventType;
-use crate::cluster::copy_findings::{CopyFinding, STANDBY_DAMAGED};
+use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::event_kind::EventKind;
 use crate::cluster::lost_volumes::{display_key, is_missing};
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{CopyKind, FormerCopy};
 use crate::cluster::volumes::VolumeId;
+use crate::codec::messages::STANDBY_DAMAGED;
 use crate::error::Error;
 use crate::id::Identity;
 

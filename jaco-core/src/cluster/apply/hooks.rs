@@ -117,25 +117,32 @@ fn add_container(deployment: &mut Deployment, run: &HookRun, hook: &ServiceSpec)
     deployment.one_offs.insert(run.key(), Arc::new(one_off));
 }
 
-/// Records the end of a hook, if that is what the node of `replica` has reported.
+/// Records the end of a hook, if that is what the node of `replica` has reported. Returns true
+/// if it did.
 pub(super) fn record_outcome(
     state: &mut ClusterState,
     deployment: &mut Deployment,
     replica: &Replica,
-) {
+) -> bool {
     if replica.service.hook_kind().is_none() {
-        return;
+        return false;
     }
 
     let now = state.clock;
     let cause = replica.observed.cause.as_ref();
     let reason = cause.map_or("it failed", |cause| &cause.message).to_owned();
     let cannot_pull = cause.is_some_and(|cause| cause.code == Some(ErrorCode::ImagePullFailed));
+    let is_overdue = deployment
+        .hook_deadline(replica)
+        .is_some_and(|at| at <= now);
     let outcome = match replica.state() {
         ReplicaState::Completed => Ok(()),
         ReplicaState::Failed => Err(reason),
         _ if cannot_pull && now >= replica.placed_at + PULL_LIMIT => Err(reason),
-        _ => return,
+        ReplicaState::Stopped if is_overdue && state.enter_format_3() => {
+            Err("it was stopped, because it exceeded `hook_timeout`".to_owned())
+        }
+        _ => return false,
     };
     let times = replica.observed.started_at.zip(replica.observed.since);
     let millis = times.map(|(start, end)| end.0.saturating_sub(start.0));
@@ -155,9 +162,10 @@ pub(super) fn record_outcome(
 
     // Writing to an unreadable record would end the hold on its update.
     if deployment.update().is_unreadable() && state.enter_format_3() {
-        return;
+        return false;
     }
 
     // The time limits of replicas begin now, even if they have waited for an earlier revision.
     deployment.change_update(deployment.current, |record| record.passed_at = now);
+    true
 }

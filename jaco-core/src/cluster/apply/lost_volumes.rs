@@ -21,3 +21,30 @@ pub(super) fn record(state: &mut ClusterState, node: &NodeName) {
         }
     }
 }
+
+/// Marks the named volumes of a restored cluster as missing on its first node, unless they are lost
+/// already. The node reports those that it has, and the others never start empty.
+pub(super) fn expect_on(state: &mut ClusterState, before: &ClusterState, node: &NodeName) {
+    for (name, deployment) in &before.deployments {
+        for volume in deployment
+            .spec()
+            .volumes
+            .values()
+            .filter(|volume| volume.is_plain())
+        {
+            let volume = &volume.engine_name;
+            let record = state.volume_copies.record(name, volume);
+            if before.holders(name, volume).next().is_none()
+                || record.is_some_and(|record| record.lost_with.is_some())
+            {
+                continue;
+            }
+
+            let volumes = state.volumes.entry(name.clone()).or_default();
+            volumes.insert(volume.clone(), [(node.clone(), state.index)].into());
+            change(state, name, volume, |record| {
+                record.lost_with = Some(node.clone())
+            });
+        }
+    }
+}

@@ -364,6 +364,7 @@ fn remove_member(state: &mut ClusterState, node: &Node) {
 
 /// Replaces all members with a single new node.
 pub(crate) fn replace_all(state: &mut ClusterState, node: &NewNode) -> Result<u64, Error> {
+    let before = state.clone();
     let former: Vec<Arc<Node>> = state.nodes.values().cloned().collect();
     for node in &former {
         remove_member(state, node);
@@ -373,6 +374,10 @@ pub(crate) fn replace_all(state: &mut ClusterState, node: &NewNode) -> Result<u6
         .ok_or_else(|| Error::internal("replicated state has no cluster"))?
         .mesh_pool;
     let member = admit(state, node, pool)?;
+    if state.has_format_2() {
+        super::lost_volumes::expect_on(state, &before, &node.name);
+    }
+
     let (local, kind) = (Identity::new("local"), EventType::RestoreCompleted);
     let names: Vec<&str> = former.iter().map(|node| node.name.as_str()).collect();
     let payload: &[(&str, &dyn std::fmt::Display)] =

@@ -197,6 +197,11 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, operation: Operation<'_>)
         Operation::Basic(Command::Delete { deployment }) => delete(state, by, deployment),
         Operation::Basic(command) => run_basic(state, caller, command),
         Operation::SteerUpdate(name, action) => update_actions::run(state, caller, name, action),
+        Operation::DoubtCanaries {
+            deployment,
+            revision,
+            services,
+        } => updates::record_doubts(state, deployment, revision, services),
         Operation::FollowTags(name, command) => image_updates::run(state, caller, name, command),
         Operation::SetVariables { basis, hash, size } => {
             variables::replace(state, caller, &basis, hash, size)
@@ -503,7 +508,9 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
             .replicas
             .insert(seen.replica.clone(), Arc::clone(&replica));
         changed.ground = state.index;
-        hooks::record_outcome(state, changed, &replica);
+        if hooks::record_outcome(state, changed, &replica) {
+            updates::fail_late_stages(state, changed);
+        }
         if changed.is_rolled_back() {
             rollouts::settle_jobs(changed);
         }

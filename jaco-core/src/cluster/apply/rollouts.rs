@@ -192,7 +192,7 @@ pub(super) fn restart_dependents(
 }
 
 /// Returns the ports on which none of the service's serving replicas listens.
-fn silent_ports(deployment: &Deployment, service: &ServiceName) -> BTreeSet<u16> {
+pub(super) fn silent_ports(deployment: &Deployment, service: &ServiceName) -> BTreeSet<u16> {
     let replicas = deployment.replicas_of(service);
     let serving = replicas.filter(|replica| replica.is_serving());
     let silent = serving.map(|replica| replica.observed.silent_ports());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::events::record;
-use super::{deploy, rollouts, source_drift, transfers, update_data};
+use super::{deploy, rollouts, source_drift, transfers, update_data, updates};
 use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
@@ -27,6 +27,15 @@ pub(super) fn run(
 
     match action {
         UpdateAction::Promote => promote(state, &caller.identity, &deployment)?,
+        UpdateAction::PromoteRevision(expected) => {
+            if expected != deployment.current || !state.enter_format_3() {
+                return Err(refused(format!(
+                    "{name} is at revision {}, not {expected}; see `jaco history {name}`",
+                    deployment.current
+                )));
+            }
+            promote(state, &caller.identity, &deployment)?;
+        }
         UpdateAction::Abort => abort(state, &caller.identity, &deployment)?,
         UpdateAction::RollBackData(to, risks) => roll_back(state, caller, &deployment, to, risks)?,
     }
@@ -35,7 +44,7 @@ pub(super) fn run(
     Ok(Outcome::Revision {
         deployment: name.clone(),
         revision,
-        changed: revision != deployment.current || action == UpdateAction::Promote,
+        changed: revision != deployment.current || action != UpdateAction::Abort,
     })
 }
 
@@ -75,6 +84,7 @@ fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Re
     let mut changed = deployment.clone();
     fail_stages(&mut changed, &reason);
     take_partial_restore(&mut changed);
+    updates::fail_late_stages(state, &mut changed);
 
     let mut open = Vec::new();
     for (service, rollout) in &mut changed.rollouts {

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{hooks, rollouts, source_drift, tag_records, update_data};
+use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::one_off::HookKind;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{HookRun, OpenStage, UpdateRecord};
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, ServiceName};
+use crate::id::{DeploymentKind, DeploymentName, ServiceName};
 use crate::manifest::spec::ServiceKind;
-use crate::time::Timestamp;
 
 /// Records the stages of the revision that was just created. `previous` is the deployment before
 /// that, unless it is new.
@@ -46,11 +46,18 @@ pub(super) fn begin(
     };
 
     // Only the bundle of a rollback comes from the state. A client's may claim anything.
-    let earlier = if deployment.is_rolled_back() {
+    let mut earlier = if deployment.is_rolled_back() {
         deployment.update().hooks
     } else {
         before.hooks.clone()
     };
+    if previous.is_some_and(|previous| needs_all_verified(deployment, previous))
+        && earlier.iter().any(|run| run.kind == HookKind::Verify)
+        && state.enter_format_3()
+    {
+        earlier.retain(|run| run.kind != HookKind::Verify);
+    }
+
     let mut record = UpdateRecord {
         hooks: hooks::begin(deployment, &earlier),
         snapshot_ids: before.snapshot_ids.clone(),
@@ -61,7 +68,7 @@ pub(super) fn begin(
         record.followers = followers(deployment, previous, &record.hooks);
         record.canaries = canaries(deployment, previous, &before);
         record.data = update_data::begin(state, deployment, previous, &record.hooks)?;
-        add_rollouts(deployment, &record, state.clock);
+        add_rollouts(state, deployment, &record);
     }
 
     if is_held {
@@ -74,9 +81,27 @@ pub(super) fn begin(
     Ok(())
 }
 
-/// Gives each service with an open stage a rollout, even if it has no replica to replace. Only a
-/// rollout can take the deployment back when the stage fails.
-fn add_rollouts(deployment: &mut Deployment, record: &UpdateRecord, now: Timestamp) {
+/// Returns true if services that have not changed must be verified again. A frontend can break with
+/// its API, and a rehearsal ends with a restart of the old version on the new data.
+fn needs_all_verified(deployment: &Deployment, previous: &Deployment) -> bool {
+    let spec = deployment.spec();
+    let mut services = spec.services.keys().chain(previous.spec().services.keys());
+
+    match deployment.revision().cause() {
+        RevisionCause::Restart(_) => deployment.name.kind() == DeploymentKind::Rehearsal,
+        _ => {
+            deployment.revision().is_update()
+                && services.any(|name| spec.changes_service(previous.spec(), name))
+        }
+    }
+}
+
+/// Gives each service with an open stage or a changed route a rollout, even if it has no replica to
+/// replace. Only a rollout can take the deployment back.
+///
+/// The `verify` of an unchanged service runs after all rollouts. These may wait for the rollout of
+/// that service, so it gets one only in [`fail_late_stages`].
+fn add_rollouts(state: &mut ClusterState, deployment: &mut Deployment, record: &UpdateRecord) {
     let Some(from) = deployment
         .ran_whole
         .filter(|_| !deployment.is_rolled_back())
@@ -85,14 +110,75 @@ fn add_rollouts(deployment: &mut Deployment, record: &UpdateRecord, now: Timesta
     };
 
     for (name, service) in &Arc::clone(deployment.spec()).services {
-        let is_open =
-            record.canaries.contains_key(name) || record.before_end(deployment, name).is_some();
-        if is_open && service.kind == ServiceKind::Service && !deployment.is_rolling_out(name) {
+        if service.kind != ServiceKind::Service || deployment.is_rolling_out(name) {
+            continue;
+        }
+
+        let mut rollout = rollouts::new(from, state.clock);
+        let is_held =
+            record.canaries.contains_key(name) || record.before_start(deployment, name).is_some();
+
+        if deployment.is_rerouted(name) && state.enter_format_3() {
+            // A published port may have been closed all along, but a routed one must be open.
+            rollout.silent_ports = rollouts::silent_ports(deployment, name);
+            let healthy = &deployment.revisions[&from].spec;
+            for route in deployment
+                .spec()
+                .routes
+                .iter()
+                .filter(|route| route.service == *name)
+            {
+                if !healthy.routes.contains(route) {
+                    rollout.silent_ports.remove(&route.port);
+                }
+            }
+        } else if !is_held {
+            let verify = record.before_end(deployment, name);
+            if verify.is_none_or(|stage| !stage.has_failed() && state.enter_format_3()) {
+                continue;
+            }
+        }
+        deployment.rollouts.insert(name.clone(), rollout);
+    }
+}
+
+/// Gives a rollout to each service whose `verify` has failed without one, for the scheduler to end.
+pub(super) fn fail_late_stages(state: &mut ClusterState, deployment: &mut Deployment) {
+    let Some(from) = deployment
+        .ran_whole
+        .filter(|_| !deployment.is_rolled_back())
+    else {
+        return;
+    };
+
+    for run in deployment.recorded_update().hooks {
+        if run.kind == HookKind::Verify
+            && matches!(run.outcome, Some(Err(_)))
+            && !deployment.has_open_rollout(&run.service)
+            && state.enter_format_3()
+        {
             deployment
                 .rollouts
-                .insert(name.clone(), rollouts::new(from, now));
+                .insert(run.service, rollouts::new(from, state.clock));
         }
     }
+}
+
+/// Stores the canaries of a revision that the leader doubts.
+pub(super) fn record_doubts(
+    state: &mut ClusterState,
+    name: &DeploymentName,
+    revision: u64,
+    services: BTreeSet<ServiceName>,
+) -> Applied {
+    if state.enter_format_3()
+        && let Some(deployment) = state.deployments.get_mut(name)
+        && deployment.current == revision
+    {
+        Arc::make_mut(deployment).change_update(revision, |record| record.doubted = services);
+    }
+
+    Ok(Outcome::Done)
 }
 
 /// Returns the changed services that wait for the `pre_start` of others with their image, such as

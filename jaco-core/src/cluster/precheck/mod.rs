@@ -121,6 +121,7 @@ fn check_arguments(
             Err(Error::new(ErrorCode::PermissionDenied, message))
         }
         Operation::SteerUpdate(..)
+        | Operation::DoubtCanaries { .. }
         | Operation::FollowTags(..)
         | Operation::ReportFinding { .. }
         | Operation::ExpirePreviews
@@ -144,7 +145,12 @@ fn check_readable(
     let needs_records = matches!(
         operation,
         Operation::Basic(Command::Scale { .. } | Command::Restart { .. })
-            | Operation::SteerUpdate(_, UpdateAction::Promote | UpdateAction::RollBackData(..))
+            | Operation::SteerUpdate(
+                _,
+                UpdateAction::Promote
+                    | UpdateAction::PromoteRevision(_)
+                    | UpdateAction::RollBackData(..)
+            )
     );
     let Some(deployment) = state.deployments.get(name).filter(|_| needs_records) else {
         return Ok(());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::variables::FileVariables;
-use crate::error::Span;
+use crate::error::{ErrorCode, Span};
 use crate::manifest::findings::Findings;
 use crate::manifest::interpolate::{Fault, TemplateError, interpolate};
 use crate::manifest::read::Path;
@@ -130,7 +130,17 @@ impl Filler<'_> {
                 let message = format!(
                     "interpolate {file}: interpolate ${{VAR}} at line {line} col {column}: {reason}"
                 );
-                self.findings.invalid(at, path, message);
+                let missing = match &fault.error {
+                    TemplateError::Required { name, .. } => Some(("variable", name.as_str())),
+                    _ => None,
+                };
+                self.findings.refuse(
+                    ErrorCode::ValidationFailed,
+                    at,
+                    path,
+                    message,
+                    missing.as_slice(),
+                );
                 None
             }
         }

@@ -36,6 +36,7 @@ use crate::id::{Domain, is_address, is_domain};
 pub use self::domain::DomainChoice;
 pub use self::logins::StarterSecret;
 pub use self::text::deployment_name;
+pub(crate) use route::WITHHELD;
 
 /// Returns an sslip.io domain, which resolves to `address` without any DNS setup.
 pub fn trial_domain(deployment: &str, address: IpAddr) -> String {
@@ -93,27 +94,6 @@ pub struct Starter {
     pub secrets: Vec<StarterSecret>,
 }
 
-impl Starter {
-    /// Returns true if the file has a route for `domain` that is not commented out.
-    #[doc(hidden)]
-    pub fn routes(&self, domain: &str) -> bool {
-        let start = format!("  - domain: {} ", domain.to_ascii_lowercase());
-
-        self.text
-            .lines()
-            .any(|line| line.to_ascii_lowercase().starts_with(&start))
-    }
-
-    /// Returns a sentence for each route that is commented out.
-    pub fn withheld_routes(&self) -> impl Iterator<Item = &str> {
-        let comments = self
-            .text
-            .lines()
-            .filter_map(|line| line.strip_prefix("  # "));
-        comments.filter(|comment| comment.starts_with(route::WITHHELD))
-    }
-}
-
 /// Generates the file, starting with `head`.
 ///
 /// `inactive` has the services whose profiles are off, among which the proxy may be.
@@ -134,7 +114,8 @@ pub(crate) fn write(
         .iter()
         .map(StarterService::new)
         .collect();
-    let deployment = head.lines().find_map(|it| it.strip_prefix("deployment: "));
+    let mut keys = head.lines().filter_map(|line| line.split_once(':'));
+    let deployment = keys.find_map(|(key, value)| (key == "deployment").then(|| value.trim()));
     let deployment = deployment.and_then(deployment_name).unwrap_or_default();
     let mut logins = LoginSecrets::new(&deployment);
     let off: Vec<_> = inactive.iter().map(StarterService::new).collect();

@@ -8,7 +8,7 @@ use crate::id::{is_address, is_domain};
 /// The suffix of names that resolve to the address that they contain.
 pub(super) const TRIAL: &str = ".sslip.io";
 /// The beginning of the comment above a route that is commented out.
-pub(super) const WITHHELD: &str = "No route to ";
+pub(crate) const WITHHELD: &str = "No route to ";
 const GUESSED: &str = " # a guess: check on which port the service listens";
 /// The placeholder for a missing domain, which `jaco validate` rejects.
 const NO_DOMAIN: &str = "YOUR-DOMAIN";

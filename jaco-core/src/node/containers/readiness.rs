@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::cluster::deployment::{
-    Cause, EXIT_CODE, NEVER_HEALTHY, Observation, Replica, ReplicaState, SILENT_PORTS,
+    Cause, EXIT_CODE, Observation, Replica, ReplicaState, SILENT_PORTS,
 };
+use crate::codec::messages::NEVER_HEALTHY;
 use crate::engine::{ContainerStatus, HealthStatus, ObservedContainer};
 use crate::error::ErrorCode;
 use crate::manifest::spec::{DeploymentSpec, Protocol, RouteSpec, ServiceSpec};
@@ -76,21 +77,40 @@ pub fn needs_probe(replica: &Replica, container: &ObservedContainer) -> bool {
 /// Returns the TCP ports that a replica must listen on: those routed or published by `spec`, which
 /// must be the replica's own revision (`Deployment::spec_of`).
 pub fn probed_ports(spec: &DeploymentSpec, replica: &Replica) -> BTreeSet<u16> {
-    let routed = spec
-        .routes
-        .iter()
-        .flat_map(RouteSpec::backends)
-        .filter(|(service, _)| *service == replica.service.as_str());
     let published = spec
         .services
         .get(&replica.service)
         .into_iter()
         .flat_map(|s| &s.ports);
     let published = published.filter(|port| port.protocol == Protocol::Tcp);
-    routed
-        .map(|(_, port)| port)
+    routed_ports(spec, replica)
         .chain(published.map(|port| port.container))
         .collect()
+}
+
+/// Returns the routed ports of a running replica that have never accepted a connection. A health
+/// check does not show that a route has the right port, and a route can change later.
+pub fn unproven_ports(
+    spec: &DeploymentSpec,
+    replica: &Replica,
+    container: &ObservedContainer,
+    probes: Option<&Probes>,
+) -> BTreeSet<u16> {
+    let runs = container.status == ContainerStatus::Running
+        && (replica.is_serving() || container.health == Some(HealthStatus::Healthy));
+    let hits = |port: &u16| Some(probes?.get(port)?.hits);
+
+    routed_ports(spec, replica)
+        .filter(|port| runs && hits(port).unwrap_or(0) == 0)
+        .collect()
+}
+
+fn routed_ports(spec: &DeploymentSpec, replica: &Replica) -> impl Iterator<Item = u16> {
+    spec.routes
+        .iter()
+        .flat_map(RouteSpec::backends)
+        .filter(|(service, _)| *service == replica.service.as_str())
+        .map(|(_, port)| port)
 }
 
 /// Derives a replica's observation from its container and the probes of its ports.
@@ -116,7 +136,9 @@ pub fn assess(
         && (before.state == ReplicaState::Starting || before.was_never_healthy());
 
     let (state, cause) = match container.status {
-        ContainerStatus::Running if was_promoted => (ReplicaState::Running, None),
+        ContainerStatus::Running if was_promoted => {
+            (ReplicaState::Running, not_listening(ports, probes))
+        }
         ContainerStatus::Running if is_late => {
             (ReplicaState::Degraded, Some(Cause::plain(NEVER_HEALTHY)))
         }
@@ -176,7 +198,9 @@ fn running(
     up_for: Duration,
 ) -> (ReplicaState, Option<Cause>) {
     match container.health {
-        Some(HealthStatus::Healthy) => return (ReplicaState::Running, None),
+        Some(HealthStatus::Healthy) => {
+            return (ReplicaState::Running, not_listening(ports, probes));
+        }
         Some(HealthStatus::Unhealthy) => {
             return (
                 ReplicaState::Degraded,
@@ -202,23 +226,23 @@ fn running(
     if up_for < ASSUMED_HEALTHY_AFTER && !served {
         return (ReplicaState::Starting, None);
     }
-    // Report a port only after enough failed probes, which may not exist yet after a daemon
-    // restart.
-    let refuses = |port: &&u16| probe(port).misses >= PROBES_IN_A_ROW;
-    let silent: Vec<String> = ports.iter().filter(refuses).map(u16::to_string).collect();
-    (
-        ReplicaState::Running,
-        (!silent.is_empty()).then(|| not_listening(&silent)),
-    )
+    (ReplicaState::Running, not_listening(ports, probes))
 }
 
-fn not_listening(ports: &[String]) -> Cause {
-    let ports = ports.join(", ");
-    Cause {
+/// Reports the ports that have failed enough probes, which may not exist after a daemon restart.
+fn not_listening(ports: &BTreeSet<u16>, probes: &Probes) -> Option<Cause> {
+    let refuses = |port: &&u16| {
+        probes
+            .get(*port)
+            .is_some_and(|probe| probe.misses >= PROBES_IN_A_ROW)
+    };
+    let silent = Vec::from_iter(ports.iter().filter(refuses).map(u16::to_string)).join(", ");
+
+    (!silent.is_empty()).then(|| Cause {
         code: Some(ErrorCode::PortNotListening),
-        message: format!("nothing listens on port {ports}"),
-        details: BTreeMap::from([(SILENT_PORTS.to_owned(), ports)]),
-    }
+        message: format!("nothing listens on port {silent}"),
+        details: BTreeMap::from([(SILENT_PORTS.to_owned(), silent)]),
+    })
 }
 
 fn exited(service: &ServiceSpec, container: &ObservedContainer) -> (ReplicaState, Option<Cause>) {

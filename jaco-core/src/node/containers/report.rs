@@ -11,6 +11,7 @@ use crate::cluster::command::Observed;
 use crate::cluster::deployment::{
     AWAITED_VOLUME, Cause, Observation, Phase, Replacement, Replica, ReplicaState,
 };
+use crate::codec::messages::HOST_RESTARTED;
 use crate::engine::{ContainerStatus, ObservedContainer, PullProgress, RuntimeError};
 use crate::error::ErrorCode;
 use crate::id::ReplicaId;
@@ -18,7 +19,6 @@ use crate::manifest::spec::{RestartCondition, ServiceKind, ServiceSpec};
 use crate::node::health::intervals::RESYNC_INTERVAL;
 use crate::time::Timestamp;
 
-const HOST_RESTARTED: &str = "the container stopped because its host restarted";
 /// The number of consecutive starts without Docker's response that count as one failure.
 const MAX_UNANSWERED_STARTS: u32 = 3;
 
@@ -160,9 +160,7 @@ pub fn changes_since_boot(
 /// Returns true for a failed container of the host's previous run, unless it had failed by itself.
 fn is_stopped_by_boot(replica: &Replica, seen: &Observation, booted_at: Timestamp) -> bool {
     let before = &replica.observed;
-    let cause = before.cause.as_ref();
-    let had_failed = before.state == ReplicaState::Failed
-        && cause.is_none_or(|cause| cause.message != HOST_RESTARTED);
+    let had_failed = before.state == ReplicaState::Failed && !before.is_stopped_by_boot();
 
     seen.state == ReplicaState::Failed
         && seen.started_at.is_some_and(|at| at < booted_at)

@@ -210,5 +210,6 @@ fn refused(problem: &str, candidates: String) -> Error {
         format!("{problem}; set `advertise_addr` to the address that other nodes should use");
     Error::new(ErrorCode::ConfigInvalid, message)
         .with("field", "advertise_addr")
+        .with("reason", problem)
         .with("candidates", candidates)
 }

@@ -14,7 +14,7 @@ mod side_by_side;
 mod verdict;
 mod window;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,9 +22,10 @@ use self::before_after::{BeforeAfter, UpdatePhase};
 use self::side_by_side::SideBySide;
 use self::verdict::ResponseVerdict;
 use super::rollout::Update;
-use crate::cluster::command::Step;
+use crate::cluster::command::{Command, Step};
 use crate::cluster::deployment::{Cause, Deployment};
 use crate::cluster::node::{Node, NodeCondition};
+use crate::cluster::operation::Operation;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::cluster::succession::successor;
@@ -51,6 +52,8 @@ pub struct ResponseJudge {
 #[derive(Debug)]
 struct Trial {
     revision: u64,
+    /// True if several services change together.
+    is_joint: bool,
     /// The comparisons for each service whose routes have had requests.
     services: BTreeMap<ServiceName, Comparisons>,
     delayed_since: Option<Timestamp>,
@@ -103,7 +106,32 @@ impl ResponseJudge {
             self.trials.insert(deployment.name.clone(), trial);
         }
 
-        needs_plan
+        needs_plan || !self.changed_doubts(state).is_empty()
+    }
+
+    /// Returns the commands that record which canaries are in doubt, for clients that wait.
+    pub fn changed_doubts(&self, state: &ClusterState) -> Vec<Command> {
+        let changes = judged(state).filter_map(|deployment| {
+            let trial = self.trials.get(&deployment.name)?;
+            let record = deployment.update();
+            let services: BTreeSet<ServiceName> = deployment
+                .judged_services()
+                .filter(|name| record.canaries.contains_key(*name))
+                .filter(|name| trial.verdict(name) != ResponseVerdict::Acceptable)
+                .cloned()
+                .collect();
+
+            let is_changed = trial.revision == deployment.current
+                && services != record.doubted
+                && !record.is_unreadable();
+            (is_changed && state.supports_format_3()).then(|| Operation::DoubtCanaries {
+                deployment: &deployment.name,
+                revision: trial.revision,
+                services,
+            })
+        });
+
+        changes.map(Operation::into_command).collect()
     }
 
     /// Returns the steps to commit in place of a plan.
@@ -156,6 +184,7 @@ impl Trial {
     fn new(deployment: &Deployment) -> Self {
         Self {
             revision: deployment.current,
+            is_joint: deployment.rollouts.len() > 1,
             services: BTreeMap::new(),
             delayed_since: None,
         }
@@ -213,9 +242,17 @@ impl Trial {
     }
 
     fn verdict(&self, service: &ServiceName) -> ResponseVerdict {
-        self.side_by_side(service)
+        let own = self
+            .side_by_side(service)
             .map(SideBySide::verdict)
-            .or_else(|| self.before_after(service).map(BeforeAfter::verdict))
+            .or_else(|| self.before_after(service).map(BeforeAfter::verdict));
+
+        // Both versions of a frontend fail alike if the API that changes with it is broken.
+        let joint = self.services.values().filter(|_| self.is_joint);
+        joint
+            .map(|comparisons| comparisons.before_after.verdict())
+            .chain(own)
+            .max()
             .unwrap_or(ResponseVerdict::Acceptable)
     }
 

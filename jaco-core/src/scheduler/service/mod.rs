@@ -1,13 +1,16 @@
 //! Plans the next steps for one service: stop drained replicas, then replace, restart and place.
 
+mod blocking;
 mod held;
 mod view;
 
 use std::sync::Arc;
 
+use super::blocker::Blocker;
 use super::deployment_plan::{DeploymentPlan, MAX_STEPS, is_gone};
 use super::placement::{place, place_at};
 use super::{barrier, canary, relocate, restart};
+use crate::cluster::command::Step;
 use crate::cluster::deployment::{Replica, ReplicaState};
 use crate::cluster::node::NodeStatus;
 use crate::cluster::stranded::{is_last_resort, is_stranded, runs_behind_slow_engine};
@@ -15,8 +18,11 @@ use crate::manifest::spec::{Placement, ServiceKind};
 
 pub(super) use view::ServiceView;
 
-/// Appends the next steps for one service.
-pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>) {
+/// Appends the next steps for one service, and returns what holds it back.
+pub(super) fn plan<'a>(
+    view: &ServiceView<'a>,
+    plan: &mut DeploymentPlan<'a, '_>,
+) -> Option<Blocker<'a>> {
     for replica in &view.leaving {
         if barrier::is_met(plan.state, replica, plan.now) {
             plan.stop(replica);
@@ -32,7 +38,7 @@ pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
         let failed = !view.is_done();
         plan.steps.push(end);
         if failed {
-            return;
+            return blocking::of_update(view, plan);
         }
     }
     let (waiting, stranded) = drop_lost_replicas(view, plan);
@@ -63,6 +69,7 @@ pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
         }
     }
 
+    let first_placement = plan.steps.len();
     let is_healed = held::heal(view, plan);
     let missing = match view.spec.placement {
         _ if is_healed => view.substitutes(have),
@@ -87,6 +94,16 @@ pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
     let stuck = placed == 0 && view.substitutes(have) > 0 && outgoing.is_empty();
     if stuck && !held::is_held(view) && view.in_flight() == 0 && have >= view.wanted {
         make_room(view, plan);
+    }
+
+    let is_placement = |step: &Step| matches!(step, Step::Place { .. });
+    let has_placed = plan.steps[first_placement..].iter().any(is_placement);
+    if missing > 0 && !has_placed && view.needs_node(have) {
+        blocking::of_placement(view, plan)
+    } else if view.needs_lost_node(waiting) {
+        Some(Blocker::LostNode)
+    } else {
+        blocking::of_update(view, plan)
     }
 }
 

@@ -26,6 +26,8 @@ pub(in crate::scheduler) struct ServiceView<'a> {
     pub(super) spec: &'a ServiceSpec,
     /// The rules for replacing replicas.
     pub(super) update: Update<'a>,
+    /// The service whose rollout goes first.
+    pub(super) awaited_service: Option<&'a ServiceName>,
     /// True if the replicas have data on their nodes.
     pub(super) keeps_data: bool,
     /// The desired number of replicas.
@@ -59,14 +61,16 @@ impl<'a> ServiceView<'a> {
         let has_container = |replica: &&Arc<Replica>| replica.observed.container_id.is_some();
         let is_unknown = !replicas.is_empty() && !replicas.iter().any(has_container);
         // A service that is down has nothing to lose, and another member may be waiting for it.
-        let awaits_turn = replicas.iter().any(|replica| replica.is_serving())
-            && awaited_service(plan.state, plan.deployment, name, plan.now).is_some();
-        let update = Update::of(plan.deployment, name, spec, plan.now).awaiting_turn(awaits_turn);
+        let awaited_service = awaited_service(plan.state, plan.deployment, name, plan.now)
+            .filter(|_| replicas.iter().any(|replica| replica.is_serving()));
+        let update = Update::of(plan.deployment, name, spec, plan.now)
+            .awaiting_turn(awaited_service.is_some());
         let mut view = Self {
             state: plan.state,
             name,
             spec,
             update: update.with_data(keeps_data || is_unknown),
+            awaited_service,
             keeps_data,
             wanted: converged::wanted(plan.state, spec),
             canaries: plan
@@ -123,6 +127,25 @@ impl<'a> ServiceView<'a> {
             .iter()
             .chain(&self.stale)
             .chain(&self.misplaced)
+    }
+
+    /// Returns true if only another replica can take the service further. Other rollouts make room
+    /// by stopping an old one.
+    pub(super) fn needs_node(&self, have: usize) -> bool {
+        let lacks_canary = self.canaries.is_some() && self.current.is_empty();
+
+        self.spec.placement != Placement::Global && (have < self.wanted || lacks_canary)
+    }
+
+    /// Returns true if the service is incomplete until a node returns. `waiting` is the number of
+    /// lost replicas that hold a slot.
+    pub(super) fn needs_lost_node(&self, waiting: usize) -> bool {
+        let is_interrupted = self.lost.iter().any(|replica| !replica.has_completed());
+
+        match self.spec.placement {
+            Placement::Global => is_interrupted && self.wanted == 0,
+            _ => is_interrupted && self.keeps_data && waiting > 0,
+        }
     }
 
     /// Returns true for a current, stateless replica outside a rollout. Rollouts handle failures

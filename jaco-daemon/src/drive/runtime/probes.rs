@@ -1,4 +1,4 @@
-//! Probes the ports of replicas that have no health check.
+//! Probes the ports of replicas that have no health check, and the ports of all routes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
@@ -24,10 +24,7 @@ pub(super) async fn run(
 ) {
     let mut probes = Vec::new();
     for container in observed {
-        let wanted = desired.get(&container.replica);
-        let Some(wanted) =
-            wanted.filter(|wanted| readiness::needs_probe(&wanted.replica, container))
-        else {
+        let Some(wanted) = desired.get(&container.replica) else {
             continue;
         };
         let deployment = &wanted.deployment;
@@ -36,7 +33,19 @@ pub(super) async fn run(
             continue;
         };
 
-        let ports = if early_check::needs_exposed_ports(wanted) {
+        // A replica that counts as running may not get another pass soon.
+        let is_starting = readiness::needs_probe(replica, container);
+        let attempts = if is_starting {
+            1
+        } else {
+            readiness::PROBES_IN_A_ROW
+        };
+
+        let ports = if !is_starting {
+            let local = tasks.shared.local.lock();
+            let known = local.probes.get(&container.id);
+            readiness::unproven_ports(deployment.spec_of(replica), replica, container, known)
+        } else if early_check::needs_exposed_ports(wanted) {
             unsettled_exposed_ports(tasks, &container.id).await
         } else {
             readiness::probed_ports(deployment.spec_of(replica), replica)
@@ -44,7 +53,7 @@ pub(super) async fn run(
         let addresses = ports
             .into_iter()
             .map(|port| SocketAddrV4::new(address, port));
-        probes.extend(addresses.map(|address| probe(tasks, &container.id, address)));
+        probes.extend(addresses.map(|address| probe(tasks, &container.id, address, attempts)));
     }
     futures::future::join_all(probes).await;
 
@@ -52,14 +61,20 @@ pub(super) async fn run(
     tasks.shared.local.lock().probes.retain(|id, _| exists(id));
 }
 
-async fn probe(tasks: &ReplicaTasks, container: &str, address: SocketAddrV4) {
+async fn probe(tasks: &ReplicaTasks, container: &str, address: SocketAddrV4, attempts: u32) {
     let target = address.to_string();
-    let dial = tokio::time::timeout(PROBE_TIMEOUT, tasks.facts.connect(&target));
-    let answered = matches!(dial.await, Ok(Ok(_)));
 
-    let mut local = tasks.shared.local.lock();
-    let probes = local.probes.entry(container.to_owned()).or_default();
-    probes.entry(address.port()).or_default().note(answered);
+    for _ in 0..attempts {
+        let dial = tokio::time::timeout(PROBE_TIMEOUT, tasks.facts.connect(&target));
+        let answered = matches!(dial.await, Ok(Ok(_)));
+
+        let mut local = tasks.shared.local.lock();
+        let probes = local.probes.entry(container.to_owned()).or_default();
+        probes.entry(address.port()).or_default().note(answered);
+        if answered {
+            return;
+        }
+    }
 }
 
 /// Returns the exposed ports of a container that must still be probed. Asks the engine only once.

@@ -38,6 +38,7 @@ export function source(name) {
     ["Repository", h("code", null, row.url)],
     ["Branch", row.branch],
     ["Commit", row.commit?.slice(0, 12) ?? "–"],
-    ["State", words(row.state)],
+    ["State", row.state === "applied" && row.change !== "complete" ? "rolling out"
+      : words(row.state)],
   ]));
 }

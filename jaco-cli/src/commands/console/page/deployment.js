@@ -5,7 +5,7 @@ import { want } from "./data.js";
 import { previews, source } from "./delivery.js";
 import { button, h } from "./dom.js";
 import { ago, bytes, cores, prose, state, words } from "./format.js";
-import { reasons } from "./overview.js";
+import { headline, reasons } from "./overview.js";
 import { justFailed, revisions } from "./revisions.js";
 import { may } from "./rights.js";
 import { routes } from "./routes.js";
@@ -28,7 +28,7 @@ export function deployment(name) {
   const ours = (rows) => (rows ?? []).filter((row) => row.deployment === name);
   return [
     h("div", { key: "title", class: "title" },
-      h("h1", null, name), state(detail.data.status),
+      h("h1", null, name), headline(status, name),
       h("a", { href: `#/revision/${name}/${detail.data.applied_revision}` },
         `revision ${detail.data.applied_revision}`),
       h("div", { class: "tools" },
@@ -36,7 +36,7 @@ export function deployment(name) {
         may("deploy") && [
           button("Restart all", () => actions.restart(name, "")), updateButtons(detail.data),
         ])),
-    h("div", { key: "why", class: "reasons" }, reasons(detail.data),
+    h("div", { key: "why", class: "reasons" }, reasons(status, name),
       failed && h("a", { href: `#/revision/${name}/${failed}` },
         `Changes and output of revision ${failed}`)),
     section("Services", null, services(detail.data)),

@@ -4,10 +4,10 @@ import { h } from "./dom.js";
 
 const GOOD = ["active", "completed", "current", "issued", "ready", "running"];
 const BAD = [
-  "docker_unreachable", "drain_timeout", "failed", "isolation_unavailable", "no_backup",
-  "not_scheduled", "rolled_back", "rolling_back", "unreachable",
+  "docker_unreachable", "down", "drain_timeout", "failed", "isolation_unavailable", "no_backup",
+  "not_scheduled", "rolled_back", "rolling_back", "stuck", "unreachable",
 ];
-const IDLE = ["stopped"];
+const IDLE = ["maintenance", "stopped"];
 
 /// Renders a state as colored text, so that color is never the only indicator.
 export function state(name) {

@@ -21,7 +21,7 @@ export function overview() {
   const cluster = want("cluster", 4);
   return [
     limits() && h("p", { key: "limits", class: "note" }, limits()),
-    attention(want("doctor", 10).data?.findings ?? [], top.data?.nodes ?? []),
+    attention(want("doctor", 10).data?.findings ?? []),
     usage(),
     section("Deployments", null,
       status.data ? deployments(status.data, top.data?.routes ?? []) : missing(status)),
@@ -31,26 +31,22 @@ export function overview() {
   ];
 }
 
-function attention(findings, members) {
+function attention(findings) {
   if (findings.length === 0) {
     return null;
   }
   // Show a problem only once if several nodes share it.
   const problems = new Map();
-  for (const { node, problem, advice } of findings) {
-    const same = problems.get(problem + advice) ?? { nodes: [], problem, advice };
+  for (const { node, severity, problem, advice } of findings) {
+    const same = problems.get(problem + advice) ?? { nodes: [], severity, problem, advice };
     same.nodes.push(...[node].filter(Boolean));
     problems.set(problem + advice, same);
   }
 
-  const down = members.filter(isDown).map((row) => row.hostname);
-  const isOutage = ({ nodes: where, problem }) => problem.startsWith("route ")
-    || (where.length > 0 && where.every((node) => down.includes(node)));
-  const sorted = [...problems.values()].sort((one, other) => isOutage(other) - isOutage(one));
-
+  const shown = [...problems.values()].slice(0, SHOWN);
   const rest = problems.size - SHOWN;
   return section("Needs attention", null, h("ul", { class: "findings" },
-    sorted.slice(0, SHOWN).map((item) => h("li", { class: isOutage(item) && "bad" },
+    shown.map((item) => h("li", { class: item.severity === "outage" && "bad" },
       h("strong", null, item.nodes.length > 0 && `${item.nodes.join(", ")}: `, prose(item.problem)),
       h("span", null, prose(item.advice)))),
     rest > 0 && h("li", null, h("span", null, `and ${rest} more; run `,
@@ -71,10 +67,20 @@ export function counts(replicas) {
   return parts.join(", ") || "none";
 }
 
-/// Renders the reasons why a deployment's services are not in the desired state.
-export function reasons(deployment) {
-  const details = Object.entries(deployment.status_details ?? {});
-  return details.map(([service, why]) => h("div", { class: "why" }, `${service}: `, prose(why)));
+function verdictOf(status, name) {
+  return status?.verdicts.find((verdict) => verdict.deployment === name);
+}
+
+/// Renders the verdict on a deployment in one word.
+export function headline(status, name) {
+  const verdict = verdictOf(status, name);
+  return verdict && state(status.stale ? "unknown" : verdict.headline);
+}
+
+/// Renders the conditions of a deployment, most severe first.
+export function reasons(status, name) {
+  return (verdictOf(status, name)?.conditions ?? []).map(({ subject, message }) =>
+    h("div", { class: "why" }, subject && `${subject}: `, prose(message)));
 }
 
 function deployments(status, routes) {
@@ -85,7 +91,7 @@ function deployments(status, routes) {
 
   return table("Deployments", [
     ["Name", (row) => h("a", { href: `#/deployment/${row.name}` }, row.name), "name"],
-    ["Status", (row) => [state(row.status), reasons(row)], "wide"],
+    ["Status", (row) => [headline(status, row.name), reasons(status, row.name)], "wide"],
     ["Sites", (row) => sites(of(status.routes, row))],
     ["Replicas", (row) => counts(of(status.replicas, row))],
     ["Requests", ifRouted((row) => rate(total(row, "requests"))), "number"],

@@ -4,42 +4,38 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use super::model::{ConditionKind, DeploymentCondition};
 use crate::cluster::crash::crash_loop;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
-use crate::cluster::incidents::ProblemKind;
+use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::state::ClusterState;
 use crate::error::ErrorCode;
 use crate::id::ServiceName;
 use crate::time::format_duration;
+use crate::view::replica;
 
 /// Number of restarts in a row, which take half a minute, that count as a loop.
 const LOOP_RESTARTS: u32 = 6;
 
-/// A problem of one service.
-pub(super) struct FailingService {
-    pub(super) kind: ProblemKind,
-    /// The service, as `<deployment>/<service>`.
-    pub(super) target: String,
-    pub(super) problem: String,
-    pub(super) advice: String,
-}
-
 /// Returns the crash loops and failing jobs of a deployment, at most one of each per service.
-pub(super) fn services(state: &ClusterState, deployment: &Deployment) -> Vec<FailingService> {
+pub(super) fn conditions(
+    state: &ClusterState,
+    deployment: &Deployment,
+) -> Vec<DeploymentCondition> {
     let mut failing = crash_loops(state, deployment);
     let scheduled = deployment.scheduled.keys();
     failing.extend(scheduled.filter_map(|service| failing_job(deployment, service)));
     failing
 }
 
-fn crash_loops(state: &ClusterState, deployment: &Deployment) -> Vec<FailingService> {
+fn crash_loops(state: &ClusterState, deployment: &Deployment) -> Vec<DeploymentCondition> {
     let mut services: BTreeMap<&ServiceName, Vec<String>> = BTreeMap::new();
     for replica in deployment.replicas.values() {
         let Some(text) = describe_loop(state, replica) else {
             continue;
         };
         // A replica that is no longer restarted is a different problem.
-        let code = super::replica::row(state, deployment, replica).code;
+        let code = replica::row(state, deployment, replica).code;
         let has_ended = replica.has_completed() || code == Some(ErrorCode::RestartExhausted);
         if replica.phase == Phase::Active && !has_ended {
             services.entry(&replica.service).or_default().push(text);
@@ -47,14 +43,16 @@ fn crash_loops(state: &ClusterState, deployment: &Deployment) -> Vec<FailingServ
     }
     let failing = services.into_iter().map(|(service, replicas)| {
         let target = format!("{}/{service}", deployment.name);
-        FailingService {
-            kind: ProblemKind::CrashLoop,
-            problem: match replicas.as_slice() {
-                [one] => one.clone(),
-                all => format!("{} replicas of {target} crash; {}", all.len(), all[0]),
-            },
-            advice: format!("see `jaco logs {target} --previous --tail 50`"),
-            target,
+        let problem = match replicas.as_slice() {
+            [one] => one.clone(),
+            all => format!("{} replicas of {target} crash; {}", all.len(), all[0]),
+        };
+        let advice = format!("see `jaco logs {target} --previous --tail 50`");
+        let topic = Topic::of(ProblemKind::CrashLoop, &target);
+
+        DeploymentCondition {
+            service: Some(service.clone()),
+            ..DeploymentCondition::of_problem(ConditionKind::CrashLoop, topic, problem, advice)
         }
     });
     failing.collect()
@@ -79,7 +77,7 @@ fn describe_loop(state: &ClusterState, replica: &Replica) -> Option<String> {
         .then(|| format!("{id} does not run after {restarts} restarts{reason}"))
 }
 
-fn failing_job(deployment: &Deployment, service: &ServiceName) -> Option<FailingService> {
+fn failing_job(deployment: &Deployment, service: &ServiceName) -> Option<DeploymentCondition> {
     let runs = deployment.runs_of(service);
     let runs = runs.filter_map(|run| deployment.replicas.get(&run.replica));
     let mut ended: Vec<_> = runs.filter(|replica| replica.has_ended()).collect();
@@ -95,13 +93,14 @@ fn failing_job(deployment: &Deployment, service: &ServiceName) -> Option<Failing
     let last = ended[0];
     let cause = last.observed.cause.as_ref();
     let reason = cause.map_or_else(String::new, |cause| format!(": {}", cause.message));
-    Some(FailingService {
-        kind: ProblemKind::JobFailing,
-        problem: format!("{runs} of {target} failed{reason}"),
-        advice: format!(
+
+    Some(DeploymentCondition::of_problem(
+        ConditionKind::ScheduledJobFailing,
+        Topic::of(ProblemKind::JobFailing, &target),
+        format!("{runs} of {target} failed{reason}"),
+        format!(
             "see `jaco logs {}`, fix the cause, then run `jaco run --now {target}`",
             last.id
         ),
-        target,
-    })
+    ))
 }

@@ -1,0 +1,149 @@
+//! Ends every command that changes what runs in the same way. See `docs/reference/states.md`.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use jaco_client::messages;
+use jaco_core::error::ErrorCode;
+use jaco_core::view::changes::AppliedRevision;
+use jaco_core::view::status::StatusReport;
+use jaco_core::view::verdict::ChangeState;
+use tokio::time::{sleep, timeout};
+
+use super::follow::require_converged;
+use crate::args::WaitArgs;
+use crate::connection::{client, with_retries};
+use crate::{Context, Failure};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Returns true if the flags ask to wait, or if they are absent and a person watches.
+pub(super) fn is_wanted(context: &Context, args: WaitArgs) -> bool {
+    args.choice()
+        .unwrap_or_else(|| std::io::stdout().is_terminal() && context.printer.is_table())
+}
+
+/// Prints a new revision, and returns its last status if the command waits.
+///
+/// A table gets `line` at once. Other formats get the revision at the end, with its outcome.
+pub(super) async fn conclude(
+    context: &Context,
+    applied: &mut AppliedRevision,
+    args: WaitArgs,
+    line: String,
+) -> Result<Option<StatusReport>, Failure> {
+    let printer = context.printer;
+    if printer.is_table() {
+        printer.document(applied, |_| line)?;
+    }
+
+    let outcome = for_revision(context, applied, args).await;
+    applied.converged = match &outcome {
+        Ok(report) => report.as_ref().map(is_complete),
+        Err(Failure::NotConverged(_)) => Some(false),
+        Err(_) => return outcome,
+    };
+
+    if !printer.is_table() {
+        printer.document(applied, |_| String::new())?;
+    }
+    outcome
+}
+
+pub(super) async fn for_revision(
+    context: &Context,
+    applied: &AppliedRevision,
+    args: WaitArgs,
+) -> Result<Option<StatusReport>, Failure> {
+    if !is_wanted(context, args) {
+        return Ok(None);
+    }
+
+    require_converged(context, applied, args.timeout)
+        .await
+        .map(Some)
+}
+
+/// Waits for the current revision, after a command that creates none.
+pub(super) async fn for_deployment(
+    context: &Context,
+    deployment: &str,
+    args: WaitArgs,
+) -> Result<(), Failure> {
+    if !is_wanted(context, args) {
+        return Ok(());
+    }
+
+    for verdict in read(context, deployment).await?.verdicts {
+        let current = known_revision(deployment, verdict.revision);
+        require_converged(context, &current, args.timeout).await?;
+    }
+    Ok(())
+}
+
+/// Waits until a deployment and its containers are gone.
+pub(super) async fn for_deletion(
+    context: &Context,
+    deployment: &str,
+    args: WaitArgs,
+) -> Result<(), Failure> {
+    let poll = async {
+        loop {
+            let verdicts = match read(context, deployment).await {
+                Err(Failure::Error(error)) if error.code == ErrorCode::DeploymentNotFound => break,
+                report => report?.verdicts,
+            };
+            if verdicts
+                .iter()
+                .any(|verdict| verdict.change != ChangeState::Deleting)
+            {
+                return Err(Failure::NotConverged(format!(
+                    "{deployment} was applied again"
+                )));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    };
+    if !is_wanted(context, args) {
+        return Ok(());
+    }
+
+    let seconds = args.timeout;
+    timeout(Duration::from_secs(seconds), poll)
+        .await
+        .unwrap_or_else(|_| {
+            let reason = format!("timed out after {seconds} s: {deployment} is still stopping");
+            Err(Failure::NotConverged(reason))
+        })
+}
+
+/// Returns a revision to wait for, which the cluster has created without returning it.
+pub(super) fn known_revision(deployment: &str, revision: u64) -> AppliedRevision {
+    AppliedRevision {
+        deployment: deployment.into(),
+        revision,
+        changed: false,
+        changes: Vec::new(),
+        notices: Vec::new(),
+        converged: None,
+    }
+}
+
+pub(super) async fn read(context: &Context, deployment: &str) -> Result<StatusReport, Failure> {
+    let client = client(&context.global)?;
+    let request = messages::StatusRequest {
+        deployment: deployment.to_owned(),
+        service: String::new(),
+        consistent: true,
+    };
+
+    with_retries(|| client.report(request.clone())).await
+}
+
+pub(super) fn is_complete(report: &StatusReport) -> bool {
+    report
+        .verdicts
+        .iter()
+        .all(|verdict| verdict.change == ChangeState::Complete)
+}

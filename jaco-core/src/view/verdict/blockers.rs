@@ -1,0 +1,185 @@
+//! Puts the planner's blockers into words.
+
+use std::collections::BTreeMap;
+
+use super::model::{ConditionKind, DeploymentCondition};
+use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
+use crate::cluster::lost_volumes;
+use crate::cluster::state::ClusterState;
+use crate::cluster::stranded::runs_behind_slow_engine;
+use crate::cluster::update::OpenStage;
+use crate::codec::messages::{AWAITS_TURN, UNTIL_PROMOTED};
+use crate::id::ServiceName;
+use crate::scheduler::blocker::Blocker;
+use crate::scheduler::{canary, explain};
+use crate::view::replica;
+
+/// The kind and the message of a condition.
+type Description = (ConditionKind, String);
+
+pub(super) fn conditions(
+    state: &ClusterState,
+    deployment: &Deployment,
+    blockers: &BTreeMap<&ServiceName, Blocker<'_>>,
+) -> Vec<DeploymentCondition> {
+    let mut conditions = Vec::from_iter(of_all_services(state, deployment));
+    let is_held = !conditions.is_empty();
+
+    for (name, blocker) in blockers {
+        let (kind, message) = match blocker {
+            Blocker::Stage(_) | Blocker::Canary(_) if is_held => continue,
+            Blocker::Stage(open) => stage(state, deployment, open),
+            Blocker::Canary(share) => canary(deployment, name, *share),
+            Blocker::NoNode => no_node(state, deployment, name),
+            Blocker::LostNode => lost_node(state, deployment, name),
+            Blocker::Turn(other) => turn(deployment, other),
+            Blocker::Dependency(other) => (
+                ConditionKind::AwaitsDependency,
+                format!("waiting for {other}"),
+            ),
+            Blocker::NoAddress => (
+                ConditionKind::AwaitsReplicas,
+                "waiting for a free address".to_owned(),
+            ),
+        };
+        conditions.push(DeploymentCondition::of_service(kind, name, message));
+    }
+
+    for (name, one_off) in &deployment.one_offs {
+        if !one_off.is_placed
+            && let Some(cause) = explain::pending(state, deployment, name, &one_off.spec)
+        {
+            let id = one_off.replica.as_str();
+            conditions.push(DeploymentCondition::new(
+                ConditionKind::Unplaced,
+                id,
+                cause.message,
+            ));
+        }
+    }
+    conditions
+}
+
+/// Returns the unreadable record, snapshot or restore that holds the entire revision.
+fn of_all_services(state: &ClusterState, deployment: &Deployment) -> Option<DeploymentCondition> {
+    if let Err(error) = deployment.revision().check_records() {
+        return Some(DeploymentCondition::new(
+            ConditionKind::RecordUnreadable,
+            &format!("revision {}", deployment.current),
+            format!("held until the next apply: {error}"),
+        ));
+    }
+
+    let (kind, message) = stage(state, deployment, &deployment.update().open_data_stage()?);
+    Some(DeploymentCondition::new(kind, "volumes", message))
+}
+
+fn stage(state: &ClusterState, deployment: &Deployment, stage: &OpenStage) -> Description {
+    let lost_step = deployment
+        .running_steps()
+        .find(|step| state.is_lost(&step.node) && !runs_behind_slow_engine(state, step));
+
+    match (stage, lost_step) {
+        // The outcome of that rollout is more useful, and follows with the next plan.
+        (OpenStage::Failed(reason), _) if is_about_to_fail_a_rollout(deployment) => {
+            (ConditionKind::AwaitsStage, reason.clone())
+        }
+        (OpenStage::Failed(reason), _) => (ConditionKind::StageFailed, reason.clone()),
+        (OpenStage::Awaited(name), None) => {
+            (ConditionKind::AwaitsStage, format!("waiting for {name}"))
+        }
+        (OpenStage::Awaited(_), Some(step)) => {
+            let message = format!(
+                "the outcome of {} is unknown while {} is down; the update continues when it \
+                 returns, unless you run `jaco rollout abort`",
+                step.id, step.node
+            );
+            (ConditionKind::NodeLost, message)
+        }
+    }
+}
+
+fn is_about_to_fail_a_rollout(deployment: &Deployment) -> bool {
+    let record = deployment.update();
+
+    deployment.rollouts.keys().any(|name| {
+        let stage = record
+            .open_data_stage()
+            .or_else(|| record.before_end(deployment, name));
+        deployment.is_rolling_out(name) && stage.is_some_and(|stage| stage.has_failed())
+    })
+}
+
+fn canary(deployment: &Deployment, name: &ServiceName, share: u8) -> Description {
+    let (new, old): (Vec<&Replica>, Vec<&Replica>) = deployment
+        .replicas_of(name)
+        .map(AsRef::as_ref)
+        .filter(|replica| replica.phase == Phase::Active)
+        .partition(|replica| deployment.is_up_to_date(replica));
+
+    // An old replica that crashes does not count, since the canary may be its fix.
+    let is_starting = |replica: &Replica| {
+        use ReplicaState::{Pending, Pulling, Starting};
+        matches!(replica.state(), Pending | Pulling | Starting) && replica.restarts.total == 0
+    };
+    let serves = format!("its canary gets {share} % of the clients");
+
+    if new.is_empty() || !new.into_iter().all(Replica::is_healthy) {
+        (
+            ConditionKind::AwaitsReplicas,
+            "its canary is starting".to_owned(),
+        )
+    } else if deployment.update().doubted.contains(name) {
+        let message = format!("{serves}, and fails more requests than the old version");
+        (ConditionKind::CanaryInDoubt, message)
+    } else if old.into_iter().any(is_starting) {
+        (
+            ConditionKind::AwaitsReplicas,
+            format!("{serves}, and old replicas are starting"),
+        )
+    } else if let Some(at) = canary::promoted_at(deployment, name) {
+        (ConditionKind::CanaryOnTrial, format!("{serves} until {at}"))
+    } else {
+        (
+            ConditionKind::AwaitsPromotion,
+            format!("{serves} {UNTIL_PROMOTED}"),
+        )
+    }
+}
+
+fn no_node(state: &ClusterState, deployment: &Deployment, name: &ServiceName) -> Description {
+    let service = &deployment.spec().services[name];
+
+    match lost_volumes::obstacle(state, deployment, (name, service)) {
+        Some(message) => (ConditionKind::VolumeLost, message),
+        None => (
+            ConditionKind::NoNode,
+            explain::no_node(state, deployment, name, service),
+        ),
+    }
+}
+
+fn lost_node(state: &ClusterState, deployment: &Deployment, name: &ServiceName) -> Description {
+    let message = deployment
+        .replicas_of(name)
+        .filter(|replica| state.is_lost(&replica.node))
+        .map(|replica| replica::row(state, deployment, replica))
+        .find_map(|row| Some(format!("{}: {}", row.id, row.message?)));
+
+    (
+        ConditionKind::NodeLost,
+        message.unwrap_or_else(|| "its node is down".to_owned()),
+    )
+}
+
+fn turn(deployment: &Deployment, other: &ServiceName) -> Description {
+    let mut message = format!("{AWAITS_TURN}{other}");
+    if deployment.is_stopped(other) {
+        message += &format!(
+            ", which is stopped: run `jaco start {}/{other}`",
+            deployment.name
+        );
+    }
+
+    (ConditionKind::AwaitsTurn, message)
+}

@@ -1,0 +1,172 @@
+//! The conditions of replicas that the planner has placed, and that do not serve yet.
+
+use super::model::{ConditionKind, DeploymentCondition};
+use crate::cluster::deployment::{Deployment, ReplicaState};
+use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::{ProblemKind, Topic};
+use crate::cluster::rollout::Rollout;
+use crate::cluster::state::ClusterState;
+use crate::error::ErrorCode;
+use crate::id::ServiceName;
+use crate::manifest::spec::ServiceKind;
+use crate::view::failing_routes;
+use crate::view::replica::{self, ReplicaRow};
+use crate::view::service_progress::ServiceProgress;
+
+/// Returns the condition of a service whose replicas have failed, or cannot get their image.
+pub(super) fn failures(
+    state: &ClusterState,
+    deployment: &Deployment,
+    progress: &ServiceProgress,
+) -> Option<DeploymentCondition> {
+    let name = &progress.service;
+    let idle = idle_rows(state, deployment, name);
+    let stuck = idle
+        .iter()
+        .find_map(|row| row.stuck_reason(deployment.current));
+
+    // A failed job is about to fail the rollouts that wait for it, whose outcome is more useful.
+    let is_overtaken = deployment.spec().services[name].may_complete()
+        && !deployment.is_rolling_out(name)
+        && deployment.rollouts.values().any(Rollout::is_moving);
+    let kind = if stuck.is_some() && !is_overtaken {
+        ConditionKind::ReplicaStuck
+    } else {
+        ConditionKind::ReplicaFailed
+    };
+
+    let failed = idle.iter().find(|row| row.state == ReplicaState::Failed);
+    let reason = stuck.or_else(|| failed.map(describe))?;
+    let message = match progress.failed {
+        0 => reason,
+        failed => format!("{failed} of {} replicas failed: {reason}", progress.wanted),
+    };
+
+    let mut condition = DeploymentCondition::of_service(kind, name, message);
+    report_exhausted(
+        &mut condition,
+        &format!("{}/{name}", deployment.name),
+        &idle,
+    );
+    Some(condition)
+}
+
+fn report_exhausted(condition: &mut DeploymentCondition, target: &str, rows: &[ReplicaRow]) {
+    let exhausted: Vec<String> = rows
+        .iter()
+        .filter(|row| row.code == Some(ErrorCode::RestartExhausted))
+        .map(describe)
+        .collect();
+
+    let problem = match exhausted.as_slice() {
+        [] => return,
+        [one] => one.clone(),
+        all => format!("{} replicas of {target} failed; {}", all.len(), all[0]),
+    };
+    let advice =
+        format!("see `jaco logs {target}`, fix the cause, then run `jaco restart {target}`");
+    condition.report_as(
+        Topic::of(ProblemKind::ReplicaGivenUp, target),
+        problem,
+        advice,
+    );
+}
+
+/// Returns what remains to be done for a service that nothing blocks.
+pub(super) fn outstanding(
+    state: &ClusterState,
+    deployment: &Deployment,
+    progress: &ServiceProgress,
+) -> Option<DeploymentCondition> {
+    let name = &progress.service;
+    if progress.is_converged() && !deployment.is_rolling_out(name) {
+        return running_job(deployment, name);
+    }
+
+    let idle = idle_rows(state, deployment, name);
+    let message = match idle.iter().find(|row| row.message.is_some()) {
+        Some(row) => describe(row),
+        None if progress.ready < progress.wanted => {
+            format!(
+                "{} of {} replicas are ready",
+                progress.ready, progress.wanted
+            )
+        }
+        None if progress.is_converged() => "watching its replicas".to_owned(),
+        None => "waiting for replicas to stop".to_owned(),
+    };
+    Some(DeploymentCondition::of_service(
+        ConditionKind::AwaitsReplicas,
+        name,
+        message,
+    ))
+}
+
+/// Returns the condition of a job that has started since the last update. An older run is not part
+/// of the change, and may take hours.
+fn running_job(deployment: &Deployment, name: &ServiceName) -> Option<DeploymentCondition> {
+    if deployment.spec().services[name].kind != ServiceKind::Job {
+        return None;
+    }
+
+    let mut newest_first = deployment.revisions.values().rev();
+    let update = newest_first.find(|revision| revision.is_update())?;
+    let running = deployment
+        .replicas_of(name)
+        .find(|replica| !replica.has_completed() && replica.seen_at >= update.at)?;
+
+    let message = format!("the job {} has not completed", running.id);
+    Some(DeploymentCondition::of_service(
+        ConditionKind::AwaitsJob,
+        name,
+        message,
+    ))
+}
+
+/// Returns a condition for each route whose replicas all run, and refuse its connections.
+pub(super) fn closed_ports(deployment: &Deployment) -> Vec<DeploymentCondition> {
+    let closed = failing_routes::open_routes(deployment).filter(|route| {
+        let replicas = deployment.replicas_of(&route.service);
+        let mut serving = replicas.filter(|replica| replica.is_serving()).peekable();
+
+        serving.peek().is_some()
+            && serving.all(|replica| replica.observed.silent_ports().contains(&route.port))
+    });
+
+    closed
+        .map(|route| {
+            let message = format!(
+                "nothing listens on port {} of {}",
+                route.port, route.service
+            );
+            let label = failing_routes::label(route);
+            let mut condition =
+                DeploymentCondition::new(ConditionKind::PortClosed, &label, message);
+
+            let advice = "correct the route's `port`, or make the service listen on 0.0.0.0";
+            let topic = IncidentKind::RouteFailing.topic(&failing_routes::name(route));
+            condition.report_as(topic, condition.sentence(), advice.to_owned());
+            condition
+        })
+        .collect()
+}
+
+/// Returns the current replicas of a service that neither run nor have completed.
+fn idle_rows(state: &ClusterState, deployment: &Deployment, name: &ServiceName) -> Vec<ReplicaRow> {
+    use ReplicaState::{Completed, Running};
+
+    deployment
+        .replicas_of(name)
+        .filter(|replica| !matches!(replica::visible_state(state, replica), Running | Completed))
+        .map(|replica| replica::row(state, deployment, replica))
+        .filter(ReplicaRow::counts)
+        .collect()
+}
+
+fn describe(row: &ReplicaRow) -> String {
+    format!(
+        "{}: {}",
+        row.id,
+        row.message.as_deref().unwrap_or("it failed")
+    )
+}

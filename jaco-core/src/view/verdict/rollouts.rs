@@ -1,0 +1,86 @@
+//! The conditions of rollouts that have failed. They last until the next revision.
+
+use super::model::{ConditionKind, DeploymentCondition};
+use crate::cluster::deployment::{Deployment, RevisionCause};
+use crate::cluster::incidents::{ProblemKind, Topic};
+use crate::cluster::rollout::RolloutStatus;
+use crate::codec::messages::{PAUSED, ROLLED_BACK};
+
+/// Returns a condition for each paused rollout, and one for a rollback. The first has the incident.
+pub(super) fn failures(deployment: &Deployment) -> Vec<DeploymentCondition> {
+    let name = &deployment.name;
+    let mut conditions: Vec<DeploymentCondition> = Vec::new();
+
+    let mut rollouts = Vec::from_iter(&deployment.rollouts);
+    rollouts.sort_by_key(|(_, rollout)| rollout.started_at);
+
+    for (service, rollout) in rollouts.into_iter().rev() {
+        let Some(cause) = &rollout.cause else {
+            continue;
+        };
+        let culprit = deployment.failed_service(cause).unwrap_or(service);
+        let reason = &cause.message;
+
+        let mut condition = match rollout.status {
+            // Its cause is the summary of its responses.
+            RolloutStatus::Completed => continue,
+            RolloutStatus::InProgress if !rollout.is_rollback => continue,
+            RolloutStatus::Paused => {
+                let message = format!("{PAUSED}{reason}");
+                DeploymentCondition::of_service(ConditionKind::RolloutPaused, service, message)
+            }
+            _ => {
+                // A rollback stores its cause in the rollout of every service that it changes.
+                let message = format!("{ROLLED_BACK}{reason}");
+                if conditions.iter().any(|known| known.message == message) {
+                    continue;
+                }
+                DeploymentCondition::of_service(ConditionKind::RolledBack, culprit, message)
+            }
+        };
+
+        if conditions.is_empty() {
+            let outcome = match condition.kind {
+                ConditionKind::RolloutPaused => "is paused",
+                _ => "was rolled back",
+            };
+            let topic = Topic {
+                rollout: Some(rollout.started_at),
+                ..Topic::of(ProblemKind::RolloutFailed, name.as_str())
+            };
+            let problem = format!("the rollout of {name} {outcome}: {culprit}: {reason}");
+            condition.report_as(topic, problem, retry_advice(deployment));
+        }
+        conditions.push(condition);
+    }
+    conditions
+}
+
+/// Returns the next step after a failed rollout.
+pub(super) fn retry_advice(deployment: &Deployment) -> String {
+    if let Some(partial) = deployment.partial_restore() {
+        return partial.advice(&deployment.name);
+    }
+
+    let previous = deployment.revisions.get(&(deployment.current - 1));
+    let reverted = previous.filter(|revision| deployment.has_failed(revision.number));
+    let mut advice = "fix the cause, then apply again".to_owned();
+    let Some(reverted) = reverted else {
+        return advice;
+    };
+
+    if reverted.cause() == RevisionCause::ImageUpdate {
+        advice += " with --pull, since all images of that update are skipped";
+    }
+    if deployment
+        .undo_points()
+        .any(|data| data.revision == reverted.number)
+    {
+        advice += &format!(
+            "; if the old version does not work with the data, `jaco rollback {} --data` restores \
+             the snapshot from before the update",
+            deployment.name
+        );
+    }
+    advice
+}

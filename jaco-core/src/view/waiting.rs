@@ -1,0 +1,83 @@
+//! Decides when a client that waits for a revision has its outcome.
+
+use std::time::Duration;
+
+use super::status::StatusReport;
+use super::verdict::{ChangeState, ConditionKind, DeploymentCondition, Verdict};
+
+/// The time for which a canary must serve without doubt, since its first requests may fail.
+const CANARY_WATCHED_FOR: Duration = Duration::from_secs(5);
+
+/// The end of a wait.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RevisionOutcome {
+    Complete,
+    /// A canary of the revision serves until an operator decides.
+    AwaitsPromotion,
+    /// The revision cannot complete, for this reason.
+    Blocked(String),
+    /// A rollback, a delete or another revision has taken its place, as this text describes.
+    Superseded(String),
+}
+
+/// A client's wait for one revision.
+#[derive(Clone, Debug)]
+pub struct RevisionWait {
+    revision: u64,
+    held_since: Option<Duration>,
+}
+
+impl RevisionWait {
+    /// Begins to wait for a revision.
+    pub fn new(revision: u64) -> Self {
+        Self {
+            revision,
+            held_since: None,
+        }
+    }
+
+    /// Returns the outcome that a report on the deployment shows, or `None` to keep waiting.
+    /// `elapsed` is the time since the wait began.
+    pub fn check(&mut self, report: &StatusReport, elapsed: Duration) -> Option<RevisionOutcome> {
+        let held_since = self.held_since.take().unwrap_or(elapsed);
+
+        // This node may be cut off, or has yet to apply the revision.
+        let verdict = report.verdicts.first().filter(|_| !report.stale)?;
+        if verdict.revision < self.revision {
+            return None;
+        }
+        if verdict.revision > self.revision && !verdict.includes.contains(&self.revision) {
+            return Some(RevisionOutcome::Superseded(superseded_reason(verdict)));
+        }
+
+        match verdict.change {
+            ChangeState::InProgress | ChangeState::Stalled => None,
+            ChangeState::Complete => Some(RevisionOutcome::Complete),
+            ChangeState::AwaitsPromotion => {
+                self.held_since = Some(held_since);
+                (elapsed >= held_since + CANARY_WATCHED_FOR)
+                    .then_some(RevisionOutcome::AwaitsPromotion)
+            }
+            ChangeState::Blocked => {
+                let obstacle = verdict.obstacle().or(verdict.conditions.first());
+                let reason = obstacle.map(DeploymentCondition::sentence);
+                Some(RevisionOutcome::Blocked(reason.unwrap_or_default()))
+            }
+            ChangeState::Deleting => Some(RevisionOutcome::Superseded(
+                "the deployment was deleted".to_owned(),
+            )),
+        }
+    }
+}
+
+fn superseded_reason(verdict: &Verdict) -> String {
+    let failure = verdict
+        .condition(ConditionKind::RolledBack)
+        .or_else(|| verdict.condition(ConditionKind::RolloutPaused));
+
+    failure.map_or_else(
+        || "superseded by a newer revision".to_owned(),
+        DeploymentCondition::sentence,
+    )
+}

@@ -1,0 +1,362 @@
+//! The verdict on a deployment, and its agreement with doctor, notifications and waiting clients.
+
+use std::time::Duration;
+
+use jaco_core::cluster::Command;
+use jaco_core::cluster::backup::restored;
+use jaco_core::cluster::deployment::Cause;
+use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed, Running};
+use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::error::ErrorCode;
+use jaco_core::ports::consensus::ConsensusStatus;
+use jaco_core::view::doctor::{diagnose, problems};
+use jaco_core::view::status::{StatusReport, report};
+use jaco_core::view::verdict::{
+    ChangeState, ConditionKind, DataProtection, Headline, Severity, Verdict,
+};
+use jaco_core::view::waiting::{RevisionOutcome, RevisionWait};
+use jaco_core::view::{deployment, rollout, stopping};
+use jaco_core::volumes::presence::{Presence, VolumeLedger};
+use jaco_testkit::builders::{Cluster, new_node, seen};
+use proptest::prelude::*;
+
+use crate::support::shop;
+use crate::support::updates::{act, deployed, end_hook, hooks, run, serving, update};
+
+const WEB: &str = "services: {web: {image: 'app:TAG'}}";
+const MIGRATING: &str = "services: {web: {image: 'app:TAG', pre_start: [{command: migrate}]}}";
+const TOO_LARGE: &str =
+    "services: {web: {image: 'app:TAG', deploy: {resources: {reservations: {memory: 64G}}}}}";
+const WITH_DATA: &str =
+    "services: {web: {image: 'app:TAG', volumes: ['data:/data']}}\nvolumes: {data: {}}";
+const ROUTE: &str = "routes: [{domain: shop.test, service: web, port: 80}]\n";
+const CANARY: &str = "routes: [{domain: shop.test, service: web, port: 80}]
+services: [{name: web, rollout: {canary: 10}}]";
+
+fn consensus() -> ConsensusStatus {
+    ConsensusStatus {
+        voters: (1..=3).collect(),
+        leader: Some(1),
+        ..ConsensusStatus::default()
+    }
+}
+
+fn status(cluster: &Cluster) -> StatusReport {
+    report(&cluster.state, &consensus(), None, None).unwrap()
+}
+
+fn verdict(cluster: &Cluster) -> Verdict {
+    status(cluster).verdicts.remove(0)
+}
+
+fn outcome(cluster: &Cluster, revision: u64) -> Option<RevisionOutcome> {
+    RevisionWait::new(revision).check(&status(cluster), Duration::ZERO)
+}
+
+fn first_finding(cluster: &Cluster) -> (Severity, String) {
+    let first = diagnose(&cluster.state, &consensus(), None)
+        .findings
+        .remove(0);
+
+    (first.severity, first.finding.problem)
+}
+
+/// Advances the time without any report about a replica.
+fn pass(cluster: &mut Cluster, seconds: u64) {
+    cluster.now = cluster.now + Duration::from_secs(seconds);
+    cluster.must(Command::Swept {
+        node: "n1".into(),
+        index: cluster.state.index,
+    });
+    cluster.schedule();
+}
+
+fn close_port(cluster: &mut Cluster, port: u16) {
+    let web = shop::only(cluster, "web");
+    let mut observed = seen(&web, Running);
+    observed.observation.cause = Some(Cause {
+        code: Some(ErrorCode::PortNotListening),
+        message: format!("nothing listens on port {port}"),
+        details: [("ports".to_owned(), port.to_string())].into(),
+    });
+
+    cluster.must(Command::Observe {
+        node: web.node,
+        observations: vec![observed],
+    });
+}
+
+#[test]
+fn service_that_never_starts_leads_the_findings() {
+    for compose in [TOO_LARGE, MIGRATING] {
+        let mut cluster = Cluster::of(3);
+        update(&mut cluster, "", compose, 1);
+        if compose == MIGRATING {
+            assert_eq!(verdict(&cluster).headline, Headline::Progressing);
+            end_hook(&mut cluster, Failed);
+        }
+
+        let verdict = verdict(&cluster);
+        let reason = &verdict.obstacle().unwrap().message;
+        assert_eq!(verdict.headline, Headline::Down);
+        assert_eq!(
+            first_finding(&cluster),
+            (Severity::Outage, format!("shop/web is down: {reason}"))
+        );
+        assert_eq!(
+            outcome(&cluster, 1),
+            Some(RevisionOutcome::Blocked(format!("web: {reason}")))
+        );
+    }
+}
+
+#[test]
+fn hung_step_is_a_problem_despite_later_applies() {
+    let mut cluster = deployed("", MIGRATING);
+    update(&mut cluster, "", MIGRATING, 2);
+    assert_eq!(verdict(&cluster).change, ChangeState::InProgress);
+
+    pass(&mut cluster, 300);
+    update(&mut cluster, "", MIGRATING, 3);
+    assert_eq!(verdict(&cluster).headline, Headline::Stuck);
+    assert!(
+        first_finding(&cluster)
+            .1
+            .contains("pre_start of web; no progress since")
+    );
+    assert_eq!(outcome(&cluster, 3), None, "it may still complete");
+}
+
+#[test]
+fn hook_timeout_stops_the_step_and_rolls_back() {
+    let limit = "services: [{name: web, hook_timeout: 50s}]";
+    let mut cluster = deployed(limit, MIGRATING);
+    update(&mut cluster, limit, MIGRATING, 2);
+    assert_eq!(hooks(&cluster).len(), 1);
+
+    run(&mut cluster);
+    assert!(hooks(&cluster).is_empty());
+    assert_eq!(serving(&cluster, "web"), ["app:1"]);
+    assert!(format!("{:?}", outcome(&cluster, 2)).contains("exceeded `hook_timeout`"));
+}
+
+#[test]
+fn wait_covers_a_changed_job_and_no_older_run() {
+    let compose = "services: {job: {image: job, deploy: {mode: replicated-job}}, \
+                   web: {image: 'app:TAG'}}";
+    let mut cluster = Cluster::of(3);
+    update(&mut cluster, "", compose, 1);
+    assert_eq!(outcome(&cluster, 1), None);
+
+    let mut finished = cluster.clone();
+    shop::observe(&mut finished, &shop::only(&cluster, "job"), Completed);
+    assert_eq!(outcome(&finished, 1), Some(RevisionOutcome::Complete));
+
+    update(&mut cluster, "", compose, 2);
+    assert_eq!(outcome(&cluster, 2), Some(RevisionOutcome::Complete));
+}
+
+#[test]
+fn route_to_a_closed_port_is_rolled_back() {
+    for is_closed in [false, true] {
+        let mut cluster = deployed(ROUTE, WEB);
+        let before = shop::only(&cluster, "web").id;
+        shop::apply(
+            &mut cluster,
+            &ROUTE.replace("80", "81"),
+            &WEB.replace("TAG", "1"),
+        )
+        .unwrap();
+        pass(&mut cluster, 1);
+        assert_eq!(outcome(&cluster, 2), None);
+
+        if is_closed {
+            close_port(&mut cluster, 81);
+        }
+        pass(&mut cluster, 5);
+
+        let port = cluster.state.deployments["shop"].spec().routes[0].port;
+        assert_eq!(port, if is_closed { 80 } else { 81 });
+        assert_eq!(
+            outcome(&cluster, 2) == Some(RevisionOutcome::Complete),
+            !is_closed
+        );
+        assert_eq!(shop::only(&cluster, "web").id, before);
+    }
+}
+
+#[test]
+fn first_revision_is_down_while_its_port_is_closed() {
+    let mut cluster = deployed(ROUTE, WEB);
+    close_port(&mut cluster, 80);
+
+    assert_eq!(verdict(&cluster).headline, Headline::Down);
+    assert_eq!(outcome(&cluster, 1), None);
+}
+
+#[test]
+fn verify_of_an_unchanged_service_judges_the_others() {
+    let settings = "services: [{name: front, verify: smoke}]";
+    let compose = "services: {front: {image: nginx}, \
+                   api: {image: 'api:TAG', depends_on: [front], pre_start: [{command: migrate}]}}";
+
+    for (result, image) in [
+        (Some(Completed), "api:2"),
+        (Some(Failed), "api:1"),
+        (None, "api:1"),
+    ] {
+        let mut cluster = deployed("", compose);
+        update(&mut cluster, settings, compose, 1);
+        end_hook(&mut cluster, Completed);
+
+        update(&mut cluster, settings, compose, 2);
+        assert_eq!(hooks(&cluster)[0].service.base().as_str(), "api");
+        end_hook(&mut cluster, Completed);
+        assert_eq!(serving(&cluster, "api"), ["api:2"]);
+        assert_eq!(outcome(&cluster, 3), None);
+
+        match result {
+            Some(state) => end_hook(&mut cluster, state),
+            None => drop(act(&mut cluster, UpdateAction::Abort).unwrap()),
+        }
+        assert_eq!(serving(&cluster, "api"), [image]);
+        assert_eq!(verdict(&cluster).change, ChangeState::Complete);
+    }
+}
+
+#[test]
+fn wait_outlasts_a_scale_but_not_a_stop() {
+    let mut cluster = deployed("", WEB);
+    cluster.must(shop::scale("web", 2));
+    run(&mut cluster);
+    assert_eq!(outcome(&cluster, 1), Some(RevisionOutcome::Complete));
+
+    cluster.must(shop::scale("web", 0));
+    run(&mut cluster);
+    assert_eq!(verdict(&cluster).headline, Headline::Stopped);
+    for revision in [1, 2] {
+        assert!(matches!(
+            outcome(&cluster, revision),
+            Some(RevisionOutcome::Superseded(_))
+        ));
+    }
+}
+
+#[test]
+fn canary_is_watched_and_promoted_only_as_inspected() {
+    let mut cluster = deployed(CANARY, WEB);
+    update(&mut cluster, CANARY, WEB, 2);
+    let mut wait = RevisionWait::new(2);
+    let outcomes = [10, 14, 15].map(|at| wait.check(&status(&cluster), Duration::from_secs(at)));
+    assert_eq!(
+        outcomes,
+        [None, None, Some(RevisionOutcome::AwaitsPromotion)]
+    );
+
+    update(&mut cluster, CANARY, WEB, 3);
+    pass(&mut cluster, 86_400);
+    assert_eq!(verdict(&cluster).change, ChangeState::AwaitsPromotion);
+
+    act(&mut cluster, UpdateAction::PromoteRevision(2)).unwrap_err();
+    act(&mut cluster, UpdateAction::PromoteRevision(3)).unwrap();
+    assert_eq!(serving(&cluster, "web"), ["app:3"]);
+}
+
+#[test]
+fn stop_during_a_canary_is_refused_before_any_scale() {
+    let compose = "services: {web: {image: 'app:TAG'}, db: {image: db}}";
+    let mut cluster = deployed(CANARY, compose);
+    update(&mut cluster, CANARY, compose, 2);
+
+    let detail = deployment::detail(&cluster.state, &"shop".into(), false, &[].into()).unwrap();
+    let update = rollout::report(&cluster.state, &"shop".into()).unwrap();
+    stopping::services_to_stop(&detail, &status(&cluster).status, Some(&update), None).unwrap_err();
+}
+
+#[test]
+fn status_without_a_leader_is_stale_and_ends_no_wait() {
+    let cluster = deployed("", WEB);
+    let stale = report(&cluster.state, &ConsensusStatus::default(), None, None).unwrap();
+
+    assert!(stale.stale);
+    assert_eq!(RevisionWait::new(1).check(&stale, Duration::ZERO), None);
+}
+
+#[test]
+fn status_of_an_older_daemon_gives_the_same_change() {
+    for (settings, compose) in [("", WEB), (CANARY, WEB), ("", MIGRATING), ("", TOO_LARGE)] {
+        let mut cluster = deployed(settings, WEB);
+        update(&mut cluster, settings, compose, 2);
+
+        let sent = serde_json::to_value(status(&cluster).status).unwrap();
+        let received: StatusReport = serde_json::from_value(sent).unwrap();
+        assert_eq!(
+            received.completed().verdicts[0].change,
+            verdict(&cluster).change
+        );
+    }
+}
+
+#[test]
+fn backup_without_a_store_is_no_protection() {
+    let cluster = deployed("backup: '30 3 * * *'", WITH_DATA);
+
+    assert_eq!(verdict(&cluster).data, DataProtection::AtRisk);
+    assert!(first_finding(&cluster).1.ends_with("there is no store"));
+}
+
+#[test]
+fn restored_cluster_waits_for_a_volume_without_backup() {
+    let mut cluster = deployed("", WITH_DATA);
+    cluster.state = restored(&cluster.state, &new_node("new"), cluster.now)
+        .unwrap()
+        .0;
+    cluster.report_version("new", env!("CARGO_PKG_VERSION"));
+    cluster.obey();
+    run(&mut cluster);
+    assert_eq!(
+        verdict(&cluster).obstacle().unwrap().kind,
+        ConditionKind::VolumeLost
+    );
+
+    // On its former host, the volume is found again.
+    let id = ("shop".into(), "jaco_shop_data".to_owned());
+    let found = [Presence::Absent, Presence::Labelled, Presence::Unlabelled].map(|presence| {
+        VolumeLedger::default()
+            .observe(&cluster.state, &"new".into(), &id, presence)
+            .is_some()
+    });
+    assert_eq!(found, [false, true, true]);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn whatever_stays_incomplete_is_notified(steps in prop::collection::vec(0..8_usize, 1..6)) {
+        let mut cluster = deployed("", WEB);
+
+        for (tag, step) in (2..).zip(steps) {
+            let victim = cluster.state.replicas().last().cloned();
+            match (step, victim) {
+                (0..4, _) => {
+                    update(&mut cluster, "", [WEB, MIGRATING, TOO_LARGE, WITH_DATA][step], tag);
+                }
+                (4, Some(replica)) => shop::observe(&mut cluster, &replica, Failed),
+                (5, Some(replica)) => shop::lose(&mut cluster, &replica.node),
+                (6, _) => drop(act(&mut cluster, UpdateAction::Abort)),
+                _ => drop(cluster.apply(shop::scale("web", tag % 3))),
+            }
+        }
+        for _ in 0..3 {
+            pass(&mut cluster, 600);
+            run(&mut cluster);
+        }
+
+        let verdict = verdict(&cluster);
+        let all = problems(&cluster.state, &consensus());
+        let is_notified = all.iter().any(|problem| problem.topic.kind.is_notifiable());
+        prop_assert!(is_notified || verdict.change == ChangeState::Complete, "{verdict:?}");
+        prop_assert_ne!(verdict.headline, Headline::Progressing, "{:?}", verdict);
+    }
+}
