@@ -6,4 +6,5 @@ mod changes;
 mod config;
 mod daemon;
 mod drive;
+mod supervision;
 mod support;

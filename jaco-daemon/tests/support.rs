@@ -42,6 +42,13 @@ impl Shop {
         Daemon::start(self.machine.ports(), config).await.unwrap()
     }
 
+    /// Injects a `panic` or a `hang` into the next pass of a loop.
+    #[expect(clippy::disallowed_methods, reason = "the test plants the file")]
+    pub fn inject_fault(&self, name: &str, fault: &str) {
+        let data = FakeMachine::config(self.directory.path()).data_dir;
+        std::fs::write(data.join("inject-fault"), format!("{name} {fault}")).unwrap();
+    }
+
     /// Returns the IDs of the containers in the engine.
     pub async fn containers(&self) -> Vec<String> {
         let cluster = self.machine.state().cluster.clone().unwrap().id.clone();

@@ -1,4 +1,6 @@
-//! Injects a panic and a hang into each loop of a real daemon while clients send requests.
+//! Injects a panic and a hang into loops of a real daemon while clients send requests.
+//!
+//! `jaco-daemon/tests/supervision.rs` does so for every loop of a fake machine.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -14,6 +16,8 @@ use crate::support::{apply, bed, containers, deploy_web, replicas};
 const METRICS: &str = "127.0.0.1:9464";
 /// Each injected fault, and the cause that the daemon must report.
 const FAULTS: [(&str, &str); 2] = [("panic", "panicked"), ("hang", "hung")];
+/// The loops that serve requests and run containers, and the one that a fake machine lacks.
+const CRASHED_LOOPS: [&str; 3] = ["ingress", "runtime", "sources"];
 
 fn metrics(host: &Host) -> anyhow::Result<String> {
     Ok(host.http_get("localhost", METRICS, "/metrics")?.text())
@@ -77,7 +81,7 @@ fn crashed_loop_restarts_the_daemon_and_nothing_else() {
     under_load(&bed, |_| {
         for (fault, cause) in FAULTS {
             let mut slowest = Duration::ZERO;
-            for name in Daemon::LOOPS {
+            for name in CRASHED_LOOPS {
                 host.daemon().inject_fault(name, fault).unwrap();
                 let injected = Instant::now();
                 restart_after_exit(host);
