@@ -3,6 +3,7 @@
 pub mod balancer;
 pub mod browser;
 pub mod console;
+pub mod engine;
 pub mod guides;
 pub mod laptop;
 pub mod lets_encrypt;
@@ -92,13 +93,14 @@ pub fn leader(bed: &Bed) -> Option<usize> {
 
 /// Returns the IDs of the cluster's containers on a host, by name.
 pub fn containers(host: &Host) -> BTreeMap<String, String> {
-    let format = "{{.Names}} {{.ID}}";
-    let filter = "label=jaco.cluster_id";
-    let list = host.docker_text(&["ps", "--no-trunc", "--filter", filter, "--format", format]);
-    let list = list.unwrap();
-    list.lines()
-        .filter_map(|line| line.split_once(' '))
-        .map(|(name, id)| (name.to_owned(), id.to_owned()))
+    engine::list_containers(host)
+        .iter()
+        .filter(|container| container["Labels"]["jaco.cluster_id"].is_string())
+        .map(|container| {
+            let name = container["Names"][0].as_str().unwrap();
+            let id = container["Id"].as_str().unwrap();
+            (name.trim_start_matches('/').to_owned(), id.to_owned())
+        })
         .collect()
 }
 

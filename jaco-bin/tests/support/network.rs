@@ -9,6 +9,8 @@ use jaco_testkit::bed::{Bed, Host, Namespace};
 use jaco_testkit::project::Project;
 use serde_json::Value;
 
+use super::engine::{inspect_container, list_containers};
+
 /// Time to wait for a packet, whether or not it is expected to arrive.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time after which a request counts as lost. It outlasts several of TCP's retransmissions.
@@ -37,16 +39,12 @@ pub fn running_containers(bed: &Bed, deployment: &str) -> Vec<RunningContainer> 
 }
 
 fn containers_on(host: &Host, deployment: &str) -> Vec<RunningContainer> {
-    let filter = format!("label=jaco.deployment={deployment}");
-    let ids = host.docker_text(&["ps", "--quiet", "--filter", &filter]);
-    let ids = ids.unwrap();
-    if ids.is_empty() {
-        return Vec::new();
-    }
-    let words = ["inspect"].into_iter().chain(ids.lines());
-    // The command fails if a container is removed in the meantime; treat that as an empty list.
-    let found = host.docker_text(&words.collect::<Vec<_>>());
-    let found: Vec<Value> = serde_json::from_str(&found.unwrap_or_default()).unwrap_or_default();
+    let found: Vec<Value> = list_containers(host)
+        .iter()
+        .filter(|container| container["Labels"]["jaco.deployment"] == deployment)
+        .filter_map(|container| inspect_container(host, container["Id"].as_str().unwrap()))
+        .collect();
+
     let container = |container: &Value| {
         let text = |value: &Value| value.as_str().unwrap().to_owned();
         let prefix = format!("jaco_{deployment}_");

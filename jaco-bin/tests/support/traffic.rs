@@ -3,9 +3,15 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use jaco_testkit::bed::http::Request;
 use jaco_testkit::bed::{Bed, Host, SOON};
+
+/// The pause between two requests of a client. Without it, each client would occupy a processor.
+pub const REQUEST_PAUSE: Duration = Duration::from_millis(20);
+/// The number of requests that a load must exceed.
+const MIN_REQUESTS: usize = 100;
 
 /// HTTP clients on every host, and the failures that they saw.
 #[derive(Default)]
@@ -22,6 +28,11 @@ impl Clients {
     fn visit(&self, host: &Host) {
         while !self.over.load(Ordering::Relaxed) {
             self.ask(host, "/");
+
+            // Start at full speed, so that even short work sees enough requests.
+            if self.served.load(Ordering::Relaxed) > MIN_REQUESTS {
+                thread::sleep(REQUEST_PAUSE);
+            }
         }
     }
 
@@ -87,7 +98,7 @@ fn run(bed: &Bed, clients: Clients, work: impl FnOnce(&Clients)) {
     let failures = clients.failures.into_inner().unwrap();
     let served = clients.served.into_inner();
     assert!(failures.is_empty(), "of {served}: {failures:?}");
-    assert!(served > 100, "only {served} requests were made");
+    assert!(served > MIN_REQUESTS, "only {served} requests were made");
 }
 
 /// Stops the clients on drop, even if the test fails.

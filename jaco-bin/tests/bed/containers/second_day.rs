@@ -8,7 +8,7 @@ use jaco_testkit::bed::{Bed, Host, SOON, poll_until};
 use jaco_testkit::project::Project;
 
 use crate::support::network::{RunningContainer, running_containers};
-use crate::support::traffic::under_held_load;
+use crate::support::traffic::{REQUEST_PAUSE, under_held_load};
 use crate::support::{apply, bed, replicas, shell};
 
 fn write(project: &Project, jaco: &str, compose: &str) {
@@ -42,6 +42,7 @@ fn while_fetching(
         while !is_over.load(Ordering::Relaxed) {
             let failed = addresses.iter().map(|to| failed_request(client, *to));
             failures.extend(failed.flatten());
+            thread::sleep(REQUEST_PAUSE);
         }
         failures
     };
