@@ -53,7 +53,7 @@ for suite in stable unstable; do
     find root/usr/sbin root/usr/bin root/usr/libexec -type f -exec mv {} programs/ \;
     # This runc can need a newer C library; the installed one works too.
     programs/runc --version >log 2>&1 || rm programs/runc
-    mv programs "$engines/$version" 2>/dev/null || [ -x "$engines/$version/dockerd" ] ||
+    mv -T programs "$engines/$version" 2>/dev/null || [ -x "$engines/$version/dockerd" ] ||
         fail "cannot write $engines/$version"
     echo "$engines/$version"
     exit 0

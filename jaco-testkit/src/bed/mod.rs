@@ -392,9 +392,11 @@ impl BedBuilder {
         let preparation = locks::preparation()?;
         install("bed")?;
         cgroup::ensure_mounted()?;
-        let engine = self.engine.as_deref().and_then(engine_or_installed);
         cleanup::destroy_leftovers()?;
         drop(preparation);
+
+        // This can download an engine, for which other clusters need not wait.
+        let engine = self.engine.as_deref().and_then(engine_or_installed);
         destroy(&layout.name)?;
         let state = State {
             layout,
