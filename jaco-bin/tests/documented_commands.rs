@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::error::ErrorKind;
-use clap::{Command, CommandFactory, Parser};
+use clap::{Command, CommandFactory, FromArgMatches};
 use jaco_bin::cli::Cli;
 use jaco_core::error::ErrorCode;
 
@@ -72,8 +72,11 @@ fn words(command: &str) -> Vec<String> {
 
 /// Returns the parse error of a command. A mention such as `jaco token issue` may omit required
 /// arguments, and clap reports `--help` as an error; neither counts.
-fn refusal(command: &str) -> Option<String> {
-    let error = Cli::try_parse_from(words(command)).err()?;
+fn refusal(parser: &mut Command, command: &str) -> Option<String> {
+    let error = parser
+        .try_get_matches_from_mut(words(command))
+        .and_then(|matches| Cli::from_arg_matches(&matches))
+        .err()?;
     let is_mention = matches!(
         error.kind(),
         ErrorKind::MissingRequiredArgument
@@ -116,14 +119,16 @@ fn regression_documented_commands_exist() {
     let hints = ErrorCode::ALL.iter();
     texts.extend(hints.map(|code| (format!("hint of {code}"), code.hint().to_owned())));
     let mut help = Vec::new();
-    helps(&Cli::command(), &mut help);
+    let mut parser = Cli::command();
+    helps(&parser, &mut help);
     texts.push(("help".to_owned(), help.join("\n")));
     let mut wrong = Vec::new();
     let mut count = 0;
     for (place, text) in texts {
         for command in commands(&text) {
             count += 1;
-            wrong.extend(refusal(&command).map(|refusal| format!("{place}: {refusal}")));
+            let refused = refusal(&mut parser, &command);
+            wrong.extend(refused.map(|refusal| format!("{place}: {refusal}")));
         }
     }
     assert!(count > 100, "only {count} commands were found");

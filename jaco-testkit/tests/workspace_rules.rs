@@ -494,6 +494,7 @@ fn every_error_code_appears_in_a_test() {
 
         let is_tested = tests
             .clone()
+            .filter(|source| source.contains(&variant) || source.contains(code.as_str()))
             .flat_map(str::lines)
             .filter(|line| !line.trim_start().starts_with("//"))
             .any(|line| line.contains(&variant) || is_quoted(line));
