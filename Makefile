@@ -29,7 +29,7 @@ JACO_COMPOSE ?= $(CURDIR)/target/compose/bin/docker-compose
 JACO_TRAEFIK ?= $(CURDIR)/target/traefik/bin/traefik
 MDBOOK := $(shell command -v mdbook || echo target/mdbook/bin/mdbook)
 # Test clusters mostly wait, so run more tests at once than there are processors.
-THREADS := $(shell echo $$((2 * $$(nproc))))
+THREADS := $(shell echo $$((3 * $$(nproc))))
 NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
 PROFILE ?= default
 TESTS := $(if $(NEXTEST),nextest run --no-fail-fast --test-threads $(THREADS) --profile $(PROFILE),test --no-fail-fast)
@@ -108,14 +108,16 @@ demo-stop: ## Remove the cluster of `make demo`
 lab: deps build ## Bring up an interactive three-host lab; `jaco-lab down` removes it
 	@$(BIN)/jaco-lab up --hosts 3 --cluster
 
-# All steps have the same profile and features (`--examples` turns on those of dev-dependencies), so
-# that build scripts, macros and dependencies are compiled once.
+# The wrapper runs clippy and rustdoc as part of the only build, which the later steps reuse.
+# Packages are downloaded and installed during that build.
 .PHONY: test
-test: deps ## Run every check, and all but the long tests
+test: export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/packaging/checked-rustc.sh
+test: ## Run every check, and all but the long tests
 	$(CARGO) fmt --all --check
-	packaging/lint.sh
-	$(CARGO) clippy --profile test --workspace --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --profile test --workspace --lib --bins --examples --no-deps --quiet
+	(packaging/install-deps.sh bed && packaging/lint.sh) & \
+		trap wait EXIT; \
+		$(CARGO) build --profile test --workspace --all-targets; \
+		wait $$!
 	$(CARGO) $(TESTS) --workspace
 	$(CARGO) test --doc --workspace --quiet
 
