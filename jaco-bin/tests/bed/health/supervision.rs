@@ -16,7 +16,7 @@ use crate::support::{apply, bed, containers, deploy_web, replicas};
 const METRICS: &str = "127.0.0.1:9464";
 /// Each injected fault, and the cause that the daemon must report.
 const FAULTS: [(&str, &str); 2] = [("panic", "panicked"), ("hang", "hung")];
-/// The loops that serve requests and run containers, and the one that a fake machine lacks.
+/// The first two serve requests and run containers. A fake machine lacks the third.
 const CRASHED_LOOPS: [&str; 3] = ["ingress", "runtime", "sources"];
 
 fn metrics(host: &Host) -> anyhow::Result<String> {
