@@ -218,7 +218,7 @@ fn sidecar_needs_host_while_the_old_host_replica_runs() {
         manifests("network_mode: service:agent", ""),
     );
     let off_host = "services: {agent: {image: a}, web: {image: a, network_mode: 'service:agent'}}";
-    write(&mut cluster, "host", compose(off_host)).unwrap();
+    write(&mut cluster, "all", compose(off_host)).unwrap();
     let refused = write(&mut cluster, "plain", exec).unwrap_err();
     assert_eq!(refused.details["key"], "network_mode");
 }
@@ -232,7 +232,7 @@ fn sidecar_needs_host_until_it_has_left_the_old_network() {
         manifests("network_mode: service:agent", ""),
     );
     let off_host = "services: {agent: {image: a}, web: {image: a, network_mode: 'service:agent'}}";
-    write(&mut cluster, "host", compose(off_host)).unwrap();
+    write(&mut cluster, "all", compose(off_host)).unwrap();
     crate::support::shop::converge(&mut cluster, |_| {});
 
     let mut exec_after_start = |service, at| {

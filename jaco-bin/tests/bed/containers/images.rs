@@ -6,7 +6,7 @@ use jaco_testkit::bed::{Bed, Host, SOON, poll_until};
 use jaco_testkit::project::Project;
 use serde_json::{Value, json};
 
-use crate::support::{apply, bed, containers, deploy_web, replicas, voters};
+use crate::support::{apply, bed, containers, deploy_web, refusal, replicas, voters};
 
 /// Returns the image digests of all replicas, as reported by a host.
 fn digests(host: &Host) -> BTreeSet<String> {
@@ -89,13 +89,10 @@ fn regression_rollback_restores_the_old_digest() {
         "{images:?}"
     );
 
-    // If the registry is down, the apply succeeds with a notice.
+    // If the registry is down, the old image must not pass for the newest.
     bed.registry().stop().unwrap();
-    let planned = host.jaco_json(&["apply", &manifest, "--pull", "--dry-run"]);
-    let planned = planned.unwrap();
-    assert_eq!(planned["changed"], false, "{planned}");
-    let notice = planned["notices"][0].as_str().unwrap();
-    assert!(notice.contains("stays at"), "{notice}");
+    let error = refusal(host, &["apply", &manifest, "--pull"]);
+    assert_eq!(error["code"], "image_pull_failed", "{error}");
 }
 
 /// Returns the image names in the output of `jaco image`.
