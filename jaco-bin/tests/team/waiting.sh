@@ -30,6 +30,7 @@ main() {
     jaco stop --wait
     omits shop-web docker ps
     prints STOPPED jaco status
+    expect 4 'shop is stopped' jaco maintenance off shop --wait
     jaco start --wait
     prints ACTIVE jaco status
     fails 'not 1;' jaco rollout promote --if-revision 1

@@ -2,8 +2,9 @@
 
 use jaco_client::messages;
 use jaco_core::view::receipt::MaintenanceSet;
+use jaco_core::view::verdict::ServingState;
 
-use super::waiting::for_deployment;
+use super::waiting::{for_deployment, is_wanted, read};
 use crate::args::MaintenanceCommand;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
@@ -34,7 +35,21 @@ pub(crate) async fn run(context: &Context, command: MaintenanceCommand) -> Resul
 
     let set: MaintenanceSet = with_retries(|| client.maintenance(request.clone())).await?;
     if let Some(waiting) = waiting {
-        for_deployment(context, &request.deployment, waiting).await?;
+        let name = &request.deployment;
+        for_deployment(context, name, waiting).await?;
+
+        let verdicts = read(context, name).await?.verdicts;
+        if verdicts
+            .iter()
+            .any(|verdict| verdict.serving == ServingState::Stopped)
+        {
+            let line =
+                format!("the maintenance has ended, but {name} is stopped; see `jaco start`");
+            if is_wanted(context, waiting) {
+                return Err(Failure::NotConverged(line));
+            }
+            return context.printer.document(&set, |_| line + "\n");
+        }
     }
 
     context.printer.document(&set, |set| {

@@ -13,7 +13,7 @@
 //! In format 3, links to the console are audited, and a session expires with its token. An
 //! unreadable record of an update stays until an apply or a rollback replaces it. A changed route
 //! has a rollout, every update runs each `verify`, hooks can time out, and doubts about a canary
-//! are recorded.
+//! are recorded. An update outlasts a scale or restart, and a stop outlasts an automatic rollback.
 
 use super::state::{ClusterState, STATE_FORMAT};
 use crate::id::NodeName;

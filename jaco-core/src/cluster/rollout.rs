@@ -45,6 +45,11 @@ impl Rollout {
         self.status == RolloutStatus::InProgress
     }
 
+    /// Returns true if it brings a new version, and so can be rolled back.
+    pub(crate) fn is_update(&self) -> bool {
+        !self.restarts && !self.is_rollback
+    }
+
     /// Returns true if a restart must replace `replica` even though its spec is current.
     pub fn renews(&self, replica: &Replica) -> bool {
         self.restarts && self.is_moving() && replica.placed_at < self.started_at

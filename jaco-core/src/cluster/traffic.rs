@@ -17,12 +17,15 @@ pub const BUCKET_ENDS: [u64; 15] = [
 /// The number of latency buckets, including the unbounded one.
 pub const BUCKETS: usize = BUCKET_ENDS.len() + 1;
 
+/// The wait after which a client that leaves counts as an error, like a timeout of the ingress.
+pub const UNANSWERED_AFTER: Duration = Duration::from_secs(10);
+
 /// Response statistics for one route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Responses {
     /// The number of responses in each latency bucket.
     pub durations: [u64; BUCKETS],
-    /// The number of responses with status 500 or above.
+    /// The number of responses with status 500 or above, and of unanswered requests.
     pub errors: u64,
 }
 

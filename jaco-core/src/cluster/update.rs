@@ -21,7 +21,7 @@ use super::rollout::RolloutStatus;
 use super::volume_copies::VolumeSnapshot;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ReplicaId, ServiceName, SpecHash};
-use crate::manifest::spec::{FailureAction, RouteSpec, ServiceSpec};
+use crate::manifest::spec::{DeploymentSpec, FailureAction, Protocol, RouteSpec, ServiceSpec};
 use crate::time::Timestamp;
 
 /// The stages of one revision. Most revisions have none.
@@ -340,31 +340,54 @@ impl Deployment {
         Some(hook.placed_at + versions.find_map(|service| service.extras().hook_timeout)?)
     }
 
-    /// Returns true if a service keeps its containers, and a route leads to a port of them that it
-    /// did not lead to in the last healthy revision. Another name for a routed port does not count.
-    pub(crate) fn is_rerouted(&self, name: &ServiceName) -> bool {
+    /// Returns the ports of a service's unchanged containers to which a route or a published port
+    /// has moved since the last healthy revision. Another name for a routed port does not count.
+    pub(crate) fn rerouted_ports(&self, name: &ServiceName) -> BTreeSet<u16> {
+        let spec = self.spec();
         let Some(healthy) = self
             .ran_whole
-            .and_then(|number| self.revisions.get(&number))
+            .and_then(|number| Some(&self.revisions.get(&number)?.spec))
+            .filter(|healthy| {
+                spec.services.contains_key(name) && !spec.changes_service(healthy, name)
+            })
         else {
-            return false;
+            return BTreeSet::new();
         };
-        let is_changed = |route: &RouteSpec| {
+
+        let routes = spec.routes.iter().filter(|route| route.service == *name);
+        let routed = routes.filter(|route| {
             let has_backend = |old: &RouteSpec| old.service == *name && old.port == route.port;
-            let before = &healthy.spec.routes;
+            let mut before = healthy.routes.iter();
 
-            match before
-                .iter()
-                .find(|old| old.domain == route.domain && old.path == route.path)
-            {
+            match before.find(|old| old.domain == route.domain && old.path == route.path) {
                 Some(old) => !has_backend(old),
-                None => !before.iter().any(has_backend),
+                None => !healthy.routes.iter().any(has_backend),
             }
-        };
+        });
 
-        let mut routes = self.spec().routes.iter();
-        !self.spec().changes_service(&healthy.spec, name)
-            && routes.any(|route| route.service == *name && is_changed(route))
+        let published = |spec: &DeploymentSpec| -> BTreeMap<u16, u16> {
+            let ports = spec.services[name].ports.iter();
+            ports
+                .filter(|port| port.protocol == Protocol::Tcp)
+                .map(|port| (port.host, port.container))
+                .collect()
+        };
+        let before = published(healthy);
+        let mut moved = published(spec);
+        moved.retain(|host, port| before.get(host).is_some_and(|old| old != port));
+
+        routed
+            .map(|route| route.port)
+            .chain(moved.into_values())
+            .collect()
+    }
+
+    /// Returns true for a service that a route leads to, and that therefore must not complete.
+    pub(crate) fn is_routed(&self, name: &ServiceName) -> bool {
+        self.spec()
+            .routes
+            .iter()
+            .any(|route| route.service == *name)
     }
 
     /// Returns true if a replica has the spec that the current revision asks for.

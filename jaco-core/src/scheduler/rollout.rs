@@ -31,6 +31,7 @@ const REPLACEMENT_REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The rules for replacing a service's replicas, during a rollout or outside of one.
 #[derive(Clone)]
 pub(super) struct Update<'a> {
+    deployment: &'a Deployment,
     name: &'a ServiceName,
     rollout: Option<&'a Rollout>,
     spec: &'a ServiceSpec,
@@ -44,8 +45,6 @@ pub(super) struct Update<'a> {
     may_vacate: bool,
     /// The snapshot or `pre_start` that keeps new containers from starting.
     before_start: Option<OpenStage>,
-    /// True if the rollout replaces no replica, and only watches a changed route.
-    is_rerouted: bool,
     /// The snapshot or hook that keeps the rollout from completing.
     open_stage: Option<OpenStage>,
     /// The time at which the first running replica of the new version will have been up for
@@ -73,13 +72,13 @@ impl<'a> Update<'a> {
         };
 
         let mut update = Self {
+            deployment,
             name,
             rollout: deployment.rollouts.get(name),
             spec,
             has_unnamed_volume: has_unnamed_volume(deployment, name, spec),
             awaits_turn: false,
             may_vacate: declared.are_met() && (before_start.is_none() || is_in_the_way()),
-            is_rerouted: deployment.is_rolling_out(name) && deployment.is_rerouted(name),
             dependencies: declared.after(before_start.as_ref(), record.passed_at),
             open_stage: record
                 .open_data_stage()
@@ -88,7 +87,7 @@ impl<'a> Update<'a> {
             proven_at: None,
             now,
         };
-        if let Some(rollout) = update.moving().filter(|_| update.is_rerouted) {
+        if let Some(rollout) = update.moving().filter(|_| update.is_rerouted()) {
             update.proven_at = Some(rollout.started_at + update.config().monitor.max(ROUTE_WATCH));
         } else if update.is_moving() {
             let new = deployment.replicas_of(name);
@@ -132,6 +131,11 @@ impl<'a> Update<'a> {
     /// Returns true while the old replicas must stay, because a stage holds back their successors.
     pub(super) fn is_held(&self) -> bool {
         self.rollout.is_some() && self.before_start.is_some() && !self.may_vacate
+    }
+
+    /// Returns true if the rollout replaces no replica, and only watches a changed route or port.
+    fn is_rerouted(&self) -> bool {
+        !self.deployment.rerouted_ports(self.name).is_empty()
     }
 
     pub(super) fn stage_before_start(&self) -> Option<&OpenStage> {
@@ -303,11 +307,12 @@ impl<'a> Update<'a> {
         let rollout = self.moving()?;
         if replica.placed_at < rollout.started_at {
             let is_watched = self.proven_at.is_some_and(|at| at <= self.now);
-            let is_closed = self.is_rerouted && is_watched && self.has_silent_ports(replica);
+            let is_closed = is_watched && self.has_silent_ports(replica) && self.is_rerouted();
             return replica.observed.cause.clone().filter(|_| is_closed);
         }
         let late = match replica.state() {
             ReplicaState::Failed | ReplicaState::Degraded => false,
+            ReplicaState::Completed if self.deployment.is_routed(self.name) => false,
             ReplicaState::Completed | ReplicaState::Pulling => return None,
             ReplicaState::Running if !self.has_silent_ports(replica) => return None,
             _ if self.deadline(replica).is_none_or(|at| self.now < at) => return None,

@@ -7,6 +7,7 @@ use crate::cluster::incidents::Topic;
 use crate::cluster::state::ClusterState;
 use crate::cluster::traffic::Responses;
 use crate::manifest::spec::{Placement, RouteSpec, ServiceSpec};
+use crate::time::Timestamp;
 
 /// Minimum number of errors, so that a few requests to a quiet site raise no alarm.
 const MIN_ERRORS: u64 = 5;
@@ -33,12 +34,21 @@ impl FailingRoute<'_> {
     }
 }
 
-/// Returns the failing routes of a deployment.
+/// Returns the failing routes of a deployment. Requests from before its latest change do not count,
+/// since that may have been the fix.
 pub(super) fn of<'a>(state: &ClusterState, deployment: &'a Deployment) -> Vec<FailingRoute<'a>> {
+    let changed_at = deployment
+        .replicas
+        .values()
+        .filter(|replica| replica.is_serving() && replica.restarts.total == 0)
+        .filter(|replica| !replica.service.is_one_off())
+        .map(|replica| replica.seen_at)
+        .fold(deployment.revision().at, Timestamp::max);
+
     open_routes(deployment)
         .map(|route| FailingRoute {
             route,
-            responses: responses(state, route),
+            responses: responses_since(state, route, changed_at),
         })
         .filter(|failing| failing.responses.errors >= MIN_ERRORS)
         .filter(|failing| is_mostly_errors(&failing.responses))
@@ -70,12 +80,19 @@ pub(super) fn open_routes(deployment: &Deployment) -> impl Iterator<Item = &Rout
 
 /// Sums a route's responses over the nodes with a recent report.
 pub(crate) fn responses(state: &ClusterState, route: &RouteSpec) -> Responses {
+    responses_since(state, route, Timestamp::default())
+}
+
+fn responses_since(state: &ClusterState, route: &RouteSpec, since: Timestamp) -> Responses {
     let name = name(route);
-    let reports = state
-        .nodes
-        .values()
-        .filter(|node| node.usage.is_some_and(|usage| usage.counts(state.clock)))
-        .filter_map(|node| node.traffic.as_ref()?.routes.get(&name));
+    let reports = state.nodes.values().filter_map(|node| {
+        let usage = node.usage.filter(|usage| usage.counts(state.clock))?;
+        let traffic = node.traffic.as_ref()?;
+        traffic
+            .routes
+            .get(&name)
+            .filter(|_| since + traffic.span <= usage.at)
+    });
 
     let mut sum = Responses::default();
     for report in reports {

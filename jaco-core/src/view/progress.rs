@@ -82,12 +82,17 @@ impl RolloutProgress {
 
     /// Returns a line for each new reason to keep waiting although all replicas run.
     pub fn new_delays(&mut self, verdicts: &[Verdict]) -> Vec<String> {
-        use ConditionKind::{AwaitsJob, CanaryInDoubt, PortClosed};
+        use ConditionKind::{AwaitsJob, CanaryInDoubt, PortClosed, RouteFailing};
 
         verdicts
             .iter()
             .flat_map(|verdict| &verdict.conditions)
-            .filter(|condition| matches!(condition.kind, AwaitsJob | CanaryInDoubt | PortClosed))
+            .filter(|condition| {
+                matches!(
+                    condition.kind,
+                    AwaitsJob | CanaryInDoubt | PortClosed | RouteFailing
+                )
+            })
             .map(|condition| format!("  {}; waiting", condition.sentence()))
             .filter(|line| self.shown_delays.insert(line.clone()))
             .collect()

@@ -53,6 +53,10 @@ impl RevisionWait {
 
         match verdict.change {
             ChangeState::InProgress | ChangeState::Stalled => None,
+            // The next report of the nodes may show that the route has recovered.
+            ChangeState::Complete if verdict.condition(ConditionKind::RouteFailing).is_some() => {
+                None
+            }
             ChangeState::Complete => Some(RevisionOutcome::Complete),
             ChangeState::AwaitsPromotion => {
                 self.held_since = Some(held_since);

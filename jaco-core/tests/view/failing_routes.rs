@@ -11,7 +11,8 @@ use jaco_core::manifest::spec::Resources;
 use jaco_core::notify::{Watch, due};
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::view::doctor::examine;
-use jaco_core::view::status::{WaitOutcome, status, wait_outcome};
+use jaco_core::view::status::{WaitOutcome, report, status, wait_outcome};
+use jaco_core::view::waiting::RevisionWait;
 use jaco_testkit::builders::Cluster;
 use serde_json::Value;
 
@@ -79,7 +80,6 @@ fn route_is_reported_when_most_requests_fail() {
     let seen = status(&cluster.state, None, None).unwrap();
     let reason = "route shop.test: 44 of the last 52 requests failed with 5xx";
     assert_eq!(seen.deployments[0].reasons(), [reason]);
-    // The errors may be from before an apply that has fixed them.
     assert_eq!(wait_outcome(&seen), WaitOutcome::Steady);
 
     cluster.must(Command::Maintenance {
@@ -122,4 +122,19 @@ fn incident_lasts_until_the_route_answers_again() {
     assert_eq!(notified(20, 20), [r#""route_failing" "shop.test" "begun""#]);
     assert!(notified(0, 0).is_empty());
     assert_eq!(notified(20, 0), [r#""route_failing" "shop.test" "over""#]);
+}
+
+#[test]
+fn errors_hold_a_wait_unless_they_precede_the_change() {
+    let mut cluster = shop();
+    serve(&mut cluster, 20, 20);
+    let seen = report(&cluster.state, &consensus(), None, None).unwrap();
+    assert_eq!(RevisionWait::new(1).check(&seen, Duration::ZERO), None);
+
+    cluster.must(crate::support::shop::restart("web"));
+    cluster.settle();
+    assert!(!is_reported(&cluster));
+
+    serve(&mut cluster, 20, 20);
+    assert!(is_reported(&cluster));
 }

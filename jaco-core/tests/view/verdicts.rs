@@ -21,7 +21,7 @@ use jaco_testkit::builders::{Cluster, new_node, seen};
 use proptest::prelude::*;
 
 use crate::support::shop;
-use crate::support::updates::{act, deployed, end_hook, hooks, run, serving, update};
+use crate::support::updates::{act, deployed, end_hook, hooks, run, run_nodes, serving, update};
 
 const WEB: &str = "services: {web: {image: 'app:TAG'}}";
 const MIGRATING: &str = "services: {web: {image: 'app:TAG', pre_start: [{command: migrate}]}}";
@@ -327,6 +327,63 @@ fn restored_cluster_waits_for_a_volume_without_backup() {
             .is_some()
     });
     assert_eq!(found, [false, true, true]);
+}
+
+#[test]
+fn update_is_still_rolled_back_after_a_scale_or_restart() {
+    for command in [shop::scale("web", 2), shop::restart("web")] {
+        let mut cluster = deployed("", WEB);
+        shop::apply(&mut cluster, "", &WEB.replace("TAG", "2")).unwrap();
+        cluster.schedule();
+        run_nodes(&mut cluster);
+
+        cluster.must(command);
+        let new = shop::replicas(&cluster, "web").pop().unwrap();
+        shop::observe(&mut cluster, &new, Failed);
+        run(&mut cluster);
+        assert_eq!(serving(&cluster, "web"), ["app:1"]);
+    }
+}
+
+#[test]
+fn automatic_rollback_keeps_a_stop() {
+    let compose = "services: {web: {image: 'app:TAG', pre_start: [{command: migrate}]}, \
+                   worker: {image: worker}}";
+    let mut cluster = deployed("", compose);
+    update(&mut cluster, "", compose, 2);
+    cluster.must(shop::scale("worker", 0));
+    end_hook(&mut cluster, Failed);
+
+    assert!(cluster.state.deployments["shop"].is_rolled_back());
+    assert!(serving(&cluster, "worker").is_empty());
+}
+
+#[test]
+fn routed_service_that_completes_has_failed() {
+    let compose = "services: {web: {image: 'app:TAG', restart: on-failure}}";
+    let mut cluster = deployed(ROUTE, compose);
+    shop::apply(&mut cluster, ROUTE, &compose.replace("TAG", "2")).unwrap();
+    cluster.schedule();
+
+    for (images, headline) in [(vec!["app:1"], Headline::Active), (vec![], Headline::Down)] {
+        let newest = shop::replicas(&cluster, "web").pop().unwrap();
+        shop::observe(&mut cluster, &newest, Completed);
+        run(&mut cluster);
+
+        assert_eq!(serving(&cluster, "web"), images);
+        assert_eq!(verdict(&cluster).headline, headline);
+    }
+}
+
+#[test]
+fn published_port_that_moves_to_a_closed_one_is_rolled_back() {
+    let compose = "services: {web: {image: app, ports: ['8181:8TAG']}}";
+    let mut cluster = deployed("", compose);
+    shop::apply(&mut cluster, "", &compose.replace("TAG", "2")).unwrap();
+
+    close_port(&mut cluster, 82);
+    pass(&mut cluster, 5);
+    assert!(cluster.state.deployments["shop"].is_rolled_back());
 }
 
 proptest! {

@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use hyper::StatusCode;
-use jaco_core::cluster::traffic::Responses;
+use jaco_core::cluster::traffic::{Responses, UNANSWERED_AFTER};
 use jaco_core::id::Domain;
 use jaco_core::node::ingress::Route;
 use jaco_core::node::ingress::slow_requests::SlowRequests;
@@ -20,6 +20,12 @@ use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 
 use crate::transport::histogram::{Histogram, encode_counters};
+
+/// Status recorded when the client disconnects before the response, as in nginx.
+pub(super) const CLIENT_CLOSED_REQUEST: StatusCode = match StatusCode::from_u16(499) {
+    Ok(status) => status,
+    Err(_) => StatusCode::BAD_REQUEST,
+};
 
 /// The counters for the statuses of one class, such as 4xx.
 type StatusClassCounts = [AtomicU64; 100];
@@ -32,6 +38,8 @@ pub(crate) struct RouteCounts {
     /// Classes 1xx to 5xx, each allocated on first use.
     classes: [OnceLock<Box<StatusClassCounts>>; 5],
     durations: Histogram,
+    /// Number of requests whose client left after [`UNANSWERED_AFTER`] without a response.
+    unanswered: AtomicU64,
 }
 
 impl RouteCounts {
@@ -42,6 +50,9 @@ impl RouteCounts {
             let class = class.get_or_init(|| Box::new([const { AtomicU64::new(0) }; 100]));
             class[usize::from(rest)].fetch_add(1, Ordering::Relaxed);
         }
+        if status == CLIENT_CLOSED_REQUEST && duration >= UNANSWERED_AFTER {
+            self.unanswered.fetch_add(1, Ordering::Relaxed);
+        }
         self.durations.observe(duration);
     }
 
@@ -50,7 +61,8 @@ impl RouteCounts {
         let errors = codes.filter(|(code, _)| *code >= 500);
         Responses {
             durations: self.durations.counts(),
-            errors: errors.map(|(_, count)| count).sum(),
+            errors: errors.map(|(_, count)| count).sum::<u64>()
+                + self.unanswered.load(Ordering::Relaxed),
         }
     }
 
@@ -171,5 +183,21 @@ impl Collector for IngressCounts {
                 ),
             ],
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn client_that_leaves_after_a_long_wait_is_an_error() {
+        let counts = RouteCounts::default();
+        counts.add(CLIENT_CLOSED_REQUEST, Duration::from_secs(1));
+        counts.add(StatusCode::OK, UNANSWERED_AFTER);
+        assert_eq!(counts.responses().errors, 0);
+
+        counts.add(CLIENT_CLOSED_REQUEST, UNANSWERED_AFTER);
+        assert_eq!(counts.responses().errors, 1);
     }
 }

@@ -17,13 +17,7 @@ use jaco_core::ports::Clock;
 
 use crate::system::SystemClock;
 use access_log::{AccessLogEntry, Buffer};
-use counts::{IngressCounts, RouteCounts};
-
-/// Status recorded when the client disconnects before the response, as in nginx.
-const CLIENT_CLOSED_REQUEST: StatusCode = match StatusCode::from_u16(499) {
-    Ok(status) => status,
-    Err(_) => StatusCode::BAD_REQUEST,
-};
+use counts::{CLIENT_CLOSED_REQUEST, IngressCounts, RouteCounts};
 
 /// The counters and log buffer of one worker.
 pub(super) struct Telemetry {

@@ -68,6 +68,23 @@ pub(super) fn resume_restarts(
     }
 }
 
+/// Resumes the updates that a scale or restart has aborted. A new rollout would not judge the
+/// replicas that they have placed already.
+pub(super) fn resume_updates(
+    state: &mut ClusterState,
+    deployment: &mut Deployment,
+    superseded: &mut Vec<(ServiceName, Rollout)>,
+) {
+    let resumed = superseded.extract_if(.., |(name, rollout)| {
+        rollout.is_update() && !deployment.is_stopped(name) && state.enter_format_3()
+    });
+
+    for (name, mut rollout) in resumed.collect::<Vec<_>>() {
+        rollout.status = RolloutStatus::InProgress;
+        deployment.rollouts.insert(name, rollout);
+    }
+}
+
 /// Records the current revision as healthy if all its replicas run and no rollout is open.
 ///
 /// If `at` is set, the replicas must have run for `monitor` by then, because a replica in a crash

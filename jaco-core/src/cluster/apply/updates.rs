@@ -118,20 +118,9 @@ fn add_rollouts(state: &mut ClusterState, deployment: &mut Deployment, record: &
         let is_held =
             record.canaries.contains_key(name) || record.before_start(deployment, name).is_some();
 
-        if deployment.is_rerouted(name) && state.enter_format_3() {
-            // A published port may have been closed all along, but a routed one must be open.
-            rollout.silent_ports = rollouts::silent_ports(deployment, name);
-            let healthy = &deployment.revisions[&from].spec;
-            for route in deployment
-                .spec()
-                .routes
-                .iter()
-                .filter(|route| route.service == *name)
-            {
-                if !healthy.routes.contains(route) {
-                    rollout.silent_ports.remove(&route.port);
-                }
-            }
+        let rerouted = deployment.rerouted_ports(name);
+        if !rerouted.is_empty() && state.enter_format_3() {
+            rollout.silent_ports = &rollouts::silent_ports(deployment, name) - &rerouted;
         } else if !is_held {
             let verify = record.before_end(deployment, name);
             if verify.is_none_or(|stage| !stage.has_failed() && state.enter_format_3()) {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::cluster::deployment::{
-    Cause, EXIT_CODE, Observation, Replica, ReplicaState, SILENT_PORTS,
+    Cause, Deployment, EXIT_CODE, Observation, Replica, ReplicaState, SILENT_PORTS,
 };
 use crate::codec::messages::NEVER_HEALTHY;
 use crate::engine::{ContainerStatus, HealthStatus, ObservedContainer};
@@ -91,7 +91,7 @@ pub fn probed_ports(spec: &DeploymentSpec, replica: &Replica) -> BTreeSet<u16> {
 /// Returns the routed ports of a running replica that have never accepted a connection. A health
 /// check does not show that a route has the right port, and a route can change later.
 pub fn unproven_ports(
-    spec: &DeploymentSpec,
+    deployment: &Deployment,
     replica: &Replica,
     container: &ObservedContainer,
     probes: Option<&Probes>,
@@ -100,7 +100,13 @@ pub fn unproven_ports(
         && (replica.is_serving() || container.health == Some(HealthStatus::Healthy));
     let hits = |port: &u16| Some(probes?.get(port)?.hits);
 
-    routed_ports(spec, replica)
+    let name = &replica.service;
+    let rerouted = deployment
+        .is_rolling_out(name)
+        .then(|| deployment.rerouted_ports(name));
+
+    routed_ports(deployment.spec_of(replica), replica)
+        .chain(rerouted.unwrap_or_default())
         .filter(|port| runs && hits(port).unwrap_or(0) == 0)
         .collect()
 }

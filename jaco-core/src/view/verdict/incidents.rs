@@ -58,7 +58,7 @@ fn advice(deployment: &Deployment, cause: &DeploymentCondition) -> String {
 
     match (cause.kind, &cause.service) {
         (ConditionKind::NoNode, _) => {
-            "add a node that can run it, or change its reservations or placement".to_owned()
+            "bring back or add a node for it, or change its reservations or placement".to_owned()
         }
         (ConditionKind::StageFailed, _) => retry_advice(deployment),
         (ConditionKind::AwaitsStage, Some(_)) => format!(

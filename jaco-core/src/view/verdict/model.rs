@@ -332,9 +332,9 @@ impl DeploymentCondition {
 }
 
 impl Verdict {
-    /// Returns the condition that best explains why the change has not completed.
+    /// Returns the condition that best explains why a client still waits.
     pub fn obstacle(&self) -> Option<&DeploymentCondition> {
-        obstacle(&self.conditions)
+        obstacle(&self.conditions).or_else(|| self.condition(ConditionKind::RouteFailing))
     }
 
     pub(crate) fn is_down(&self, service: &ServiceName) -> bool {

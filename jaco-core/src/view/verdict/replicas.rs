@@ -80,7 +80,7 @@ pub(super) fn outstanding(
 ) -> Option<DeploymentCondition> {
     let name = &progress.service;
     if progress.is_converged() && !deployment.is_rolling_out(name) {
-        return running_job(deployment, name);
+        return running_job(deployment, name).or_else(|| ended_server(deployment, name));
     }
 
     let idle = idle_rows(state, deployment, name);
@@ -121,6 +121,20 @@ fn running_job(deployment: &Deployment, name: &ServiceName) -> Option<Deployment
         name,
         message,
     ))
+}
+
+/// Returns the condition of a routed service whose replicas have all completed, as they do if the
+/// server forks into the background.
+fn ended_server(deployment: &Deployment, name: &ServiceName) -> Option<DeploymentCondition> {
+    let first = deployment.replicas_of(name).next()?;
+    let has_ended = deployment
+        .replicas_of(name)
+        .all(|replica| replica.has_completed());
+
+    (has_ended && deployment.is_routed(name)).then(|| {
+        let message = format!("{} exited with code 0, so its routes answer 502", first.id);
+        DeploymentCondition::of_service(ConditionKind::ReplicaStuck, name, message)
+    })
 }
 
 /// Returns a condition for each route whose replicas all run, and refuse its connections.

@@ -37,7 +37,7 @@ pub(super) fn conditions(
             .iter()
             .filter(|other| other.service.as_ref() == Some(name));
 
-        if service.replicas == 0 && is_routed(deployment, name) {
+        if service.replicas == 0 && deployment.is_routed(name) {
             add(ConditionKind::Stopped, "stopped, so its routes answer 502");
         } else if deployment.is_stopped(name) {
             add(ConditionKind::Stopped, "stopped");
@@ -49,7 +49,7 @@ pub(super) fn conditions(
                 ConditionKind::Unplaced,
                 "no node is eligible, so it has no replica",
             );
-            if is_routed(deployment, name) {
+            if deployment.is_routed(name) {
                 add(ConditionKind::ServiceDown, "no replica is serving");
             }
         } else if is_absent(state, deployment, name)
@@ -92,7 +92,7 @@ pub(super) fn summarize(
     } else if deployment.deleting
         || stopped
             .iter()
-            .any(|name| runs_nothing || is_routed(deployment, name))
+            .any(|name| runs_nothing || deployment.is_routed(name))
     {
         ServingState::Stopped
     } else if conditions.iter().any(is_starting) {
@@ -107,7 +107,8 @@ fn is_absent(state: &ClusterState, deployment: &Deployment, name: &ServiceName) 
     let service = &deployment.spec().services[name];
     let is_reachable = deployment.replicas_of(name).any(|replica| {
         let is_cut_off = state.is_lost(&replica.node) && !runs_behind_slow_engine(state, replica);
-        replica.is_serving() && !is_cut_off || replica.is_done(service)
+        replica.is_serving() && !is_cut_off
+            || replica.is_done(service) && !deployment.is_routed(name)
     });
 
     service.kind == ServiceKind::Service && service.replicas > 0 && !is_reachable
@@ -119,14 +120,6 @@ fn has_served(deployment: &Deployment, name: &ServiceName) -> bool {
         .ran_whole
         .and_then(|number| deployment.revisions.get(&number)?.spec.services.get(name))
         .is_some_and(|service| service.replicas > 0)
-}
-
-fn is_routed(deployment: &Deployment, name: &ServiceName) -> bool {
-    deployment
-        .spec()
-        .routes
-        .iter()
-        .any(|route| route.service == *name)
 }
 
 /// Returns the routes that answer most requests with a server error.

@@ -44,7 +44,7 @@ pub(super) async fn run(
         let ports = if !is_starting {
             let local = tasks.shared.local.lock();
             let known = local.probes.get(&container.id);
-            readiness::unproven_ports(deployment.spec_of(replica), replica, container, known)
+            readiness::unproven_ports(deployment, replica, container, known)
         } else if early_check::needs_exposed_ports(wanted) {
             unsettled_exposed_ports(tasks, &container.id).await
         } else {

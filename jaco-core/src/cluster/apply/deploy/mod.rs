@@ -172,7 +172,7 @@ pub(super) fn rollback(
     // An automatic rollback restores the old secret versions too, since a new one may have caused
     // the failure. A manual rollback wants the old manifests, but not an outdated password.
     let (spec, granted) = if caller.is_scheduler() {
-        (spec, revision_granted)
+        (keep_stops(state, spec), revision_granted)
     } else {
         may_use_files(state, caller, &spec)?;
         let granted = inherited_grant(state, caller, revision_granted);
@@ -186,6 +186,26 @@ pub(super) fn rollback(
         rollouts::settle_jobs(Arc::make_mut(deployment));
     }
     Ok(applied)
+}
+
+/// Returns the spec of an automatic rollback, in which the services that are stopped stay so.
+fn keep_stops(state: &mut ClusterState, mut spec: Arc<DeploymentSpec>) -> Arc<DeploymentSpec> {
+    let deployment = Arc::clone(&state.deployments[&spec.name]);
+
+    for name in deployment.spec().services.keys() {
+        let would_start = spec
+            .services
+            .get(name)
+            .is_some_and(|service| service.replicas > 0);
+        if would_start
+            && deployment.is_stopped(name)
+            && state.enter_format_3()
+            && let Some(service) = Arc::make_mut(&mut spec).services.get_mut(name)
+        {
+            service.replicas = 0;
+        }
+    }
+    spec
 }
 
 /// Rolls all services back to the last healthy revision. If the cluster no longer accepts that
@@ -292,12 +312,20 @@ pub(super) fn restart(
     let long_running = spec.services.iter().filter(|(name, spec)| {
         spec.kind == ServiceKind::Service && service.is_none_or(|one| one == *name)
     });
-    let services: Vec<ServiceName> = long_running.map(|(name, _)| name.clone()).collect();
-    let deployment = live(state, name)?;
+    let mut services: Vec<ServiceName> = long_running.map(|(name, _)| name.clone()).collect();
+    let deployment = &Arc::clone(live(state, name)?);
     for service in &services {
         updates::require_no_canary(deployment, service)?;
         updates::require_no_stage(deployment, service)?;
     }
+
+    // An update replaces the old replicas too, and unlike a restart it is judged.
+    services.retain(|service| {
+        let is_updating = deployment.is_rolling_out(service)
+            && deployment.rollouts[service].is_update()
+            && deployment.previous_version(service).is_some();
+        !(is_updating && state.enter_format_3())
+    });
 
     let cause = RevisionCause::Restart(service.map(ServiceName::as_str));
     let bundle = &revision.bundle;
@@ -435,6 +463,12 @@ pub(super) fn create_revision(
     let mut superseded = rollouts::begin(changed, state.clock);
     if state.has_format_2() && !changed.is_rolled_back() {
         rollouts::resume_restarts(changed, &mut superseded);
+    }
+    if matches!(
+        cause,
+        RevisionCause::Scale { .. } | RevisionCause::Restart(_)
+    ) {
+        rollouts::resume_updates(state, changed, &mut superseded);
     }
     state.deployments.insert(name.clone(), deployment);
     rollouts::superseded(state, name, &superseded);
