@@ -8,6 +8,7 @@ mod import_cycles;
 mod links;
 mod open_types;
 mod payload_shapes;
+mod promises;
 mod public_items;
 mod reserved_literals;
 mod simulation;

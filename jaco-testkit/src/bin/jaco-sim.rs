@@ -1,14 +1,16 @@
 //! Runs the simulation for many seeds or many hours, and prints a verdict for each kind of fault.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
 use std::process::ExitCode;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
-use std::{fmt, thread};
+use std::{fmt, fs, thread};
 
-use clap::Parser;
+use anyhow::Context;
+use clap::{Parser, Subcommand};
 use jaco_testkit::sim::responses::{JudgedUpdates, SiteShape};
+use jaco_testkit::sim::story::{self, Story};
 use jaco_testkit::sim::{self, FaultKind, Run};
 use parking_lot::Mutex;
 use tracing_subscriber::fmt::format::Writer;
@@ -19,7 +21,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Run real daemons on simulated hosts under faults
 #[derive(Parser)]
+#[command(args_conflicts_with_subcommands = true)]
 struct Args {
+    #[command(subcommand)]
+    command: Option<StoryCommand>,
     /// The number of seeds; default: 1000, or 1 with `--hours`
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: Option<u64>,
@@ -41,6 +46,54 @@ struct Args {
     /// Run one seed, and print its faults, its log entries and the logs of its daemons
     #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "from", "fault"])]
     replay: Option<u64>,
+}
+
+#[derive(Subcommand)]
+enum StoryCommand {
+    /// Play generated stories, and fail on a breach of a promise that is not a known failure
+    Stories(StoryRange),
+    /// Play one story, and print what its user and its application saw
+    Replay {
+        /// A seed, or a file with a story
+        story: String,
+        /// Also print the log entries, and the logs of the daemons
+        #[arg(long)]
+        logs: bool,
+    },
+    /// Print the shortest part of a story that has the same breach
+    Shrink {
+        /// A seed, or a file with a story
+        story: String,
+        /// A part of the description of the breach; default: the first unknown one, if there is one
+        #[arg(long)]
+        breach: Option<String>,
+    },
+}
+
+#[derive(clap::Args)]
+struct StoryRange {
+    /// The number of seeds
+    #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(1..))]
+    seeds: u64,
+    /// The first seed
+    #[arg(long, default_value_t = 0)]
+    from: u64,
+    /// Stop after the first seed that fails
+    #[arg(long)]
+    fail_fast: bool,
+    /// The number of threads; default: one for each processor
+    #[arg(long)]
+    threads: Option<NonZero<usize>>,
+}
+
+/// The sum of the stories that were played.
+#[derive(Default)]
+struct StoryTally {
+    seeds: u64,
+    clean: u64,
+    failures: u64,
+    /// The seeds that have met each known failure.
+    known: BTreeMap<&'static str, BTreeSet<u64>>,
 }
 
 /// The sum of the runs with one kind of fault.
@@ -85,15 +138,17 @@ impl FormatTime for SimulatedTime {
 
 fn main() -> ExitCode {
     let mut args = Args::parse();
+    if let Some(command) = &args.command {
+        return run_story_command(command).unwrap_or_else(|error| {
+            eprintln!("error: {error:#}");
+            ExitCode::from(2)
+        });
+    }
+
     if let Some(seed) = args.replay {
         args.from = seed;
         args.seeds = Some(1);
-        tracing_subscriber::fmt()
-            .with_max_level(tracing::Level::DEBUG)
-            .with_timer(SimulatedTime::default())
-            .with_target(false)
-            .with_ansi(false)
-            .init();
+        print_logs();
     }
 
     if let Some(rate) = args.requests {
@@ -162,14 +217,26 @@ fn run_seeds(args: &Args) -> (Tally, BTreeMap<FaultKind, Tally>) {
                 .add(&result);
         }
     };
-    on_all_processors(work);
+    in_parallel(None, work);
 
     (total.into_inner(), by_kind.into_inner())
 }
 
-fn on_all_processors(work: impl Fn() + Sync) {
+fn print_logs() {
+    tracing_subscriber::fmt()
+        .with_max_level(tracing::Level::DEBUG)
+        .with_timer(SimulatedTime::default())
+        .with_target(false)
+        .with_ansi(false)
+        .init();
+}
+
+/// Runs `work` on this number of threads, or else on all processors.
+fn in_parallel(threads: Option<NonZero<usize>>, work: impl Fn() + Sync) {
+    let threads = threads.or_else(|| thread::available_parallelism().ok());
+
     thread::scope(|scope| {
-        for _ in 0..thread::available_parallelism().map_or(1, NonZero::get) {
+        for _ in 0..threads.map_or(1, NonZero::get) {
             scope.spawn(&work);
         }
     });
@@ -183,7 +250,7 @@ fn judge_rollouts(args: &Args, rate: u32) -> ExitCode {
     let next = || seeds.lock().next();
     let by_shape: Mutex<BTreeMap<SiteShape, Vec<JudgedUpdates>>> = Mutex::default();
 
-    on_all_processors(|| {
+    in_parallel(None, || {
         while let Some(seed) = next() {
             match sim::responses::run(seed, rate) {
                 Ok(run) => by_shape.lock().entry(run.shape).or_default().push(run),
@@ -229,4 +296,87 @@ fn print_verdicts(total: &Tally, by_kind: &BTreeMap<FaultKind, Tally>) {
         .iter()
         .map(|(event, count)| format!("{count} {event}"));
     println!("{}", Vec::from_iter(counts).join(", "));
+}
+
+fn run_story_command(command: &StoryCommand) -> anyhow::Result<ExitCode> {
+    match command {
+        StoryCommand::Stories(range) => Ok(play_stories(range)),
+        StoryCommand::Replay { story, logs } => {
+            if *logs {
+                print_logs();
+            }
+
+            let story = load_story(story)?;
+            let played = story::play(&story);
+            println!("{story}\n{played}");
+            let has_failed = played.unknown().next().is_some();
+            Ok(ExitCode::from(u8::from(has_failed)))
+        }
+        StoryCommand::Shrink { story, breach } => {
+            let story = load_story(story)?;
+            let played = story::play(&story);
+            let chosen = played
+                .unknown()
+                .chain(&played.breaches)
+                .find(|found| found.what.contains(breach.as_deref().unwrap_or_default()))
+                .context("the story has no such breach")?;
+
+            print!("# {}\n{}", chosen.what, story::shrink(&story, chosen));
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+fn load_story(source: &str) -> anyhow::Result<Story> {
+    match source.parse() {
+        Ok(seed) => Ok(story::generate(seed)),
+        Err(_) => fs::read_to_string(source)
+            .with_context(|| format!("failed to read {source}"))?
+            .parse(),
+    }
+}
+
+fn play_stories(range: &StoryRange) -> ExitCode {
+    let started_at = Instant::now();
+    let seeds = Mutex::new((range.from..=u64::MAX).take(range.seeds as usize));
+    let tally = Mutex::new(StoryTally::default());
+    let next = || {
+        seeds
+            .lock()
+            .next()
+            .filter(|_| !range.fail_fast || tally.lock().failures == 0)
+    };
+
+    in_parallel(range.threads, || {
+        while let Some(seed) = next() {
+            let played = story::play(&story::generate(seed));
+
+            let mut tally = tally.lock();
+            tally.seeds += 1;
+            tally.clean += u64::from(played.breaches.is_empty());
+            tally.failures += u64::from(played.unknown().next().is_some());
+            for breach in &played.breaches {
+                match breach.known_as {
+                    Some(title) => tally.known.entry(title).or_default().extend([seed]),
+                    None => println!("story {seed}: {breach}"),
+                }
+            }
+        }
+    });
+
+    let StoryTally {
+        seeds,
+        clean,
+        failures,
+        known,
+    } = tally.into_inner();
+    println!("SEEDS  FIRST  KNOWN FAILURE");
+    for (title, seeds) in known {
+        let first = seeds.first().expect("an entry has a seed");
+        println!("{:5}{first:7}  {title}", seeds.len());
+    }
+
+    let pace = seeds as f64 / started_at.elapsed().as_secs_f64();
+    println!("soak stories rounds={seeds} failures={failures} clean={clean} seeds_per_s={pace:.1}");
+    ExitCode::from(u8::from(failures > 0))
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jaco_core::hash::sha256_hex;
+use jaco_core::images::contents::digest_of;
 use jaco_core::images::{LocalImage, Reference};
 use jaco_core::ports::RuntimeError;
 
@@ -27,6 +28,8 @@ pub(super) struct Images {
     behaviours: BTreeMap<String, Behaviour>,
     /// The result of pulling each image: its digest or an error.
     registry: BTreeMap<String, Result<String, String>>,
+    /// Every `name@digest` that was published. It can be pulled after its tag has moved.
+    published: BTreeSet<String>,
     /// The names under which images were pulled or loaded.
     local: BTreeSet<String>,
     /// The digest of each pulled image, even if it was pulled by its tag.
@@ -41,6 +44,7 @@ impl Images {
     pub(super) fn publish(&mut self, image: &str, behaviour: Behaviour) {
         let before = self.registry.get(image).cloned();
         let digest = sha256_hex(format!("{image} {before:?}").as_bytes());
+        self.published.insert(format!("{image}@sha256:{digest}"));
         let digest = Ok(format!("sha256:{digest}"));
         self.registry.insert(image.to_owned(), digest);
         self.behaviours.insert(image.to_owned(), behaviour);
@@ -67,7 +71,16 @@ impl Images {
     }
 
     pub(super) fn has(&self, image: &str) -> bool {
-        self.local.contains(image)
+        self.local_name(image).is_some()
+    }
+
+    /// Finds an image of the engine by its name or its ID.
+    fn local_name(&self, image: &str) -> Option<&String> {
+        if image.starts_with("sha256:") {
+            self.local.iter().find(|name| digest_of(name) == image)
+        } else {
+            self.local.get(image)
+        }
     }
 
     pub(super) fn digest(&self, image: &str) -> Result<String, RuntimeError> {
@@ -80,19 +93,20 @@ impl Images {
         self.pulls.push(image.to_owned());
         let (name, wanted) = parts(image);
         let digest = self.digest(name)?;
-        if wanted.is_some_and(|wanted| wanted != digest) {
+        if wanted.is_some() && !self.published.contains(image) {
             let reason = format!("manifest for {image} not found");
             return Err(RuntimeError::Pull(reason));
         }
-        self.pulled.insert(image.to_owned(), digest);
+        self.pulled
+            .insert(image.to_owned(), wanted.map_or(digest, str::to_owned));
         self.local.insert(image.to_owned());
         Ok(())
     }
 
     pub(super) fn behaviour(&self, image: &str) -> Result<Behaviour, RuntimeError> {
-        let behaviour = self.behaviours.get(parts(image).0);
-        let here = behaviour.filter(|_| self.has(image));
-        here.cloned()
+        self.local_name(image)
+            .and_then(|name| self.behaviours.get(parts(name).0))
+            .cloned()
             .ok_or_else(|| RuntimeError::Refused(format!("No such image: {image}")))
     }
 
@@ -108,7 +122,7 @@ impl Images {
                 .iter()
                 .filter(|(image, _)| self.pulled.get(image).unwrap_or(image) == identity);
             LocalImage {
-                id: format!("sha256:{}", sha256_hex(name.as_bytes())),
+                id: digest_of(name),
                 tags: tag.map(|tag| format!("{repository}:{tag}")).collect(),
                 digests: digest.map(|it| format!("{repository}@{it}")).collect(),
                 size: 1024,

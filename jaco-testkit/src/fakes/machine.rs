@@ -64,6 +64,9 @@ impl Default for FakeMachine {
 }
 
 impl FakeMachine {
+    /// The only port on which no container listens.
+    pub(crate) const CLOSED_PORT: u16 = 9;
+
     /// Creates a machine whose random values derive from `seed`.
     pub fn new(clock: Arc<dyn Clock>, seed: u64) -> Self {
         Self {
@@ -131,7 +134,10 @@ impl LocalHost for FakeMachine {
         Vec::new()
     }
 
-    async fn connect(&self, _: &str) -> io::Result<()> {
+    async fn connect(&self, address: &str) -> io::Result<()> {
+        if address.ends_with(&format!(":{}", Self::CLOSED_PORT)) {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
         Ok(())
     }
 

@@ -11,6 +11,7 @@ use tokio::time::{sleep, timeout};
 use super::checks::Checks;
 use super::group::{ConsensusGroup, HEARTBEAT};
 use super::world::dice::Dice;
+use super::world::guest::Guest;
 use super::world::host::{DaemonSockets, SimHost};
 use super::world::network::SimNetwork;
 use super::world::process::{SimProcess, TaskQueue};
@@ -26,16 +27,18 @@ pub(crate) struct SimCluster {
     /// Notified when the leader has appended an entry.
     pub(crate) appended: Notify,
     pub(crate) checks: Arc<Checks>,
+    /// The application that replaces those of `manifests`, and with them their checks.
+    pub(crate) guest: Option<Arc<dyn Guest>>,
 }
 
 impl SimCluster {
-    pub(crate) fn new(dice: Dice, size: u8) -> Arc<Self> {
+    pub(crate) fn new(dice: Dice, size: u8, guest: Option<Arc<dyn Guest>>) -> Arc<Self> {
         let queue = TaskQueue::default();
         let hosts: Vec<_> = (1..=size)
             .map(|number| Arc::new(SimHost::new(number, &queue)))
             .collect();
         let network = Arc::new(SimNetwork::new(dice.clone(), queue.process()));
-        let checks = Arc::new(Checks::new(hosts.clone()));
+        let checks = Arc::new(Checks::new(hosts.clone(), guest.is_none()));
         let group = ConsensusGroup::new(Arc::clone(&network), dice.clone(), Arc::clone(&checks));
 
         Arc::new(Self {
@@ -47,6 +50,7 @@ impl SimCluster {
             group: Mutex::new(group),
             appended: Notify::new(),
             checks,
+            guest,
         })
     }
 

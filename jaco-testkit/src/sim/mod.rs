@@ -10,6 +10,7 @@
 //! | `ports` | the fakes with delays and faults, and the programs in the containers |
 //! | `operator`, `manifests`, `faults` | what happens to the cluster, in the order of `scenario` |
 //! | `checks`, `convergence`, `drills` | what must hold at all times, and after the faults |
+//! | `story` | a second kind of run, which plays the user and judges from outside |
 //!
 //! For example, a fault kills a daemon after its worker has replaced a volume. The next daemon
 //! resumes the move, a container starts, and `checks::data` compares its data with the last write.
@@ -24,7 +25,9 @@ mod manifests;
 mod operator;
 mod ports;
 pub mod responses;
+mod runner;
 mod scenario;
+pub mod story;
 mod world;
 
 use std::collections::BTreeMap;

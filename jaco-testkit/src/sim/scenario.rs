@@ -1,11 +1,9 @@
 //! The course of a run: form a cluster, use it under faults, and wait until it has converged.
 
 use std::ops::Range;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
 use futures::future::join_all;
 use jaco_core::cluster::Command;
 use jaco_core::error::Error;
@@ -14,11 +12,10 @@ use tokio::time::{Instant, sleep, timeout};
 use super::checks::rule::{Broken, hold};
 use super::cluster::SimCluster;
 use super::faults::{self, FaultKind};
-use super::manifests::{self, DEPLOYMENTS};
+use super::manifests::DEPLOYMENTS;
 use super::operator::client::Operator;
-use super::ports::init;
 use super::world::dice::Dice;
-use super::{convergence, drills};
+use super::{convergence, drills, runner};
 
 /// The time after the last fault within which the cluster must converge.
 const CONVERGENCE_BOUND: Duration = Duration::from_secs(600);
@@ -40,29 +37,16 @@ impl Scenario {
         script: impl FnOnce(Self) -> F + Send + 'static,
     ) -> Result<T, Broken>
     where
-        F: Future<Output = Result<T, Broken>> + Send,
+        F: Future<Output = Result<T, Broken>> + Send + 'static,
     {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .start_paused(true)
-            .build();
-        runtime.map_err(|error| error.to_string())?.block_on(async {
+        runner::run(|| {
             let scenario = Self::new(seed, kind);
             let cluster = Arc::clone(&scenario.cluster);
-            let script = cluster.outside.run(async {
+
+            (cluster, async {
                 scenario.set_up().await?;
                 script(scenario).await
-            });
-            let tasks = AssertUnwindSafe(cluster.queue.run_until_livelock(&cluster.dice));
-
-            let result = tokio::select! {
-                biased;
-                broken = cluster.checks.failure.wait() => Err(broken.clone()),
-                result = script => result.unwrap_or_else(|| Err("the script died".to_owned())),
-                _ = tasks.catch_unwind() => Err("a task spins or has panicked".to_owned()),
-            };
-            cluster.dismantle();
-            result
+            })
         })
     }
 
@@ -158,7 +142,7 @@ impl Scenario {
             .filter(|second| second != first);
         let deployments = [*first].into_iter().chain(second).collect();
 
-        let cluster = SimCluster::new(dice, size);
+        let cluster = SimCluster::new(dice, size, None);
         Self {
             operator: Arc::new(Operator::new(Arc::clone(&cluster), deployments)),
             cluster,
@@ -168,16 +152,6 @@ impl Scenario {
     }
 
     async fn set_up(&self) -> Result<(), Broken> {
-        let cluster = &self.cluster;
-        cluster.outside.start(Arc::clone(cluster).replicate());
-        for host in &cluster.hosts {
-            manifests::install(&host.machine.runtime);
-            cluster
-                .outside
-                .start(init::manage(Arc::clone(cluster), Arc::clone(host)));
-        }
-        sleep(Duration::from_secs(1)).await;
-
         let formed = timeout(CONVERGENCE_BOUND, self.operator.form()).await;
         formed
             .map_err(|_| "the cluster does not form")?

@@ -34,6 +34,7 @@ use crate::sim::world::host::SimHost;
 #[derive(Default)]
 pub(crate) struct Checks {
     hosts: Vec<Arc<SimHost>>,
+    watches_log: bool,
     /// The files of the store for backups.
     pub(crate) store: Arc<FakeFileSystem>,
     pub(crate) data: Mutex<DataHistory>,
@@ -48,9 +49,10 @@ pub(crate) struct Checks {
 }
 
 impl Checks {
-    pub(crate) fn new(hosts: Vec<Arc<SimHost>>) -> Self {
+    pub(crate) fn new(hosts: Vec<Arc<SimHost>>, watches_log: bool) -> Self {
         Self {
             hosts,
+            watches_log,
             ..Self::default()
         }
     }
@@ -73,7 +75,7 @@ impl Checks {
             "committed {:.900}",
             serde_json::json!(commit.proposal.command.plain()).to_string()
         );
-        if commit.applied.is_ok() {
+        if self.watches_log && commit.applied.is_ok() {
             self.require(self.check_commit(commit));
         }
     }

@@ -138,7 +138,7 @@ impl Operator {
     }
 }
 
-fn is_transient(code: ErrorCode) -> bool {
+pub(crate) fn is_transient(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::NoLeader

@@ -25,6 +25,29 @@ const CLEAN_UP_LIMIT: Duration = Duration::from_secs(29);
 impl Operator {
     /// Forms a cluster of all hosts, with a store and the first version of each deployment.
     pub(crate) async fn form(&self) -> Result<(), Error> {
+        self.form_members().await?;
+
+        let first = &self.cluster.hosts[0];
+        let admin = self.admin();
+        let store = StoreRequest::new(
+            Destination::Directory(STORE_PATH.to_owned()),
+            String::new().into(),
+        );
+        self.call(
+            first,
+            |api| async move { api.set_store(&admin, store).await },
+        )
+        .await?;
+        self.issue_tenant_token().await?;
+
+        for name in &self.deployments {
+            self.update(name, None).await?;
+        }
+        Ok(())
+    }
+
+    /// Forms an empty cluster of all hosts.
+    pub(crate) async fn form_members(&self) -> Result<(), Error> {
         let cluster = &self.cluster;
         let first = &cluster.hosts[0];
         let created = self
@@ -41,21 +64,6 @@ impl Operator {
             sleep(RETRY_AFTER).await;
         }
 
-        let admin = self.admin();
-        let store = StoreRequest::new(
-            Destination::Directory(STORE_PATH.to_owned()),
-            String::new().into(),
-        );
-        self.call(
-            first,
-            |api| async move { api.set_store(&admin, store).await },
-        )
-        .await?;
-        self.issue_tenant_token().await?;
-
-        for name in &self.deployments {
-            self.update(name, None).await?;
-        }
         Ok(())
     }
 

@@ -4,6 +4,6 @@ pub(crate) mod client;
 pub(crate) mod deployments;
 mod members;
 mod pipelines;
-mod pushes;
+pub(crate) mod pushes;
 mod tenant;
 mod volumes;

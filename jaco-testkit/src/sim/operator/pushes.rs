@@ -1,10 +1,13 @@
 //! Pushes of images by the tenant: its own, and those that claim a layer of another deployment.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use jaco_core::access::Caller;
 use jaco_core::error::Error;
 use jaco_core::images::layers::{LayerPush, LayerSource};
 use jaco_core::images::push::Part;
+use jaco_core::ports::ControlPlane;
 use jaco_core::ports::container_runtime::ImageEvents;
 use jaco_core::ports::control_plane::Parts;
 use jaco_core::view::image::{ImagePush, PushOutcome};
@@ -79,21 +82,31 @@ impl Operator {
     async fn push(
         &self,
         caller: Caller,
-        mut image: SampleImage,
+        image: SampleImage,
         skipped: usize,
     ) -> Result<ImagePush, Error> {
-        let parts = Box::new(SentLayers(image.layers.split_off(skipped).into_iter()));
-        let push = LayerPush {
-            offer: image.offer,
-            skipped,
-            source: LayerSource::Client(image.contents),
-        };
-
-        self.call(self.any_host(), |api| async move {
-            api.push_layers(&caller, push, parts, &UnreadEvents).await
+        self.call(self.any_host(), |api| {
+            send_layers(api, caller, image, skipped)
         })
         .await
     }
+}
+
+/// Pushes an image without its first `skipped` layers.
+pub(crate) async fn send_layers(
+    api: Arc<dyn ControlPlane>,
+    caller: Caller,
+    mut image: SampleImage,
+    skipped: usize,
+) -> Result<ImagePush, Error> {
+    let parts = Box::new(SentLayers(image.layers.split_off(skipped).into_iter()));
+    let push = LayerPush {
+        offer: image.offer,
+        skipped,
+        source: LayerSource::Client(image.contents),
+    };
+
+    api.push_layers(&caller, push, parts, &UnreadEvents).await
 }
 
 struct SentLayers(std::vec::IntoIter<Vec<u8>>);

@@ -2,6 +2,7 @@
 //! client resolves its server.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::{ContainerRequest, ContainerStatus, HealthStatus};
@@ -32,6 +33,11 @@ pub(crate) async fn launch(
     }
 
     tracing::debug!(host = %host.name, replica = %container.name, "container started");
+    if let Some(guest) = &cluster.guest {
+        Arc::clone(guest).launch(host, id, &container);
+        return Ok(());
+    }
+
     let state = cluster.state();
     cluster.checks.after_start(&state, &container);
     if state.replica(&container.name).is_ok() {

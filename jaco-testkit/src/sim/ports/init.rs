@@ -51,7 +51,9 @@ fn start_missing(cluster: &Arc<SimCluster>, host: &Arc<SimHost>) {
             daemon: state.daemon.clone(),
             clock: Arc::new(DaemonClock::new(Arc::clone(&host.clock))),
         };
-        state.daemon.start(access.clone().send_requests());
+        if cluster.guest.is_none() {
+            state.daemon.start(access.clone().send_requests());
+        }
         state.daemon.start(run_daemon(access));
     }
 }
@@ -81,6 +83,11 @@ async fn serve(access: &HostAccess) -> anyhow::Result<()> {
     ports.executor = Arc::new(access.daemon.clone());
     ports.files = Arc::new(access.clone());
     ports.member = Arc::new(access.clone());
+    if let Some(guest) = &access.cluster.guest {
+        ports.git = Some(Arc::clone(guest) as _);
+        // A failing route shows only in these reports, and waiting for them costs processor time.
+        config.node_status_interval = Duration::from_secs(10);
+    }
 
     let daemon = Daemon::start(ports, config).await?;
     host.state.lock().served.api = Some(daemon.control_plane());

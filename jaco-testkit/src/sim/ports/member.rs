@@ -130,6 +130,9 @@ impl NodeAdapters for HostAccess {
         ports.network.dns = this();
         ports.ingress.proxy = this();
         ports.health.system = this();
+        if let Some(guest) = &self.cluster.guest {
+            ports.health.webhook = Arc::clone(guest) as _;
+        }
         Ok(ports)
     }
 }

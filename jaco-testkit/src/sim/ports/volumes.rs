@@ -109,7 +109,13 @@ impl VolumeHelpers for HostAccess {
         volume: &str,
         check: &VolumeCheck,
     ) -> Result<(i64, String), RuntimeError> {
-        self.query(self.runtime().check(volume, check)).await
+        let Some(guest) = &self.cluster.guest else {
+            return self.query(self.runtime().check(volume, check)).await;
+        };
+
+        self.delay(500..2_000).await;
+        guest.scrub(&self.host, volume);
+        Ok((0, String::new()))
     }
 
     async fn is_in_use(&self, volume: &str) -> Result<bool, RuntimeError> {

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::fakes::TokioClock;
 
 /// The true time at the start of a run: 2026-01-01.
-const EPOCH: Timestamp = Timestamp(1_767_225_600_000);
+pub(crate) const EPOCH: Timestamp = Timestamp(1_767_225_600_000);
 
 pub(crate) struct HostClock {
     truth: TokioClock,

@@ -1,0 +1,266 @@
+//! Writes `jaco.yaml` and the compose file of a checkout.
+
+use serde_json::{Value, json};
+
+use crate::fakes::FakeMachine;
+use crate::sim::story::script::checkout::Checkout;
+use crate::sim::story::script::words::ProjectFeature::{self, *};
+use crate::sim::story::script::words::{
+    AppRole, CANARY_SECONDS, DEPLOYMENT, FeatureSet, PREVIEW_SECONDS,
+};
+
+pub(crate) const DOMAIN: &str = "shop.test";
+pub(crate) const PREVIEW_DOMAIN: &str = "pr-1.preview.test";
+pub(crate) const HTTP_PORT: u16 = 80;
+pub(crate) const DATA_PATH: &str = "/srv/db";
+pub(crate) const RENAMED_VOLUME: &str = "db-data";
+
+/// A schedule that is never due during a story.
+const RARELY: &str = "0 12 1 6 *";
+
+pub(crate) struct AppFiles<'a> {
+    pub(crate) features: &'a FeatureSet,
+    pub(crate) checkout: Checkout,
+}
+
+impl AppFiles<'_> {
+    pub(crate) fn image(&self) -> String {
+        let number = self.checkout.release.number;
+        if self.has(MovingTag) {
+            "shop:stable".to_owned()
+        } else if self.has(Build) {
+            format!("jaco/shop/web:{number}")
+        } else {
+            format!("shop:{number}")
+        }
+    }
+
+    pub(crate) fn database_image(&self) -> String {
+        format!("database:{}", self.checkout.database_image)
+    }
+
+    pub(crate) fn jaco(&self) -> String {
+        let port = if self.checkout.has_wrong_port {
+            FakeMachine::CLOSED_PORT
+        } else {
+            HTTP_PORT
+        };
+        let mut jaco = json!({
+            "deployment": DEPLOYMENT,
+            "acme": "off",
+            "routes": [{"domain": DOMAIN, "service": self.web_name(), "port": port}],
+            "services": self.settings(),
+        });
+
+        if self.has(Login) {
+            jaco["routes"][0]["basic_auth"] = json!("users");
+        }
+        if self.has(Variables) {
+            jaco["environment"] = json!(["cluster"]);
+        }
+        if self.has(Backup) {
+            jaco["backup"] =
+                json!({"schedule": RARELY, "keep": 1, "on_update": self.has(OnUpdate)});
+        }
+        if self.has(Standby) {
+            jaco["volumes"][self.volume()]["standby"] = json!("10s");
+        }
+        if self.has(PromoteAfter) {
+            jaco["volumes"][self.volume()]["promote_after"] = json!("15s");
+        }
+        if self.has(Previews) {
+            jaco["previews"] = self.previews();
+        }
+        jaco.to_string()
+    }
+
+    pub(crate) fn compose(&self) -> String {
+        let mut compose = json!({});
+        if self.has(Secret) {
+            compose["secrets"]["key"] = json!({"external": true});
+        }
+        if self.has(Database) && !self.has(HostPath) {
+            compose["volumes"][self.volume()] = json!({});
+        }
+
+        let services = &mut compose["services"];
+        services[self.web_name()] = self.web();
+        for (feature, role) in [(Worker, AppRole::Worker), (Api, AppRole::Api)] {
+            if self.has(feature) {
+                services[role.to_string()] = self.server(role);
+            }
+        }
+        if self.has(Database) {
+            services["db"] = self.database();
+        }
+        if self.has(MigrationJob) {
+            services["migrate"] = json!({
+                "image": self.image(),
+                "command": self.migration(),
+                "restart": "no",
+                "depends_on": {"db": {"condition": "service_healthy"}},
+            });
+        }
+        if self.has(Schedule) {
+            services["report"] = json!({"image": self.image(), "command": "report"});
+        }
+        for name in self.members() {
+            services[name] = json!({
+                "image": "app:0",
+                "command": "member",
+                "environment": {"SETTING": self.checkout.setting.to_string()},
+                "healthcheck": healthcheck(),
+                "deploy": {"update_config": {"order": "stop-first"}},
+            });
+        }
+        compose.to_string()
+    }
+
+    fn settings(&self) -> Vec<Value> {
+        let mut web = json!({"name": self.web_name(), "replicas": self.checkout.replicas});
+        if self.has(Verify) {
+            web["verify"] = json!(["verify"]);
+            web["hook_timeout"] = json!("40s");
+        }
+        if self.has(Canary) {
+            web["rollout"]["canary"] = json!(10);
+        }
+        if self.has(TimedCanary) {
+            web["rollout"]["for"] = json!(format!("{CANARY_SECONDS}s"));
+        }
+        if self.has(AutoUpdate) {
+            web["update"] = json!({"mode": "roll", "after": "0s", "schedule": "* * * * *"});
+        }
+
+        let mut settings = vec![web];
+        if self.has(Database) && !self.has(HostPath) {
+            // `jaco init` writes this for every service with a volume.
+            settings.push(json!({"name": "db", "volumes": "shared"}));
+        }
+        if self.has(Schedule) {
+            settings.push(json!({"name": "report", "schedule": RARELY}));
+        }
+        settings.extend(
+            self.members()
+                .map(|name| json!({"name": name, "group": "quorum"})),
+        );
+        settings
+    }
+
+    fn previews(&self) -> Value {
+        let mut previews = json!({
+            "domain": "{name}.preview.test",
+            "environment": ["cluster"],
+            "ttl": format!("{PREVIEW_SECONDS}s"),
+        });
+        if self.has(Login) {
+            previews["basic_auth"] = json!("users");
+        }
+        if self.has(Backup) {
+            previews["data"][self.volume()]["scrub"] = json!("scrub");
+        }
+        previews
+    }
+
+    fn web(&self) -> Value {
+        let mut web = self.server(AppRole::Web);
+        if self.has(PreStart) {
+            web["pre_start"] = json!([{"command": self.migration()}]);
+        }
+        if self.has(StopFirst) {
+            web["deploy"]["update_config"]["order"] = json!("stop-first");
+        }
+        if self.has(PauseOnFailure) {
+            web["deploy"]["update_config"]["failure_action"] = json!("pause");
+        }
+        if self.has(HostFile) {
+            web["volumes"] = json!(["/etc/localtime:/etc/localtime:ro"]);
+        }
+        web
+    }
+
+    fn server(&self, role: AppRole) -> Value {
+        let mut service = json!({
+            "image": self.image(),
+            "command": role.to_string(),
+            "restart": "always",
+            "environment": {"SETTING": self.checkout.setting.to_string()},
+        });
+
+        if self.has(Variables) {
+            service["environment"]["MODE"] = json!("${MODE:-}");
+        }
+        if self.has(Secret) {
+            service["secrets"] = json!(["key"]);
+        }
+        if self.has(Healthcheck) {
+            service["healthcheck"] = healthcheck();
+        }
+        if self.has(Database) {
+            service["depends_on"]["db"]["condition"] = json!("service_healthy");
+        }
+        if self.has(MigrationJob) {
+            service["depends_on"]["migrate"]["condition"] = json!("service_completed_successfully");
+        }
+        service
+    }
+
+    fn database(&self) -> Value {
+        let source = if self.has(HostPath) {
+            DATA_PATH
+        } else {
+            self.volume()
+        };
+        let mut service = json!({
+            "image": self.database_image(),
+            "command": "db",
+            "restart": "always",
+            "healthcheck": healthcheck(),
+            "volumes": [format!("{source}:/data")],
+        });
+
+        if let Some(host) = self.checkout.constraint {
+            service["deploy"]["placement"]["constraints"] =
+                json!([format!("node.hostname == n{host}")]);
+        }
+        service
+    }
+
+    fn migration(&self) -> &'static str {
+        if self.checkout.has_broken_script {
+            "migrate --typo"
+        } else {
+            "migrate"
+        }
+    }
+
+    fn members(&self) -> impl Iterator<Item = String> {
+        (1..=3)
+            .filter(|_| self.has(Quorum))
+            .map(|number| format!("member{number}"))
+    }
+
+    fn web_name(&self) -> &'static str {
+        if self.checkout.is_service_renamed {
+            "front"
+        } else {
+            "web"
+        }
+    }
+
+    fn volume(&self) -> &'static str {
+        if self.checkout.is_volume_renamed {
+            RENAMED_VOLUME
+        } else {
+            "data"
+        }
+    }
+
+    fn has(&self, feature: ProjectFeature) -> bool {
+        self.features.contains(&feature)
+    }
+}
+
+fn healthcheck() -> Value {
+    json!({"test": ["CMD", "true"], "interval": "1s"})
+}

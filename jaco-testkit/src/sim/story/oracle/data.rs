@@ -1,0 +1,138 @@
+//! Data stays, and has one writer and one history.
+
+use super::breach::{Objection, PromiseRule, expect, given, seconds};
+use crate::sim::story::script::action::{HostEvent, UserAction};
+use crate::sim::story::script::words::{AppRole, ProjectFeature};
+use crate::sim::story::transcript::{ProcessExit, ProcessRecord, StepRecord, Transcript};
+
+pub(super) const DURABILITY_RULES: &[PromiseRule] = &[
+    PromiseRule::Write(rows_stay),
+    PromiseRule::Write(new_volume_is_chosen),
+    PromiseRule::Effect(restore_has_stated_time),
+    PromiseRule::End(migration_is_not_interrupted),
+];
+
+pub(super) const WRITER_RULES: &[PromiseRule] = &[
+    PromiseRule::Start(writer_is_alone),
+    PromiseRule::Start(old_migration_stays_out),
+];
+
+fn rows_stay(story: &Transcript, row: usize) -> Objection {
+    let write = &story.writes[row];
+    let previous = story.writes[..row]
+        .iter()
+        .rfind(|other| other.is_volume_renamed == write.is_volume_renamed)?;
+    given(write.found.last_row != previous.left.last_row)?;
+
+    // A restore that has not succeeded may continue after its command.
+    let is_chosen = story.steps_before(write.at).any(|step| {
+        step.action().replaces_data() && (step.ended >= previous.at || !step.has_succeeded())
+    });
+    given(!is_chosen)?;
+    let Some(kept) = write.found.last_row else {
+        return Some("the database starts empty");
+    };
+
+    // `promote_after` accepts the loss of the writes since the last copy.
+    let copied_at = story.writes[kept].at;
+    let is_failover = story.has(ProjectFeature::PromoteAfter)
+        && story
+            .last(write.at, |action| {
+                matches!(action, UserAction::Host(HostEvent::PowerOff(_)))
+            })
+            .is_some()
+        && !story.is_calm(copied_at..write.at);
+    expect(is_failover, "the database continues from older data")
+}
+
+/// An apply prints a notice about the volume that it leaves behind. A commit has no such output.
+fn new_volume_is_chosen(story: &Transcript, row: usize) -> Objection {
+    let write = &story.writes[row];
+    given(write.is_volume_renamed && write.found.last_row.is_none())?;
+
+    let is_chosen = story
+        .steps_before(write.at)
+        .any(|step| step.action().is_apply() && step.files.is_volume_renamed);
+    expect(
+        is_chosen,
+        "the database moves to an empty volume without a warning",
+    )
+}
+
+fn restore_has_stated_time(
+    story: &Transcript,
+    change: &StepRecord,
+    settled: &StepRecord,
+) -> Objection {
+    given(
+        change.action().replaces_data()
+            && change.has_succeeded()
+            && story.ran_alone(change)
+            && !change.files.is_volume_renamed,
+    )?;
+    let stated = change.output.data_at?;
+    let database = story.running(AppRole::Db, settled.ended).next()?;
+    if database.began < change.began {
+        return Some("a restore succeeds, but the data is the same");
+    }
+
+    let margin = seconds(2);
+    let earliest = story.data(stated.saturating_sub(margin))?.last_row;
+    let latest = story.data(stated + margin)?.last_row;
+    given(
+        !story.happened(
+            stated.saturating_sub(seconds(10))..stated,
+            UserAction::replaces_data,
+        ) && story.count(AppRole::Db, stated) > 0,
+    )?;
+
+    expect(
+        (earliest..=latest).contains(&database.found?.last_row),
+        "a restore has other data than it states",
+    )
+}
+
+fn migration_is_not_interrupted(story: &Transcript, run: &ProcessRecord) -> Objection {
+    given(run.role == AppRole::Migrate && story.is_calm(run.began..run.ended))?;
+    given(story.data(run.ended)?.half_migrated == run.release_number())?;
+
+    let is_chosen = |action: UserAction| {
+        matches!(action, UserAction::Abort | UserAction::Delete) || action.replaces_data()
+    };
+    given(!story.happened(run.began.saturating_sub(seconds(3))..run.ended, is_chosen))?;
+
+    match run.exit {
+        Some(ProcessExit::LostDatabase) => Some("the database stops during a migration"),
+        // The files have set a time limit.
+        None if story.has(ProjectFeature::Verify) && run.ended > run.began + seconds(30) => None,
+        None => Some("a migration is stopped halfway"),
+        Some(_) => None,
+    }
+}
+
+fn writer_is_alone(story: &Transcript, process: &ProcessRecord) -> Objection {
+    given(story.count(process.role, process.began) > 1)?;
+
+    match process.role {
+        AppRole::Db => Some("two databases run at once"),
+        AppRole::Migrate => Some("two migrations run at once"),
+        _ => None,
+    }
+}
+
+fn old_migration_stays_out(story: &Transcript, run: &ProcessRecord) -> Objection {
+    let schema = run.found?.schema;
+    given(run.role == AppRole::Migrate && Some(schema) > run.release_number())?;
+
+    // A person who deploys old files asks for their migration too.
+    let is_requested = story.steps_before(run.began).any(|step| {
+        let deploys = step.action().is_apply() || step.action().deploys_branch();
+        deploys
+            && step.ended + seconds(30) > run.began
+            && story
+                .requested_release(step)
+                .is_none_or(|release| Some(release) == run.release_number())
+            && !step.is_setup
+    });
+    expect(is_requested, "an old migration runs on a newer schema")
+}

@@ -1,0 +1,75 @@
+//! One host is expendable: a healthy cluster serves without it, and again after any fault.
+
+use super::breach::{Objection, PromiseRule, expect, given, seconds};
+use crate::sim::story::script::action::{HostEvent, UserAction};
+use crate::sim::story::script::words::{AppRole, ProjectFeature};
+use crate::sim::story::transcript::{StepRecord, Transcript};
+
+pub(super) const RULES: &[PromiseRule] = &[
+    PromiseRule::Settled(site_survives_loss),
+    PromiseRule::Settled(site_recovers),
+];
+
+fn site_survives_loss(story: &Transcript, settled: &StepRecord) -> Objection {
+    let loss = story.last(settled.ended, |action| story.is_change(action))?;
+    given(matches!(
+        loss.action(),
+        UserAction::Host(HostEvent::PowerOff(_))
+    ))?;
+    given(
+        story.began_soundly(loss)
+            && loss.before.findings.is_empty()
+            && loss.before.hosts_off.is_empty(),
+    )?;
+    given(
+        loss.before.revision() == settled.after.revision()
+            && settled.ended > loss.ended + seconds(30),
+    )?;
+
+    let host = loss.after.hosts_off.first()?;
+    let had_data = story
+        .running(AppRole::Db, loss.began)
+        .any(|database| database.host == *host);
+    if had_data && (!story.has(ProjectFeature::PromoteAfter) || loss.files.constraint.is_some()) {
+        return expect(
+            loss.output.predicts_outage,
+            "`plan --lose` does not predict an outage",
+        );
+    }
+
+    let is_replaced =
+        story.count(AppRole::Web, settled.ended) == story.count(AppRole::Web, loss.began);
+    expect(
+        is_replaced,
+        "a replica without data is not replaced after the loss of its host",
+    )
+    .or(expect(
+        settled.after.site.works(),
+        "the site is down after the loss of one host",
+    ))
+}
+
+fn site_recovers(story: &Transcript, settled: &StepRecord) -> Objection {
+    let is_fault = |action| {
+        matches!(
+            action,
+            UserAction::Host(_) | UserAction::Drain(_) | UserAction::Undrain(_)
+        )
+    };
+    let command = story.last(settled.ended, |action| {
+        story.is_change(action) && !is_fault(action)
+    })?;
+    let fault = story
+        .steps_before(settled.ended)
+        .find(|step| step.began > command.began && is_fault(step.action()))?;
+    given(
+        story.began_soundly(fault)
+            && settled.after.hosts_off.is_empty()
+            && fault.before.revision() == settled.after.revision(),
+    )?;
+
+    expect(
+        settled.after.site.works(),
+        "the site stays down after a fault has ended",
+    )
+}
