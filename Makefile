@@ -398,6 +398,10 @@ parity-traefik: deps ## Compare Traefik with the routes that init writes (JACO_T
 soak-sim: ## Simulate clusters under faults (SEEDS=20000, FAULT=partitions, or REPLAY=<seed>)
 	@$(SIMULATE) $(if $(REPLAY),--replay $(REPLAY),--seeds $(SEEDS) $(if $(FAULT),--fault $(FAULT)))
 
+.PHONY: soak-stories
+soak-stories: ## Play generated users, and judge the outcome by JACO's promises (SEEDS=2000)
+	@$(SIMULATE) stories --seeds $(if $(filter file,$(origin SEEDS)),2000,$(SEEDS))
+
 .PHONY: soak-judge
 soak-judge: ## Count the good and bad versions that are rolled back under traffic (RATE=10)
 	@$(SIMULATE) --seeds 2000 --requests $(or $(RATE),10)

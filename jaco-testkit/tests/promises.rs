@@ -8,8 +8,8 @@ use jaco_testkit::sim::story::{self, Story};
 use crate::workspace_rules::{root, walk};
 
 /// The size of `known-failures.txt`. Lower these numbers with each fix, and never raise them.
-const KNOWN_FAILURES: usize = 40;
-const KNOWN_BREACHES: usize = 46;
+const KNOWN_FAILURES: usize = 28;
+const KNOWN_BREACHES: usize = 33;
 
 /// The calls that change nothing.
 const READING_CALLS: &str = "\

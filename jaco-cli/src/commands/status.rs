@@ -20,7 +20,7 @@ use crate::printer::{out, row, table, upper};
 use crate::{Context, Failure};
 
 const STALE: &str =
-    "STALE: this node has no leader, and shows what it last knew; see `jaco doctor`";
+    "STALE: this node reaches no majority, and shows its last state; see `jaco doctor`";
 
 pub(crate) async fn run(context: &Context, args: &StatusArgs) -> Result<(), Failure> {
     let client = client(&context.global)?;

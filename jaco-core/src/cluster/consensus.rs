@@ -20,6 +20,9 @@ pub enum MemberProbe {
 /// A follower that has not responded for this long may be down, and is not offered leadership.
 const SUCCESSOR_MAX_SILENCE: Duration = Duration::from_secs(1);
 
+/// A voter that has not responded for this long does not count toward the leader's majority.
+const VOTER_MAX_SILENCE: Duration = Duration::from_secs(5);
+
 /// One member's view of the raft group. Empty until it belongs to one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsensusStatus {
@@ -38,6 +41,17 @@ impl ConsensusStatus {
     /// Returns true if this member is the leader.
     pub fn is_leader(&self) -> bool {
         self.leader == Some(self.me)
+    }
+
+    /// Returns true if this member is cut off from a majority, so that its state may be stale.
+    /// A leader keeps that role while it reaches no other voter.
+    pub fn is_cut_off(&self) -> bool {
+        let silent = self.followers.iter().filter(|(id, follower)| {
+            self.voters.contains(id) && follower.silent_for > VOTER_MAX_SILENCE
+        });
+        let spare_votes = self.voters.len().saturating_sub(1) / 2;
+
+        self.leader.is_none() || silent.count() > spare_votes
     }
 
     /// Returns the member to transfer leadership to: the responsive voter with the least lag, or

@@ -290,7 +290,7 @@ fn of_cluster(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Problem>
 
 /// Reports a cluster that has no leader, or that would lose quorum with one more failure.
 fn votes(state: &ClusterState, consensus: &ConsensusStatus) -> Option<Problem> {
-    if consensus.leader.is_none() {
+    if consensus.is_cut_off() {
         let mut problem = "no leader: the cluster is read-only".to_owned();
         let leased = super::volume_copies::leased(state);
         if !leased.is_empty() {

@@ -29,7 +29,7 @@ pub fn report(
     service: Option<&ServiceName>,
 ) -> Result<StatusReport, Error> {
     Ok(StatusReport {
-        stale: consensus.leader.is_none(),
+        stale: consensus.is_cut_off(),
         ..collect(state, deployment, service)?
     })
 }

@@ -17,7 +17,7 @@ use crate::time::Timestamp;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct StatusReport {
-    /// True if the node has no leader, so that everything here may be out of date.
+    /// True if the node reaches no majority, so that everything here may be out of date.
     #[serde(default)]
     pub stale: bool,
     /// The verdict on each deployment, in the order of their rows.

@@ -293,3 +293,21 @@ fn history_lists_the_hooks_of_a_failed_revision() {
     assert_eq!(history.failed, [2].into());
     assert!(history.unfinished.is_empty());
 }
+
+#[test]
+fn rollback_does_not_release_the_version_whose_job_failed() {
+    let compose = "
+services:
+  job: {image: 'app:TAG', restart: 'no'}
+  web: {image: 'app:TAG', depends_on: {job: {condition: service_completed_successfully}}}
+";
+    let mut cluster = shop::running("", &compose.replace("TAG", "1"));
+    update(&mut cluster, "", compose, 2);
+    let job = shop::only(&cluster, "job");
+    shop::observe(&mut cluster, &job, Failed);
+
+    cluster.schedule();
+    assert!(cluster.state.deployments["shop"].is_rolled_back());
+    run_nodes(&mut cluster);
+    assert_eq!(serving(&cluster, "web"), ["app:1"]);
+}

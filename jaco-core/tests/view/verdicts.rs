@@ -8,7 +8,7 @@ use jaco_core::cluster::deployment::Cause;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed, Running};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::error::ErrorCode;
-use jaco_core::ports::consensus::ConsensusStatus;
+use jaco_core::ports::consensus::{ConsensusStatus, Follower};
 use jaco_core::view::doctor::{diagnose, problems};
 use jaco_core::view::status::{StatusReport, report};
 use jaco_core::view::verdict::{
@@ -280,6 +280,24 @@ fn status_without_a_leader_is_stale_and_ends_no_wait() {
 
     assert!(stale.stale);
     assert_eq!(RevisionWait::new(1).check(&stale, Duration::ZERO), None);
+}
+
+#[test]
+fn leader_without_a_majority_is_stale() {
+    let state = Cluster::of(3).state;
+    let mut leader = ConsensusStatus {
+        me: 1,
+        ..consensus()
+    };
+
+    for (member, is_stale) in [(2, false), (3, true)] {
+        let silent = Follower {
+            lag: 0,
+            silent_for: Duration::from_secs(6),
+        };
+        leader.followers.insert(member, silent);
+        assert_eq!(report(&state, &leader, None, None).unwrap().stale, is_stale);
+    }
 }
 
 #[test]

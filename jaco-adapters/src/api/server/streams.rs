@@ -37,15 +37,15 @@ impl Watch for Api {
         let (sender, receiver) = mpsc::channel(BUFFERED_MESSAGES);
         tokio::spawn(async move {
             let (mut last, mut seen) = (None, None);
-            let mut leader = None;
+            let mut was_cut_off = false;
             while let Some(state) = api.next_visible_state(&caller, &sender, seen).await {
                 let consensus = api.control_plane.consensus();
                 // Nothing has changed; this wake-up only checked the token.
-                if seen == Some(state.index) && leader == consensus.leader {
+                if seen == Some(state.index) && was_cut_off == consensus.is_cut_off() {
                     continue;
                 }
                 seen = Some(state.index);
-                leader = consensus.leader;
+                was_cut_off = consensus.is_cut_off();
 
                 let next =
                     view::status::report(&state, &consensus, deployment.as_ref(), service.as_ref())

@@ -43,7 +43,7 @@ pub(super) fn expect_on(state: &mut ClusterState, before: &ClusterState, node: &
             let volumes = state.volumes.entry(name.clone()).or_default();
             volumes.insert(volume.clone(), [(node.clone(), state.index)].into());
             change(state, name, volume, |record| {
-                record.lost_with = Some(node.clone())
+                record.lost_with = Some(node.clone());
             });
         }
     }

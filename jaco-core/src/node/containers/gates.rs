@@ -34,6 +34,16 @@ pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<DependencyGate> 
         0 => declared(deployment, service),
         _ => Vec::new(),
     };
+
+    // A rollback marks the old job as completed, which must not release the rejected version.
+    if deployment.has_failed(replica.revision) {
+        let own = deployment.spec_of(replica);
+        for gate in &mut gates {
+            gate.satisfied &= gate.condition != Condition::ServiceCompletedSuccessfully
+                || !deployment.spec().changes_service(own, &gate.service);
+        }
+    }
+
     if let NetworkMode::Service(with) = &service.network_mode {
         let here = |peer: &&Arc<Replica>| peer.node == replica.node;
         let peers = deployment.replicas_of(with).filter(here);

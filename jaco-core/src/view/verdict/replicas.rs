@@ -27,6 +27,9 @@ pub(super) fn failures(
 
     // A failed job is about to fail the rollouts that wait for it, whose outcome is more useful.
     let is_overtaken = deployment.spec().services[name].may_complete()
+        && idle
+            .iter()
+            .any(|row| row.code == Some(ErrorCode::RestartExhausted))
         && !deployment.is_rolling_out(name)
         && deployment.rollouts.values().any(Rollout::is_moving);
     let kind = if stuck.is_some() && !is_overtaken {

@@ -162,7 +162,7 @@ impl StoryPlayer {
                 }
             }
             UserAction::Edit(FileEdit::DatabaseImage) => {
-                hosts::publish(cluster, &files.database_image())
+                hosts::publish(cluster, &files.database_image());
             }
             UserAction::Edit(_) => {}
             UserAction::Commit => self.app.lock().commits.push(files.checkout),
