@@ -29,7 +29,7 @@ JACO_COMPOSE ?= $(CURDIR)/target/compose/bin/docker-compose
 JACO_TRAEFIK ?= $(CURDIR)/target/traefik/bin/traefik
 MDBOOK := $(shell command -v mdbook || echo target/mdbook/bin/mdbook)
 # Test clusters mostly wait, so run more tests at once than there are processors.
-THREADS := $(shell echo $$((3 * $$(nproc))))
+THREADS := $(shell echo $$((2 * $$(nproc))))
 NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
 PROFILE ?= default
 TESTS := $(if $(NEXTEST),nextest run --no-fail-fast --test-threads $(THREADS) --profile $(PROFILE),test --no-fail-fast)

@@ -386,6 +386,11 @@ fn only_external_changes_count_as_repairs() {
         firewall::step(&before, Some(&other), &other),
         FirewallStep::Load
     );
+    assert_eq!(
+        firewall::step(&other, Some(&before), &empty),
+        firewall::step(&before, Some(&before), &empty),
+        "a change of the desired table must not hide the repair"
+    );
 }
 
 #[test]

@@ -285,8 +285,9 @@ pub use FirewallStep as Step;
 pub fn step(wanted: &Ruleset, verified: Option<&Ruleset>, found: &Ruleset) -> FirewallStep {
     if wanted == found {
         FirewallStep::Nothing
-    } else if verified == Some(wanted) {
-        FirewallStep::Repair(wanted.differences(found))
+    } else if let Some(verified) = verified.filter(|verified| *verified != found) {
+        // The desired table may have changed at the same time, which must not hide the repair.
+        FirewallStep::Repair(verified.differences(found))
     } else {
         FirewallStep::Load
     }
