@@ -55,11 +55,15 @@ fn regression_ruleset_is_idempotent_and_repaired() {
         Vec::<Value>::new(),
         "no repair was needed"
     );
-    // The control-plane rules are absent until the node knows a leader.
+    // The control-plane rules are absent until the node knows a leader. The table is also reloaded
+    // when the last replica runs, which would overwrite the first change before it is noticed.
     let mut before = String::new();
     poll_until(SOON, "the control plane is closed", || {
         before = listing(host);
         before.contains("!= @jaco_welcome")
+            && !before.contains("former address")
+            && host.jaco_text(&["net", "check"]).is_ok()
+            && listing(host) == before
     })
     .unwrap();
     assert!(before.contains("dep_net_other_front"), "{before}");
