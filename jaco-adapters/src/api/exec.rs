@@ -16,11 +16,16 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
+use crate::transport::proto::internal::Frame;
 use crate::transport::proto::internal::node_client::NodeClient;
+use crate::transport::proto::internal::processes_client::ProcessesClient;
 use crate::transport::proto::v1 as proto;
 
 /// The interval at which an open stream checks that its token is still valid.
 pub(super) const RIGHTS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The response header in which a member returns the ID of a command.
+pub(super) const ID_HEADER: &str = "jaco-exec-id";
 
 pub(super) type Outputs = ReceiverStream<Result<proto::ExecOutput, Status>>;
 
@@ -149,16 +154,40 @@ impl ContainerExec for RemoteExec {
             .exec(inputs(start, input))
             .await;
         let outputs = outputs.map_err(|status| RuntimeError::Refused(root_cause(&status)))?;
-        Ok(Box::new(RemoteOutputs(outputs.into_inner())))
+        let id = outputs
+            .metadata()
+            .get(ID_HEADER)
+            .and_then(|id| id.to_str().ok());
+        Ok(Box::new(RemoteOutputs {
+            id: id.map(str::to_owned),
+            stream: outputs.into_inner(),
+        }))
+    }
+
+    async fn kill(&self, id: &str) -> Result<(), RuntimeError> {
+        let json = serde_json::json!(id).to_string().into_bytes();
+
+        ProcessesClient::new(self.0.clone())
+            .kill(Frame { json })
+            .await
+            .map(drop)
+            .map_err(|status| RuntimeError::Refused(root_cause(&status)))
     }
 }
 
-struct RemoteOutputs(Streaming<proto::ExecOutput>);
+struct RemoteOutputs {
+    id: Option<String>,
+    stream: Streaming<proto::ExecOutput>,
+}
 
 #[async_trait]
 impl ExecOutputs for RemoteOutputs {
+    fn id(&self) -> Option<String> {
+        self.id.clone()
+    }
+
     async fn next(&mut self) -> Option<Result<ExecOutput, RuntimeError>> {
-        let output = self.0.message().await.transpose()?;
+        let output = self.stream.message().await.transpose()?;
         Some(match output {
             Ok(output) => Ok(match (output.exit_code, output.stderr) {
                 (Some(code), _) => ExecOutput::Exit(code),

@@ -42,6 +42,7 @@ use super::volumes::RemoteVolumes;
 use crate::transport::proto::internal as proto;
 use crate::transport::proto::internal::node_client::NodeClient;
 use crate::transport::proto::internal::node_server::{Node, NodeServer};
+use crate::transport::proto::internal::processes_server::{Processes, ProcessesServer};
 use crate::transport::proto::v1::{Empty, ExecInput};
 use crate::transport::{CHUNK_BYTES, MAX_MESSAGE, Reply};
 
@@ -75,6 +76,27 @@ pub struct NodeService {
 /// Creates the service for the raft listener.
 pub fn service(node: Arc<dyn NodeApi>, storage: Arc<dyn NodeStorage>) -> NodeServer<NodeService> {
     NodeServer::new(NodeService { node, storage })
+}
+
+/// Creates the service with which other members kill commands on this node.
+pub fn processes(node: Arc<dyn NodeApi>) -> ProcessesServer<impl Processes> {
+    ProcessesServer::new(NodeProcesses(node))
+}
+
+struct NodeProcesses(Arc<dyn NodeApi>);
+
+#[async_trait]
+impl Processes for NodeProcesses {
+    async fn kill(&self, request: Request<proto::Frame>) -> Reply<proto::KeepReply> {
+        let id: String = parse(request.get_ref()).map_err(to_status)?;
+
+        self.0
+            .containers()
+            .kill(&id)
+            .await
+            .map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(Response::new(proto::KeepReply {}))
+    }
 }
 
 #[async_trait]
@@ -155,7 +177,13 @@ impl Node for NodeService {
         let request = exec::request(&start);
         let running = self.node.containers().exec(&replica, &request, input).await;
         let running = running.map_err(|error| Status::unavailable(error.to_string()))?;
-        Ok(Response::new(exec::outputs(running, async || Ok(()))))
+
+        let id = running.id().and_then(|id| id.parse().ok());
+        let mut response = Response::new(exec::outputs(running, async || Ok(())));
+        if let Some(id) = id {
+            response.metadata_mut().insert(exec::ID_HEADER, id);
+        }
+        Ok(response)
     }
 
     async fn check(&self, _: Request<proto::CheckRequest>) -> Reply<proto::Frame> {

@@ -133,6 +133,13 @@ impl Drop for Running {
 
 #[async_trait]
 impl ExecOutputs for Running {
+    fn id(&self) -> Option<String> {
+        match &self.target {
+            AttachTarget::Exec(id) => Some(id.clone()),
+            AttachTarget::Container(_) => None,
+        }
+    }
+
     async fn next(&mut self) -> Option<Result<ExecOutput, RuntimeError>> {
         let next = self.output.as_mut()?.next().await;
         Some(match next {

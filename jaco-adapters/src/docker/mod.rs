@@ -13,6 +13,7 @@ mod disks;
 mod engine;
 mod error;
 mod exec;
+mod exec_kill;
 mod files;
 mod forward;
 mod guard;
@@ -67,6 +68,7 @@ use files::FileStore;
 use inspections::InspectionCache;
 use lifecycle::Lifecycle;
 
+pub use exec_kill::{KILL_COMMAND, run_kill};
 pub use guard::{GUARD_COMMAND, run_guard};
 pub use launch::DockerHelpers;
 pub use worker_container::WORKER_COMMAND;

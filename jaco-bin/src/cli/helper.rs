@@ -3,7 +3,7 @@
 
 use std::ffi::OsString;
 
-use jaco_adapters::docker::{GUARD_COMMAND, WORKER_COMMAND, run_guard};
+use jaco_adapters::docker::{GUARD_COMMAND, KILL_COMMAND, WORKER_COMMAND, run_guard, run_kill};
 
 /// Runs the helper that the arguments name, if any, and returns its exit code.
 pub(super) fn run(arguments: &[OsString]) -> Option<u8> {
@@ -13,6 +13,10 @@ pub(super) fn run(arguments: &[OsString]) -> Option<u8> {
             .enable_all()
             .build()
             .and_then(|runtime| runtime.block_on(run_guard())),
+        KILL_COMMAND => {
+            let pid = arguments.get(3)?.to_str()?.parse().ok()?;
+            run_kill(arguments[2].to_str()?, pid)
+        }
         _ => return None,
     };
     let outcome = outcome.inspect_err(|error| eprintln!("this helper of jacod failed: {error}"));

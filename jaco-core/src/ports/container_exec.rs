@@ -16,6 +16,13 @@ pub trait ContainerExec: Send + Sync + 'static {
         request: &ExecRequest,
         input: Box<dyn ExecInputs>,
     ) -> Result<Box<dyn ExecOutputs>, RuntimeError>;
+
+    /// Kills a command and the processes that it has started. `id` is from [`ExecOutputs::id`].
+    async fn kill(&self, id: &str) -> Result<(), RuntimeError> {
+        Err(RuntimeError::Refused(format!(
+            "this runtime cannot kill {id}"
+        )))
+    }
 }
 
 /// The process that a caller connects to.
@@ -70,4 +77,9 @@ pub trait ExecInputs: Send + 'static {
 pub trait ExecOutputs: Send {
     /// Returns the next output event, or `None` after the exit code.
     async fn next(&mut self) -> Option<Result<ExecOutput, RuntimeError>>;
+
+    /// Returns the engine's ID of a command that keeps running after this stream is dropped.
+    fn id(&self) -> Option<String> {
+        None
+    }
 }

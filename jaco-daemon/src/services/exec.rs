@@ -48,4 +48,8 @@ impl ContainerExec for ExecService {
         }));
         Ok(outputs)
     }
+
+    async fn kill(&self, id: &str) -> Result<(), RuntimeError> {
+        self.engine.kill(id).await
+    }
 }

@@ -6,7 +6,7 @@ use jaco_client::transport::convert::invalid;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::Command;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::id::{DeploymentName, ServiceName};
+use jaco_core::id::{DeploymentName, NodeName, ServiceName};
 use jaco_core::ports::container_exec::{ExecOutputs, Process};
 use jaco_core::view::replica::exec_target;
 use tonic::{Request, Response, Status, Streaming, async_trait};
@@ -51,7 +51,13 @@ impl Exec for Api {
             let message = format!("{}: {error}", replica.id);
             refuse(Error::new(ErrorCode::DockerError, message))
         })?;
-        Ok(Response::new(self.authorized_outputs(running, caller)))
+        let command = running.id().map(|id| StartedCommand {
+            node: replica.node.clone(),
+            id,
+        });
+        Ok(Response::new(
+            self.authorized_outputs(running, caller, command),
+        ))
     }
 
     type RunOneOffStream = BoxStream<'static, Result<proto::ExecOutput, Status>>;
@@ -74,7 +80,7 @@ impl Exec for Api {
             let target = (deployment, service);
             let running = api.control_plane.run(&caller, target, &wanted, input);
             let running = running.await.map_err(refuse)?;
-            Ok::<_, Status>(api.authorized_outputs(running, caller))
+            Ok::<_, Status>(api.authorized_outputs(running, caller, None))
         };
         // Start the response immediately: it must begin within two minutes, and an image pull may
         // take longer.
@@ -82,13 +88,50 @@ impl Exec for Api {
     }
 }
 
+/// A command that would outlive its stream.
+#[derive(Clone)]
+struct StartedCommand {
+    node: NodeName,
+    id: String,
+}
+
 impl Api {
-    /// Streams a command's output for as long as the caller remains authorized.
-    fn authorized_outputs(&self, running: Box<dyn ExecOutputs>, caller: Caller) -> Outputs {
+    /// Streams a command's output until the caller's token ends, and then kills the command.
+    fn authorized_outputs(
+        &self,
+        running: Box<dyn ExecOutputs>,
+        caller: Caller,
+        command: Option<StartedCommand>,
+    ) -> Outputs {
         let api = self.clone();
+
         outputs(running, move || {
-            let (api, caller) = (api.clone(), caller.clone());
-            async move { api.reauthorize(&caller).await.map(drop).map_err(refuse) }
+            api.clone().kill_if_revoked(caller.clone(), command.clone())
         })
+    }
+
+    async fn kill_if_revoked(
+        self,
+        caller: Caller,
+        command: Option<StartedCommand>,
+    ) -> Result<(), Status> {
+        let Err(error) = self.reauthorize(&caller).await else {
+            return Ok(());
+        };
+
+        // The stream ends at once, and its end must not cancel the kill.
+        if matches!(
+            error.code,
+            ErrorCode::TokenRevoked | ErrorCode::TokenInvalid
+        ) && let Some(StartedCommand { node, id }) = command
+            && let Ok(member) = self.control_plane.node_api(&node)
+        {
+            tokio::spawn(async move {
+                if let Err(error) = member.containers().kill(&id).await {
+                    tracing::error!(subsystem = "api", %node, %error, "failed to kill a command");
+                }
+            });
+        }
+        Err(refuse(error))
     }
 }

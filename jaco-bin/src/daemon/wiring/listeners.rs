@@ -152,6 +152,7 @@ impl MemberServer for MemberListeners {
             .layer(Gated(self.raft.gate()))
             .add_service(self.raft.service())
             .add_service(volumes::service(&*apis.node))
+            .add_service(node::processes(Arc::clone(&apis.node)))
             .add_service(node::service(apis.node, apis.storage))
             .serve_with_incoming(incoming::tls(
                 members,

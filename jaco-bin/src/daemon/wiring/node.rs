@@ -63,14 +63,14 @@ impl NodeAdapters for DockerNode {
             &config.docker_host,
             memory.join("files"),
         ));
+        let helpers = Arc::new(helpers(config, &docker)?);
         let containers = ContainerPorts::new(
             Arc::clone(&docker) as _,
-            Arc::clone(&docker) as _,
+            Arc::clone(&helpers) as _,
             Arc::clone(&docker) as _,
             log_archive(config, self),
         );
 
-        let helpers = Arc::new(helpers(config, &docker)?);
         let standby = RepositoryDirectory(config.data_dir.join(identity::STANDBY_DIR));
         let volumes = VolumePorts::new(
             Arc::clone(&docker) as _,
