@@ -22,6 +22,9 @@ const RECONNECT_AFTER: Duration = Duration::from_millis(200);
 /// Time without a new status after which the node must show that its state is current.
 const CONFIRM_AFTER: Duration = Duration::from_secs(5);
 
+/// Maximum time to wait for the only daemon while it restarts.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The reason why a rollout ended before its revision converged.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -157,11 +160,22 @@ impl Client {
         let mut wait = RevisionWait::new(applied.revision);
 
         let mut last = None;
+        let mut heard_at = began_at;
         loop {
             let watch = || self.watch_reports(request.clone());
-            let mut reports = pin!(with_retries(watch, self.on_retry).await?);
+            let mut reports = pin!(match with_retries(watch, self.on_retry).await {
+                Err(CallError::Unreachable { .. })
+                    if last.is_some() && heard_at.elapsed() < RESTART_TIMEOUT =>
+                {
+                    sleep(RECONNECT_AFTER).await;
+                    continue;
+                }
+                reports => reports?,
+            });
 
-            while let Ok(Some(Ok(report))) = timeout(CONFIRM_AFTER, reports.next()).await {
+            let mut limit = CONFIRM_AFTER;
+            while let Ok(Some(Ok(report))) = timeout(limit, reports.next()).await {
+                heard_at = Instant::now();
                 let seen = report.verdicts.first().map(|verdict| verdict.revision);
                 if seen >= Some(applied.revision) && last.as_ref() != Some(&report) {
                     on_report(last.insert(report.clone()));
@@ -177,6 +191,9 @@ impl Client {
                     Some(outcome) if goals.contains(&outcome) => return Ok(report),
                     _ => {}
                 }
+                limit = wait
+                    .remaining(began_at.elapsed())
+                    .map_or(CONFIRM_AFTER, |remaining| remaining.min(CONFIRM_AFTER));
             }
 
             // A node without a leader sends no status. A node without the deployment ends the

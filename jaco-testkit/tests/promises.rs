@@ -8,8 +8,8 @@ use jaco_testkit::sim::story::{self, Story};
 use crate::workspace_rules::{root, walk};
 
 /// The size of `known-failures.txt`. Lower these numbers with each fix, and never raise them.
-const KNOWN_FAILURES: usize = 28;
-const KNOWN_BREACHES: usize = 33;
+const KNOWN_FAILURES: usize = 24;
+const KNOWN_BREACHES: usize = 29;
 
 /// The calls that change nothing.
 const READING_CALLS: &str = "\
@@ -52,10 +52,6 @@ const EXCUSED_CALLS: &[(&str, &str)] = &[
          Deploy/PushImage",
     ),
     (
-        "the command line takes the steps of a rehearsal",
-        "Preview/Rehearse",
-    ),
-    (
         "they affect no deployment",
         "Cluster/KeepHistory Notify/Remove Notify/Test",
     ),
@@ -82,6 +78,16 @@ fn known_failures_still_fail() {
         fixed.is_empty(),
         "remove from known-failures.txt: {fixed:#?}"
     );
+}
+
+#[test]
+fn fixed_failures_stay_fixed() {
+    for entry in include_str!("../fixed-failures.txt").split("\n== ").skip(1) {
+        let (title, text) = entry.split_once("\n\n").unwrap();
+        let played = story::play(&text.parse().unwrap());
+
+        assert!(played.breaches.is_empty(), "{title}:\n{played}");
+    }
 }
 
 #[test]

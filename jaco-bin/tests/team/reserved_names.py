@@ -54,7 +54,7 @@ def only(events):
 
     for event in jaco("audit")["events"][known:]:
         name = event["payload"].get("exact_type", event["type"])
-        assert name in events or name.startswith("certificate_"), event
+        assert name in events or name.startswith(("certificate_", "call_refused")), event
     assert protected() == before
 
 

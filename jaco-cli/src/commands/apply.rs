@@ -8,6 +8,7 @@ use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::view::changes::{AppliedRevision, Change, ChangeAction};
 use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::status::Status;
+use jaco_core::view::verdict::ConditionKind;
 
 use super::build::{self, BuildSettings, ImageReuse};
 use super::inputs::{BundlePurpose, LoadedProject, print_notices};
@@ -90,6 +91,22 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
     if let Some(report) = conclude(context, &mut applied, args.waiting, line).await? {
         print_implicit_volumes(context, &planned.changes, &report.status);
         print_urls(context.printer, &report.status);
+
+        // In these cases, the URLs do not show the revision to every client.
+        for condition in report
+            .verdicts
+            .iter()
+            .flat_map(|verdict| &verdict.conditions)
+        {
+            if matches!(
+                condition.kind,
+                ConditionKind::Maintenance | ConditionKind::AwaitsPromotion
+            ) {
+                context
+                    .printer
+                    .note(&format!("notice: {}", condition.sentence()));
+            }
+        }
     }
     Ok(applied)
 }

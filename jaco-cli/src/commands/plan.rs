@@ -10,6 +10,7 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::scheduler::forecast::Forecast;
 use jaco_core::time::format_duration;
+use jaco_core::use_cases::rehearsal::RehearsalReport;
 use jaco_core::view::plan::DetailedForecast;
 use jaco_core::view::replica::ReplicaDetail;
 use jaco_core::view::verdict::DeploymentCondition;
@@ -17,7 +18,7 @@ use serde::Serialize;
 
 use super::build::{self, BuildSettings, ImageReuse};
 use super::inputs::{BundlePurpose, LoadedProject, print_notices};
-use super::rehearsal::{RehearsalReport, RehearsedUpdate};
+use super::rehearsal::{self, RehearsedUpdate};
 use super::{apply, plan_markdown};
 use crate::args::{Format, PlanArgs};
 use crate::connection::{client, with_retries};
@@ -84,7 +85,7 @@ pub(crate) async fn run(context: &Context, args: &PlanArgs) -> Result<(), Failur
             blobs: &blobs,
             timeout: args.timeout,
         };
-        text += &rehearsal.insert(update.run(context).await?).render();
+        text += &rehearsal::render(rehearsal.insert(update.run(context).await?));
     }
 
     if context.global.format == Format::Markdown {

@@ -1,7 +1,4 @@
-//! `jaco plan --rehearse`: takes a copy of the deployment through the update, and back.
-//!
-//! The copy first runs the current revision on the newest backups. Without that step, a service
-//! that cannot start in isolation would look like a failed migration.
+//! `jaco plan --rehearse`: makes the calls of a rehearsal, and prints its findings.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +6,9 @@ use jaco_client::system::SystemIds;
 use jaco_client::{Client, messages};
 use jaco_core::id::{DeploymentName, REHEARSAL_PREFIX};
 use jaco_core::ports::Ids;
+use jaco_core::use_cases::rehearsal::{RehearsalCopy, RehearsalReport, rehearse};
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::rollout::StepRow;
-use serde::Serialize;
 #[cfg(unix)]
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -19,18 +16,6 @@ use super::follow::require_converged;
 use super::preview::{await_data, named};
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
-
-/// The findings of a rehearsal.
-#[derive(Default, Serialize)]
-pub(super) struct RehearsalReport {
-    steps: Vec<StepRow>,
-    /// The differences from production: the age of the data, and the services left out.
-    notices: Vec<String>,
-    update_passed: bool,
-    /// `None` if the update failed.
-    old_version_starts: Option<bool>,
-    pub(super) failure: Option<String>,
-}
 
 /// The update to rehearse.
 pub(super) struct RehearsedUpdate<'a> {
@@ -48,8 +33,14 @@ impl RehearsedUpdate<'_> {
             .parent
             .preview(&format!("{REHEARSAL_PREFIX}{:.6}", SystemIds.secret()));
 
+        let copy = RemoteCopy {
+            update: self,
+            context,
+            client: &client,
+            name: &name,
+        };
         let report = tokio::select! {
-            report = self.stages(context, &client, &name) => report,
+            report = rehearse(&copy) => report,
             () = cancellation() => Err(Failure::NotConverged("interrupted".to_owned())),
         };
 
@@ -60,107 +51,91 @@ impl RehearsedUpdate<'_> {
         }
         report
     }
+}
 
-    async fn stages(
-        &self,
-        context: &Context,
-        client: &Client,
-        name: &DeploymentName,
-    ) -> Result<RehearsalReport, Failure> {
-        let request = |bundle: &[u8]| messages::RehearseRequest {
-            name: name.to_string(),
+struct RemoteCopy<'a> {
+    update: &'a RehearsedUpdate<'a>,
+    context: &'a Context,
+    client: &'a Client,
+    name: &'a DeploymentName,
+}
+
+impl RemoteCopy<'_> {
+    fn request(&self, bundle: &[u8]) -> messages::RehearseRequest {
+        messages::RehearseRequest {
+            name: self.name.to_string(),
             bundle: bundle.to_vec(),
-            pull: self.request.pull,
-        };
+            pull: self.update.request.pull,
+        }
+    }
+}
 
-        let old = with_retries(|| client.rehearse(request(&[]))).await?;
-        context
+impl RehearsalCopy for RemoteCopy<'_> {
+    type Failure = Failure;
+
+    async fn start(&self) -> Result<AppliedRevision, Failure> {
+        let name = self.name;
+        let applied = with_retries(|| self.client.rehearse(self.request(&[]))).await?;
+
+        self.context
             .printer
             .note(&format!("Starting the current revision as {name}"));
-        await_data(client, name, self.timeout).await?;
-        if let Some(reason) = self.failure_of(context, &old).await? {
-            return Err(Failure::NotConverged(format!(
-                "nothing was rehearsed, because the current revision does not start on its backups \
-                 without the outside world: {reason}"
-            )));
-        }
-
-        context.printer.note("Updating the copy");
-        let new = with_retries(|| async {
-            client
-                .send_contents(self.parent.as_str(), self.blobs)
-                .await?;
-            client.rehearse(request(&self.request.bundle)).await
-        })
-        .await?;
-        let mut report = RehearsalReport {
-            failure: self.failure_of(context, &new).await?,
-            notices: old.notices,
-            ..RehearsalReport::default()
-        };
-        for notice in &new.notices {
-            if !report.notices.contains(notice) {
-                report.notices.push(notice.clone());
-            }
-        }
-
-        if new.changed {
-            report.steps = with_retries(|| client.rollout(named(name))).await?.steps;
-        }
-        if report.failure.is_some() {
-            return Ok(report);
-        }
-
-        if new.changed {
-            report.failure = self.go_back(context, client, name, old.revision).await?;
-        }
-
-        report.update_passed = true;
-        report.old_version_starts = Some(report.failure.is_none());
-        Ok(report)
+        await_data(self.client, name, self.update.timeout).await?;
+        Ok(applied)
     }
 
-    /// Starts the old version on the migrated data, and returns the reason if it fails.
-    async fn go_back(
-        &self,
-        context: &Context,
-        client: &Client,
-        name: &DeploymentName,
-        revision: u64,
-    ) -> Result<Option<String>, Failure> {
-        context
+    async fn update(&self) -> Result<AppliedRevision, Failure> {
+        self.context.printer.note("Updating the copy");
+
+        with_retries(|| async {
+            self.client
+                .send_contents(self.update.parent.as_str(), self.update.blobs)
+                .await?;
+            self.client
+                .rehearse(self.request(&self.update.request.bundle))
+                .await
+        })
+        .await
+    }
+
+    async fn roll_back(&self, revision: u64) -> Result<AppliedRevision, Failure> {
+        self.context
             .printer
             .note("Rolling the copy back, without its data");
-        let rollback = messages::RollbackRequest {
-            deployment: name.to_string(),
+
+        let request = messages::RollbackRequest {
+            deployment: self.name.to_string(),
             to: Some(revision),
         };
-        let old = with_retries(|| client.rollback(rollback.clone())).await?;
-        if let Some(reason) = self.failure_of(context, &old).await? {
-            return Ok(Some(reason));
-        }
-
-        // The services that the update did not change have not started on this data yet. In a
-        // rehearsal, a restart also runs each `verify`.
-        context.printer.note("Restarting the copy");
-        let restart = messages::RestartRequest {
-            deployment: name.to_string(),
-            service: String::new(),
-        };
-        let restarted = with_retries(|| client.restart(restart.clone())).await?;
-        self.failure_of(context, &restarted).await
+        with_retries(|| self.client.rollback(request.clone())).await
     }
 
-    async fn failure_of(
-        &self,
-        context: &Context,
-        applied: &AppliedRevision,
-    ) -> Result<Option<String>, Failure> {
-        match require_converged(context, applied, self.timeout).await {
+    async fn restart(&self) -> Result<AppliedRevision, Failure> {
+        self.context.printer.note("Restarting the copy");
+
+        let request = messages::RestartRequest {
+            deployment: self.name.to_string(),
+            service: String::new(),
+        };
+        with_retries(|| self.client.restart(request.clone())).await
+    }
+
+    async fn steps(&self) -> Result<Vec<StepRow>, Failure> {
+        Ok(with_retries(|| self.client.rollout(named(self.name)))
+            .await?
+            .steps)
+    }
+
+    async fn failure_of(&self, applied: &AppliedRevision) -> Result<Option<String>, Failure> {
+        match require_converged(self.context, applied, self.update.timeout).await {
             Ok(_) => Ok(None),
             Err(Failure::NotConverged(reason)) => Ok(Some(reason)),
             Err(failure) => Err(failure),
         }
+    }
+
+    fn inconclusive(reason: String) -> Failure {
+        Failure::NotConverged(reason)
     }
 }
 
@@ -180,30 +155,28 @@ async fn cancellation() {
     let _ = tokio::signal::ctrl_c().await;
 }
 
-impl RehearsalReport {
-    pub(super) fn render(&self) -> String {
-        let mut text = "Rehearsal:\n".to_owned();
-        for notice in &self.notices {
-            text += &format!("  {notice}\n");
+pub(super) fn render(report: &RehearsalReport) -> String {
+    let mut text = "Rehearsal:\n".to_owned();
+    for notice in &report.notices {
+        text += &format!("  {notice}\n");
+    }
+    for step in &report.steps {
+        let outcome = if step.passed { "passed" } else { "failed" };
+        text += &format!("  pre_start {} of {} {outcome}", step.number, step.service);
+        if let Some(millis) = step.millis {
+            text += &format!(" in {}.{} s", millis / 1_000, millis % 1_000 / 100);
         }
-        for step in &self.steps {
-            let outcome = if step.passed { "passed" } else { "failed" };
-            text += &format!("  pre_start {} of {} {outcome}", step.number, step.service);
-            if let Some(millis) = step.millis {
-                text += &format!(" in {}.{} s", millis / 1_000, millis % 1_000 / 100);
-            }
-            text.push('\n');
-        }
-        if self.update_passed && self.steps.is_empty() {
-            text += "  the update runs no pre_start\n";
-        }
+        text.push('\n');
+    }
+    if report.update_passed && report.steps.is_empty() {
+        text += "  the update runs no pre_start\n";
+    }
 
-        text + match self.old_version_starts {
-            Some(true) => "  the old version still starts on the result\n",
-            Some(false) => {
-                "  the old version fails on the result; only `rollback --data` undoes this\n"
-            }
-            None => "  the update failed\n",
+    text + match report.old_version_starts {
+        Some(true) => "  the old version still starts on the result\n",
+        Some(false) => {
+            "  the old version fails on the result; only `rollback --data` undoes this\n"
         }
+        None => "  the update failed\n",
     }
 }

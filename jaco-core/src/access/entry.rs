@@ -56,7 +56,9 @@ impl<'a> Operation<'a> {
             | Self::DoubtCanaries { .. }
             | Self::ExpirePreviews
             | Self::SourcePolled { .. } => EntryRequirement::Leader,
-            Self::LogIn { .. } | Self::LogOut { .. } => EntryRequirement::Member,
+            Self::LogIn { .. } | Self::LogOut { .. } | Self::RecordRefusal(_) => {
+                EntryRequirement::Member
+            }
             Self::AddSource { .. }
             | Self::SteerSource(_, SourceAction::Remove)
             | Self::Expose(_)
@@ -232,7 +234,9 @@ pub(crate) fn authorize(
                 EntryRequirement::DeployAll if !rights.may_deploy_all() => {
                     return Err(denied(state, identity, Role::Deploy, None));
                 }
-                EntryRequirement::Named(name) if name != identity && rights.role < Role::Admin => {
+                EntryRequirement::Named(name)
+                    if !is_own_name(state, identity, name) && rights.role < Role::Admin =>
+                {
                     return Err(denied(state, identity, Role::Admin, None));
                 }
                 EntryRequirement::Role(..)
@@ -277,6 +281,11 @@ pub(crate) fn authorize(
         is_named: true,
         trace,
     })
+}
+
+/// Returns true for the name of a token or, from format 3 on, of one of its sessions.
+fn is_own_name(state: &ClusterState, token: &Identity, name: &Identity) -> bool {
+    name == token || state.supports_format_3() && name.origin() == *token
 }
 
 /// Returns true for the push of an image that was built for one of the token's deployments. Before

@@ -10,6 +10,7 @@
 pub mod entry;
 pub mod limits;
 pub mod logins;
+pub mod refusals;
 pub(crate) mod rights;
 pub mod rpc;
 pub mod workloads;

@@ -61,6 +61,16 @@ impl ConsoleLogin {
     }
 }
 
+impl ClusterState {
+    /// Returns the links that can still be opened.
+    pub(crate) fn open_links(&self) -> impl Iterator<Item = ConsoleLogin> {
+        self.records::<ConsoleLogin>()
+            .into_iter()
+            .map(|(_, login)| login)
+            .filter(|login| login.session.is_none() && login.is_valid(self, self.clock))
+    }
+}
+
 /// Returns a token if it is active, and so is the token that its rights come from.
 ///
 /// Version 0.2 stored sessions that outlast their issuer, and sessions that other sessions had

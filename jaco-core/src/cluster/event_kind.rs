@@ -41,6 +41,8 @@ event_kinds! {
     ApiRoutesRemove = "api_routes_remove",
     ConsoleLinkIssue = "console_link_issue",
     ConsoleLogin = "console_login",
+    ConsoleLogout = "console_logout",
+    CallRefused = "call_refused",
     HistorySet = "history_set",
     SourceAdd = "source_add",
     SourceSync = "source_sync",

@@ -24,6 +24,8 @@ const KEPT_INCIDENTS: usize = 200;
 const BURST: u32 = 5;
 /// Minimum interval between messages after a burst.
 const MESSAGE_INTERVAL: Duration = Duration::from_secs(5 * 60);
+/// Minimum time before a message with a new outage, once the burst is used up.
+const OUTAGE_INTERVAL: Duration = Duration::from_secs(30);
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), MAX_RETRY_AFTER);
 /// Maximum delay before a failed delivery is retried.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(30 * 60);
@@ -317,6 +319,19 @@ impl Receiver {
             .map(|it| it.next_attempt_at.since(now));
         let is_waiting = wait.is_some_and(|it| it > Duration::ZERO && it <= MAX_RETRY_AFTER);
         !is_paced && !is_waiting
+    }
+
+    /// Returns true if a new outage can be sent now, although the burst is used up.
+    pub(crate) fn is_ready_for_outage(&self, now: Timestamp) -> bool {
+        self.failure.is_none()
+            && self
+                .told_at
+                .is_none_or(|at| now.since(at) >= OUTAGE_INTERVAL)
+    }
+
+    /// Returns the end of the longest wait. A later one would count as the work of a wrong clock.
+    pub(super) fn max_paced_until(now: Timestamp) -> Timestamp {
+        now + MESSAGE_INTERVAL * BURST
     }
 
     /// Records a successful delivery, or the reason why it failed.

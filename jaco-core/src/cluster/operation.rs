@@ -4,6 +4,9 @@
 //! does not compile until it has a right, a version and an effect.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
 
 use super::command::Command;
 use super::console_logins::{ConsoleSession, LoginProof};
@@ -14,7 +17,7 @@ use super::sources::{GitSource, SourceAction, SourceFailure};
 use super::update_action::UpdateAction;
 use super::variables::VariablesBasis;
 use crate::access::Role;
-use crate::id::{DeploymentName, NodeName, ServiceName};
+use crate::id::{DeploymentName, Identity, NodeName, ServiceName};
 
 /// A change to the replicated state.
 #[derive(Clone, Debug, PartialEq)]
@@ -79,4 +82,16 @@ pub(crate) enum Operation<'a> {
     LogOut { cookie_hash: String },
     /// Turns the history of usage on or off.
     KeepHistory(bool),
+    /// Adds a refused call to the audit log.
+    RecordRefusal(RefusedCall),
+}
+
+/// An API call that exceeded the rights of a valid token.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct RefusedCall {
+    pub(crate) token: Identity,
+    /// The name of the call, such as `Deploy/Apply`.
+    pub(crate) call: String,
+    pub(crate) node: NodeName,
+    pub(crate) address: IpAddr,
 }

@@ -322,6 +322,15 @@ impl Replica {
         }
     }
 
+    /// Returns the time at which a running replica's container started, by the leader's clock.
+    pub(crate) fn container_start(&self) -> Timestamp {
+        let seen = &self.observed;
+        let took = seen.since.zip(seen.started_at);
+        let took = took.map_or(0, |(running, started)| running.0.saturating_sub(started.0));
+        // A node whose clock has jumped must not shorten the time.
+        Timestamp(self.seen_at.0.saturating_sub(took)).max(self.placed_at)
+    }
+
     /// Returns its address on the first network in key order, which is the one the ingress dials.
     pub fn address(&self) -> Option<Ipv4Addr> {
         self.addresses.values().next().copied()

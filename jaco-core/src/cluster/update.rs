@@ -20,7 +20,7 @@ use super::one_off::HookKind;
 use super::rollout::RolloutStatus;
 use super::volume_copies::VolumeSnapshot;
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, ReplicaId, ServiceName, SpecHash};
+use crate::id::{DeploymentName, Identity, ReplicaId, ServiceName, SpecHash};
 use crate::manifest::spec::{DeploymentSpec, FailureAction, Protocol, RouteSpec, ServiceSpec};
 use crate::time::Timestamp;
 
@@ -38,6 +38,9 @@ pub(crate) struct UpdateRecord {
     /// The services whose canary gets more errors than their old version.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) doubted: BTreeSet<ServiceName>,
+    /// The caller whose `jaco rollout abort` has caused this rollback.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) aborted_by: Option<Identity>,
     /// The time at which a stage last passed.
     pub(crate) passed_at: Timestamp,
     /// The short IDs of the snapshots of this and earlier updates, oldest first.

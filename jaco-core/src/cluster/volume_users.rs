@@ -18,6 +18,28 @@ pub fn volume_users<'a>(state: &'a ClusterState, id: &'a VolumeId) -> Vec<&'a Re
     here.map(|replica| &replica.id).collect()
 }
 
+/// Returns the replicas of a volume's deployment that mount it as `external`.
+pub fn external_users<'a>(state: &'a ClusterState, id: &VolumeId) -> Vec<&'a ReplicaId> {
+    let Some(deployment) = state.deployments.get(&id.deployment) else {
+        return Vec::new();
+    };
+    let mounts = |replica: &Replica| {
+        deployment
+            .service_of(replica)
+            .into_iter()
+            .flat_map(|service| service.volume_keys())
+            .filter_map(|key| deployment.spec_of(replica).volumes.get(key))
+            .any(|volume| volume.external && volume.engine_name == id.volume)
+    };
+
+    deployment
+        .replicas
+        .values()
+        .filter(|replica| replica.node == id.node && !replica.is_stopped() && mounts(replica))
+        .map(|replica| &replica.id)
+        .collect()
+}
+
 /// Returns true if a replica mounts a volume.
 pub(crate) fn mounts_volume(deployment: &Deployment, replica: &Replica, volume: &str) -> bool {
     let revision = deployment.revisions.get(&replica.revision);

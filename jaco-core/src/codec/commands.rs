@@ -13,7 +13,7 @@ use crate::cluster::console_logins::{ConsoleSession, LoginProof};
 use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::exposure::ApiExposure;
 use crate::cluster::image_updates::TagCommand;
-use crate::cluster::operation::Operation;
+use crate::cluster::operation::{Operation, RefusedCall};
 use crate::cluster::sources::{GitSource, SourceAction, SourceFailure};
 use crate::cluster::state::ClusterState;
 use crate::cluster::update_action::UpdateAction;
@@ -66,6 +66,7 @@ enum OperationEnvelope {
         revision: u64,
         services: BTreeSet<ServiceName>,
     },
+    RecordRefusal(RefusedCall),
 }
 
 payloads! {
@@ -101,7 +102,7 @@ impl<'a> Operation<'a> {
         match self {
             Self::Basic(_) => None,
             Self::SteerUpdate(_, UpdateAction::PromoteRevision(_)) => Some(UpdateAction::SINCE),
-            Self::DoubtCanaries { .. } => Some(OperationEnvelope::SINCE),
+            Self::DoubtCanaries { .. } | Self::RecordRefusal(_) => Some(OperationEnvelope::SINCE),
             Self::FollowTags(..) => Some(TagCommand::SINCE),
             Self::ReportFinding { .. } => Some(CopyFinding::SINCE),
             Self::SteerUpdate(..)
@@ -176,6 +177,7 @@ impl<'a> Operation<'a> {
             Self::LogOut { cookie_hash } => {
                 OperationEnvelope::LogOut { cookie_hash }.about_cluster()
             }
+            Self::RecordRefusal(call) => OperationEnvelope::RecordRefusal(call).about_cluster(),
             Self::KeepHistory(is_on) => OperationEnvelope::KeepHistory(is_on).about_cluster(),
         }
     }
@@ -306,6 +308,7 @@ impl OperationEnvelope {
                 session,
             },
             Self::LogOut { cookie_hash } => Operation::LogOut { cookie_hash },
+            Self::RecordRefusal(call) => Operation::RecordRefusal(call),
             Self::KeepHistory(is_on) => Operation::KeepHistory(is_on),
         }
     }

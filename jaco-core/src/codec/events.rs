@@ -39,6 +39,8 @@ impl EventKind {
             Self::ApiHide => (ConfigSet, &[("setting", "api"), ("value", "null")]),
             Self::ConsoleLinkIssue => (TokenIssue, &[(EXACT_TYPE, self.as_str())]),
             Self::ConsoleLogin => (TokenIssue, &[]),
+            Self::ConsoleLogout => (EventType::TokenRevoke, &[(EXACT_TYPE, self.as_str())]),
+            Self::CallRefused => (EventType::LoginFailed, &[(EXACT_TYPE, self.as_str())]),
             Self::HistorySet => (ConfigSet, &[("setting", "history")]),
             Self::SourceAdd => (ConfigSet, &[("setting", "source")]),
             Self::SourceSync => (ConfigSet, &[("setting", "source"), ("value", "sync")]),

@@ -16,7 +16,7 @@ use crate::cluster::deployment::RevisionCause;
 use crate::cluster::event_kind::EventKind;
 use crate::cluster::exposure::{ApiExposure, SingleSignOn};
 use crate::cluster::image_updates::{TagCommand, TagRecords, TagStep};
-use crate::cluster::operation::Operation;
+use crate::cluster::operation::{Operation, RefusedCall};
 use crate::cluster::previews::{PreviewOpening, PreviewRecord};
 use crate::cluster::restore_options::RestoreOptions;
 use crate::cluster::sources::{GitSource, SourceAction, SourceApply, SourceFailure, SourceRecord};
@@ -65,6 +65,12 @@ fn for_each_operation(check: impl FnMut(Operation<'_>)) {
             cookie_hash: text(),
         },
         Operation::KeepHistory(true),
+        Operation::RecordRefusal(RefusedCall {
+            token: "ci".into(),
+            call: text(),
+            node: "n1".into(),
+            address: [192, 0, 2, 1].into(),
+        }),
         Operation::DoubtCanaries {
             deployment,
             revision: 2,

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::reference::image_owner;
+use super::reference::{image_owner, is_malformed};
 use super::{Digest, LocalImage, short};
 use crate::cluster::deployment::Deployment;
 use crate::error::{Error, ErrorCode};
@@ -244,9 +244,14 @@ fn unknown_image(
     own.chain(of_steps.filter(|(_, image)| unpinned.contains(image)))
         .find_map(|(name, image)| {
             let answer = answers.get(&image)?;
-            let reason = answer.registry.as_ref().err()?;
-            let is_unknown = UNKNOWN_IMAGE.iter().any(|words| reason.contains(words));
-            (is_unknown && answer.nodes.is_empty()).then(|| {
+            let reason = if is_malformed(&image) {
+                "its name is malformed"
+            } else {
+                let is_unknown =
+                    |reason: &&String| UNKNOWN_IMAGE.iter().any(|words| reason.contains(words));
+                answer.registry.as_ref().err().filter(is_unknown)?.as_str()
+            };
+            answer.nodes.is_empty().then(|| {
                 let message =
                     format!("image \"{image}\" of service \"{name}\" does not exist: {reason}");
                 Error::new(ErrorCode::ImagePullFailed, message).with("field", "image")

@@ -104,6 +104,13 @@ impl Reference {
     }
 }
 
+/// Returns true if a part of the name is one that no registry or engine accepts, such as `..`.
+pub(crate) fn is_malformed(image: &str) -> bool {
+    image
+        .split('/')
+        .any(|part| part.is_empty() || part.starts_with(['.', '-', '_', ':']))
+}
+
 /// Returns the repository of an image if its name starts with a registry host.
 pub fn repository_with_registry(image: &str) -> Option<String> {
     let (host, _) = image.split_once('/')?;

@@ -11,6 +11,7 @@ mod watch;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::command::Command;
+use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{NotifiedState, Receiver};
 use crate::cluster::state::ClusterState;
 use crate::id::ReceiverName;
@@ -57,7 +58,10 @@ pub struct Delivery {
 /// delivery in progress.
 pub fn due(state: &ClusterState, busy: &BTreeSet<ReceiverName>, now: Timestamp) -> Vec<Delivery> {
     let receivers = state.notifications.receivers.iter();
-    let ready = receivers.filter(|(name, it)| !busy.contains(*name) && it.is_ready(now));
+    let ready = receivers.filter(|(name, receiver)| {
+        let is_urgent = receiver.is_ready_for_outage(now) && has_new_outage(state, name);
+        !busy.contains(*name) && (receiver.is_ready(now) || is_urgent)
+    });
     let delivery = |(name, receiver): (&ReceiverName, &Receiver)| {
         let owed = state.notifications.undelivered(name);
         let owed: Vec<_> = owed.take(MAX_INCIDENTS_PER_MESSAGE).collect();
@@ -73,6 +77,17 @@ pub fn due(state: &ClusterState, busy: &BTreeSet<ReceiverName>, now: Timestamp) 
         })
     };
     ready.filter_map(delivery).collect()
+}
+
+fn has_new_outage(state: &ClusterState, receiver: &ReceiverName) -> bool {
+    let mut owed = state.notifications.undelivered(receiver);
+
+    state.supports_format_3()
+        && owed.any(|(_, incident, update)| {
+            let (kind, _) = incident.topic.exact();
+            update == NotifiedState::Begun
+                && matches!(kind, IncidentKind::RouteFailing | IncidentKind::ServiceDown)
+        })
 }
 
 impl Delivery {

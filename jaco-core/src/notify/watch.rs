@@ -12,7 +12,6 @@ use crate::cluster::state::ClusterState;
 use crate::id::DeploymentName;
 use crate::time::Timestamp;
 use crate::view::doctor::{self, Finding};
-use crate::view::failing_routes;
 use crate::view::verdict::{ChangeState, Verdict, verdict};
 
 /// Time for which a problem must persist before it opens an incident. Daemon restarts and leader
@@ -99,7 +98,6 @@ fn is_visible(state: &ClusterState, topic: &Topic) -> bool {
     use ProblemKind::{DockerDown, NodeLost, ReplicaGivenUp, RolloutFailed};
 
     match topic.exact() {
-        (IncidentKind::RouteFailing, route) => return failing_routes::has_recovered(state, &route),
         (IncidentKind::ServiceDown, target) => return !is_down(state, &target),
         // Another finding may have taken over, such as that of a lost node.
         (IncidentKind::ChangeStuck, name) => {

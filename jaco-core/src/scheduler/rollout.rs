@@ -50,6 +50,8 @@ pub(super) struct Update<'a> {
     /// The time at which the first running replica of the new version will have been up for
     /// `monitor`, counted from the start of its container.
     proven_at: Option<Timestamp>,
+    /// True if a replica of the new version has crashed, as in an earlier attempt.
+    has_crashed: bool,
     now: Timestamp,
 }
 
@@ -85,6 +87,7 @@ impl<'a> Update<'a> {
                 .or_else(|| record.before_end(deployment, name)),
             before_start,
             proven_at: None,
+            has_crashed: false,
             now,
         };
         if let Some(rollout) = update.moving().filter(|_| update.is_rerouted()) {
@@ -92,8 +95,12 @@ impl<'a> Update<'a> {
         } else if update.is_moving() {
             let new = deployment.replicas_of(name);
             let new = new.filter(|replica| replica.is_serving() && !update.replaces(replica));
-            let first_start = new.map(|replica| container_start(replica)).min();
+            let first_start = new.map(|replica| replica.container_start()).min();
             update.proven_at = first_start.map(|at| at + update.config().monitor);
+            update.has_crashed = update.is_unproven()
+                && deployment
+                    .replicas_of(name)
+                    .any(|replica| !update.replaces(replica) && !replica.crashes.is_empty());
         }
         update
     }
@@ -126,6 +133,12 @@ impl<'a> Update<'a> {
 
     fn moving(&self) -> Option<&'a Rollout> {
         self.rollout.filter(|rollout| rollout.is_moving())
+    }
+
+    /// Returns true if the rollout brings a version that has not been healthy.
+    fn is_unproven(&self) -> bool {
+        self.moving().is_some_and(Rollout::is_update)
+            && self.deployment.previous_version(self.name).is_some()
     }
 
     /// Returns true while the old replicas must stay, because a stage holds back their successors.
@@ -250,10 +263,12 @@ impl<'a> Update<'a> {
     }
 
     /// Returns true if every step waits for `monitor`, instead of the rollout as a whole: if a
-    /// longer time is set, old replicas stop first, or a single step replaces them all.
+    /// longer time is set, a new replica has crashed, old ones stop first, or a single step
+    /// replaces them all.
     fn monitors_each_replica(&self) -> bool {
         let replicas = self.spec.replicas as usize;
         self.config().monitor > UpdateConfig::default().monitor
+            || self.has_crashed
             || !self.starts_first()
             || replicas <= self.parallelism(replicas)
     }
@@ -292,7 +307,8 @@ impl<'a> Update<'a> {
                 Dependencies::Open(_) | Dependencies::Failed(_) => return None,
             },
         };
-        Some(begun + step_limit(self.spec))
+        let started_at = self.moving().map_or(begun, |rollout| rollout.started_at);
+        Some(begun.max(started_at) + step_limit(self.spec))
     }
 
     /// Returns the deadlines for nodes to report on the new image, and to have pulled it.
@@ -302,10 +318,13 @@ impl<'a> Update<'a> {
         rollout.flat_map(move |rollout| limits.map(|limit| rollout.started_at + limit))
     }
 
-    /// Returns the reason why a replica placed by this rollout has failed, if it has.
+    /// Returns the reason why a replica of this rollout has failed, if it has.
     fn failure(&self, replica: &Replica) -> Option<Cause> {
         let rollout = self.moving()?;
-        if replica.placed_at < rollout.started_at {
+
+        // A retry takes over the replicas that the attempt before it has left.
+        let is_taken_over = self.is_unproven() && replica.seen_at > rollout.started_at;
+        if replica.placed_at < rollout.started_at && !is_taken_over {
             let is_watched = self.proven_at.is_some_and(|at| at <= self.now);
             let is_closed = is_watched && self.has_silent_ports(replica) && self.is_rerouted();
             return replica.observed.cause.clone().filter(|_| is_closed);
@@ -423,15 +442,6 @@ impl<'a> Update<'a> {
             cause,
         })
     }
-}
-
-/// Returns the time at which a running replica's container started, by the leader's clock.
-fn container_start(replica: &Replica) -> Timestamp {
-    let seen = &replica.observed;
-    let took = seen.since.zip(seen.started_at);
-    let took = took.map_or(0, |(running, started)| running.0.saturating_sub(started.0));
-    // A node whose clock has jumped must not shorten the time.
-    Timestamp(replica.seen_at.0.saturating_sub(took)).max(replica.placed_at)
 }
 
 /// Returns [`STEP_LIMIT`], or the health check's start period plus its retries if that is longer.

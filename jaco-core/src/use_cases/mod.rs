@@ -4,6 +4,7 @@
 pub mod exposure;
 mod offload;
 #[doc(hidden)]
+pub mod rehearsal;
 pub mod sources;
 pub mod variables;
 

@@ -11,6 +11,7 @@ use super::keys::{self, Rotation};
 use crate::access::Rights;
 use crate::cluster::audit::{Event, EventType};
 use crate::cluster::consensus::ConsensusStatus;
+use crate::cluster::console_logins::LINK_TTL;
 use crate::cluster::deployment::Replica;
 use crate::cluster::node::{Isolation, MeshBackend, Node, NodeStatus};
 use crate::cluster::state::ClusterState;
@@ -386,6 +387,14 @@ pub fn tokens(state: &ClusterState) -> TokenList {
             expires_at: token.expires_at,
         })
         .collect();
+
+    tokens.extend(state.open_links().map(|link| TokenRow {
+        name: link.identity,
+        rights: link.rights,
+        issued_at: Timestamp(link.expires_at.0.saturating_sub(LINK_TTL.as_secs() * 1_000)),
+        revoked_at: None,
+        expires_at: Some(link.expires_at),
+    }));
     tokens.sort_by(|a, b| (&a.name, a.issued_at).cmp(&(&b.name, b.issued_at)));
     TokenList { tokens }
 }

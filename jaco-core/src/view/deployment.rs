@@ -93,7 +93,10 @@ pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<History, E
         revision: revision.number,
         current: revision.number == deployment.current,
         at: revision.at,
-        identity: revision.identity.clone(),
+        identity: revision
+            .update()
+            .aborted_by
+            .unwrap_or_else(|| revision.identity.clone()),
         cause: revision.cause.clone(),
         images: {
             let services = revision.spec.services.iter();

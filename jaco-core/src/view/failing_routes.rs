@@ -1,16 +1,24 @@
 //! Detects routes that answer most requests with a server error, from the traffic that the nodes
 //! last reported. Such a route can lead to replicas that all look healthy.
 
-use crate::cluster::deployment::Deployment;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::Topic;
 use crate::cluster::state::ClusterState;
 use crate::cluster::traffic::Responses;
+use crate::id::NodeName;
 use crate::manifest::spec::{Placement, RouteSpec, ServiceSpec};
 use crate::time::Timestamp;
 
 /// Minimum number of errors, so that a few requests to a quiet site raise no alarm.
 const MIN_ERRORS: u64 = 5;
+
+/// The time after a change during which nodes report errors early, for a client that waits.
+const URGENT_FOR: Duration = Duration::from_secs(30);
 
 /// The prefix of a route's label. Names of deployments and services contain no space.
 pub(crate) const LABEL_PREFIX: &str = "route ";
@@ -37,13 +45,7 @@ impl FailingRoute<'_> {
 /// Returns the failing routes of a deployment. Requests from before its latest change do not count,
 /// since that may have been the fix.
 pub(super) fn of<'a>(state: &ClusterState, deployment: &'a Deployment) -> Vec<FailingRoute<'a>> {
-    let changed_at = deployment
-        .replicas
-        .values()
-        .filter(|replica| replica.is_serving() && replica.restarts.total == 0)
-        .filter(|replica| !replica.service.is_one_off())
-        .map(|replica| replica.seen_at)
-        .fold(deployment.revision().at, Timestamp::max);
+    let changed_at = changed_at(deployment);
 
     open_routes(deployment)
         .map(|route| FailingRoute {
@@ -55,16 +57,68 @@ pub(super) fn of<'a>(state: &ClusterState, deployment: &'a Deployment) -> Vec<Fa
         .collect()
 }
 
-/// Returns true if a route has answered successfully, or is no longer open. A lack of requests
-/// proves nothing.
-pub(crate) fn has_recovered(state: &ClusterState, route_name: &str) -> bool {
-    state
-        .deployments
+fn changed_at(deployment: &Deployment) -> Timestamp {
+    deployment
+        .replicas
         .values()
-        .flat_map(|deployment| open_routes(deployment))
-        .filter(|route| name(route) == route_name)
-        .map(|route| responses(state, route))
-        .all(|responses| responses.count() > 0 && !is_mostly_errors(&responses))
+        .filter(|replica| replica.is_serving() && replica.restarts.total == 0)
+        .filter(|replica| !replica.service.is_one_off())
+        .map(|replica| replica.seen_at)
+        .fold(deployment.revision().at, Timestamp::max)
+}
+
+/// Returns true if the responses that a node has served since its last report may change the
+/// verdict on a recent change.
+pub(crate) fn are_urgent(
+    state: &ClusterState,
+    node: &NodeName,
+    served: &BTreeMap<String, Responses>,
+    period: Range<Timestamp>,
+) -> bool {
+    let reported = state.nodes.get(node).and_then(|node| node.traffic.as_ref());
+
+    state.deployments.values().any(|deployment| {
+        open_routes(deployment).map(name).any(|name| {
+            let new = served.get(&name).copied().unwrap_or_default();
+            let was_failing = reported
+                .and_then(|traffic| traffic.routes.get(&name))
+                .is_some_and(is_mostly_errors);
+            if new.errors == 0 && !was_failing {
+                return false;
+            }
+
+            // A report that began before the change does not count, so end it at once.
+            let changed_at = changed_at(deployment);
+            period.end.since(changed_at) < URGENT_FOR
+                && (period.contains(&changed_at) || new.count() >= MIN_ERRORS)
+        })
+    })
+}
+
+/// Returns the routes whose incident stays open. A lack of requests proves nothing, unless another
+/// version runs by now.
+pub(super) fn unconfirmed<'a>(
+    state: &ClusterState,
+    deployment: &'a Deployment,
+) -> Vec<&'a RouteSpec> {
+    let is_unconfirmed = |route: &&RouteSpec| {
+        let topic = IncidentKind::RouteFailing.topic(&name(route));
+        let mut incidents = state.notifications.incidents.values();
+        let Some(incident) =
+            incidents.find(|incident| incident.over_at.is_none() && incident.topic == topic)
+        else {
+            return false;
+        };
+
+        let responses = responses(state, route);
+        let is_replaced = deployment.revisions.values().any(|revision| {
+            revision.at > incident.began_at
+                && !matches!(revision.cause(), RevisionCause::Scale { .. })
+        });
+        is_mostly_errors(&responses) || responses.count() == 0 && !is_replaced
+    };
+
+    open_routes(deployment).filter(is_unconfirmed).collect()
 }
 
 /// Returns the routes that should answer. Errors during maintenance or a stop are intended.

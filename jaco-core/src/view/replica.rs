@@ -226,6 +226,12 @@ pub fn row(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> 
         one_off: replica.service.is_one_off(),
         volumes: replica.observed.volumes.clone(),
     };
+    if fresh && replica.restarts.total > 0 && replica.observed.was_never_healthy() {
+        let message = "its health check is failing and has not passed since its restart; if it \
+                       starts slowly, raise `start_period`";
+        row.message = Some(message.to_owned());
+    }
+
     let replacement = replica.observed.replacement.as_ref();
     if let (None, Some(failure)) = (&row.message, replacement.and_then(|it| it.failure.as_ref())) {
         row.message = Some(format!("cannot be replaced yet: {}", failure.message));

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::cluster::{NodeRow, nodes};
 use super::route::RouteRow;
 use super::status::{DeploymentRow, DeploymentStatus, status};
+use super::verdict::{Headline, verdict};
 use crate::cluster::deployment::ReplicaState;
 use crate::cluster::node::Node;
 use crate::cluster::state::ClusterState;
@@ -81,7 +82,10 @@ pub fn top(state: &ClusterState) -> Top {
     // This can fail only for a named deployment or service.
     let all = status(state, None, None).unwrap_or_default();
     let mut changing = all.deployments;
-    changing.retain(|row| row.status != DeploymentStatus::Active);
+    changing.retain(|row| {
+        row.status != DeploymentStatus::Active
+            || verdict(state, &state.deployments[&row.name]).headline == Headline::Down
+    });
     Top {
         nodes: nodes(state).nodes,
         replicas,

@@ -25,7 +25,15 @@ pub enum RevisionOutcome {
 #[derive(Clone, Debug)]
 pub struct RevisionWait {
     revision: u64,
-    held_since: Option<Duration>,
+    watch: Option<SuccessWatch>,
+}
+
+/// A success that must last for some time.
+#[derive(Clone, Debug)]
+struct SuccessWatch {
+    change: ChangeState,
+    length: Duration,
+    since: Duration,
 }
 
 impl RevisionWait {
@@ -33,14 +41,21 @@ impl RevisionWait {
     pub fn new(revision: u64) -> Self {
         Self {
             revision,
-            held_since: None,
+            watch: None,
         }
+    }
+
+    /// Returns the time after which the last report would have an outcome, if it stays the same.
+    pub fn remaining(&self, elapsed: Duration) -> Option<Duration> {
+        let watch = self.watch.as_ref()?;
+
+        (watch.since + watch.length).checked_sub(elapsed)
     }
 
     /// Returns the outcome that a report on the deployment shows, or `None` to keep waiting.
     /// `elapsed` is the time since the wait began.
     pub fn check(&mut self, report: &StatusReport, elapsed: Duration) -> Option<RevisionOutcome> {
-        let held_since = self.held_since.take().unwrap_or(elapsed);
+        let earlier = self.watch.take();
 
         // This node may be cut off, or has yet to apply the revision.
         let verdict = report.verdicts.first().filter(|_| !report.stale)?;
@@ -51,17 +66,34 @@ impl RevisionWait {
             return Some(RevisionOutcome::Superseded(superseded_reason(verdict)));
         }
 
+        let mut has_lasted = |length: Duration| {
+            // The next report of the nodes may show that the route has recovered.
+            if verdict.change == ChangeState::Complete
+                && verdict.condition(ConditionKind::RouteFailing).is_some()
+            {
+                return false;
+            }
+
+            let since = earlier
+                .as_ref()
+                .filter(|watch| watch.change == verdict.change && watch.length == length)
+                .map_or(elapsed, |watch| watch.since);
+            self.watch = Some(SuccessWatch {
+                change: verdict.change,
+                length,
+                since,
+            });
+            elapsed >= since + length
+        };
+
         match verdict.change {
             ChangeState::InProgress | ChangeState::Stalled => None,
-            // The next report of the nodes may show that the route has recovered.
-            ChangeState::Complete if verdict.condition(ConditionKind::RouteFailing).is_some() => {
-                None
+            ChangeState::Complete => {
+                let length = Duration::from_millis(verdict.probation_millis);
+                has_lasted(length).then_some(RevisionOutcome::Complete)
             }
-            ChangeState::Complete => Some(RevisionOutcome::Complete),
             ChangeState::AwaitsPromotion => {
-                self.held_since = Some(held_since);
-                (elapsed >= held_since + CANARY_WATCHED_FOR)
-                    .then_some(RevisionOutcome::AwaitsPromotion)
+                has_lasted(CANARY_WATCHED_FOR).then_some(RevisionOutcome::AwaitsPromotion)
             }
             ChangeState::Blocked => {
                 let obstacle = verdict.obstacle().or(verdict.conditions.first());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_core::access::{Author, Caller, Rights};
+use jaco_core::access::{Author, Caller, Rights, refusals, rpc};
 use jaco_core::cluster::admission::check_version;
 use jaco_core::cluster::audit::Event;
 use jaco_core::cluster::exposure::ApiExposure;
@@ -12,6 +12,7 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
 use jaco_core::use_cases::exposure::expose;
 use jaco_core::view::audit::AuditFilter;
+use jaco_core::view::cluster::tokens;
 use jaco_testkit::builders::Cluster;
 use serde_json::json;
 
@@ -211,4 +212,85 @@ fn refusal_hides_the_tokens_of_other_teams() {
     );
 
     assert_eq!(refused.unwrap_err().details["holders"], "bootstrap");
+}
+
+#[test]
+fn token_revokes_its_own_sessions_and_links() {
+    let mut cluster = shared("0.3.0");
+    sign_in(&mut cluster, "blog", "person");
+    commit(
+        &mut cluster,
+        Author::Token("blog".to_owned()),
+        link("guest"),
+    )
+    .unwrap();
+
+    for name in ["person (via blog)", "guest (via blog)"] {
+        let is_listed = |cluster: &Cluster| {
+            tokens(&cluster.state)
+                .tokens
+                .iter()
+                .any(|row| row.name.as_str() == name)
+        };
+        let revoke = Command::TokenRevoke {
+            name: name.into(),
+            force: false,
+        };
+
+        commit(
+            &mut cluster,
+            Author::Token("shop".to_owned()),
+            revoke.clone(),
+        )
+        .unwrap_err();
+        assert!(is_listed(&cluster));
+        commit(&mut cluster, Author::Token("blog".to_owned()), revoke).unwrap();
+        assert!(!is_listed(&cluster));
+    }
+}
+
+#[test]
+fn logout_and_expiry_are_audited() {
+    let mut cluster = shared("0.3.0");
+    sign_in(&mut cluster, "blog", "person");
+    let logout = shop::restart(r#"@extension:{"log_out":{"cookie_hash":"cookie of person"}}"#);
+    commit(&mut cluster, Author::Member("n1".into()), logout).unwrap();
+
+    assert_eq!(
+        events(&cluster, &Rights::every(), "console_logout").len(),
+        1
+    );
+    assert!(
+        events(&cluster, &Rights::every(), "token_issue")
+            .iter()
+            .any(|event| event.payload.contains_key("expires_at"))
+    );
+}
+
+#[test]
+fn repeated_refusal_is_audited_once() {
+    let mut cluster = shared("0.3.0");
+    let call = rpc::of_path("/jaco.v1.Token/Issue").unwrap();
+    let refuse = |cluster: &Cluster, token: &str| {
+        refusals::audit(
+            &cluster.state,
+            "n1".into(),
+            token.into(),
+            call,
+            [192, 0, 2, 9].into(),
+        )
+    };
+
+    let command = refuse(&cluster, "blog").unwrap();
+    commit(&mut cluster, Author::Member("n1".into()), command).unwrap();
+
+    assert_eq!(
+        events(&cluster, &Rights::every(), "call_refused")[0]
+            .identity
+            .as_str(),
+        "blog"
+    );
+    assert!(refuse(&cluster, "blog").is_none());
+    assert!(refuse(&cluster, "shop").is_some());
+    assert!(refuse(&shared("0.2.0"), "shop").is_none());
 }

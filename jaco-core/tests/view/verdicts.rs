@@ -404,6 +404,67 @@ fn published_port_that_moves_to_a_closed_one_is_rolled_back() {
     assert!(cluster.state.deployments["shop"].is_rolled_back());
 }
 
+#[test]
+fn first_revision_is_watched_before_it_succeeds() {
+    let mut cluster = Cluster::of(3);
+    shop::apply(&mut cluster, "", WEB).unwrap();
+    cluster.schedule();
+    run_nodes(&mut cluster);
+
+    let mut wait = RevisionWait::new(1);
+    let outcomes = [0, 4, 5].map(|at| wait.check(&status(&cluster), Duration::from_secs(at)));
+    assert_eq!(outcomes, [None, None, Some(RevisionOutcome::Complete)]);
+}
+
+#[test]
+fn abort_names_its_author_and_raises_no_alarm() {
+    let mut cluster = deployed(CANARY, WEB);
+    update(&mut cluster, CANARY, WEB, 2);
+    act(&mut cluster, UpdateAction::Abort).unwrap();
+
+    let history = deployment::history(&cluster.state, &"shop".into()).unwrap();
+    assert_eq!(history.revisions[0].identity, history.revisions[1].identity);
+    assert_eq!(verdict(&cluster).conditions[0].severity, Severity::Note);
+}
+
+#[test]
+fn old_failed_job_does_not_fail_a_scale() {
+    let compose = "services: {job: {image: job, restart: 'no', deploy: {mode: replicated-job}}, \
+                   web: {image: 'app:TAG'}}";
+    let mut cluster = Cluster::of(3);
+    update(&mut cluster, "", compose, 1);
+    let job = shop::only(&cluster, "job");
+    shop::observe(&mut cluster, &job, Failed);
+    pass(&mut cluster, 5);
+    assert_eq!(verdict(&cluster).change, ChangeState::Blocked);
+
+    cluster.must(shop::scale("web", 2));
+    run(&mut cluster);
+    assert_eq!(outcome(&cluster, 2), Some(RevisionOutcome::Complete));
+    assert_eq!(first_finding(&cluster).0, Severity::Failure);
+}
+
+#[test]
+fn scheduled_run_that_displaces_others_is_a_problem() {
+    let mut cluster = Cluster::of(3);
+    update(
+        &mut cluster,
+        "services: [{name: web, schedule: '* * * * *'}]",
+        WEB,
+        1,
+    );
+    pass(&mut cluster, 60);
+    run(&mut cluster);
+    assert!(verdict(&cluster).conditions.is_empty());
+
+    pass(&mut cluster, 300);
+    assert!(
+        first_finding(&cluster)
+            .1
+            .starts_with("the runs of shop/web are skipped")
+    );
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::access::{Caller, Role};
-use jaco_core::cluster::apply::volume_users;
+use jaco_core::cluster::apply::{external_users, volume_users};
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
@@ -294,7 +294,11 @@ fn row(state: &ClusterState, node: &NodeName, volume: LocalVolume) -> VolumeRow 
 
     let id = row.id();
     let users = volume_users(state, &id);
-    row.used_by = users.into_iter().cloned().collect();
+    row.used_by = users
+        .into_iter()
+        .chain(external_users(state, &id))
+        .cloned()
+        .collect();
     row
 }
 

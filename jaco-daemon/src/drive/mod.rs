@@ -369,6 +369,7 @@ fn start_reporting_loops(
         runtime: Arc::clone(&node.ports.containers.runtime),
         ingress: Arc::clone(&node.ports.ingress.proxy),
         earlier: None,
+        due_at: None,
     };
     supervisor.spawn_loop(member, usage);
 

@@ -1,5 +1,5 @@
 //! Usage driver: reports the resource usage of this node and its replicas, and its ingress traffic,
-//! every `node_status_interval`.
+//! every `node_status_interval`, or sooner if that is urgent.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,6 +16,9 @@ use tokio::time::Instant;
 use crate::member::LocalMember;
 use crate::supervisor::{LoopSpec, Reconciler, Wake, report_progress};
 
+/// The interval at which the traffic is checked for urgent news.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 pub(super) struct UsageLoop {
     pub(super) member: LocalMember,
     pub(super) interval: Duration,
@@ -23,6 +26,7 @@ pub(super) struct UsageLoop {
     pub(super) runtime: Arc<dyn ContainerRuntime>,
     pub(super) ingress: Arc<dyn IngressProxy>,
     pub(super) earlier: Option<Sample>,
+    pub(super) due_at: Option<Instant>,
 }
 
 #[async_trait]
@@ -36,6 +40,10 @@ impl Reconciler for UsageLoop {
     async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
         let member = &self.member;
         let started = Instant::now();
+        if self.due_at.is_some_and(|at| started < at) && !self.is_urgent(state) {
+            return Ok(self.pause());
+        }
+
         let Some(later) = self.sample(state).await else {
             tracing::debug!(subsystem = "runtime", "kernel exposes no usage counters");
             return Ok(self.interval);
@@ -51,11 +59,26 @@ impl Reconciler for UsageLoop {
         }
 
         self.earlier = Some(later);
-        Ok(self.interval.saturating_sub(started.elapsed()))
+        self.due_at = Some(started + self.interval);
+        Ok(self.pause())
     }
 }
 
 impl UsageLoop {
+    fn is_urgent(&self, state: &ClusterState) -> bool {
+        let routes = self.ingress.responses();
+        let now = self.member.clock.now();
+
+        self.earlier.as_ref().is_some_and(|earlier| {
+            usage::is_urgent(state, &self.member.name, earlier, &routes, now)
+        })
+    }
+
+    fn pause(&self) -> Duration {
+        self.due_at
+            .map_or(CHECK_INTERVAL, |at| CHECK_INTERVAL.min(at - Instant::now()))
+    }
+
     async fn sample(&self, state: &ClusterState) -> Option<Sample> {
         let host = self.system.counters()?;
         let at = self.member.clock.now();

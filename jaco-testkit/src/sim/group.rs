@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::cluster::failure_detection::LEADER_LEASE;
+use jaco_core::cluster::recover::Recovery;
 use jaco_core::cluster::{Applied, ClusterState, Entry, Outcome, Proposal, apply};
 use jaco_core::id::MemberId;
 use jaco_core::ports::consensus::{ConsensusStatus, Follower};
@@ -147,6 +148,35 @@ impl ConsensusGroup {
         };
         self.members.insert(id, view);
         self.view(id)
+    }
+
+    /// Makes a stopped member the only one, and its log the history, like `jaco cluster recover`.
+    pub(crate) fn recover(&mut self, host: &SimHost) {
+        let id = self.member_on(host).expect("the host is a member");
+        self.committed = self.members[&id].stored.borrow().clone();
+        self.pending.clear();
+        self.leader = None;
+
+        let recovery = Recovery::of(&self.committed.state, id);
+        for command in recovery.iter().flat_map(Recovery::commands) {
+            let proposal = Proposal {
+                at: host.clock.truth(),
+                identity: "local".into(),
+                author: None,
+                command,
+            };
+            self.commit(LogPayload::Command(Box::new(proposal)))
+                .expect("a forced removal is accepted");
+        }
+        self.committed.roles = Arc::new(GroupRoles {
+            voters: [id].into(),
+            learners: BTreeSet::new(),
+        });
+
+        let position = self.committed.clone();
+        let view = self.view(id);
+        view.stored.send_replace(position.clone());
+        view.checkpoint = position;
     }
 
     pub(crate) fn view(&mut self, id: MemberId) -> &mut MemberView {

@@ -24,6 +24,7 @@ use tonic::transport::server::UdsConnectInfo;
 
 use super::Authentication;
 use super::backlog::Backlog;
+use super::refusals::AuditedCall;
 use crate::system::{SystemClock, user_name};
 use crate::transport::{gate, incoming};
 
@@ -88,9 +89,15 @@ impl ApiGate {
                     .login(request, incoming::peer(&request.extensions))
                     .await?;
                 let state = self.control_plane.state(false).await?;
-                check_listener(caller.rights.role)?;
-                caller.require(&state, role, None)?;
-                Ok(Some(caller))
+
+                let checked = check_listener(caller.rights.role)
+                    .and_then(|()| caller.require(&state, role, None));
+                if checked.is_err()
+                    && let Some(call) = AuditedCall::of(&self.control_plane, &caller, request)
+                {
+                    call.record_refusal();
+                }
+                checked.map(|()| Some(caller))
             }
         }
     }
@@ -197,6 +204,9 @@ impl gate::Gate for ApiGate {
                         self.backlog
                             .enter(&caller.identity.origin(), &mut head.extensions, body);
                     body = counted.map_err(|error| to_status(&error))?;
+                }
+                if let Some(call) = AuditedCall::of(&self.control_plane, &caller, &head) {
+                    head.extensions.insert(call);
                 }
                 head.extensions.insert(caller);
             }

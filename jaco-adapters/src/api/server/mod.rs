@@ -15,6 +15,7 @@ mod nodes;
 mod notify;
 mod permits;
 mod previews;
+mod refusals;
 mod sources;
 mod streams;
 mod tokens;
@@ -91,7 +92,7 @@ pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
         pushes: Arc::new(Semaphore::new(MAX_PUSHES)),
         deployment_pushes: Arc::new(Semaphore::new(MAX_PUSHES)),
     };
-    Routes::new(ClusterServer::new(api.clone()))
+    let services = Routes::new(ClusterServer::new(api.clone()))
         .add_service(DeployServer::new(api.clone()))
         .add_service(TokenServer::new(api.clone()))
         .add_service(AuditServer::new(api.clone()))
@@ -104,7 +105,9 @@ pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
         .add_service(PreviewServer::new(api.clone()))
         .add_service(CanaryServer::new(api.clone()))
         .add_service(SourceServer::new(api.clone()))
-        .add_service(LogsServer::new(api))
+        .add_service(LogsServer::new(api));
+
+    refusals::audited(services)
 }
 
 impl Api {

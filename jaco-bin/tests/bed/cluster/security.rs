@@ -222,6 +222,50 @@ fn token_rights_are_enforced() {
     for word in ["token_issue", "\"uid\":\"0\"", "\"user\":\"root\""] {
         assert!(audit.contains(word), "{word}");
     }
+
+    // The gate refuses the first call, and the service refuses the second.
+    poll_until(SOON, "the refusals are audited", || {
+        let events = host
+            .jaco_text(&["audit", "--type", "call_refused"])
+            .unwrap();
+        events.contains("Token/Issue") && events.contains("Deploy/Apply")
+    })
+    .unwrap();
+    assert_commands_end_with_their_token(&bed, &web);
+}
+
+/// Runs a command through each node, so that most of them forward it.
+fn assert_commands_end_with_their_token(bed: &Bed, web: &Project) {
+    let sleepers = || {
+        let processes = bed
+            .host(1)
+            .jaco_text(&["exec", "web/web", "--", "ps"])
+            .unwrap();
+        processes
+            .lines()
+            .filter(|line| line.ends_with(" sleep 600"))
+            .count()
+    };
+
+    for host in bed.hosts() {
+        let holder = Holder::of(host, web, &["--name", "shell"]);
+        let mut words = holder.words(&["exec", "web/web"]);
+        words.extend([
+            "--",
+            "sh",
+            "-c",
+            "trap '' HUP TERM; (sleep 600 &); setsid sleep 600 & wait",
+        ]);
+
+        std::thread::scope(|scope| {
+            let command = scope.spawn(|| host.jaco_text(&words));
+            poll_until(SOON, "the command runs", || sleepers() == 2).unwrap();
+
+            host.jaco_text(&["token", "revoke", "shell"]).unwrap();
+            command.join().unwrap().unwrap_err();
+            poll_until(SOON, "the command is killed", || sleepers() == 0).unwrap();
+        });
+    }
 }
 
 #[test]

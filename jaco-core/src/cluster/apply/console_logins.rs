@@ -1,10 +1,9 @@
 //! Issues links to the shared console, and opens and ends its sessions.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
-use super::events::record;
+use super::events::record_limited;
 use crate::access::entry::EntryCaller;
 use crate::access::{Rights, Role};
 use crate::cluster::command::{Applied, Outcome};
@@ -24,8 +23,6 @@ use crate::time::Timestamp;
 const MAX_PER_ISSUER: usize = 256;
 /// Maximum number of sessions of one person. A further one ends the oldest.
 const MAX_PER_PERSON: usize = 8;
-/// Links and logins can fill at most one in this many entries of the audit log.
-const AUDIT_SHARE_DIVISOR: usize = 10;
 const MAX_PERSON: usize = 100;
 const HASH_LENGTH: usize = 64;
 
@@ -154,40 +151,9 @@ pub(super) fn log_in(
 }
 
 fn audit(state: &mut ClusterState, by: &Identity, kind: EventKind, login: &ConsoleLogin) {
-    if let Some(position) = surplus_event(state)
-        && state.enter_format_3()
-    {
-        state.audit.remove(position);
-    }
-
     let payload: &[(&str, &dyn Display)] =
         &[("name", &login.identity), ("role", &login.rights.role)];
-    record(state, by, kind, payload);
-}
-
-/// Returns the position of the event to drop if links and logins have filled their share of the
-/// audit log: the oldest of the token that has the most. Even a `read` token causes such events,
-/// and must not be able to push out those of others.
-fn surplus_event(state: &ClusterState) -> Option<usize> {
-    let mut by_token: BTreeMap<Identity, Vec<usize>> = BTreeMap::new();
-    for (position, event) in state.audit.iter().enumerate() {
-        if let EventKind::ConsoleLinkIssue | EventKind::ConsoleLogin = event.exact_kind() {
-            by_token
-                .entry(event.identity.origin())
-                .or_default()
-                .push(position);
-        }
-    }
-
-    let count: usize = by_token.values().map(Vec::len).sum();
-    if count < state.audit_retention / AUDIT_SHARE_DIVISOR {
-        return None;
-    }
-    by_token
-        .into_values()
-        .max_by_key(Vec::len)?
-        .first()
-        .copied()
+    record_limited(state, by, kind, payload);
 }
 
 fn end_oldest_of(state: &mut ClusterState, person: &Identity) {
@@ -200,7 +166,23 @@ fn end_oldest_of(state: &mut ClusterState, person: &Identity) {
     }
 }
 
-pub(super) fn end(state: &mut ClusterState, hash: &str) {
+pub(super) fn log_out(state: &mut ClusterState, hash: &str) -> Applied {
+    if let Some(login) = state.record::<ConsoleLogin>(hash)
+        && state.enter_format_3()
+    {
+        audit(state, &login.identity, EventKind::ConsoleLogout, &login);
+    }
+
+    end(state, hash);
+    Ok(Outcome::Done)
+}
+
+/// Returns true if a link with this name can still be opened.
+pub(super) fn has_link(state: &ClusterState, name: &Identity) -> bool {
+    state.open_links().any(|link| link.identity == *name)
+}
+
+fn end(state: &mut ClusterState, hash: &str) {
     if let Some(session) = state
         .record::<ConsoleLogin>(hash)
         .and_then(|login| login.session)

@@ -1,5 +1,6 @@
 //! Appends events to the audit log.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
@@ -12,6 +13,9 @@ use crate::id::Identity;
 
 /// Window in which repeated connections to a forwarded port share one audit event.
 const REPEATED_WITHIN: Duration = Duration::from_secs(600);
+
+/// The events that any token can cause fill at most one in this many entries of the audit log.
+const AUDIT_SHARE_DIVISOR: usize = 10;
 
 /// Appends an event for the entry being applied, and drops events beyond the retention limit.
 pub(super) fn record(
@@ -36,6 +40,48 @@ pub(super) fn record(
     while state.audit.len() > state.audit_retention {
         state.audit.pop_front();
     }
+}
+
+/// Appends an event that even a `read` token can cause, and that must not push out other events.
+pub(super) fn record_limited(
+    state: &mut ClusterState,
+    identity: &Identity,
+    kind: EventKind,
+    payload: &[(&str, &dyn Display)],
+) {
+    if let Some(position) = surplus_event(state)
+        && state.enter_format_3()
+    {
+        state.audit.remove(position);
+    }
+
+    record(state, identity, kind, payload);
+}
+
+/// Returns the position of the event to drop if such events have filled their share of the audit
+/// log: the oldest of the token that has the most.
+fn surplus_event(state: &ClusterState) -> Option<usize> {
+    use EventKind::{CallRefused, ConsoleLinkIssue, ConsoleLogin, ConsoleLogout};
+
+    let mut by_token: BTreeMap<Identity, Vec<usize>> = BTreeMap::new();
+    for (position, event) in state.audit.iter().enumerate() {
+        if let CallRefused | ConsoleLinkIssue | ConsoleLogin | ConsoleLogout = event.exact_kind() {
+            by_token
+                .entry(event.identity.origin())
+                .or_default()
+                .push(position);
+        }
+    }
+
+    let count: usize = by_token.values().map(Vec::len).sum();
+    if count < state.audit_retention / AUDIT_SHARE_DIVISOR {
+        return None;
+    }
+    by_token
+        .into_values()
+        .max_by_key(Vec::len)?
+        .first()
+        .copied()
 }
 
 /// Drops the event of a forwarded connection if an identical one was recorded recently.

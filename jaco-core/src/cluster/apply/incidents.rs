@@ -117,5 +117,14 @@ pub(super) fn record_delivery(
         }
         notifications.prune();
     }
+
+    // A message about an outage can exceed the burst, and must not begin a new one.
+    let limit = Receiver::max_paced_until(now);
+    if notifications.receivers[name].paced_until > limit
+        && state.enter_format_3()
+        && let Some(receiver) = state.notifications.receivers.get_mut(name)
+    {
+        receiver.paced_until = limit;
+    }
     Ok(Outcome::Done)
 }

@@ -91,7 +91,7 @@ use crate::id::{DeploymentKind, DeploymentName, Identity, NodeName};
 use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
 
-pub use super::volume_users::volume_users;
+pub use super::volume_users::{external_users, volume_users};
 pub use deploy::{admits, rollback_target, service_not_found};
 pub(crate) use files::users as file_users;
 pub(crate) use membership::replace_all as replace_members;
@@ -244,10 +244,8 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, operation: Operation<'_>)
             cookie_hash,
             session,
         } => console_logins::log_in(state, proof, &cookie_hash, session),
-        Operation::LogOut { cookie_hash } => {
-            console_logins::end(state, &cookie_hash);
-            Ok(Outcome::Done)
-        }
+        Operation::LogOut { cookie_hash } => console_logins::log_out(state, &cookie_hash),
+        Operation::RecordRefusal(call) => tokens::record_refusal(state, &call),
         Operation::KeepHistory(is_on) => settings::keep_history(state, by, is_on),
     }
 }

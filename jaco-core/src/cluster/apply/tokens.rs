@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use super::console_logins;
-use super::events::record;
+use super::events::{record, record_limited};
 use crate::access::entry::EntryCaller;
 use crate::access::{Rights, Role, TokenScope};
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
+use crate::cluster::event_kind::EventKind;
+use crate::cluster::operation::RefusedCall;
 use crate::cluster::state::ClusterState;
 use crate::cluster::token::{JoinToken, OperatorToken};
 use crate::error::{Error, ErrorCode};
@@ -122,6 +124,13 @@ pub(super) fn issue(
         payload.push(("allow_host", &rights.allow_host));
         payload.push(("deployments", &names));
     }
+
+    let expires_at = ttl.map(|ttl| now + ttl);
+    if let Some(expires_at) = &expires_at
+        && state.enter_format_3()
+    {
+        payload.push(("expires_at", expires_at));
+    }
     record(state, &caller.identity, EventType::TokenIssue, &payload);
     Ok(Outcome::Done)
 }
@@ -154,21 +163,46 @@ pub(super) fn revoke(
 ) -> Applied {
     let now = state.clock;
     let hash = state.active_token(name).map(|(hash, _)| hash.clone());
-    let Some(hash) = hash else {
+    let exists = hash.is_some() || console_logins::has_link(state, name) && state.enter_format_3();
+    if !exists {
         let message = format!("no active token is named \"{name}\"");
         return Err(Error::new(ErrorCode::TokenInvalid, message).with("name", name));
-    };
-    if !force && is_last(state, caller, &hash) {
+    }
+    if !force
+        && hash
+            .as_ref()
+            .is_some_and(|hash| is_last(state, caller, hash))
+    {
         let message = format!("\"{name}\" is the last admin token; use --force to revoke it");
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("name", name));
     }
-    if let Some(token) = state.tokens.get_mut(&hash) {
+
+    // In format 2, only an admin can revoke a session.
+    if caller.rights.role < Role::Admin && caller.identity != *name {
+        state.enter_format_3();
+    }
+
+    if let Some(token) = hash.and_then(|hash| state.tokens.get_mut(&hash)) {
         token.revoked_at = Some(now);
     }
     console_logins::end_where(state, |login| login.identity == *name);
 
     let payload: &[(&str, &dyn std::fmt::Display)] = &[("name", name)];
     record(state, &caller.identity, EventType::TokenRevoke, payload);
+    Ok(Outcome::Done)
+}
+
+pub(super) fn record_refusal(state: &mut ClusterState, refused: &RefusedCall) -> Applied {
+    if state.enter_format_3() {
+        let payload: &[(&str, &dyn std::fmt::Display)] = &[
+            ("call", &refused.call),
+            ("node", &refused.node),
+            ("address", &refused.address),
+            ("count", &1),
+        ];
+        record_limited(state, &refused.token, EventKind::CallRefused, payload);
+    }
+
     Ok(Outcome::Done)
 }
 

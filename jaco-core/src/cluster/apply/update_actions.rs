@@ -129,6 +129,14 @@ fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Re
 
     if state.deployment(name)?.current != deployment.current {
         source_drift::after_manual_rollback(state, name);
+
+        if state.enter_format_3()
+            && let Some(reverted) = state.deployments.get_mut(name).map(Arc::make_mut)
+        {
+            reverted.change_update(reverted.current, |record| {
+                record.aborted_by = Some(by.clone());
+            });
+        }
     }
     Ok(())
 }

@@ -121,7 +121,7 @@ fn add_rollouts(state: &mut ClusterState, deployment: &mut Deployment, record: &
         let rerouted = deployment.rerouted_ports(name);
         if !rerouted.is_empty() && state.enter_format_3() {
             rollout.silent_ports = &rollouts::silent_ports(deployment, name) - &rerouted;
-        } else if !is_held {
+        } else if !(is_held || is_interrupted(deployment, name) && state.enter_format_3()) {
             let verify = record.before_end(deployment, name);
             if verify.is_none_or(|stage| !stage.has_failed() && state.enter_format_3()) {
                 continue;
@@ -129,6 +129,16 @@ fn add_rollouts(state: &mut ClusterState, deployment: &mut Deployment, record: &
         }
         deployment.rollouts.insert(name.clone(), rollout);
     }
+}
+
+/// Returns true if a new update has ended the rollout of a service whose version it keeps.
+fn is_interrupted(deployment: &Deployment, name: &ServiceName) -> bool {
+    deployment.revision().is_update()
+        && deployment.rollouts.contains_key(name)
+        && deployment.previous_version(name).is_some()
+        && deployment
+            .replicas_of(name)
+            .any(|replica| deployment.is_up_to_date(replica))
 }
 
 /// Gives a rollout to each service whose `verify` has failed without one, for the scheduler to end.

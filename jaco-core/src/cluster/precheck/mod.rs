@@ -132,6 +132,7 @@ fn check_arguments(
         | Operation::IssueLink { .. }
         | Operation::LogIn { .. }
         | Operation::LogOut { .. }
+        | Operation::RecordRefusal(_)
         | Operation::KeepHistory(_) => Ok(()),
     }
 }
@@ -273,7 +274,7 @@ fn check_login_share(state: &ClusterState) -> Result<(), Error> {
         state
             .audit
             .iter()
-            .filter(|event| event.kind == EventType::LoginFailed)
+            .filter(|event| event.exact_kind() == EventType::LoginFailed.into())
     };
     let age = logins()
         .next_back()

@@ -100,6 +100,7 @@ fn recover_verdict(status: &Status, row: &DeploymentRow) -> Verdict {
         DeploymentCondition::new(kind, "", reason)
     });
     Verdict {
+        probation_millis: 0,
         deployment: row.name.clone(),
         revision: row.applied_revision,
         includes: Vec::new(),

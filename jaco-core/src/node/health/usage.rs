@@ -7,12 +7,13 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::cluster::Command;
 use crate::cluster::traffic::{Responses, Traffic};
 use crate::cluster::usage::MeasuredUsage;
+use crate::cluster::{ClusterState, Command};
 use crate::id::{NodeName, ReplicaId};
 use crate::node::containers::DesiredReplica;
 use crate::time::Timestamp;
+use crate::view::failing_routes;
 
 pub use super::counters::Counters;
 
@@ -41,6 +42,20 @@ pub fn measured(desired: &BTreeMap<ReplicaId, DesiredReplica>) -> Vec<&str> {
         .filter(|wanted| wanted.replica.is_serving());
     let ids = serving.filter_map(|wanted| wanted.replica.observed.container_id.as_deref());
     ids.collect()
+}
+
+/// Returns true if the next report must not wait for its time, because a route that has just
+/// changed fails or has recovered. `routes` is a new reading of [`Sample::routes`].
+pub fn is_urgent(
+    state: &ClusterState,
+    node: &NodeName,
+    earlier: &Sample,
+    routes: &BTreeMap<String, Responses>,
+    now: Timestamp,
+) -> bool {
+    let served = served(&earlier.routes, routes);
+
+    !served.is_empty() && failing_routes::are_urgent(state, node, &served, earlier.at..now)
 }
 
 /// Builds the usage report for the time between two samples, or `None` if no time has passed.

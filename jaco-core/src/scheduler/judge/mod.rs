@@ -5,7 +5,7 @@
 //!
 //! | verdict | the plan |
 //! |---|---|
-//! | acceptable, as without any traffic | is unchanged, so a good rollout never waits |
+//! | acceptable, as without any traffic | is unchanged, except for `FINAL_WATCH` |
 //! | doubtful | loses the steps that would end the comparison |
 //! | worse | is replaced by the service's `failure_action` |
 
@@ -39,6 +39,10 @@ pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// The longest time for which one doubt delays a rollout.
 const MAX_DELAY: Duration = Duration::from_secs(120);
 
+/// The time for which the routes are watched after the last old replica behind them has stopped.
+/// A frontend keeps its connections, so the new version may get no request before that.
+const FINAL_WATCH: Duration = Duration::from_secs(2);
+
 /// The number of requests below which a rollout is reported as not judged.
 const MIN_REQUESTS: u64 = 10;
 
@@ -57,6 +61,8 @@ struct Trial {
     /// The comparisons for each service whose routes have had requests.
     services: BTreeMap<ServiceName, Comparisons>,
     delayed_since: Option<Timestamp>,
+    /// The start of the final watch of each service without a route.
+    watched_since: BTreeMap<ServiceName, Timestamp>,
 }
 
 #[derive(Debug)]
@@ -99,7 +105,10 @@ impl ResponseJudge {
                 .remove(&deployment.name)
                 .filter(|trial| trial.revision == deployment.current);
             let mut trial = known.unwrap_or_else(|| Trial::new(deployment));
-            needs_plan |= trial.delayed_since.is_some();
+            trial
+                .watched_since
+                .retain(|name, _| deployment.is_rolling_out(name));
+            needs_plan |= trial.delayed_since.is_some() || !trial.watched_since.is_empty();
             trial.add(state, deployment, samples, now);
 
             needs_plan |= trial.failure(deployment, now).is_some();
@@ -187,6 +196,7 @@ impl Trial {
             is_joint: deployment.rollouts.len() > 1,
             services: BTreeMap::new(),
             delayed_since: None,
+            watched_since: BTreeMap::new(),
         }
     }
 
@@ -286,7 +296,28 @@ impl Trial {
             .judged_services()
             .any(|name| service == Some(name) && self.verdict(name) == ResponseVerdict::Doubtful);
 
-        is_doubted && now.since(*self.delayed_since.get_or_insert(now)) < MAX_DELAY
+        self.is_in_final_watch(deployment, step, now)
+            || is_doubted && now.since(*self.delayed_since.get_or_insert(now)) < MAX_DELAY
+    }
+
+    fn is_in_final_watch(&mut self, deployment: &Deployment, step: &Step, now: Timestamp) -> bool {
+        let Step::EndRollout {
+            service,
+            status: RolloutStatus::Completed,
+            ..
+        } = step
+        else {
+            return false;
+        };
+        if self.services.is_empty()
+            || deployment.is_routed(service)
+            || deployment.judged_services().all(|name| name != service)
+        {
+            return false;
+        }
+
+        let since = *self.watched_since.entry(service.clone()).or_insert(now);
+        (since..since + FINAL_WATCH).contains(&now)
     }
 
     /// Describes the evidence about a rollout that completes, unless there is none.

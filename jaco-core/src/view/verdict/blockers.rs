@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use super::model::{ConditionKind, DeploymentCondition};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::lost_volumes;
+use crate::cluster::node::NodeStatus;
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::runs_behind_slow_engine;
 use crate::cluster::update::OpenStage;
 use crate::codec::messages::{AWAITS_TURN, UNTIL_PROMOTED};
-use crate::id::ServiceName;
+use crate::id::{NodeName, ServiceName};
 use crate::scheduler::blocker::Blocker;
 use crate::scheduler::{canary, explain};
 use crate::view::replica;
@@ -152,11 +153,32 @@ fn no_node(state: &ClusterState, deployment: &Deployment, name: &ServiceName) ->
 
     match lost_volumes::obstacle(state, deployment, (name, service)) {
         Some(message) => (ConditionKind::VolumeLost, message),
+        None if let Some(node) = node_without_docker(state, deployment, name) => {
+            let reason = explain::no_node(state, deployment, name, service);
+            (
+                ConditionKind::NodeLost,
+                format!("Docker is down on {node}; {reason}"),
+            )
+        }
         None => (
             ConditionKind::NoNode,
             explain::no_node(state, deployment, name, service),
         ),
     }
+}
+
+/// Returns a node whose engine is down, and where a container of the service may still serve.
+pub(super) fn node_without_docker<'a>(
+    state: &'a ClusterState,
+    deployment: &Deployment,
+    name: &ServiceName,
+) -> Option<&'a NodeName> {
+    deployment
+        .replicas_of(name)
+        .filter(|replica| replica.is_serving())
+        .filter_map(|replica| state.nodes.get(&replica.node))
+        .find(|node| node.status() == NodeStatus::DockerUnreachable)
+        .map(|node| &node.name)
 }
 
 fn lost_node(state: &ClusterState, deployment: &Deployment, name: &ServiceName) -> Description {

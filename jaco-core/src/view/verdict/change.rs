@@ -33,7 +33,8 @@ pub(crate) fn conditions(
 
         let is_explained = conditions.iter().any(|condition| {
             condition.service.as_ref() == Some(&progress.service)
-                && condition.kind.effect() != ChangeEffect::None
+                && (condition.kind.effect() != ChangeEffect::None
+                    || condition.kind == ConditionKind::JobFailed)
         });
         if !is_explained {
             conditions.extend(replicas::outstanding(state, deployment, &progress));

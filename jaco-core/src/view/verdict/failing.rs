@@ -1,8 +1,9 @@
 //! Detects services that keep failing although their deployment looks healthy: crash loops, and
-//! scheduled jobs whose last run failed.
+//! scheduled jobs whose last run failed or hangs.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::model::{ConditionKind, DeploymentCondition};
 use crate::cluster::crash::crash_loop;
@@ -11,11 +12,16 @@ use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::state::ClusterState;
 use crate::error::ErrorCode;
 use crate::id::ServiceName;
+use crate::manifest::schedule::Concurrency;
 use crate::time::format_duration;
 use crate::view::replica;
 
 /// Number of restarts in a row, which take half a minute, that count as a loop.
 const LOOP_RESTARTS: u32 = 6;
+
+/// A scheduled run hangs if it has displaced this many runs, and has taken [`MIN_HANG`].
+const SKIPPED_RUNS: usize = 3;
+const MIN_HANG: Duration = Duration::from_secs(5 * 60);
 
 /// Returns the crash loops and failing jobs of a deployment, at most one of each per service.
 pub(super) fn conditions(
@@ -24,7 +30,9 @@ pub(super) fn conditions(
 ) -> Vec<DeploymentCondition> {
     let mut failing = crash_loops(state, deployment);
     let scheduled = deployment.scheduled.keys();
-    failing.extend(scheduled.filter_map(|service| failing_job(deployment, service)));
+    failing.extend(scheduled.filter_map(|service| {
+        hanging_job(state, deployment, service).or_else(|| failing_job(deployment, service))
+    }));
     failing
 }
 
@@ -75,6 +83,38 @@ fn describe_loop(state: &ClusterState, replica: &Replica) -> Option<String> {
     let reason = cause.map_or_else(String::new, |cause| format!(": {}", cause.message));
     (restarts >= LOOP_RESTARTS && !replica.is_serving())
         .then(|| format!("{id} does not run after {restarts} restarts{reason}"))
+}
+
+fn hanging_job(
+    state: &ClusterState,
+    deployment: &Deployment,
+    service: &ServiceName,
+) -> Option<DeploymentCondition> {
+    let schedule = deployment.spec().services.get(service)?.schedule.as_ref()?;
+    let run = deployment
+        .runs_of(service)
+        .filter_map(|run| deployment.replicas.get(&run.replica))
+        .find(|run| run.is_started() && state.clock.since(run.placed_at) >= MIN_HANG)?;
+
+    let last_skipped = (0..SKIPPED_RUNS).try_fold(run.placed_at, |at, _| schedule.next(at))?;
+    if schedule.concurrency != Concurrency::Forbid || last_skipped > state.clock {
+        return None;
+    }
+
+    let target = format!("{}/{service}", deployment.name);
+    let id = &run.id;
+    Some(DeploymentCondition::of_problem(
+        ConditionKind::ScheduledJobFailing,
+        Topic::of(ProblemKind::JobFailing, &target),
+        format!(
+            "the runs of {target} are skipped: {id} has run since {}",
+            run.placed_at
+        ),
+        format!(
+            "see `jaco logs {id}`; if it hangs, run `docker stop {id}` on {}",
+            run.node
+        ),
+    ))
 }
 
 fn failing_job(deployment: &Deployment, service: &ServiceName) -> Option<DeploymentCondition> {

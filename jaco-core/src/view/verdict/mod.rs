@@ -7,6 +7,7 @@
 //! | `serving` | outages, stops and maintenance |
 //! | `failing` | crash loops and failed runs, which can hide behind a complete change |
 //! | `data` | backups and standby copies |
+//! | `probation` | none: it returns the time for which a complete change must last |
 //! | `incidents` | none: it assigns a topic to trouble, unless that is reported already |
 //!
 //! # Invariant
@@ -26,6 +27,7 @@ mod data;
 mod failing;
 mod incidents;
 pub(crate) mod model;
+mod probation;
 mod replicas;
 mod rollouts;
 mod serving;
@@ -64,6 +66,7 @@ pub fn verdict(state: &ClusterState, deployment: &Deployment) -> Verdict {
         headline: Headline::of(serving, change, deployment.is_rolling_back()),
         serving,
         change,
+        probation_millis: probation::remaining(state, deployment).as_millis() as u64,
         data: data::summarize(state, deployment, &conditions),
         conditions,
     }

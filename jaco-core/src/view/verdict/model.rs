@@ -21,6 +21,9 @@ pub struct Verdict {
     pub headline: Headline,
     pub serving: ServingState,
     pub change: ChangeState,
+    /// The time for which new or restarted replicas must still run before a wait succeeds.
+    #[serde(default)]
+    pub probation_millis: u64,
     pub data: DataProtection,
     /// The reasons for these states, most severe first.
     pub conditions: Vec<DeploymentCondition>,
@@ -183,6 +186,10 @@ pub enum ConditionKind {
     RouteFailing,
     LoginServerMissing,
     ScheduledJobFailing,
+    /// A job has failed before the current change, which does not need it.
+    JobFailed,
+    /// A route has failed, and no request since shows that it works again.
+    RouteUnconfirmed,
     RolledBack,
     DataAtRisk,
     ImageOutdated,
@@ -233,12 +240,14 @@ impl ConditionKind {
             | Self::StageFailed
             | Self::ReplicaStuck => (Severity::Failure, ChangeEffect::Blocks),
             Self::ReplicaFailed => (Severity::Failure, ChangeEffect::Delays),
-            Self::CrashLoop | Self::ScheduledJobFailing | Self::RolledBack => {
+            Self::CrashLoop | Self::JobFailed | Self::ScheduledJobFailing | Self::RolledBack => {
                 (Severity::Failure, ChangeEffect::None)
             }
-            Self::DataAtRisk | Self::ImageOutdated | Self::Unplaced | Self::Unknown => {
-                (Severity::Warning, ChangeEffect::None)
-            }
+            Self::DataAtRisk
+            | Self::RouteUnconfirmed
+            | Self::ImageOutdated
+            | Self::Unplaced
+            | Self::Unknown => (Severity::Warning, ChangeEffect::None),
             Self::CanaryInDoubt => (Severity::Warning, ChangeEffect::Delays),
             Self::AwaitsStage
             | Self::AwaitsJob
@@ -334,7 +343,9 @@ impl DeploymentCondition {
 impl Verdict {
     /// Returns the condition that best explains why a client still waits.
     pub fn obstacle(&self) -> Option<&DeploymentCondition> {
-        obstacle(&self.conditions).or_else(|| self.condition(ConditionKind::RouteFailing))
+        obstacle(&self.conditions)
+            .or_else(|| self.condition(ConditionKind::RouteFailing))
+            .or_else(|| self.condition(ConditionKind::CrashLoop))
     }
 
     pub(crate) fn is_down(&self, service: &ServiceName) -> bool {

@@ -1,7 +1,7 @@
 //! The conditions of replicas that the planner has placed, and that do not serve yet.
 
 use super::model::{ConditionKind, DeploymentCondition};
-use crate::cluster::deployment::{Deployment, ReplicaState};
+use crate::cluster::deployment::{Deployment, ReplicaState, RevisionCause};
 use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::rollout::Rollout;
@@ -32,7 +32,9 @@ pub(super) fn failures(
             .any(|row| row.code == Some(ErrorCode::RestartExhausted))
         && !deployment.is_rolling_out(name)
         && deployment.rollouts.values().any(Rollout::is_moving);
-    let kind = if stuck.is_some() && !is_overtaken {
+    let kind = if stuck.is_some() && is_unrelated_job(deployment, name) {
+        ConditionKind::JobFailed
+    } else if stuck.is_some() && !is_overtaken {
         ConditionKind::ReplicaStuck
     } else {
         ConditionKind::ReplicaFailed
@@ -52,6 +54,23 @@ pub(super) fn failures(
         &idle,
     );
     Some(condition)
+}
+
+/// Returns true for a job that no service needs, and that had failed before a scale or restart.
+fn is_unrelated_job(deployment: &Deployment, name: &ServiceName) -> bool {
+    let revision = deployment.revision();
+    let services = &revision.spec.services;
+
+    matches!(
+        revision.cause(),
+        RevisionCause::Scale { .. } | RevisionCause::Restart(_)
+    ) && services[name].kind == ServiceKind::Job
+        && services
+            .values()
+            .all(|service| !service.depends_on.contains_key(name))
+        && deployment
+            .replicas_of(name)
+            .all(|replica| replica.state() == ReplicaState::Failed && replica.seen_at < revision.at)
 }
 
 fn report_exhausted(condition: &mut DeploymentCondition, target: &str, rows: &[ReplicaRow]) {

@@ -1,6 +1,6 @@
 //! The conditions of rollouts that have failed. They last until the next revision.
 
-use super::model::{ConditionKind, DeploymentCondition};
+use super::model::{ConditionKind, DeploymentCondition, Severity};
 use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::rollout::RolloutStatus;
@@ -39,7 +39,9 @@ pub(super) fn failures(deployment: &Deployment) -> Vec<DeploymentCondition> {
             }
         };
 
-        if conditions.is_empty() {
+        if condition.kind == ConditionKind::RolledBack && deployment.update().aborted_by.is_some() {
+            condition.severity = Severity::Note;
+        } else if conditions.iter().all(|known| known.incident.is_none()) {
             let outcome = match condition.kind {
                 ConditionKind::RolloutPaused => "is paused",
                 _ => "was rolled back",

@@ -1,5 +1,6 @@
 //! Decides whether a deployment is available to its clients.
 
+use super::blockers;
 use super::model::{ConditionKind, DeploymentCondition, ServingState, Severity};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::incident_kind::IncidentKind;
@@ -55,7 +56,12 @@ pub(super) fn conditions(
         } else if is_absent(state, deployment, name)
             && (has_served(deployment, name) || own.any(|other| other.severity < Severity::Warning))
         {
-            add(ConditionKind::ServiceDown, "no replica is serving");
+            let message = if blockers::node_without_docker(state, deployment, name).is_some() {
+                "no replica is known to serve"
+            } else {
+                "no replica is serving"
+            };
+            add(ConditionKind::ServiceDown, message);
         }
     }
     conditions
@@ -141,6 +147,24 @@ fn failing_routes(state: &ClusterState, deployment: &Deployment) -> Vec<Deployme
         let mut condition =
             DeploymentCondition::new(ConditionKind::RouteFailing, &label, failing.reason());
         condition.report_as(failing.topic(), condition.sentence(), advice);
+        conditions.push(condition);
+    }
+
+    for route in failing_routes::unconfirmed(state, deployment) {
+        let label = failing_routes::label(route);
+        if conditions.iter().any(|failing| failing.subject == label) {
+            continue;
+        }
+
+        let message = "it has failed, and no request since shows that it works";
+        let mut condition =
+            DeploymentCondition::new(ConditionKind::RouteUnconfirmed, &label, message);
+        let topic = IncidentKind::RouteFailing.topic(&failing_routes::name(route));
+        condition.report_as(
+            topic,
+            condition.sentence(),
+            "request one of its pages".to_owned(),
+        );
         conditions.push(condition);
     }
     conditions

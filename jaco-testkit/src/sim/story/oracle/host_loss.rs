@@ -1,5 +1,7 @@
 //! One host is expendable: a healthy cluster serves without it, and again after any fault.
 
+use std::time::Duration;
+
 use super::breach::{Objection, PromiseRule, expect, given, seconds};
 use crate::sim::story::script::action::{HostEvent, UserAction};
 use crate::sim::story::script::words::{AppRole, ProjectFeature};
@@ -8,6 +10,7 @@ use crate::sim::story::transcript::{StepRecord, Transcript};
 pub(super) const RULES: &[PromiseRule] = &[
     PromiseRule::Settled(site_survives_loss),
     PromiseRule::Settled(site_recovers),
+    PromiseRule::Settled(survivor_continues),
 ];
 
 fn site_survives_loss(story: &Transcript, settled: &StepRecord) -> Objection {
@@ -71,5 +74,33 @@ fn site_recovers(story: &Transcript, settled: &StepRecord) -> Objection {
     expect(
         settled.after.site.works(),
         "the site stays down after a fault has ended",
+    )
+}
+
+fn survivor_continues(story: &Transcript, settled: &StepRecord) -> Objection {
+    let recovery = story.last(settled.ended, |action| story.is_change(action))?;
+    let survey = &settled.after;
+    given(
+        matches!(recovery.action(), UserAction::Host(HostEvent::Recover(_)))
+            && story.began_soundly(recovery)
+            && recovery.before.hosts_off.is_empty()
+            && recovery.before.revision() == survey.revision()
+            && !story.happened(Duration::ZERO..settled.ended, |action| {
+                matches!(action, UserAction::Drain(_))
+            }),
+    )?;
+
+    let has_lost_data = story
+        .running(AppRole::Db, recovery.began)
+        .any(|database| survey.hosts_off.contains(&database.host));
+    if has_lost_data {
+        return expect(
+            survey.site.works() || survey.headline == "down" && !survey.findings.is_empty(),
+            "a recovery has lost the data, and the status shows nothing",
+        );
+    }
+    expect(
+        survey.site.works() && !survey.is_stale,
+        "the site stays down after a recovery",
     )
 }

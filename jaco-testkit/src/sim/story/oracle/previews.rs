@@ -2,11 +2,13 @@
 
 use super::breach::{Objection, PromiseRule, expect, given, seconds};
 use crate::sim::story::script::action::UserAction;
-use crate::sim::story::script::words::{PREVIEW_SECONDS, ProjectFeature};
+use crate::sim::story::script::words::{PREVIEW_SECONDS, ProjectFeature, Quality, StoryToken};
 use crate::sim::story::transcript::{StepRecord, Transcript};
 
 pub(super) const LIFETIME_RULES: &[PromiseRule] = &[
     PromiseRule::Exit(preview_runs),
+    PromiseRule::Exit(rehearsal_rejects_bad_release),
+    PromiseRule::Settled(rehearsal_leaves_nothing),
     PromiseRule::Settled(preview_lasts_until_its_end),
 ];
 
@@ -74,6 +76,7 @@ fn preview_lasts_until_its_end(story: &Transcript, settled: &StepRecord) -> Obje
 }
 
 fn preview_is_isolated(story: &Transcript, settled: &StepRecord) -> Objection {
+    given(story.has(ProjectFeature::Previews))?;
     let preview = &settled.after.preview;
     if story.has(ProjectFeature::Login) && preview.works() && preview.login.is_none() {
         return Some("the preview of a protected site needs no password");
@@ -93,4 +96,34 @@ fn preview_is_isolated(story: &Transcript, settled: &StepRecord) -> Objection {
                 "a preview has rows of production",
             ))
         })
+}
+
+fn rehearsal_rejects_bad_release(story: &Transcript, step: &StepRecord) -> Objection {
+    given(step.action() == UserAction::Rehearse && step.has_succeeded())?;
+    given(story.is_calm(step.began..step.ended))?;
+
+    // A copy gets no requests, so only `verify` could notice that they fail.
+    let quality = step.files.release.quality;
+    expect(
+        quality.works() || matches!(quality, Quality::FailingWeb | Quality::FailingApi),
+        "the rehearsal of a bad release passes",
+    )
+}
+
+fn rehearsal_leaves_nothing(story: &Transcript, settled: &StepRecord) -> Objection {
+    let rehearsal = story.last(settled.ended, |action| action == UserAction::Rehearse)?;
+    given(
+        story.is_calm(rehearsal.began..settled.ended)
+            && settled.ended > rehearsal.ended + seconds(40),
+    )?;
+    // An expired or revoked token cannot delete its copy.
+    given(rehearsal.typed.token == StoryToken::Admin)?;
+
+    expect(
+        !story
+            .processes
+            .iter()
+            .any(|process| process.is_preview && process.runs_at(settled.ended)),
+        "a rehearsal leaves a container behind",
+    )
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::breach::{Objection, PromiseRule, expect, given, seconds};
-use crate::sim::story::script::action::UserAction;
+use crate::sim::story::script::action::{HostEvent, UserAction};
 use crate::sim::story::script::words::{AppRole, ProjectFeature};
 use crate::sim::story::transcript::{HistoryLine, ProcessExit, SiteVisit, StepRecord, Transcript};
 
@@ -93,7 +93,10 @@ fn lost_host_is_reported(story: &Transcript, settled: &StepRecord) -> Objection 
     let event = story.last(settled.ended, |action| {
         matches!(action, UserAction::Host(_))
     })?;
-    given(settled.ended > event.ended + seconds(30))?;
+    given(
+        settled.ended > event.ended + seconds(30)
+            && !matches!(event.action(), UserAction::Host(HostEvent::Recover(_))),
+    )?;
 
     if survey.hosts_off.len() > 1 {
         return expect(

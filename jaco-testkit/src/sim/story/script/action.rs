@@ -53,6 +53,7 @@ pub(crate) enum UserAction {
     RemoveSource,
     PreviewUp,
     PreviewDown,
+    Rehearse,
 
     SetStore,
     SnapshotVolume,
@@ -80,6 +81,8 @@ pub(crate) enum HostEvent {
     KillContainer(AppRole),
     /// Reboots a host with the volume of the database as it was some time ago.
     OldDisk(u32),
+    /// Destroys the other hosts, and runs `jaco cluster recover` on this one.
+    Recover(u32),
 }
 
 /// The actions without a parameter, and their text.
@@ -142,6 +145,10 @@ const FIXED: &[(UserAction, &str)] = &[
     (UserAction::RemoveSource, "jaco source remove shop"),
     (UserAction::PreviewUp, "jaco preview up pr-1"),
     (UserAction::PreviewDown, "jaco preview down pr-1"),
+    (
+        UserAction::Rehearse,
+        "jaco plan jaco.yaml --rehearse --pull",
+    ),
     (UserAction::SetStore, "jaco volume store /store"),
     (UserAction::SnapshotVolume, "jaco volume snapshot shop/data"),
     (
@@ -169,6 +176,7 @@ impl UserAction {
                 HostEvent::PowerOff,
                 HostEvent::KillDaemon,
                 HostEvent::OldDisk,
+                HostEvent::Recover,
             ];
             all.extend(events.map(|event| Self::Host(event(host))));
             all.extend([Self::Drain(host), Self::Undrain(host)]);
@@ -200,6 +208,7 @@ impl UserAction {
             }
             Self::Apply | Self::ApplyPull | Self::ApplyDryRun | Self::PreviewUp => "Deploy/Apply",
             Self::ApplyStale => "Deploy/ApplyChecked",
+            Self::Rehearse => "Preview/Rehearse",
             Self::PushImage => "Deploy/PushLayers",
             Self::PruneImages => "Cluster/PruneImages",
             Self::Promote => "Deploy/PromoteRollout",
@@ -285,6 +294,7 @@ impl fmt::Display for UserAction {
             Self::Host(HostEvent::KillDaemon(host)) => write!(f, "kill jacod on n{host}"),
             Self::Host(HostEvent::KillContainer(role)) => write!(f, "docker kill {role}"),
             Self::Host(HostEvent::OldDisk(host)) => write!(f, "boot n{host} from an old disk"),
+            Self::Host(HostEvent::Recover(host)) => write!(f, "lose all but n{host}, and recover"),
             Self::Scale(role, count) => write!(f, "jaco scale shop/{role}={count}"),
             Self::Restart(Some(role)) => write!(f, "jaco restart shop/{role}"),
             Self::Stop(Some(role)) => write!(f, "jaco stop shop/{role}"),

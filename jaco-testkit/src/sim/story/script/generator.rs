@@ -72,7 +72,34 @@ impl StoryWriter {
             }
             steps.extend(self.episode(&dice.pick(&subjects)(self), dice.one_in(4)));
         }
-        steps.into_iter().map(|step| self.vary(step)).collect()
+
+        let mut steps: Vec<_> = steps.into_iter().map(|step| self.vary(step)).collect();
+        self.add_rehearsal(&mut steps);
+        if dice.one_in(25) {
+            let recovery = UserAction::Host(HostEvent::Recover(self.one_to_three()));
+            steps.extend(self.episode(&[recovery], false));
+            steps.extend(self.episode(&self.release(), false));
+        }
+        steps
+    }
+
+    /// Rehearses one release. The programs could not distinguish the copy from a preview.
+    fn add_rehearsal(&self, steps: &mut Vec<StoryStep>) {
+        let releases: Vec<usize> = (0..steps.len())
+            .filter(|position| {
+                matches!(
+                    steps[*position].action,
+                    UserAction::Edit(FileEdit::Release(_))
+                )
+            })
+            .collect();
+        if releases.is_empty() || self.has(ProjectFeature::Previews) || !self.dice.one_in(10) {
+            return;
+        }
+
+        let mut step = self.step(UserAction::Rehearse);
+        step.is_background = self.dice.one_in(2);
+        steps.insert(self.dice.pick(&releases) + 1, step);
     }
 
     /// Gives some commands a flag that they usually lack.

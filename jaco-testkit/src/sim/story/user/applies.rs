@@ -64,6 +64,12 @@ impl UserSession<'_> {
             )
             .await?;
 
+        self.await_copies().await?;
+        self.follow(&PREVIEW.into(), applied.revision).await
+    }
+
+    /// Waits until all previews and rehearsals have their data.
+    pub(super) async fn await_copies(&self) -> StepResult {
         self.watch(|state| {
             let list = previews::list(state, &Rights::every(), Some(&shop()));
             let is_copying = list
@@ -72,8 +78,7 @@ impl UserSession<'_> {
                 .any(|row| row.state == PreviewState::Copying);
             Ok((!is_copying).then_some(()))
         })
-        .await?;
-        self.follow(&PREVIEW.into(), applied.revision).await
+        .await
     }
 
     pub(super) async fn variables(
@@ -93,7 +98,11 @@ impl UserSession<'_> {
             .await
     }
 
-    async fn resolve(&self, compose: String, inputs: ProjectInputs) -> StepResult<Bundle> {
+    pub(super) async fn resolve(
+        &self,
+        compose: String,
+        inputs: ProjectInputs,
+    ) -> StepResult<Bundle> {
         let jaco = Source {
             name: "jaco.yaml".to_owned(),
             text: self.files.jaco(),

@@ -65,6 +65,7 @@ impl UserSession<'_> {
             ResumeSource => self.steer_source(SourceAction::Resume).await,
             RemoveSource => self.steer_source(SourceAction::Remove).await,
             PreviewUp => self.preview_up().await,
+            Rehearse => self.rehearse().await,
             PreviewDown => self.delete(PREVIEW).await,
 
             SetStore => self.set_store().await,

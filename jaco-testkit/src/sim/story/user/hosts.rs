@@ -41,6 +41,21 @@ pub(super) async fn cause(cluster: &SimCluster, app: &StoryApp, event: HostEvent
                 container.exit(137);
             }
         }
+        HostEvent::Recover(number) => {
+            let survivor = host(number);
+            for lost in cluster
+                .hosts
+                .iter()
+                .filter(|other| other.name != survivor.name)
+            {
+                lost.crash(POWER_LOSS, UNTIL_SWITCHED_ON);
+            }
+
+            survivor.crash(CrashKind::Daemon, REBOOT_TIME);
+            cluster.group.lock().recover(survivor);
+            survivor.faults.lock().down_until = None;
+            sleep(REBOOT_TIME).await;
+        }
         HostEvent::OldDisk(number) => {
             app.lock().forget_recent_rows(host(number));
             host(number).crash(POWER_LOSS, REBOOT_TIME);

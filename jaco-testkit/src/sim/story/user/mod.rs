@@ -4,6 +4,7 @@ mod applies;
 mod commands;
 mod hosts;
 pub(super) mod player;
+mod rehearsals;
 mod session;
 mod stopping;
 mod survey;

@@ -54,6 +54,16 @@ impl UserSession<'_> {
         self.output.revision = Some(revision);
         self.output.has_waited = true;
 
+        self.output.is_held =
+            self.outcome(name, revision).await? == RevisionOutcome::AwaitsPromotion;
+        Ok(())
+    }
+
+    pub(super) async fn outcome(
+        &self,
+        name: &DeploymentName,
+        revision: u64,
+    ) -> StepResult<RevisionOutcome> {
         // Each read is consistent, so it has had a leader.
         let consensus = ConsensusStatus {
             leader: Some(1),
@@ -62,20 +72,17 @@ impl UserSession<'_> {
         let began_at = Instant::now();
         let mut wait = RevisionWait::new(revision);
 
-        let outcome = self
-            .watch(|state| {
-                let report = status::report(state, &consensus, Some(name), None)
-                    .map_err(|error| error.message)?;
-                match wait.check(&report, began_at.elapsed()) {
-                    Some(
-                        RevisionOutcome::Blocked(reason) | RevisionOutcome::Superseded(reason),
-                    ) => Err(reason),
-                    outcome => Ok(outcome),
+        self.watch(|state| {
+            let report = status::report(state, &consensus, Some(name), None)
+                .map_err(|error| error.message)?;
+            match wait.check(&report, began_at.elapsed()) {
+                Some(RevisionOutcome::Blocked(reason) | RevisionOutcome::Superseded(reason)) => {
+                    Err(reason)
                 }
-            })
-            .await?;
-        self.output.is_held = outcome == RevisionOutcome::AwaitsPromotion;
-        Ok(())
+                outcome => Ok(outcome),
+            }
+        })
+        .await
     }
 
     /// Waits for the revision that brings the newest version of a secret, if there is one.
