@@ -43,11 +43,18 @@ sim=$work/target/simulation/jaco-sim
 
 found=0
 for bug in "${bugs[@]}"; do
-    JACO_PLANTED_BUG=$bug "$sim" --seeds "$seeds" --fail-fast >"$work/$bug.log" || true
-    first=$(sed -n 's/^JACO_SIM_SEED=//p' "$work/$bug.log" | sort -n | sed -n 1p)
+    # The runs under faults have no subcommand.
+    for mode in "" stories; do
+        JACO_PLANTED_BUG=$bug "$sim" ${mode:+"$mode"} --seeds "$seeds" --fail-fast \
+            >"$work/$bug.log" || true
+        first=$(sed -En 's/^(JACO_SIM_SEED=|story )//p' "$work/$bug.log" | sort -n | sed -n 1p)
+        [ -z "$first" ] || break
+    done
+
     if [ -z "$first" ]; then
         verdict=MISSED
-    elif ! JACO_PLANTED_BUG='' "$sim" --from "${first%%:*}" --seeds 1 >/dev/null; then
+    elif ! JACO_PLANTED_BUG='' "$sim" ${mode:+"$mode"} --from "${first%%:*}" --seeds 1 \
+        >/dev/null; then
         verdict="UNPROVEN, since it also fails without the bug: seed $first"
     else
         verdict="found by seed $first"

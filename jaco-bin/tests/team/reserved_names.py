@@ -67,7 +67,11 @@ class Browser:
         self.connection.request("POST", path, json.dumps(body), self.headers)
         response = self.connection.getresponse()
         text = response.read()
-        assert response.status not in (401, 500), (path, body, text)
+        if path == "/v1/Token.Revoke" and response.status == 401:
+            # The invalid token must be the named one, and not the caller's.
+            assert json.loads(text)["details"]["name"] == body["name"]
+        else:
+            assert response.status not in (401, 500), (path, body, text)
         return response
 
 

@@ -170,7 +170,12 @@ fn has_new_version(deployment: &Deployment) -> bool {
 }
 
 /// Returns true if no old replica is in use, and no service is missing, starting or cut off.
+/// The old replicas beside a canary are allowed while a service without one awaits its verdict.
 fn is_updated_and_up(state: &ClusterState, deployment: &Deployment) -> bool {
+    let update = deployment.update();
+    let has_canary = |name: &ServiceName| update.canaries.contains_key(name);
+    let is_other_judged = !deployment.judged_services().all(has_canary);
+
     deployment.spec().services.iter().all(|(name, service)| {
         let mut active = deployment
             .replicas_of(name)
@@ -186,7 +191,9 @@ fn is_updated_and_up(state: &ClusterState, deployment: &Deployment) -> bool {
 
         is_present
             && active.all(|replica| {
-                deployment.is_up_to_date(replica) && (replica.is_done(service) || serves(replica))
+                let is_final =
+                    deployment.is_up_to_date(replica) || is_other_judged && has_canary(name);
+                is_final && (replica.is_done(service) || serves(replica))
             })
     })
 }
