@@ -63,6 +63,9 @@ calls! {
             -> view::changes::AppliedRevision;
         /// Promotes the canaries of a deployment, unless it is at another revision.
         promote_revision = CanaryClient::promote(PromoteRequest) -> view::changes::AppliedRevision;
+        /// Drops the recorded nodes of a path of the host, or of an external volume.
+        forget_host_data = HostDataClient::forget(VolumeRequest)
+            -> view::receipt::HostDataForgotten;
         /// Stops the update in progress, and returns to the last healthy revision.
         abort_rollout = DeployClient::abort_rollout(NameRequest) -> view::changes::AppliedRevision;
         /// Orders a certificate now.

@@ -8,8 +8,8 @@ use jaco_testkit::sim::story::{self, Story};
 use crate::workspace_rules::{root, walk};
 
 /// The size of `known-failures.txt`. Lower these numbers with each fix, and never raise them.
-const KNOWN_FAILURES: usize = 24;
-const KNOWN_BREACHES: usize = 29;
+const KNOWN_FAILURES: usize = 23;
+const KNOWN_BREACHES: usize = 27;
 
 /// The calls that change nothing.
 const READING_CALLS: &str = "\
@@ -50,6 +50,10 @@ const EXCUSED_CALLS: &[(&str, &str)] = &[
         "the project has no shared network, label of a node, uploaded file or archive of an image",
         "Cluster/CreateNetwork Cluster/RemoveNetwork Cluster/LabelNode Deploy/Send \
          Deploy/PushImage",
+    ),
+    (
+        "no story copies a path from one host to another",
+        "HostData/Forget",
     ),
     (
         "they affect no deployment",

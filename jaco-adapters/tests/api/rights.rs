@@ -207,6 +207,7 @@ fn request(rpc: &Rpc) -> Vec<u8> {
         | "Volume/PreviewRestore"
         | "Volume/MoveTo"
         | "Volume/Promote"
+        | "HostData/Forget"
         | "Volume/Cancel" => volume().encode_to_vec(),
         "Volume/Restore" => proto::VolumePiece {
             volume: Some(volume()),

@@ -354,6 +354,9 @@ pub(crate) struct DeployArgs {
     /// Build on this node instead of with the local Docker
     #[arg(long, value_name = "NODE")]
     pub(crate) on: Option<String>,
+    /// Deploy for the first time without the data that the project has on this machine
+    #[arg(long)]
+    pub(crate) start_empty: bool,
     #[command(flatten)]
     pub(crate) waiting: WaitArgs,
 }
@@ -382,6 +385,9 @@ pub(crate) struct Apply {
     /// Show what would change without applying it
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// True if a new deployment must have the data of the project in the current folder.
+    #[arg(skip)]
+    pub(crate) needs_project_data: bool,
     #[command(flatten)]
     pub(crate) waiting: WaitArgs,
 }

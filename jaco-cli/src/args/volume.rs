@@ -63,6 +63,12 @@ pub(crate) enum VolumeCommand {
         #[arg(value_name = "VOLUME", value_parser = named)]
         name: (String, String),
     },
+    /// Forget which node has a path of the host or an external volume, after you have moved it
+    Forget {
+        /// <deployment>/<path or external volume>, such as shop//srv/db
+        #[arg(value_name = "VOLUME", value_parser = named)]
+        name: (String, String),
+    },
     /// Save a volume to a compressed tar archive
     Backup {
         #[command(flatten)]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use jaco_client::{messages, project};
 use jaco_core::error::Error;
+use jaco_core::manifest::Builds;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::view::changes::{AppliedRevision, Change, ChangeAction};
 use jaco_core::view::replica::ReplicaRow;
@@ -12,6 +13,7 @@ use jaco_core::view::verdict::ConditionKind;
 
 use super::build::{self, BuildSettings, ImageReuse};
 use super::inputs::{BundlePurpose, LoadedProject, print_notices};
+use super::project_data;
 use super::waiting::conclude;
 use crate::args::Apply;
 use crate::connection::{client, with_retries};
@@ -66,6 +68,15 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
 
     let planned: AppliedRevision =
         with_retries(|| client.apply_for(&bundle, request(true))).await?;
+    if args.needs_project_data
+        && planned.revision == 1
+        && planned.changed
+        && let Some(spec) = manifests
+            .resolve(profiles, args.strict, Builds::Done(&images))
+            .spec
+    {
+        project_data::require_imported(context, &spec).await?;
+    }
     print_changes(context, &planned);
 
     if args.dry_run {

@@ -42,6 +42,7 @@ pub(crate) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
         on: args.on,
         pull: false,
         dry_run: false,
+        needs_project_data: !args.start_empty && context.environment.is_none(),
         waiting: args.waiting.by_default(),
     };
     let applied = apply::apply(context, &apply).await?;

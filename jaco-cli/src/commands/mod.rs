@@ -41,6 +41,7 @@ pub(crate) mod offline;
 pub(crate) mod plan;
 mod plan_markdown;
 pub(crate) mod preview;
+mod project_data;
 mod push;
 mod push_progress;
 pub(crate) mod registry;

@@ -106,6 +106,7 @@ pub(crate) async fn run(context: &Context, command: VolumeCommand) -> Result<(),
         VolumeCommand::Cancel { name } => {
             copies::cancel(context, request(&VolumeName { name, node: None })).await
         }
+        VolumeCommand::Forget { name } => forget(context, &VolumeName { name, node: None }).await,
         VolumeCommand::Import { volume, directory } => {
             fill(context, &volume, archive::from_directory(&directory)?).await
         }
@@ -135,6 +136,19 @@ fn request(volume: &VolumeName) -> messages::VolumeRequest {
 
 fn full_name(volume: &VolumeName) -> String {
     format!("{}/{}", volume.name.0, volume.name.1)
+}
+
+async fn forget(context: &Context, volume: &VolumeName) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let forgotten = with_retries(|| client.forget_host_data(request(volume))).await?;
+
+    context.printer.document(&forgotten, |_| {
+        format!(
+            "Forgot the node of {}; its services now start on any node that their constraints \
+             allow, with or without the data\n",
+            full_name(volume)
+        )
+    })
 }
 
 async fn list(context: &Context, deployment: Option<&str>) -> Result<(), Failure> {

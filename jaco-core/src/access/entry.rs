@@ -63,7 +63,9 @@ impl<'a> Operation<'a> {
             | Self::SteerSource(_, SourceAction::Remove)
             | Self::Expose(_)
             | Self::KeepHistory(_) => EntryRequirement::Role(Role::Admin, None),
-            Self::SteerUpdate(deployment, _) | Self::SteerSource(deployment, _) => {
+            Self::SteerUpdate(deployment, _)
+            | Self::SteerSource(deployment, _)
+            | Self::ForgetHostData(deployment, _) => {
                 EntryRequirement::Role(Role::Deploy, Some(deployment))
             }
             // The right to the deployment is checked when the entry is applied.

@@ -215,6 +215,7 @@ pub const RPCS: &[Rpc] = &[
     ),
     rpc("Volume/MoveTo", DEPLOY, true, "volume move"),
     rpc("Volume/Promote", DEPLOY, true, "volume promote"),
+    rpc("HostData/Forget", DEPLOY, true, "volume forget"),
     rpc("Volume/Cancel", DEPLOY, true, "volume cancel"),
     rpc("Watch/Status", READ, true, "status --watch"),
     rpc("Token/Issue", ADMIN, false, "token issue"),

@@ -181,6 +181,22 @@ impl Subnet {
         Some(self.host(last))
     }
 
+    /// Gives a replica an address that its service keeps on its node, without the cooldown.
+    pub(super) fn take_kept(
+        &mut self,
+        address: Ipv4Addr,
+        replica: &ReplicaId,
+        keeper: &AddressKeeper,
+    ) -> Option<Ipv4Addr> {
+        let (last, _) = self
+            .kept_octets()
+            .find(|(last, other)| self.host(*last) == address && other == keeper)?;
+
+        self.resting.remove(&last);
+        self.used.insert(last, replica.clone());
+        Some(address)
+    }
+
     /// Takes the address from a replica, and leaves it with `keeper` if there is one.
     pub(super) fn release(
         &mut self,

@@ -53,6 +53,7 @@ event_kinds! {
     SecretRemove = "secret_remove",
     ConfigRemove = "config_remove",
     VolumeMissing = "volume_missing",
+    VolumeForget = "volume_forget",
     VolumeFound = "volume_found",
     VolumeBackupsExpired = "volume_backups_expired",
 }

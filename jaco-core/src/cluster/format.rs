@@ -15,7 +15,8 @@
 //! has a rollout, every update runs each `verify`, hooks can time out, and doubts about a canary
 //! are recorded. An update outlasts a scale or restart, and a stop outlasts an automatic rollback.
 //! Logouts, expiries and refused calls are audited, a token can revoke its sessions and links, an
-//! abort records its author, and an outage is notified beyond a receiver's burst.
+//! abort records its author, and an outage is notified beyond a receiver's burst. The nodes of host
+//! data are recorded, and replicas with data pass their identity on.
 
 use super::state::{ClusterState, STATE_FORMAT};
 use crate::id::NodeName;

@@ -14,6 +14,16 @@ pub fn keeps_data(
     service: &ServiceSpec,
 ) -> bool {
     let held = state.volumes.get(deployment);
-    service.is_stateful()
+    let spec = state
+        .deployments
+        .get(deployment)
+        .map(|deployment| deployment.spec());
+
+    // The only writer of remote storage waits too, since it may still run on its lost node.
+    let mut mounts = service.container.mounts.iter();
+    let may_overlap = service.replicas > 1 || mounts.all(|mount| mount.read_only);
+    let is_free = may_overlap && spec.is_some_and(|spec| spec.has_only_remote_data(service));
+
+    service.is_stateful() && !is_free
         || held.is_some_and(|volumes| unnamed(volumes, name, service).next().is_some())
 }

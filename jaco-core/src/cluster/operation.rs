@@ -82,6 +82,8 @@ pub(crate) enum Operation<'a> {
     LogOut { cookie_hash: String },
     /// Turns the history of usage on or off.
     KeepHistory(bool),
+    /// Drops the recorded nodes of a path of the host, or of an external volume.
+    ForgetHostData(&'a DeploymentName, String),
     /// Adds a refused call to the audit log.
     RecordRefusal(RefusedCall),
 }

@@ -67,6 +67,7 @@ enum OperationEnvelope {
         services: BTreeSet<ServiceName>,
     },
     RecordRefusal(RefusedCall),
+    ForgetHostData(String),
 }
 
 payloads! {
@@ -102,7 +103,9 @@ impl<'a> Operation<'a> {
         match self {
             Self::Basic(_) => None,
             Self::SteerUpdate(_, UpdateAction::PromoteRevision(_)) => Some(UpdateAction::SINCE),
-            Self::DoubtCanaries { .. } | Self::RecordRefusal(_) => Some(OperationEnvelope::SINCE),
+            Self::DoubtCanaries { .. } | Self::RecordRefusal(_) | Self::ForgetHostData(..) => {
+                Some(OperationEnvelope::SINCE)
+            }
             Self::FollowTags(..) => Some(TagCommand::SINCE),
             Self::ReportFinding { .. } => Some(CopyFinding::SINCE),
             Self::SteerUpdate(..)
@@ -176,6 +179,9 @@ impl<'a> Operation<'a> {
             .about_cluster(),
             Self::LogOut { cookie_hash } => {
                 OperationEnvelope::LogOut { cookie_hash }.about_cluster()
+            }
+            Self::ForgetHostData(deployment, path) => {
+                OperationEnvelope::ForgetHostData(path).about(deployment)
             }
             Self::RecordRefusal(call) => OperationEnvelope::RecordRefusal(call).about_cluster(),
             Self::KeepHistory(is_on) => OperationEnvelope::KeepHistory(is_on).about_cluster(),
@@ -308,6 +314,7 @@ impl OperationEnvelope {
                 session,
             },
             Self::LogOut { cookie_hash } => Operation::LogOut { cookie_hash },
+            Self::ForgetHostData(path) => Operation::ForgetHostData(deployment, path),
             Self::RecordRefusal(call) => Operation::RecordRefusal(call),
             Self::KeepHistory(is_on) => Operation::KeepHistory(is_on),
         }

@@ -51,6 +51,8 @@ impl EventKind {
             Self::SecretRemove => (SecretSet, &[("removed", "true")]),
             Self::ConfigRemove => (ConfigSet, &[("removed", "true")]),
             Self::VolumeMissing => (EventType::VolumeRemove, &[("outcome", "missing")]),
+            // A node would take `VolumeRemove` as the permission to remove the volume.
+            Self::VolumeForget => (ConfigSet, &[(EXACT_TYPE, self.as_str())]),
             Self::VolumeFound => (EventType::VolumeRestore, &[("outcome", "found")]),
             Self::VolumeBackupsExpired => (
                 EventType::VolumeBackup,

@@ -8,6 +8,8 @@ use super::payload::{DecodeError, Payload, UnknownFields, decode, encode, payloa
 use crate::cluster::console_logins::ConsoleLogin;
 use crate::cluster::exposure::ApiExposure;
 use crate::cluster::files::{ClusterFile, FileVersion};
+use crate::cluster::host_data::HostDataRecord;
+use crate::cluster::lineage::LineageRecord;
 use crate::cluster::previews::PreviewRecord;
 use crate::cluster::sources::SourceRecord;
 use crate::cluster::state::ClusterState;
@@ -53,6 +55,8 @@ macro_rules! records {
 records! {
     Exposure: ApiExposure = "exposure";
     History: HistorySetting = "history";
+    HostData: HostDataRecord = "host_data";
+    Lineage: LineageRecord = "lineage";
     Login: ConsoleLogin = "login";
     Preview: PreviewRecord = "preview";
     Source: SourceRecord = "source";
@@ -61,6 +65,8 @@ records! {
 payloads! {
     ApiExposure, (0, 2), "the record of the exposed API";
     HistorySetting, (0, 2), "the setting for the history of usage";
+    HostDataRecord, (0, 3), "the record of host paths and external volumes";
+    LineageRecord, (0, 3), "the record of host names";
     ConsoleLogin, (0, 2), "the record of a console session";
     PreviewRecord, (0, 2), "the record of the preview";
     SourceRecord, (0, 2), "the record of the git source";
@@ -71,6 +77,12 @@ impl ClusterState {
     /// session is not signed in.
     pub(crate) fn record<T: ClusterRecord>(&self, name: &str) -> Option<T> {
         read(self.files.get(&key(T::KIND, name))?).ok()
+    }
+
+    pub(crate) fn is_unreadable<T: ClusterRecord>(&self, name: &str) -> bool {
+        self.files
+            .get(&key(T::KIND, name))
+            .is_some_and(|entry| read::<T>(entry).is_err())
     }
 
     /// Returns all readable records of one kind with their names.

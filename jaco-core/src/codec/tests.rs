@@ -65,6 +65,7 @@ fn for_each_operation(check: impl FnMut(Operation<'_>)) {
             cookie_hash: text(),
         },
         Operation::KeepHistory(true),
+        Operation::ForgetHostData(deployment, text()),
         Operation::RecordRefusal(RefusedCall {
             token: "ci".into(),
             call: text(),

@@ -104,7 +104,7 @@ impl Reference {
     }
 }
 
-/// Returns true if a part of the name is one that no registry or engine accepts, such as `..`.
+/// Returns true if the name has a part that no registry or engine accepts, such as `..`.
 pub(crate) fn is_malformed(image: &str) -> bool {
     image
         .split('/')

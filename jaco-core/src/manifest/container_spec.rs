@@ -191,6 +191,23 @@ pub struct BindSource {
     pub selinux: Option<String>,
 }
 
+/// The paths that every host has, with the same meaning.
+const SYSTEM_FILES: [&str; 6] = [
+    "/etc/localtime",
+    "/etc/timezone",
+    "/etc/ssl/certs",
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/lib/modules",
+    "/usr/share/zoneinfo",
+];
+
+impl BindSource {
+    pub(crate) fn is_system_file(&self) -> bool {
+        SYSTEM_FILES.contains(&self.path.trim_end_matches('/'))
+            || self.path.starts_with("/usr/share/zoneinfo/")
+    }
+}
+
 /// Files to write under a mount's target. A single file with an empty path is the target itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FileTree {

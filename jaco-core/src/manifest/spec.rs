@@ -218,11 +218,20 @@ impl ServiceSpec {
         self.container
             .mounts
             .iter()
-            .any(|mount| match mount.source {
-                MountSource::Volume { .. } | MountSource::Bind(_) => true,
+            .any(|mount| match &mount.source {
+                MountSource::Volume { .. } => true,
+                MountSource::Bind(bind) => !bind.is_system_file(),
                 MountSource::Anonymous => self.keeps(&mount.target),
                 _ => false,
             })
+    }
+
+    /// Returns true if the service is stateful or mounts a system file. Earlier versions treated
+    /// both alike, so replicated code must too.
+    pub(crate) fn mounts_its_host(&self) -> bool {
+        let mut mounts = self.container.mounts.iter();
+
+        self.is_stateful() || mounts.any(|mount| matches!(mount.source, MountSource::Bind(_)))
     }
 
     /// Returns true if the manifests declare an anonymous volume that outlives its container.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::ties;
 use crate::cluster::command::Step;
 use crate::cluster::deployment::Replica;
 use crate::cluster::kept_data;
@@ -25,6 +26,7 @@ pub fn remaining<'a>(
             let service = deployment.service_of(replica);
             let keeps_data = |service: &ServiceSpec| {
                 kept_data::keeps_data(state, &deployment.name, &replica.service, service)
+                    && !ties::may_leave(state, deployment, service, replica)
             };
             let stays = |service: &ServiceSpec| replica.is_done(service) || keeps_data(service);
             let stays = replica.has_ended() || service.is_some_and(stays);

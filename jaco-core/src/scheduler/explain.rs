@@ -7,9 +7,9 @@ use super::placement::{Occupancy, PlacementRequest, Rejection, verdicts};
 use super::relocate;
 use crate::cluster::deployment::{Cause, Deployment, Phase, Replica};
 use crate::cluster::kept_data::keeps_data;
-use crate::cluster::lost_volumes;
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::is_stranded;
+use crate::cluster::{host_data, lost_volumes};
 use crate::error::ErrorCode;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{NetworkMode, Placement, ServiceSpec};
@@ -75,7 +75,9 @@ pub fn pending(
         return None;
     }
 
-    if let Some(message) = lost_volumes::obstacle(state, deployment, (name, service)) {
+    if let Some(message) = lost_volumes::obstacle(state, deployment, (name, service))
+        .or_else(|| host_data::obstacle(state, deployment.spec(), service))
+    {
         return Some(Cause {
             code: None,
             message,

@@ -61,6 +61,7 @@ mod relocate;
 pub mod restart;
 mod rollout;
 mod service;
+mod ties;
 mod timetable;
 mod traces;
 mod turns;

@@ -29,6 +29,12 @@ pub(crate) fn due_at(replica: &Replica, service: &ServiceSpec) -> Option<Timesta
         return None;
     }
 
+    // A database does not resume an import or a recovery that was cut off.
+    let has_data = service.is_stateful() || !replica.observed.volumes.is_empty();
+    if has_data && replica.restarts.total == 0 && replica.observed.was_never_healthy() {
+        return None;
+    }
+
     let backoff_ends = backoff_ends(replica);
     if service.restart.delay.is_zero() {
         return Some(backoff_ends);

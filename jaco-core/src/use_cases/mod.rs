@@ -2,8 +2,9 @@
 
 #[doc(hidden)]
 pub mod exposure;
-mod offload;
 #[doc(hidden)]
+pub mod host_data;
+mod offload;
 pub mod rehearsal;
 pub mod sources;
 pub mod variables;

@@ -177,3 +177,12 @@ pub struct VolumeRemoved {
     pub node: NodeName,
     pub volume: String,
 }
+
+/// The output of `jaco volume forget`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct HostDataForgotten {
+    pub deployment: DeploymentName,
+    /// The path of the host, or the name of the external volume.
+    pub volume: String,
+}

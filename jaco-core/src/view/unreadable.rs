@@ -24,6 +24,8 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
         let (owner, command) = match kind {
             RecordKind::Exposure => ("cluster", "api expose"),
             RecordKind::History => ("cluster", "cluster history on"),
+            RecordKind::HostData => (name, "volume forget"),
+            RecordKind::Lineage => (name, "restart"),
             RecordKind::Login => ("cluster", "console --link"),
             RecordKind::Preview => (name, "preview down"),
             RecordKind::Source => (name, "source add"),

@@ -13,6 +13,7 @@
 //! | `standby`, `failover` | where a standby copy is kept, and when it takes over |
 //! | `backups`, `snapshots`, `store` | the snapshots to keep and to restore, and their store |
 //! | `ownership`, `presence`, `places` | the owner of a Docker volume, and its loss or return |
+//! | `left_behind` | data of docker compose that a first deploy would miss |
 //! | `unprotected` | data that no backup includes |
 //!
 //! # Invariants
@@ -43,6 +44,7 @@
 pub mod backups;
 pub mod failover;
 pub mod group;
+pub mod left_behind;
 pub mod ownership;
 pub mod places;
 pub mod presence;

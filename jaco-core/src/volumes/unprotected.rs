@@ -5,11 +5,8 @@ use std::collections::BTreeSet;
 use crate::cluster::ClusterState;
 use crate::cluster::volumes::unnamed;
 use crate::id::ServiceName;
-use crate::manifest::host_access::normal;
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceKind, ServiceSpec};
-
-/// Directories of the host whose contents do not outlive a reboot.
-const VOLATILE: [&str; 5] = ["/dev/", "/proc/", "/sys/", "/run/", "/var/run/"];
+use crate::manifest::storage::MountStorage;
 
 /// The places on a node that copies do not include.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -147,7 +144,9 @@ fn kept_local_data(
                 service: name.clone(),
                 path: mount.target.clone(),
             })),
-            MountSource::Bind(bind) if is_volatile(&bind.path) => {
+            MountSource::Bind(_)
+                if !matches!(spec.storage(service, mount), MountStorage::HostData(_)) =>
+            {
                 all.retain(|data| data.path != mount.target);
             }
             _ => {}
@@ -167,13 +166,6 @@ pub(crate) fn uncopied_path(
     let service = spec.services.get_key_value(name)?;
 
     Some(kept_local_data(state, spec, service).pop_first()?.path)
-}
-
-fn is_volatile(path: &str) -> bool {
-    let folder = normal(path) + "/";
-    folder.ends_with(".sock/")
-        || folder == "/etc/localtime/"
-        || VOLATILE.iter().any(|volatile| folder.starts_with(volatile))
 }
 
 /// Returns a notice if `promote_after` can take a healthy service down, as in a cluster of two.

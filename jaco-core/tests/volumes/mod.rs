@@ -1,5 +1,7 @@
 //! Integration tests of the module `jaco_core::volumes`.
 
+mod homes;
+mod identities;
 mod losses;
 mod owners;
 mod places;

@@ -150,7 +150,7 @@ impl ConsensusGroup {
         self.view(id)
     }
 
-    /// Makes a stopped member the only one, and its log the history, like `jaco cluster recover`.
+    /// Reduces the group to one stopped member and its log, like `jaco cluster recover`.
     pub(crate) fn recover(&mut self, host: &SimHost) {
         let id = self.member_on(host).expect("the host is a member");
         self.committed = self.members[&id].stored.borrow().clone();

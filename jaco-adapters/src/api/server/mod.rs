@@ -9,6 +9,7 @@ mod exec;
 mod exposure;
 mod files;
 mod gate;
+mod host_data;
 mod images;
 mod logs;
 mod nodes;
@@ -43,6 +44,7 @@ use crate::transport::proto::v1::deploy_server::DeployServer;
 use crate::transport::proto::v1::exec_server::ExecServer;
 use crate::transport::proto::v1::exposure_server::ExposureServer;
 use crate::transport::proto::v1::file_server::FileServer;
+use crate::transport::proto::v1::host_data_server::HostDataServer;
 use crate::transport::proto::v1::logs_server::LogsServer;
 use crate::transport::proto::v1::notify_server::NotifyServer;
 use crate::transport::proto::v1::preview_server::PreviewServer;
@@ -104,6 +106,7 @@ pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
         .add_service(ExposureServer::new(api.clone()))
         .add_service(PreviewServer::new(api.clone()))
         .add_service(CanaryServer::new(api.clone()))
+        .add_service(HostDataServer::new(api.clone()))
         .add_service(SourceServer::new(api.clone()))
         .add_service(LogsServer::new(api));
 

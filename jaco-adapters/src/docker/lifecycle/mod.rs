@@ -6,13 +6,14 @@ use std::time::Duration;
 use bollard::models::{ContainerInspectResponse, NetworkConnectRequest};
 use bollard::query_parameters::{
     CreateContainerOptionsBuilder, InspectContainerOptions, KillContainerOptions,
-    RemoveContainerOptionsBuilder, StartContainerOptions, StopContainerOptions,
+    RemoveContainerOptionsBuilder, RenameContainerOptions, StartContainerOptions,
+    StopContainerOptions,
 };
 use jaco_core::id::{DeploymentName, ReplicaId};
 use jaco_core::manifest::spec::Hook;
 use jaco_core::node::containers::labels::{
     CLUSTER_LABEL, DEPLOYMENT_LABEL, GENERATION_LABEL, REPLICA_LABEL, SPEC_HASH_LABEL,
-    VOLUMES_LABEL,
+    VOLUMES_LABEL, name_aside,
 };
 use jaco_core::node::containers::stop_timing::StopTiming;
 use jaco_core::ports::RuntimeError;
@@ -133,7 +134,7 @@ impl Lifecycle {
 
     /// Handles an existing container with the same name, before any files are touched. Returns its
     /// ID if it is the requested container and is running, removes it if it is a stopped container
-    /// of the same replica, and fails otherwise.
+    /// of the same replica, renames a stopped one of docker compose, and fails otherwise.
     async fn resolve_name_conflict(
         &self,
         request: &ContainerRequest,
@@ -154,6 +155,14 @@ impl Lifecycle {
         }
         if ours && !is_running {
             self.delete(&id, &labels).await?;
+            return Ok(None);
+        }
+        if !is_running
+            && let Some(name) = name_aside(request.name.as_str(), |key| labels.contains_key(key))
+        {
+            let docker = self.engine.client().await?.docker;
+            let renamed = docker.rename_container(&id, RenameContainerOptions { name });
+            self.engine.within(LONG_TIMEOUT, renamed).await?;
             return Ok(None);
         }
         Err(RuntimeError::Refused(format!(

@@ -149,6 +149,7 @@ const FAIL: &[&str] = &[
     "cluster upgrade ssh://root@127.0.0.1:9 --yes --url {release}",
     "self-upgrade --url {release}",
     "volume promote shop/data",
+    "volume forget shop//srv/db",
     "mcp missing-folder",
     "preview up pr-1 --jaco shop/jaco.yaml",
     "api expose no-domain",

@@ -35,3 +35,8 @@ fn reserved_names_have_no_effect_at_any_entrance() {
 fn commands_wait_for_routes_jobs_hooks_and_secrets() {
     Team::form(bed("waiting", 1)).run("waiting", "main");
 }
+
+#[test]
+fn data_and_host_names_are_never_replaced_silently() {
+    Team::form(bed("moving", 1)).run("moving", "main");
+}

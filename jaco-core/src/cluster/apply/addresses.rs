@@ -79,6 +79,7 @@ pub(super) fn allocate(
     state: &mut ClusterState,
     keeper: &AddressKeeper,
     networks: impl Iterator<Item = NetworkName>,
+    inherited: &BTreeMap<NetworkName, Ipv4Addr>,
     replica: &ReplicaId,
 ) -> Result<BTreeMap<NetworkName, Ipv4Addr>, Error> {
     let now = state.clock;
@@ -89,8 +90,10 @@ pub(super) fn allocate(
         let subnet = subnets
             .get_mut(&scope)
             .ok_or_else(|| Error::internal(format!("network {scope} has no subnet")))?;
-        let address = subnet
-            .allocate(replica, keeper, now)
+        let address = inherited
+            .get(&network)
+            .and_then(|address| subnet.take_kept(*address, replica, keeper))
+            .or_else(|| subnet.allocate(replica, keeper, now))
             .ok_or_else(|| exhausted(&scope, subnet))?;
         addresses.insert(network, address);
     }

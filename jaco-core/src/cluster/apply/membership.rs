@@ -387,8 +387,10 @@ pub(crate) fn replace_all(state: &mut ClusterState, node: &NewNode) -> Result<u6
 }
 
 fn is_stateful(state: &ClusterState, replica: &Replica) -> bool {
-    service_of(state, replica)
-        .is_some_and(|service| keeps_data(state, &replica.deployment, &replica.service, service))
+    service_of(state, replica).is_some_and(|service| {
+        service.mounts_its_host()
+            || keeps_data(state, &replica.deployment, &replica.service, service)
+    })
 }
 
 /// Returns the replicas that are removed with the node. Completed jobs keep their records.
@@ -402,7 +404,7 @@ fn unfinished(state: &ClusterState, node: &NodeName) -> Vec<Arc<Replica>> {
 fn is_completed_job(state: &ClusterState, replica: &Replica) -> bool {
     service_of(state, replica).is_some_and(|service| {
         // The next run depends on this run's data.
-        let leaves_data = replica.service.is_one_off() && service.is_stateful();
+        let leaves_data = replica.service.is_one_off() && service.mounts_its_host();
         replica.is_done(service) && service.placement != Placement::Global && !leaves_data
     })
 }

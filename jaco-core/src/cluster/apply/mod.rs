@@ -46,9 +46,11 @@ mod events;
 mod failed_runs;
 mod files;
 mod hooks;
+mod host_data;
 mod image_updates;
 mod incidents;
 mod keys;
+mod lineage;
 mod lost_volumes;
 mod maintenance;
 mod membership;
@@ -245,6 +247,7 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, operation: Operation<'_>)
             session,
         } => console_logins::log_in(state, proof, &cookie_hash, session),
         Operation::LogOut { cookie_hash } => console_logins::log_out(state, &cookie_hash),
+        Operation::ForgetHostData(name, path) => host_data::forget(state, by, name, &path),
         Operation::RecordRefusal(call) => tokens::record_refusal(state, &call),
         Operation::KeepHistory(is_on) => settings::keep_history(state, by, is_on),
     }
@@ -494,6 +497,7 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
         if replica.node != *node || is_late || replica.observed == seen.observation {
             continue;
         }
+        let before = Arc::clone(replica);
         let mut replica = Arc::clone(replica);
         let changed = Arc::make_mut(&mut replica);
         if is_state_change(&changed.observed, &seen.observation) {
@@ -516,6 +520,7 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
             .deployments
             .insert(seen.deployment.clone(), deployment);
         volumes::record_unnamed(state, &replica);
+        host_data::after_observation(state, &before, &replica);
         if seen.is_crash {
             crashes::record(state, &replica);
         }

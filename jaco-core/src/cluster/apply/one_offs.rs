@@ -160,7 +160,7 @@ fn add_run(
     // A stateful run is never considered lost: the next run would have to wait for its node anyway.
     let is_lost = |run: &OneOff| {
         let replica = deployment.replicas.get(&run.replica);
-        !run.spec.is_stateful()
+        !run.spec.mounts_its_host()
             && replica.is_some_and(|replica| {
                 let still_runs = state.has_format_2() && runs_behind_slow_engine(state, replica);
                 state.is_lost(&replica.node) && !still_runs

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{deploy, transfers};
 use crate::access::entry::EntryCaller;
 use crate::cluster::command::{Applied, Outcome};
+use crate::cluster::lineage::LineageRecord;
 use crate::cluster::previews::{self, BLOCKED_FOR, PreviewRecord};
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
@@ -181,6 +182,7 @@ pub(crate) fn end_all(state: &mut ClusterState) -> Result<(), Error> {
 /// Drops all records of the volumes of a deleted preview. Each node then removes its own.
 pub(super) fn forget_volumes(state: &mut ClusterState, name: &DeploymentName) {
     state.volumes.remove(name);
+    state.remove_record::<LineageRecord>(name.as_str());
 
     let copies = &mut state.volume_copies;
     copies.records.remove(name);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::events::record;
-use super::{addresses, volumes};
+use super::{addresses, host_data, lineage, volumes};
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::{Deployment, KEPT_REVISIONS, Replica};
@@ -67,6 +67,8 @@ pub(super) fn forget_replica(state: &mut ClusterState, name: &DeploymentName, id
         .and_then(|it| it.replicas.get(id));
     if let Some(replica) = replica.cloned() {
         volumes::record_last_use(state, &replica);
+        host_data::before_removal(state, &replica);
+        lineage::vacate(state, &replica);
     }
     let Some(deployment) = state.deployments.get_mut(name) else {
         return;

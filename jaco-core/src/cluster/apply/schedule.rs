@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::events::record;
 use super::records::{change_replica, forget_replica, release_unused_subnets, update_node};
-use super::{addresses, deploy, one_offs, previews, rollouts, usage, volumes};
+use super::{addresses, deploy, lineage, one_offs, previews, rollouts, usage, volumes};
 use crate::cluster::addresses::AddressKeeper;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome, Step};
@@ -216,8 +216,9 @@ fn place(
         service: service.clone(),
         node: node.clone(),
     };
+    let inherited = lineage::addresses(state, name, service, node);
     // If another step took the free address that the plan saw, the next plan reports the shortage.
-    let addresses = addresses::allocate(state, &keeper, networks, &id).ok()?;
+    let addresses = addresses::allocate(state, &keeper, networks, &inherited, &id).ok()?;
     let replica = Replica {
         id: id.clone(),
         deployment: name.clone(),
@@ -240,6 +241,7 @@ fn place(
         observed: Observation::default(),
         seen_at: state.clock,
     };
+    lineage::inherit(state, &replica);
     Arc::make_mut(&mut deployment)
         .replicas
         .insert(id.clone(), Arc::new(replica));

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::images::HexNames;
-use super::{domains, host, images, variables};
+use super::{data, domains, host, images, variables};
 use crate::access::{Rights, Role};
 use crate::cluster::command::Command;
 use crate::cluster::files;
@@ -37,6 +37,7 @@ pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) ->
         && let Some(deployment) = find(deployment)
     {
         check_copied_volumes(deployment.spec(), service, *replicas)?;
+        data::check_writers(state, deployment, service, *replicas)?;
     }
 
     if let Command::Restart {
@@ -166,6 +167,7 @@ pub fn check_revision(
         check_login_secrets(state, spec)?;
         check_preview_logins(state, spec)?;
     }
+    data::check_revision(state, spec)?;
     check_port_count(state, spec)
 }
 

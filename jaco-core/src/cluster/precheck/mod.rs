@@ -3,6 +3,7 @@
 //! These rules cannot be added to `apply`, because an entry that one version accepted must have the
 //! same effect in the next.
 
+mod data;
 mod deployments;
 mod domains;
 mod host;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use super::audit::EventType;
 use super::command::Command;
 use super::exposure::ApiExposure;
+use super::host_data::HostDataRecord;
 use super::operation::Operation;
 use super::sources::{SourceAction, SourceRecord};
 use super::state::ClusterState;
@@ -133,6 +135,7 @@ fn check_arguments(
         | Operation::LogIn { .. }
         | Operation::LogOut { .. }
         | Operation::RecordRefusal(_)
+        | Operation::ForgetHostData(..)
         | Operation::KeepHistory(_) => Ok(()),
     }
 }
@@ -319,6 +322,22 @@ fn check_volumes(state: &ClusterState, node: &NodeName) -> Result<(), Error> {
                 names.push(format!("{} (its standby copy)", target(deployment, volume)));
             }
         }
+    }
+
+    for (name, deployment) in &state.deployments {
+        let spec = deployment.spec();
+        let record = HostDataRecord::of(state, name);
+        let idle = spec
+            .services
+            .values()
+            .filter(|service| service.replicas == 0);
+
+        let homes = idle.flat_map(|service| record.homes(spec, service));
+        names.extend(
+            homes
+                .filter(|(_, home)| home == node)
+                .map(|(path, _)| format!("{name}/{path}")),
+        );
     }
 
     if names.is_empty() {

@@ -109,6 +109,7 @@ fn services(view: View<'_>, declared: &Declared<'_>) -> Option<Vec<ComposeServic
 }
 
 /// Returns the replicated services that write to a named volume, and share none with another.
+/// Databases are left out, since their replicas cannot share files.
 pub(crate) fn with_own_volumes(services: &[ComposeService]) -> BTreeSet<&str> {
     let mut users: BTreeMap<&str, BTreeSet<&ServiceName>> = BTreeMap::new();
     for service in services {
@@ -119,6 +120,7 @@ pub(crate) fn with_own_volumes(services: &[ComposeService]) -> BTreeSet<&str> {
 
     let owners = services.iter().filter(|service| {
         service.deploy.mode == deploy::Mode::Replicated
+            && !service.container.is_database()
             && volume_mounts(service).any(|(_, mount)| !mount.read_only)
             && volume_mounts(service).all(|(key, _)| users[key].len() == 1)
     });

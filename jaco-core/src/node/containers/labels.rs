@@ -61,6 +61,13 @@ pub fn blank_labels() -> BTreeMap<String, String> {
         .collect()
 }
 
+/// Returns the new name for a stopped container of docker compose whose name a replica needs.
+/// docker compose finds its containers by their labels, and can still start it.
+pub fn name_aside(name: &str, has_label: impl Fn(&str) -> bool) -> Option<String> {
+    (has_label("com.docker.compose.container-number") && !has_label(CLUSTER_LABEL))
+        .then(|| format!("{name}_compose"))
+}
+
 fn is_helper_name(name: &str) -> bool {
     let parts = name
         .strip_prefix(HELPER_PREFIX)

@@ -7,6 +7,7 @@
 
 pub mod blobs;
 pub mod container_user;
+pub mod data;
 pub mod early_check;
 pub mod gates;
 pub mod labels;

@@ -19,6 +19,7 @@ use std::net::Ipv4Addr;
 use super::bridges;
 use crate::cluster::addresses::{Pool, Scope};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
+use crate::cluster::lineage::has_distinct_replicas;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::ServiceKind;
@@ -151,6 +152,15 @@ fn services(
         let key = (keeper.deployment, keeper.service);
         services.entry(key).or_default().vacant.push(address);
     }
+
+    // A replica with its own data never answers for a sibling. Its replacement gets its address.
+    services.retain(|(name, service), _| {
+        let deployment = state
+            .deployments
+            .get(name)
+            .filter(|_| state.supports_format_3());
+        !deployment.is_some_and(|deployment| has_distinct_replicas(state, deployment, service))
+    });
     services
 }
 

@@ -10,7 +10,8 @@ use sha2::Digest;
 use sha2::Sha256;
 
 use super::sidecars;
-use crate::cluster::deployment::{Deployment, Phase, Replica};
+use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
+use crate::cluster::host_data::{self, HostDataRecord};
 use crate::cluster::lost_volumes;
 use crate::cluster::node::Node;
 use crate::cluster::state::ClusterState;
@@ -32,6 +33,10 @@ pub struct Occupancy {
     per_service: BTreeMap<ServiceName, Vec<u32>>,
     /// The nodes that hold, or will hold, the selected deployment's volumes.
     pub(super) volumes: VolumeNodes,
+    /// The same for its paths of the host and its external volumes.
+    host_data: HostDataRecord,
+    /// Its services whose host data is on a node that has left.
+    homeless: BTreeSet<ServiceName>,
     /// The selected deployment's volumes whose data was lost with a removed node.
     lost: BTreeSet<String>,
     /// The node on which a service must run because its sidecar has data there.
@@ -71,6 +76,8 @@ impl Occupancy {
             by_ring: by_ring.into(),
             per_service: BTreeMap::new(),
             volumes: VolumeNodes::new(),
+            host_data: HostDataRecord::default(),
+            homeless: BTreeSet::new(),
             lost: BTreeSet::new(),
             with_sidecar: BTreeMap::new(),
             placed: Vec::new(),
@@ -136,6 +143,7 @@ impl Occupancy {
         self.volumes = volumes.cloned().unwrap_or_default();
         let lost = lost_volumes::all(state, deployment);
         self.lost = lost.map(|(volume, _)| volume.to_owned()).collect();
+        self.select_host_data(state, deployment);
 
         let required =
             sidecars::required_nodes(state, deployment.spec(), &self.volumes).into_iter();
@@ -154,6 +162,44 @@ impl Occupancy {
                 self.count(service, i);
             }
         }
+    }
+
+    fn select_host_data(&mut self, state: &ClusterState, deployment: &Deployment) {
+        let spec = deployment.spec();
+        self.homeless = spec
+            .services
+            .iter()
+            .filter(|(_, service)| host_data::obstacle(state, spec, service).is_some())
+            .map(|(name, _)| name.clone())
+            .collect();
+
+        // A replica that has yet to start claims new data for its node.
+        self.host_data = HostDataRecord::of(state, &deployment.name);
+        for replica in deployment.replicas.values() {
+            if matches!(
+                replica.state(),
+                ReplicaState::Pending | ReplicaState::Pulling
+            ) {
+                let mut paths = host_data::of_replica(deployment, replica);
+                paths.retain(|path| self.host_data.holders(path).is_empty());
+                self.host_data.add(paths, &replica.node, 0);
+            }
+        }
+    }
+
+    /// Returns the nodes of each named volume and each piece of host data, with their last use.
+    pub(super) fn holders(
+        &self,
+        volumes: &[&str],
+        paths: &BTreeSet<String>,
+    ) -> Vec<BTreeMap<NodeName, u64>> {
+        let of_volumes = volumes
+            .iter()
+            .filter_map(|volume| self.volumes.get(*volume).cloned());
+
+        of_volumes
+            .chain(paths.iter().map(|path| self.host_data.holders(path)))
+            .collect()
     }
 
     /// Returns the nodes on which a service has an active replica, including those placed by this
@@ -175,7 +221,9 @@ impl Occupancy {
     pub(super) fn has_lost_volume(&self, demand: &PlacementRequest<'_>) -> bool {
         let spec = demand.deployment.spec();
         let mut lost = self.lost.iter();
-        lost.any(|volume| lost_volumes::is_mounted(spec, (demand.name, demand.service), volume))
+        self.homeless.contains(&demand.name.base())
+            || lost
+                .any(|volume| lost_volumes::is_mounted(spec, (demand.name, demand.service), volume))
     }
 
     /// Returns the number of a service's replicas on each node.
@@ -195,6 +243,10 @@ impl Occupancy {
         for name in volumes::of_service(demand.deployment.spec(), demand.service) {
             let nodes = self.volumes.entry(name.to_owned()).or_default();
             nodes.insert(node.clone(), u64::MAX);
+        }
+        if !demand.service.spans_nodes() {
+            let paths = demand.deployment.spec().host_data(demand.service);
+            self.host_data.add(paths, node, u64::MAX);
         }
     }
 

@@ -46,7 +46,9 @@ pub fn place(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<No
 }
 
 fn shares_volumes(demand: &PlacementRequest<'_>) -> bool {
-    demand.deployment.spec().shares_volumes(demand.service)
+    let spec = demand.deployment.spec();
+
+    spec.shares_volumes(demand.service) || spec.shares_host_data(demand.service)
 }
 
 /// Places all replicas on the node of their volumes. New volumes go to a node that suits every
@@ -346,8 +348,9 @@ pub(in crate::scheduler) fn verdicts(
 /// Returns up to `demand.count` nodes that hold data for the service's next replicas: those with
 /// most of its volumes, most recently used first.
 ///
-/// Nodes that already run a replica or that the manifests exclude are skipped. Nodes that are only
-/// temporarily unavailable are included, so that no replica starts on older data instead.
+/// Nodes that already run a replica are skipped. Nodes that are unavailable are included, so that
+/// no replica starts on older data instead. So are those that the manifests exclude, unless each of
+/// several replicas has its own data.
 fn data_holders(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<usize> {
     // Each node of a global service has its own data.
     if demand.service.placement == Placement::Global {
@@ -355,10 +358,11 @@ fn data_holders(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec
     }
     // Per node: the number of volumes, and the index of their last use.
     let mut held: BTreeMap<usize, (usize, u64)> = BTreeMap::new();
-    let named = volumes::of_service(demand.deployment.spec(), demand.service);
+    let spec = demand.deployment.spec();
     let unnamed = volumes::unnamed(&occupancy.volumes, demand.name, demand.service);
-    for name in named.chain(unnamed) {
-        for (node, index) in occupancy.volumes.get(name).into_iter().flatten() {
+    let volumes: Vec<&str> = spec.local_volumes(demand.service).chain(unnamed).collect();
+    for holders in occupancy.holders(&volumes, &spec.host_data(demand.service)) {
+        for (node, index) in &holders {
             if let Some(i) = occupancy.position(node) {
                 let (count, latest) = held.entry(i).or_default();
                 *count += 1;
@@ -372,7 +376,9 @@ fn data_holders(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec
     let counts = occupancy.counts(demand.name).to_vec();
     let is_free = |i: &usize| {
         let node = &occupancy.nodes[*i].node;
-        counts[*i] == 0 && filter::excluded(node, demand.service).is_none()
+        counts[*i] == 0
+            && (spec.has_one_home(demand.service)
+                || filter::excluded(node, demand.service).is_none())
     };
     held.retain(|i, _| is_free(i));
     let most = held.values().map(|(count, _)| *count).max();

@@ -1,8 +1,8 @@
 //! Chooses the one node for all replicas of a service whose volumes are shared.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
-use super::filter;
 use super::occupancy::{Occupancy, PlacementRequest};
 use crate::cluster::volumes::of_service;
 use crate::manifest::spec::ServiceSpec;
@@ -14,20 +14,39 @@ use crate::volumes::group::VolumeGroup;
 /// use it wins then, and after that the one on which it was used last.
 pub(super) fn holder(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Option<usize> {
     let spec = demand.deployment.spec();
-    let own: Vec<&str> = of_service(spec, demand.service).collect();
+    let own: Vec<&str> = spec.local_volumes(demand.service).collect();
 
     // A service that mounts two volumes needs both on one node, even if it is placed last.
-    let connected = || group(demand).map(|group| group.names().collect::<Vec<_>>());
-    best_holder(demand, occupancy, &own).or_else(|| best_holder(demand, occupancy, &connected()?))
+    best_holder(demand, occupancy, &own, &spec.host_data(demand.service)).or_else(|| {
+        let companions = companions(demand);
+        let volumes: Vec<&str> = companions
+            .iter()
+            .flat_map(|service| spec.local_volumes(service))
+            .collect();
+        let paths = companions
+            .iter()
+            .flat_map(|service| spec.host_data(service))
+            .collect();
+        best_holder(demand, occupancy, &volumes, &paths)
+    })
 }
 
 /// Returns the services that must be able to run on the node on which the volumes are created.
 pub(super) fn companions<'a>(demand: &PlacementRequest<'a>) -> Vec<&'a ServiceSpec> {
-    let Some(group) = group(demand) else {
-        return Vec::new();
-    };
-    let services = group.services().map(|(_, service)| service);
-    services.filter(|service| !service.spans_nodes()).collect()
+    let spec = demand.deployment.spec();
+    let mut services: Vec<&ServiceSpec> = group(demand).map_or_else(Vec::new, |group| {
+        group.services().map(|(_, service)| service).collect()
+    });
+
+    let paths = spec.connected_host_data(demand.service);
+    services.extend(
+        spec.services
+            .values()
+            .filter(|service| !paths.is_empty() && !spec.host_data(service).is_disjoint(&paths)),
+    );
+
+    services.retain(|service| !service.spans_nodes());
+    services
 }
 
 fn group<'a>(demand: &PlacementRequest<'a>) -> Option<VolumeGroup<'a>> {
@@ -42,6 +61,7 @@ fn best_holder(
     demand: &PlacementRequest<'_>,
     occupancy: &mut Occupancy,
     volumes: &[&str],
+    paths: &BTreeSet<String>,
 ) -> Option<usize> {
     let spec = demand.deployment.spec();
     let mut users = vec![0; occupancy.nodes.len()];
@@ -53,14 +73,14 @@ fn best_holder(
         }
     }
 
+    let holders = occupancy.holders(volumes, paths);
     let ranked = occupancy.nodes.iter().enumerate().filter_map(|(i, slot)| {
-        let last_uses = volumes
+        let last_uses = holders
             .iter()
-            .filter_map(|volume| occupancy.volumes.get(*volume)?.get(&slot.node.name));
+            .filter_map(|nodes| nodes.get(&slot.node.name));
         let last_use = last_uses.clone().max()?;
 
-        let is_allowed = filter::excluded(&slot.node, demand.service).is_none();
-        is_allowed.then(|| (last_uses.count(), users[i], last_use, Reverse(i)))
+        Some((last_uses.count(), users[i], last_use, Reverse(i)))
     });
     ranked.max().map(|(.., Reverse(i))| i)
 }

@@ -244,7 +244,8 @@ fn drop_removed_replicas<'a>(
         }
 
         let is_member = plan.state.nodes.contains_key(&replica.node);
-        let returns = view.keeps_data || view.is_replaced_in_place();
+        let is_tied = view.is_tied(plan.deployment, replica);
+        let returns = is_tied || view.is_replaced_in_place();
         if !returns || !is_member || returning == missing {
             plan.forget(replica);
             continue;
@@ -252,13 +253,13 @@ fn drop_removed_replicas<'a>(
         let demand = plan.demand(view.name, view.spec, 1);
         let addressable = plan.addressable(view.spec) > 0;
         let is_placed = addressable && place_at(&demand, &replica.node, plan.occupancy);
-        if is_placed || !view.keeps_data {
+        if is_placed || !is_tied {
             plan.forget(replica);
         }
         if is_placed {
             plan.place(view.name, view.spec, replica.node.clone());
         }
-        returning += usize::from(is_placed || view.keeps_data);
+        returning += usize::from(is_placed || is_tied);
     }
     returning
 }

@@ -12,12 +12,12 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::{has_slow_engine, runs_behind_slow_engine};
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{Placement, ServiceKind, ServiceSpec};
-use crate::scheduler::converged;
 use crate::scheduler::deployment_plan::{DeploymentPlan, is_gone};
 use crate::scheduler::placement::is_misplaced;
 use crate::scheduler::restart::is_exhausted;
 use crate::scheduler::rollout::Update;
 use crate::scheduler::turns::awaited_service;
+use crate::scheduler::{converged, ties};
 
 /// The replicas of one service, classified for planning.
 pub(in crate::scheduler) struct ServiceView<'a> {
@@ -90,8 +90,8 @@ impl<'a> ServiceView<'a> {
         for replica in replicas {
             let active = replica.phase == Phase::Active;
             let second = global && active && !taken.insert(&replica.node);
-            // Data cannot move, so a stateful replica is never misplaced.
-            let unsuited = || !keeps_data && is_misplaced(&demand, &replica.node, plan.occupancy);
+            let is_tied = view.is_tied(plan.deployment, replica);
+            let unsuited = || !is_tied && is_misplaced(&demand, &replica.node, plan.occupancy);
             let done =
                 view.is_final(replica) && !has_lost_output(plan.state, plan.deployment, replica);
             let ends = view.update.replaces(replica)
@@ -115,6 +115,11 @@ impl<'a> ServiceView<'a> {
             list.push(replica);
         }
         view
+    }
+
+    /// Returns true if a replica and its replacement must stay on their node.
+    pub(super) fn is_tied(&self, deployment: &Deployment, replica: &Replica) -> bool {
+        self.keeps_data && !ties::may_leave(self.state, deployment, self.spec, replica)
     }
 
     /// Returns the number of active replicas on reachable nodes.
@@ -250,7 +255,10 @@ impl<'a> ServiceView<'a> {
             return self.outgoing_of_global();
         }
 
-        if self.update.starts_first() {
+        if self.wanted == 0 && self.update.is_paused() {
+            // A pause keeps both versions, but not against a stop.
+            self.all_active().copied().collect()
+        } else if self.update.starts_first() {
             self.outgoing_start_first()
         } else {
             self.outgoing_stop_first(have.saturating_sub(self.wanted))

@@ -40,4 +40,3 @@ services:
     environment: 4
     mounts: {/var/lib/mysql: volume db}
     networks: {backend: {aliases: [mysql]}}
-    shares_volumes: true

@@ -31,7 +31,6 @@ services:
     image: docker.io/library/redis:7
     command: [redis-server, --save, 60, 1]
     mounts: {/data: volume redis}
-    shares_volumes: true
   office:
     image: docker.io/papermill/office-to-pdf:8
     command: [papermill, convert, --offline, --paper=A4]

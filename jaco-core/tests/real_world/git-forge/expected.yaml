@@ -30,4 +30,3 @@ services:
     mounts: {/var/lib/mysql: volume ./mysql}
     healthcheck: {test: [CMD, mysqladmin, ping, -h, localhost], start_period: 90s, interval: 20s}
     cap_add: [SYS_NICE]
-    shares_volumes: true

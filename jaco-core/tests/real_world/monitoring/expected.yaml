@@ -14,7 +14,6 @@ services:
     extra_hosts: ["host.docker.internal:host-gateway"]
     ports: ["127.0.0.1:9090:9090"]
     stop_grace_period: 60s
-    shares_volumes: true
   dashboards:
     image: docker.io/gauge-boards/gauge-boards:11.1
     user: 472

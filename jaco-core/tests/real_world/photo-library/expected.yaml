@@ -36,4 +36,3 @@ services:
       POSTGRES_INITDB_ARGS: --data-checksums
       TZ: Europe/Vienna # a key without a value takes that of .env
     mounts: {/var/lib/postgresql/data: volume pgdata}
-    shares_volumes: true

@@ -54,4 +54,3 @@ services:
       /var/lib/mysql: volume db-data
     constraints: [node.hostname == swarm-3]
     networks: {private: {aliases: [mysql]}}
-    shares_volumes: true

@@ -52,7 +52,6 @@ services:
     logging: *logging
     mounts: {/var/lib/postgresql/data: volume postgres}
     networks: {internal: }
-    shares_volumes: true
   valkey:
     image: valkey/valkey:7.2
     command: [valkey-server, --save, "", --appendonly, "no"]

@@ -15,4 +15,3 @@ services:
     environment: {POSTGRES_DB: wiki, POSTGRES_USER: wiki, POSTGRES_PASSWORD: notsosecret}
     mounts: {/var/lib/postgresql/data: volume ./db}
     healthcheck: {test: [CMD-SHELL, pg_isready -U wiki], interval: 10s, timeout: 5s, retries: 5}
-    shares_volumes: true

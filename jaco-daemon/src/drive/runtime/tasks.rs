@@ -199,6 +199,7 @@ impl ReplicaTasks {
         if !without_deadline(self.report_volumes(replica)).await {
             return Ok(());
         }
+        containers::data::prepare(&member.state(), wanted, &mut request)?;
 
         let _slot = without_deadline(self.shared.slots.acquire())
             .await

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::cidr::Block;
 use crate::cluster::addresses::{Pool, gateway};
 use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::lineage::{LineageRecord, has_distinct_replicas, has_identity};
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::is_avoided;
 use crate::id::{DeploymentName, NetworkName, NodeName, ServiceName};
@@ -291,7 +292,47 @@ impl Zone {
                 && !canaries.contains(&replica.id);
             zone.add(deployment, replica, network, is_named);
         }
+
+        zone.add_lasting_names(state, deployment, network);
         zone
+    }
+
+    /// Adds the host names of replicas with data. Other services answer to the names that docker
+    /// compose would give their containers, once the replicas with those IDs are gone.
+    fn add_lasting_names(
+        &mut self,
+        state: &ClusterState,
+        deployment: &Deployment,
+        network: &NetworkName,
+    ) {
+        let lineage = LineageRecord::of(state, &deployment.name);
+        for replica in deployment.replicas.values() {
+            if let Some(address) = replica.addresses.get(network)
+                && has_identity(state, deployment, replica)
+            {
+                let addresses = replica.is_started().then_some(*address);
+                self.names
+                    .insert(lineage.hostname(replica), Vec::from_iter(addresses));
+            }
+        }
+
+        for (name, service) in &deployment.spec().services {
+            if has_distinct_replicas(state, deployment, name) {
+                continue;
+            }
+
+            let addresses = self
+                .names
+                .get(&short_name(name.as_str()))
+                .cloned()
+                .unwrap_or_default();
+            for (number, address) in (1..=service.replicas).zip(addresses.iter().cycle()) {
+                let alias = format!("{}-{name}-{number}", deployment.name);
+                self.names
+                    .entry(short_name(&alias))
+                    .or_insert_with(|| vec![*address]);
+            }
+        }
     }
 
     /// Adds a replica. `is_named` is true if the names of its service resolve to it.

@@ -36,7 +36,7 @@ impl AppFiles<'_> {
     }
 
     pub(crate) fn database_image(&self) -> String {
-        format!("database:{}", self.checkout.database_image)
+        format!("postgres:{}", self.checkout.database_image)
     }
 
     pub(crate) fn jaco(&self) -> String {
@@ -133,10 +133,6 @@ impl AppFiles<'_> {
         }
 
         let mut settings = vec![web];
-        if self.has(Database) && !self.has(HostPath) {
-            // `jaco init` writes this for every service with a volume.
-            settings.push(json!({"name": "db", "volumes": "shared"}));
-        }
         if self.has(Schedule) {
             settings.push(json!({"name": "report", "schedule": RARELY}));
         }

@@ -142,13 +142,25 @@ fn new_secret_stands(story: &Transcript, settled: &StepRecord) -> Objection {
         servers.any(|server| server.release.is_some() && server.secret != Some(rotation.number)),
     )?;
 
+    let mut history = settled.after.history.iter();
+    let overlaps_update = !story.began_soundly(rotation)
+        || history.any(|line| line.at > rotation.began && line.is_automatic_update());
+
     Some(if was_reverted(story, rotation, settled) {
         "a reverted update brings back an old secret"
-    } else if settled.after.awaits_promotion && !story.began_soundly(rotation) {
+    } else if settled.after.awaits_promotion && overlaps_update {
         "the old version keeps an old secret during a canary"
     } else {
         "a service does not have the newest secret"
     })
+}
+
+/// Returns true if the deployment differed from git before a step. A waiting source hides that.
+fn follows_change_by_hand(step: &StepRecord) -> bool {
+    let newest = step.before.history.first();
+
+    step.before.source == "differs"
+        || step.before.source == "waiting" && !newest.is_some_and(HistoryLine::is_from_git)
 }
 
 fn paused_source_stays_paused(story: &Transcript, settled: &StepRecord) -> Objection {
@@ -182,7 +194,7 @@ fn paused_source_stays_paused(story: &Transcript, settled: &StepRecord) -> Objec
                         // This undoes a change by hand, and returns to the files of the branch.
                         action
                             if action.goes_back()
-                                && step.before.source == "differs"
+                                && follows_change_by_hand(step)
                                 && step.after.source != "paused" =>
                         {
                             false
@@ -218,7 +230,8 @@ fn automatic_update_has_news(story: &Transcript, settled: &StepRecord) -> Object
             })
             .map_or(previous.at, |commit| commit.began)
     } else {
-        previous.at.saturating_sub(seconds(5))
+        // It may also have waited for the end of another change.
+        previous.at.saturating_sub(seconds(15))
     };
     let is_news = |action| {
         matches!(

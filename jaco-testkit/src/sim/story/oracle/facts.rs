@@ -262,7 +262,7 @@ impl Transcript {
             && !self.steps_before(step.began).any(is_pending)
     }
 
-    /// Returns true if nothing in the files of a step, its image or the schema can fail a deploy.
+    /// Returns true if nothing in the files of a step, its image or the data can fail a deploy.
     pub(super) fn is_deployable(&self, step: &StepRecord) -> bool {
         let has_image = !self.has(ProjectFeature::Build)
             || self
@@ -275,7 +275,12 @@ impl Transcript {
             .data(step.began)
             .is_none_or(|data| Some(data.schema) <= release);
 
-        step.files.works() && has_image && fits_schema
+        let has_data_there = step.files.constraint.is_none_or(|host| {
+            self.running(AppRole::Db, step.began)
+                .any(|database| database.host == format!("n{host}"))
+        });
+
+        step.files.works() && has_image && fits_schema && has_data_there
     }
 
     /// Returns true if no earlier commit or image was still on its way when a deploy began.

@@ -1,4 +1,4 @@
-//! `jaco plan --rehearse`.
+//! Plays the steps of `jaco plan --rehearse`.
 
 use jaco_core::cluster::Command;
 use jaco_core::id::{DeploymentName, REHEARSAL_PREFIX};

@@ -1,0 +1,95 @@
+//! Passes the identity of a replica with data on to its replacement.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use crate::cluster::deployment::Replica;
+use crate::cluster::lineage::{LineageRecord, VacantIdentity, has_distinct_replicas, has_identity};
+use crate::cluster::state::ClusterState;
+use crate::id::{DeploymentName, NetworkName, NodeName, ServiceName};
+
+/// Maximum number of vacant identities of a deployment. The oldest are dropped.
+const MAX_VACANT: usize = 256;
+
+/// Keeps the identity of a replica that is about to be removed.
+pub(super) fn vacate(state: &mut ClusterState, replica: &Replica) {
+    let name = &replica.deployment;
+    let deployment = &state.deployments[name];
+    let known = LineageRecord::of(state, name);
+    let mut record = known.clone();
+    record.origins.remove(&replica.id);
+
+    if replica.number > 0 && has_identity(state, deployment, replica) {
+        // The former address of an only replica leads to its replacement, and holds connections
+        // until that is ready.
+        let mut addresses = replica.addresses.clone();
+        if !replica.is_stopped() || !has_distinct_replicas(state, deployment, &replica.service) {
+            addresses.clear();
+        }
+
+        record.vacant.push(VacantIdentity {
+            service: replica.service.clone(),
+            origin: known.origin(replica),
+            node: replica.node.clone(),
+            addresses,
+        });
+        record
+            .vacant
+            .drain(..record.vacant.len().saturating_sub(MAX_VACANT));
+    }
+
+    if record != known && state.enter_format_3() {
+        state.store_record(name.as_str(), &record);
+    }
+}
+
+/// Returns the addresses that the next replica of a service on a node should get.
+pub(super) fn addresses(
+    state: &ClusterState,
+    name: &DeploymentName,
+    service: &ServiceName,
+    node: &NodeName,
+) -> BTreeMap<NetworkName, Ipv4Addr> {
+    let mut record = LineageRecord::of(state, name);
+
+    take_vacant(&mut record, service, node)
+        .map(|vacant| vacant.addresses)
+        .unwrap_or_default()
+}
+
+/// Gives a vacant identity to a replica that is about to be added.
+pub(super) fn inherit(state: &mut ClusterState, replica: &Replica) {
+    let name = replica.deployment.as_str();
+    let Some(mut record) = state
+        .record::<LineageRecord>(name)
+        .filter(|_| replica.number > 0)
+    else {
+        return;
+    };
+
+    // After a delete, the numbers start again, and a sibling may have this one as its origin.
+    let siblings = state.deployments[name].replicas_of(&replica.service);
+    let taken: BTreeSet<u64> = siblings.map(|sibling| record.origin(sibling)).collect();
+    let origin = take_vacant(&mut record, &replica.service, &replica.node)
+        .map(|vacant| vacant.origin)
+        .or_else(|| (replica.number..).find(|number| !taken.contains(number)));
+
+    if let Some(origin) = origin.filter(|origin| *origin != replica.number) {
+        record.origins.insert(replica.id.clone(), origin);
+    }
+    state.store_record(name, &record);
+}
+
+/// Takes the identity that has left this node last. Without one, the data has moved here, or the
+/// node is gone.
+fn take_vacant(
+    record: &mut LineageRecord,
+    service: &ServiceName,
+    node: &NodeName,
+) -> Option<VacantIdentity> {
+    let position = (0..record.vacant.len())
+        .filter(|position| record.vacant[*position].service == *service)
+        .max_by_key(|position| record.vacant[*position].node == *node)?;
+
+    Some(record.vacant.remove(position))
+}

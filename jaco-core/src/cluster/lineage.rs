@@ -1,0 +1,105 @@
+//! The identity that a replica with data passes on to its replacement.
+//!
+//! RabbitMQ names its database after its host, and Redis Sentinel takes each address for a server.
+//! If `shop-db-1` is replaced by `shop-db-2`, the new replica therefore has the *origin* 1, and the
+//! host name `shop-db-1`.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use serde::{Deserialize, Serialize};
+
+use super::deployment::{Deployment, Replica};
+use super::kept_data::keeps_data;
+use super::state::ClusterState;
+use super::volumes::unnamed;
+use crate::id::{DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
+use crate::manifest::spec::{Placement, ServiceKind};
+
+/// Maximum length of a host name.
+const MAX_HOSTNAME: usize = 63;
+
+/// The identities of one deployment. They outlive it, as its volumes do.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LineageRecord {
+    /// The origin of each replica for which it differs from its own number.
+    pub(crate) origins: BTreeMap<ReplicaId, u64>,
+    /// The identities that wait for a replica, oldest first.
+    pub(crate) vacant: Vec<VacantIdentity>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct VacantIdentity {
+    pub(crate) service: ServiceName,
+    pub(crate) origin: u64,
+    pub(crate) node: NodeName,
+    /// The addresses to pass on, which no container has any more.
+    pub(crate) addresses: BTreeMap<NetworkName, Ipv4Addr>,
+}
+
+impl LineageRecord {
+    pub(crate) fn of(state: &ClusterState, name: &DeploymentName) -> Self {
+        state.record(name.as_str()).unwrap_or_default()
+    }
+
+    pub(crate) fn origin(&self, replica: &Replica) -> u64 {
+        self.origins
+            .get(&replica.id)
+            .copied()
+            .unwrap_or(replica.number)
+    }
+
+    /// Returns the lasting name of a replica. A preview has those of its parent, like its data.
+    pub(crate) fn hostname(&self, replica: &Replica) -> String {
+        let name = match self.origin(replica) {
+            0 => replica.id.to_string(),
+            origin => {
+                let parent = replica.deployment.parent();
+                let deployment = parent.as_ref().unwrap_or(&replica.deployment);
+                format!("{deployment}-{}-{origin}", replica.service)
+            }
+        };
+
+        // The end of a long name is what distinguishes replicas.
+        let name = name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+        name[name.len().saturating_sub(MAX_HOSTNAME)..]
+            .trim_matches('-')
+            .to_ascii_lowercase()
+    }
+}
+
+/// Returns true for a service with several replicas, of which each has its own data.
+pub(crate) fn has_distinct_replicas(
+    state: &ClusterState,
+    deployment: &Deployment,
+    name: &ServiceName,
+) -> bool {
+    let spec = deployment.spec();
+
+    spec.services.get(name).is_some_and(|service| {
+        let has_unnamed = state
+            .volumes
+            .get(&deployment.name)
+            .is_some_and(|volumes| unnamed(volumes, name, service).next().is_some());
+
+        service.replicas > 1
+            && service.placement != Placement::Global
+            && service
+                .stop_first_reason(service.update.order, has_unnamed)
+                .is_some()
+            && (has_unnamed || spec.has_data_per_replica(service))
+    })
+}
+
+/// Returns true for a replica whose identity outlives it.
+pub(crate) fn has_identity(
+    state: &ClusterState,
+    deployment: &Deployment,
+    replica: &Replica,
+) -> bool {
+    !replica.service.is_one_off()
+        && deployment.service_of(replica).is_some_and(|service| {
+            service.kind == ServiceKind::Service
+                && keeps_data(state, &deployment.name, &replica.service, service)
+        })
+}

@@ -1,0 +1,203 @@
+//! Rejects changes that would separate a service from its data, or give the data a second writer.
+
+use crate::cluster::deployment::Deployment;
+use crate::cluster::host_data::{self, HostDataRecord};
+use crate::cluster::lost_volumes::display_key;
+use crate::cluster::state::ClusterState;
+use crate::cluster::volumes::unnamed;
+use crate::error::Error;
+use crate::id::{NodeName, ServiceName};
+use crate::manifest::spec::{DeploymentSpec, MountSource, Placement, ServiceSpec};
+use crate::manifest::storage::MountStorage;
+use crate::scheduler::placement::{excluded, static_rejection};
+
+pub(super) fn check_revision(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
+    let current = state
+        .deployments
+        .get(&spec.name)
+        .map(|deployment| deployment.spec());
+    let host_data = HostDataRecord::of(state, &spec.name);
+    let mut mistakes = Vec::new();
+
+    for (name, service) in &spec.services {
+        // An earlier version may have accepted the constraint, and the service still runs.
+        let is_unchanged =
+            current.is_some_and(|current| current.services.get(name) == Some(service));
+        if !is_unchanged && spec.has_one_home(service) && !may_stay(state, spec, name) {
+            mistakes.extend(excluded_home(state, spec, &host_data, name));
+        }
+    }
+    mistakes.extend(
+        current
+            .into_iter()
+            .flat_map(|current| changed_drivers(state, current, spec)),
+    );
+
+    if mistakes.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::invalid("volumes", mistakes.join("; ")))
+    }
+}
+
+/// Returns true if a service runs on a node that it may use, whatever a scale-down left elsewhere.
+fn may_stay(state: &ClusterState, spec: &DeploymentSpec, name: &ServiceName) -> bool {
+    state
+        .deployments
+        .get(&spec.name)
+        .into_iter()
+        .flat_map(|deployment| deployment.replicas_of(name))
+        .filter_map(|replica| state.nodes.get(&replica.node))
+        .any(|node| excluded(node, &spec.services[name]).is_none())
+}
+
+/// Describes the data of a service whose node its constraints exclude, and how to move it.
+fn excluded_home(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    host_data: &HostDataRecord,
+    name: &ServiceName,
+) -> Option<String> {
+    let service = &spec.services[name];
+    let deployment = &spec.name;
+    let describe = |data: &str, node: &NodeName, advice: String| {
+        let reason = excluded(state.nodes.get(node)?, service)?;
+        Some(format!(
+            "{name} has its data {data} on {node} ({reason}); {advice}"
+        ))
+    };
+
+    let of_volume = state.volumes.get(deployment).and_then(|volumes| {
+        let mut own = spec
+            .local_volumes(service)
+            .chain(unnamed(volumes, name, service));
+        own.find_map(|volume| {
+            let (node, _) = volumes
+                .get(volume)?
+                .iter()
+                .max_by_key(|(_, index)| **index)?;
+            let key = display_key(spec, volume);
+            let advice = if spec
+                .volumes
+                .get(key)
+                .is_some_and(|volume| volume.is_plain())
+            {
+                format!("allow both nodes, then run `jaco volume move {deployment}/{key}`")
+            } else {
+                format!("it cannot move; `jaco volume remove {deployment}/{key}` gives it up")
+            };
+            describe(key, node, advice)
+        })
+    });
+
+    of_volume.or_else(|| {
+        let homes = host_data.homes(spec, service);
+        homes
+            .iter()
+            .find_map(|(path, node)| describe(path, node, host_data::advice(deployment, path)))
+    })
+}
+
+/// Describes the existing volumes whose driver or options change, which Docker would ignore.
+fn changed_drivers(
+    state: &ClusterState,
+    current: &DeploymentSpec,
+    spec: &DeploymentSpec,
+) -> Vec<String> {
+    let changed = spec.volumes.iter().filter(|(key, new)| {
+        current.volumes.get(*key).is_some_and(|old| {
+            let [old_driver, new_driver] =
+                [old, *new].map(|volume| volume.driver.as_deref().unwrap_or("local"));
+
+            old.engine_name == new.engine_name
+                && !old.external
+                && !new.external
+                && (old_driver != new_driver || old.driver_opts != new.driver_opts)
+                && state.holders(&spec.name, &new.engine_name).next().is_some()
+        })
+    });
+
+    changed
+        .map(|(key, _)| {
+            format!(
+                "volume {key} exists with another driver or other options, which Docker would \
+                 keep; give it a new key or `name`"
+            )
+        })
+        .collect()
+}
+
+/// Rejects a scale that adds a second writer to data, unless the files ask for that.
+pub(super) fn check_writers(
+    state: &ClusterState,
+    deployment: &Deployment,
+    name: &ServiceName,
+    replicas: u32,
+) -> Result<(), Error> {
+    let spec = deployment.spec();
+    let Some(service) = spec.services.get(name) else {
+        return Ok(());
+    };
+
+    let files = deployment.kept_applies().next();
+    let declared = files.and_then(|revision| revision.spec.services.get(name));
+    if replicas <= service.replicas.max(1)
+        || declared.is_some_and(|declared| declared.replicas > 1)
+        || !writes_data(spec, service)
+    {
+        return Ok(());
+    }
+
+    // `jaco init` of version 0.2 wrote `volumes: shared` for databases too.
+    let message = if service.container.is_database() {
+        format!(
+            "{name} is a database: its replicas would write to the same files, or be separate \
+             databases under one name; if you mean that, set `replicas` in its files"
+        )
+    } else if !service.extras().shares_volumes && would_meet(state, spec, service, replicas) {
+        format!(
+            "several replicas of {name} would write to the same files; if the program allows that, \
+             set `volumes: shared` for it in jaco.yaml"
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Error::invalid("replicas", message))
+}
+
+/// Returns true for a service that writes to a named volume or to a path of the host.
+fn writes_data(spec: &DeploymentSpec, service: &ServiceSpec) -> bool {
+    service
+        .container
+        .mounts
+        .iter()
+        .filter(|mount| !mount.read_only && mount.source != MountSource::Anonymous)
+        .any(|mount| {
+            !matches!(
+                spec.storage(service, mount),
+                MountStorage::None | MountStorage::HostResource
+            )
+        })
+}
+
+/// Returns true if two replicas would get the same data, which no other service mounts.
+fn would_meet(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+    replicas: u32,
+) -> bool {
+    let eligible = state
+        .nodes
+        .values()
+        .filter(|node| static_rejection(node, service).is_none());
+    let share_a_node = match service.placement {
+        _ if service.max_replicas_per_node == Some(1) => false,
+        Placement::Pack => true,
+        Placement::Spread => eligible.count() < replicas as usize,
+        Placement::Hosts(_) | Placement::Global => false,
+    };
+
+    // Files that give a volume to several services already allow several containers on it.
+    share_a_node && !spec.shares_volumes(service) && !spec.shares_host_data(service)
+}

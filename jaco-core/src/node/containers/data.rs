@@ -1,0 +1,78 @@
+//! Prepares the container of a replica with data, whichever node the scheduler has chosen.
+
+use super::DesiredReplica;
+use crate::cluster::host_data::{self, HostDataRecord};
+use crate::cluster::lineage::{LineageRecord, has_identity};
+use crate::cluster::state::ClusterState;
+use crate::engine::{ContainerNetwork, ContainerRequest, RuntimeError};
+use crate::manifest::host_access::normal;
+use crate::manifest::spec::MountSource;
+use crate::manifest::storage::{is_inside, is_socket};
+
+/// Gives the container its lasting host name, and keeps Docker from replacing a missing path of the
+/// host by an empty one. `state` must have the replica's volumes without a name.
+///
+/// # Errors
+///
+/// [`RuntimeError::Refused`] if the replica's host data is on another node.
+pub fn prepare(
+    state: &ClusterState,
+    wanted: &DesiredReplica,
+    request: &mut ContainerRequest,
+) -> Result<(), RuntimeError> {
+    let replica = &wanted.replica;
+    let record = HostDataRecord::of(state, &replica.deployment);
+    check_node(&record, wanted)?;
+
+    for mount in &mut request.spec.mounts {
+        if let MountSource::Bind(bind) = &mut mount.source {
+            let path = normal(&bind.path);
+            let was_here = record
+                .places
+                .get(&path)
+                .is_some_and(|nodes| nodes.contains_key(&replica.node));
+
+            // A reboot empties `/tmp`, and Docker relabels only a path that it may create.
+            if was_here && !is_inside(&path, "/tmp") && bind.selinux.is_none() {
+                bind.create_host_path = false;
+            }
+        }
+    }
+
+    if has_identity(state, &wanted.deployment, replica) && takes_hostname(request) {
+        let lineage = LineageRecord::of(state, &replica.deployment);
+        request
+            .spec
+            .hostname
+            .get_or_insert_with(|| lineage.hostname(replica));
+    }
+    Ok(())
+}
+
+fn check_node(record: &HostDataRecord, wanted: &DesiredReplica) -> Result<(), RuntimeError> {
+    let replica = &wanted.replica;
+    let spec = wanted.deployment.spec_of(replica);
+    let mut homes = wanted
+        .service()
+        .into_iter()
+        .flat_map(|service| record.homes(spec, service));
+
+    match homes.find(|(path, _)| !record.holders(path).contains_key(&replica.node)) {
+        Some((path, node)) => Err(RuntimeError::Refused(format!(
+            "its data {path} is on {node}; {}",
+            host_data::advice(&spec.name, &path)
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Returns false if the host name is that of another namespace. A program with Docker's socket
+/// takes its host name for the ID of its container.
+fn takes_hostname(request: &ContainerRequest) -> bool {
+    let mut mounts = request.spec.mounts.iter();
+
+    matches!(request.network, ContainerNetwork::Endpoints(_))
+        && request.spec.uts.is_none()
+        && !mounts
+            .any(|mount| matches!(&mount.source, MountSource::Bind(bind) if is_socket(&bind.path)))
+}

@@ -1,0 +1,41 @@
+//! Decides when a replica of a stateful service may leave its node after all.
+
+use super::placement::excluded;
+use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::host_data::HostDataRecord;
+use crate::cluster::state::ClusterState;
+use crate::cluster::volumes::unnamed;
+use crate::manifest::spec::ServiceSpec;
+
+/// Returns true if a replica leaves no data behind: its storage is remote, or the files exclude its
+/// node and it has no data there. Its node must be able to confirm that it has stopped.
+pub(super) fn may_leave(
+    state: &ClusterState,
+    deployment: &Deployment,
+    service: &ServiceSpec,
+    replica: &Replica,
+) -> bool {
+    let spec = deployment.spec();
+    let Some(node) = state.nodes.get(&replica.node) else {
+        return false;
+    };
+    if state.is_lost(&node.name)
+        || excluded(node, service).is_none() && !spec.has_only_remote_data(service)
+    {
+        return false;
+    }
+
+    let volumes = state.volumes.get(&deployment.name).into_iter();
+    let has_volume = volumes
+        .flat_map(|volumes| unnamed(volumes, &replica.service, service))
+        .chain(spec.local_volumes(service))
+        .next()
+        .is_some();
+
+    let record = HostDataRecord::of(state, &deployment.name);
+    let has_host_data = spec
+        .host_data(service)
+        .iter()
+        .any(|path| service.spans_nodes() || record.holders(path).contains_key(&node.name));
+    !has_volume && !has_host_data
+}

@@ -1,0 +1,32 @@
+//! The steps of `jaco volume forget`.
+
+use crate::access::Caller;
+use crate::cluster::operation::Operation;
+use crate::error::Error;
+use crate::id::DeploymentName;
+use crate::ports::ControlPlane;
+use crate::view::receipt::HostDataForgotten;
+
+/// Drops the recorded nodes of a path of the host or of an external volume. No file is touched.
+///
+/// # Errors
+///
+/// `validation_failed` if a container uses the data, or no node is recorded for it.
+pub async fn forget(
+    plane: &dyn ControlPlane,
+    caller: &Caller,
+    deployment: DeploymentName,
+    volume: &str,
+) -> Result<HostDataForgotten, Error> {
+    let volume = volume.trim_end_matches('/').to_owned();
+    if volume.is_empty() {
+        return Err(Error::invalid(
+            "volume",
+            "name a path or an external volume",
+        ));
+    }
+
+    let command = Operation::ForgetHostData(&deployment, volume.clone()).into_command();
+    plane.write(caller, command).await?;
+    Ok(HostDataForgotten { deployment, volume })
+}
