@@ -65,7 +65,10 @@ impl RehearsalCopy for StoryCopy<'_> {
 
     async fn roll_back(&self, revision: u64) -> StepResult<AppliedRevision> {
         let name = self.name.clone();
-        self.session.call(move |api, caller| async move { api.rollback(&caller, &name, Some(revision)).await }).await
+        let to = Some(revision);
+        self.session
+            .call(move |api, caller| async move { api.rollback(&caller, &name, to).await })
+            .await
     }
 
     async fn restart(&self) -> StepResult<AppliedRevision> {
