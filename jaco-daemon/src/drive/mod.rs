@@ -273,6 +273,7 @@ fn start_container_loops(
             locks: Arc::clone(&node.locks),
             guard: Arc::clone(&node.ports.volumes.guard),
         }),
+        open_ports_probed_at: tokio::time::Instant::now(),
         reported_term: 0,
         booted_at: booted_at(node),
     };

@@ -27,6 +27,9 @@ pub const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval between probes of a port that did not open in time, since it may open later.
 pub const SILENT_PORT_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Minimum interval between probes of the routed ports that are open, since they may close.
+pub const OPEN_PORT_PROBE_INTERVAL: Duration = Duration::from_secs(20);
+
 /// Number of consecutive successful probes required.
 pub const PROBES_IN_A_ROW: u32 = 2;
 
@@ -61,6 +64,14 @@ impl ProbeHistory {
         };
     }
 
+    /// Records a probe that was neither accepted nor refused. A busy host is no evidence that an
+    /// open port has closed.
+    pub fn note_no_response(&mut self) {
+        if self.hits == 0 {
+            self.note(false);
+        }
+    }
+
     /// Returns true if enough probes have succeeded that no more are needed.
     pub fn is_settled(self) -> bool {
         self.hits >= PROBES_IN_A_ROW
@@ -72,6 +83,16 @@ impl ProbeHistory {
 pub fn needs_probe(replica: &Replica, container: &ObservedContainer) -> bool {
     let open = !replica.is_serving() || !replica.observed.silent_ports().is_empty();
     container.status == ContainerStatus::Running && container.health.is_none() && open
+}
+
+/// Returns the number of times that one pass tries a closed port. A replica that counts as running
+/// may not get another pass soon.
+pub fn attempts(replica: &Replica, container: &ObservedContainer) -> u32 {
+    if needs_probe(replica, container) {
+        1
+    } else {
+        PROBES_IN_A_ROW
+    }
 }
 
 /// Returns the TCP ports that a replica must listen on: those routed or published by `spec`, which
@@ -88,8 +109,10 @@ pub fn probed_ports(spec: &DeploymentSpec, replica: &Replica) -> BTreeSet<u16> {
         .collect()
 }
 
-/// Returns the routed ports of a running replica that have never accepted a connection. A health
+/// Returns the routed ports of a running replica that `probes` does not show as open. A health
 /// check does not show that a route has the right port, and a route can change later.
+///
+/// Published ports are left alone, because MySQL blocks a client after 100 empty connections.
 pub fn unproven_ports(
     deployment: &Deployment,
     replica: &Replica,

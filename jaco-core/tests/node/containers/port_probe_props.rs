@@ -204,3 +204,16 @@ fn closed_port_is_probed_until_it_opens() {
     cluster.obey();
     assert_eq!(asked(&cluster), (false, RESYNC_INTERVAL));
 }
+
+#[test]
+fn only_a_refusal_closes_an_open_port() {
+    let mut history = ProbeHistory::default();
+    history.note(true);
+
+    history.note_no_response();
+    assert_eq!(history.misses, 0);
+
+    history.note(false);
+    history.note_no_response();
+    assert_eq!(history.misses, 2);
+}

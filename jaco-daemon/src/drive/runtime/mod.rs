@@ -15,6 +15,7 @@ use async_trait::async_trait;
 use jaco_core::cluster::command::Observed;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::ReplicaId;
+use jaco_core::node::containers::readiness::OPEN_PORT_PROBE_INTERVAL;
 use jaco_core::node::containers::report::{self, ReplicaActivity};
 use jaco_core::node::containers::{self, ContainerAction, DesiredReplica};
 use jaco_core::node::health::intervals::{
@@ -25,6 +26,7 @@ use jaco_core::ports::container_runtime::{ObservedContainer, RuntimeEvents};
 use jaco_core::ports::{ContainerRuntime, RuntimeError};
 use jaco_core::time::Timestamp;
 use jaco_core::volumes::standby::explain_expiry;
+use tokio::time::Instant;
 
 use crate::member::LocalMember;
 use crate::supervisor::{LoopSpec, Reads, Reconciler, Wake};
@@ -36,6 +38,7 @@ pub(super) struct RuntimeLoop {
     /// The term of the last leader that received a full report.
     pub(super) reported_term: u64,
     pub(super) booted_at: Timestamp,
+    pub(super) open_ports_probed_at: Instant,
 }
 
 #[async_trait]
@@ -71,8 +74,13 @@ impl Reconciler for RuntimeLoop {
         let paused = tasks.volumes.paused();
         let mut observed = tasks.runtime.observe(&member.cluster).await?;
 
+        let is_recheck = self.open_ports_probed_at.elapsed() >= OPEN_PORT_PROBE_INTERVAL;
+        if is_recheck {
+            self.open_ports_probed_at = Instant::now();
+        }
+
         paused_checks::dispatch(tasks, &desired, &mut observed);
-        probes::run(tasks, state, &desired, &observed).await;
+        probes::run(tasks, state, &desired, &observed, is_recheck).await;
         dispatch(tasks, &desired, &observed, &busy);
         early_checks::dispatch(tasks, &desired, &observed);
         tasks.prefetch(&desired);

@@ -1,6 +1,7 @@
 //! Probes the ports of replicas that have no health check, and the ports of all routes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::net::SocketAddrV4;
 use std::time::Duration;
 
@@ -15,12 +16,14 @@ use super::tasks::ReplicaTasks;
 /// A port that does not accept a connection within this time is considered closed.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
 
-/// Probes the replicas that have not yet accepted a connection on every port.
+/// Probes the replicas that have not yet accepted a connection on every port. With
+/// `is_recheck`, also probes the routed ports that were open.
 pub(super) async fn run(
     tasks: &ReplicaTasks,
     state: &ClusterState,
     desired: &BTreeMap<ReplicaId, DesiredReplica>,
     observed: &[ObservedContainer],
+    is_recheck: bool,
 ) {
     let mut probes = Vec::new();
     for container in observed {
@@ -33,17 +36,10 @@ pub(super) async fn run(
             continue;
         };
 
-        // A replica that counts as running may not get another pass soon.
-        let is_starting = readiness::needs_probe(replica, container);
-        let attempts = if is_starting {
-            1
-        } else {
-            readiness::PROBES_IN_A_ROW
-        };
-
-        let ports = if !is_starting {
+        let attempts = readiness::attempts(replica, container);
+        let ports = if !readiness::needs_probe(replica, container) {
             let local = tasks.shared.local.lock();
-            let known = local.probes.get(&container.id);
+            let known = local.probes.get(&container.id).filter(|_| !is_recheck);
             readiness::unproven_ports(deployment, replica, container, known)
         } else if early_check::needs_exposed_ports(wanted) {
             unsettled_exposed_ports(tasks, &container.id).await
@@ -66,13 +62,15 @@ async fn probe(tasks: &ReplicaTasks, container: &str, address: SocketAddrV4, att
 
     for _ in 0..attempts {
         let dial = tokio::time::timeout(PROBE_TIMEOUT, tasks.facts.connect(&target));
-        let answered = matches!(dial.await, Ok(Ok(_)));
+        let outcome = dial.await;
 
         let mut local = tasks.shared.local.lock();
         let probes = local.probes.entry(container.to_owned()).or_default();
-        probes.entry(address.port()).or_default().note(answered);
-        if answered {
-            return;
+        let history = probes.entry(address.port()).or_default();
+        match outcome {
+            Ok(Ok(())) => return history.note(true),
+            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => history.note(false),
+            _ => history.note_no_response(),
         }
     }
 }
