@@ -136,11 +136,19 @@ record-logs: ## Record the logs that `make test` replays, with the code of the r
 	@for commit in $(RELEASED) $(FIRST_RELEASED); do packaging/recorder/record.sh $$commit; done
 
 .PHONY: test-apps
-test-apps: deps ## Take six real applications through updates and failures (APP=django for one)
-	@packaging/install-deps.sh debootstrap
-	@packaging/apps-root.sh target/apps/root
+test-apps: apps-root ## Take real applications through updates, failures and moves (APP=django for one)
 	$(CARGO) test --workspace --test integration long::apps::$(APP) -- \
 		--ignored --nocapture --test-threads 2
+	@$(if $(APP),,$(MAKE) test-moves)
+
+.PHONY: test-moves
+test-moves: apps-root build $(JACO_COMPOSE) ## Move running compose stacks in and out (APP=rabbitmq for one)
+	@JACO_COMPOSE=$(JACO_COMPOSE) jaco-bin/tests/moving/moves.py $(APP)
+
+.PHONY: apps-root
+apps-root: deps
+	@packaging/install-deps.sh debootstrap
+	@packaging/apps-root.sh target/apps/root
 
 .PHONY: test-behaviour
 test-behaviour: deps $(JACO_COMPOSE) ## Compare how small projects run with docker compose 5
@@ -289,6 +297,16 @@ bench-backup: deps release ## Backups and restores, compared with restic (needs 
 .PHONY: bench-pause
 bench-pause: deps release ## The longest pause of a PostgreSQL of 2 GB under load, on ext4 and XFS
 	@JACO_BIN_DIR=$(or $(JACO_BIN_DIR),$(CURDIR)/$(RELEASE)) $(BENCH) pause
+
+.PHONY: bench-move
+bench-move: apps-root release $(JACO_COMPOSE) ## The gap of a PostgreSQL that moves in, compared with a restart (MEGABYTES=2000)
+	@JACO_COMPOSE=$(JACO_COMPOSE) JACO_BIN_DIR=$(CURDIR)/$(RELEASE) TIMEOUT=600 \
+		jaco-bin/tests/moving/moves.py bench
+
+.PHONY: soak-compose
+soak-compose: deps build $(JACO_COMPOSE) ## Check that JACO keeps every file that docker compose keeps (FIRST=1, SEEDS=200)
+	@JACO_COMPOSE=$(JACO_COMPOSE) jaco-bin/tests/moving/soak.py \
+		$(or $(FIRST),1) $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))
 
 .PHONY: soak-cuts
 soak-cuts: deps release ## Faults during copies, restores and promotions of a volume (ROUNDS=200)

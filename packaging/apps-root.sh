@@ -26,7 +26,8 @@ DEBIAN_FRONTEND=noninteractive unshare --mount --pid --fork --mount-proc="$root/
     wordpress wordpress-theme-twentytwentythree apache2 libapache2-mod-php php-xml mariadb-server \
     nginx php-fpm php-pgsql \
     python3-django python3-psycopg2 python3-redis gunicorn celery redis-server postgresql \
-    etcd-server etcd-client haproxy python3-flask prometheus prometheus-node-exporter
+    etcd-server etcd-client haproxy python3-flask prometheus prometheus-node-exporter \
+    rabbitmq-server mosquitto mosquitto-clients
 
 rm -rf "$directory.new"
 mkdir -p "$(dirname "$directory")"

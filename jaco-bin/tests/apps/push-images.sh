@@ -32,7 +32,7 @@ setting() { echo "$*" >>"$image.settings"; }
 
 take_libraries() {
     local programs libraries
-    programs=$(find . -type f \( -name '*.so' -o -path '*bin/*' \) | cut -c2-)
+    programs=$(find . -type f \( -name '*.so' -o -path '*bin/*' \) ! -path '*/ebin/*' | cut -c2-)
     # ldd fails for scripts, and for files that an image adds itself.
     libraries=$(chroot "$root" ldd $programs 2>/dev/null | grep -oP '\s\K/\S+(?= \()' || true)
     # shellcheck disable=SC2046 # One argument for each file.

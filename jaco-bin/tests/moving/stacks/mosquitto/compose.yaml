@@ -1,0 +1,7 @@
+services:
+  app:
+    image: ${REGISTRY}/mosquitto:debian
+    restart: unless-stopped
+    environment:
+      RELEASE: ${RELEASE}
+    volumes: [./config:/mosquitto/config]
