@@ -7,4 +7,5 @@ mod health;
 mod ingress;
 mod libraries;
 mod network;
+mod scenarios;
 mod volumes;

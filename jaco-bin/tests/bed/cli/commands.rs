@@ -9,21 +9,29 @@ use jaco_testkit::collector::collect;
 use jaco_testkit::project::Project;
 use serde_json::{Value, json};
 
+use super::guides::ci_guide_deploys_with_one_secret;
 use crate::support::console::Console;
 use crate::support::{apply, bed, builder, deploy_web, refusal, replicas};
 
-fn one_host(name: &str) -> Bed {
-    let bed = bed(name, 1);
+#[test]
+fn commands_work_on_one_host() {
+    let bed = bed("commands", 1);
+    bed.start_daemons().unwrap();
+    calls_fail_before_the_cluster_is_initialized(bed.host(1));
+
     bed.form_cluster().unwrap();
-    bed
+    rejected_commands_report_their_code_and_change_nothing(&bed);
+    // This expects to have the only deployment.
+    console_and_shell_completion_show_the_cluster(&bed);
+    deploy_applies_a_folder_and_prints_its_url(&bed);
+    ci_guide_deploys_with_one_secret(&bed);
+    remote_callers_need_a_valid_token(&bed);
 }
 
-#[test]
-fn console_and_shell_completion_show_the_cluster() {
-    let bed = one_host("console");
+fn console_and_shell_completion_show_the_cluster(bed: &Bed) {
     let host = bed.host(1);
     let project = Project::new("console").unwrap();
-    deploy_web(&bed, &project, 1);
+    deploy_web(bed, &project, 1);
     apply(host, &project);
     check_console_rights(host, &project);
     check_shell_completion(host);
@@ -109,12 +117,7 @@ fn check_console_rights(host: &Host, project: &Project) {
     assert!(answer.text().contains("permission_denied"), "{answer:?}");
 }
 
-#[test]
-fn rejected_commands_report_their_code_and_change_nothing() {
-    let bed = bed("refuse", 1);
-    bed.start_daemons().unwrap();
-    let host = bed.host(1);
-    // Every call fails before the cluster is initialized.
+fn calls_fail_before_the_cluster_is_initialized(host: &Host) {
     for words in [
         &["node", "list"][..],
         &["status"],
@@ -132,7 +135,10 @@ fn rejected_commands_report_their_code_and_change_nothing() {
             "{hint}"
         );
     }
-    host.jaco_text(&["cluster", "init"]).unwrap();
+}
+
+fn rejected_commands_report_their_code_and_change_nothing(bed: &Bed) {
+    let host = bed.host(1);
     let cases: &[(&[&str], &str)] = &[
         (&["cluster", "init"], "cluster_already_initialized"),
         (&["delete", "nothing"], "deployment_not_found"),
@@ -166,9 +172,7 @@ fn rejected_commands_report_their_code_and_change_nothing() {
     assert_eq!(usage.status.code(), Some(2));
 }
 
-#[test]
-fn remote_callers_need_a_valid_token() {
-    let bed = one_host("remote");
+fn remote_callers_need_a_valid_token(bed: &Bed) {
     let host = bed.host(1);
     let issued = host
         .jaco_json(&["token", "issue", "--name", "dev"])
@@ -210,7 +214,7 @@ fn another_ca() -> &'static str {
 
 #[test]
 fn foreign_or_reused_join_token_is_rejected() {
-    let bed = bed("tokens", 3);
+    let bed = bed("foreign", 3);
     bed.start_daemons().unwrap();
     bed.host(1).jaco_text(&["cluster", "init"]).unwrap();
     bed.host(2).jaco_text(&["cluster", "init"]).unwrap();
@@ -235,9 +239,7 @@ fn foreign_or_reused_join_token_is_rejected() {
     );
 }
 
-#[test]
-fn deploy_applies_a_folder_and_prints_its_url() {
-    let bed = one_host("deploy");
+fn deploy_applies_a_folder_and_prints_its_url(bed: &Bed) {
     let host = bed.host(1);
     let project = Project::new("deploy").unwrap();
     let compose = format!(

@@ -36,11 +36,8 @@ fn contexts(laptop: &Laptop) -> Vec<(String, bool)> {
         .collect()
 }
 
-#[test]
-fn exported_context_grants_its_tokens_rights() {
-    let bed = bed("lines", 1);
-    bed.form_cluster().unwrap();
-    let laptop = Laptop::new(&bed);
+pub(in crate::bed) fn exported_context_grants_its_tokens_rights(bed: &Bed) {
+    let laptop = Laptop::new(bed);
     let (code, _, message) = laptop.jaco(&["status"], "");
     assert_eq!(code, 3, "{message}");
     for part in ["no local daemon at", "no context", "jaco context add"] {
@@ -48,7 +45,7 @@ fn exported_context_grants_its_tokens_rights() {
     }
 
     // The context is stored under the cluster's name, readable only by its owner.
-    let dev = line(&bed, &["dev"]);
+    let dev = line(bed, &["dev"]);
     let added = laptop.json(&["context", "add"], &dev);
     assert_eq!(added["current"], true, "{added}");
     let name = added["name"].as_str().unwrap();
@@ -85,7 +82,7 @@ fn exported_context_grants_its_tokens_rights() {
     );
 
     // A second context has its own token, rights and name.
-    let reader = line(&bed, &["reader", "--role", "read"]);
+    let reader = line(bed, &["reader", "--role", "read"]);
     laptop.json(&["context", "add", &reader, "--name", "look"], "");
     assert_eq!(
         contexts(&laptop),

@@ -161,10 +161,7 @@ fn leave_swarm(bed: &Bed, reader: &Reader) {
     assert_eq!(rows, "moved\n");
 }
 
-#[test]
-fn ci_guide_deploys_with_one_secret() {
-    let bed = bed("pipeline", 1);
-    bed.form_cluster().unwrap();
+pub(super) fn ci_guide_deploys_with_one_secret(bed: &Bed) {
     let [_, export] = &blocks("ci.md", "sh")[..] else {
         panic!("the guide creates the secret differently");
     };
@@ -189,7 +186,7 @@ fn ci_guide_deploys_with_one_secret() {
         project.write(name, &text).unwrap();
     }
 
-    let runner = Laptop::new(&bed);
+    let runner = Laptop::new(bed);
     let steps = workflow
         .lines()
         .filter_map(|line| line.trim().strip_prefix("- run: "));

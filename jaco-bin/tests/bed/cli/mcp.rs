@@ -3,11 +3,11 @@
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use jaco_testkit::bed::Host;
+use jaco_testkit::bed::{Bed, Host};
 use jaco_testkit::project::Project;
 use serde_json::{Value, json};
 
-use crate::support::{apply, bed};
+use crate::support::apply;
 
 const JACO: &str = "deployment: shop\nenvironment: [cluster]\n";
 const SECRET: &str = "Xq7 is secret";
@@ -85,10 +85,7 @@ impl Drop for Assistant {
     }
 }
 
-#[test]
-fn assistant_stays_within_its_bounds() {
-    let bed = bed("mcp", 1);
-    bed.form_cluster().unwrap();
+pub(in crate::bed) fn assistant_stays_within_its_bounds(bed: &Bed) {
     let host = bed.host(1);
     let project = Project::new("mcp").unwrap();
     let image = bed.image("web:1");

@@ -1,12 +1,12 @@
 //! The commands, and the pages of the manual that show them.
 
 mod commands;
-mod contexts;
+pub(super) mod contexts;
 mod examples;
 mod folder;
 mod go_users;
 mod guides;
 mod json;
-mod mcp;
+pub(super) mod mcp;
 mod team;
 mod tour;

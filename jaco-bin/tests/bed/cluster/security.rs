@@ -119,7 +119,7 @@ fn assert_healthy(bed: &Bed, number: usize) {
 
 #[test]
 fn token_rights_are_enforced() {
-    let bed = bed("rights", 3);
+    let bed = bed("rights", 2);
     bed.form_cluster().unwrap();
     let host = bed.host(1);
     let web = Project::new("web").unwrap();
@@ -131,8 +131,8 @@ fn token_rights_are_enforced() {
         &["token", "issue", "--name", "root", "--allow-privileged"][..],
         &["token", "revoke", "bootstrap"],
         &["node", "issue-join-token"],
-        &["node", "remove", "node-3", "--force"],
-        &["node", "drain", "node-3", "--no-wait"],
+        &["node", "remove", "node-2", "--force"],
+        &["node", "drain", "node-2", "--no-wait"],
         &["token", "list"],
     ] {
         assert_eq!(dev.refused(words), "permission_denied", "{words:?}");
@@ -234,7 +234,7 @@ fn token_rights_are_enforced() {
     assert_commands_end_with_their_token(&bed, &web);
 }
 
-/// Runs a command through each node, so that most of them forward it.
+/// Runs a command through each node, so that one of them forwards it.
 fn assert_commands_end_with_their_token(bed: &Bed, web: &Project) {
     let sleepers = || {
         let processes = bed

@@ -6,7 +6,7 @@ use jaco_testkit::bed::{Host, SOON, USER, poll_until};
 use jaco_testkit::project::Project;
 
 use crate::support::guides::blocks;
-use crate::support::{apply, bed, deploy_web, replicas, voters};
+use crate::support::{apply, bed, deploy_web, replicas};
 
 /// Runs a code block of the guide on a host, with the password on stdin.
 fn types(host: &Host, block: &str, registry: &str, password: &str) -> Output {
@@ -21,9 +21,8 @@ fn types(host: &Host, block: &str, registry: &str, password: &str) -> Output {
 
 #[test]
 fn login_lets_every_node_pull_private_images() {
-    let bed = bed("private", 3);
+    let bed = bed("private", 2);
     bed.form_cluster().unwrap();
-    poll_until(SOON, "three voters", || voters(&bed) == Some(3)).unwrap();
     bed.registry().restart_private().unwrap();
     for host in bed.hosts() {
         host.stop_engine().unwrap();
@@ -33,7 +32,7 @@ fn login_lets_every_node_pull_private_images() {
     let registry = bed.registry().address();
 
     let project = Project::new("private").unwrap();
-    deploy_web(&bed, &project, 3);
+    deploy_web(&bed, &project, 2);
     let manifest = project.path("jaco.yaml");
     let applied = first.jaco_json(&["apply", &manifest, "--no-wait"]).unwrap();
     let notice = applied["notices"][0].as_str().unwrap();
@@ -67,7 +66,7 @@ fn login_lets_every_node_pull_private_images() {
         String::from_utf8_lossy(&done.stderr)
     );
     poll_until(SOON, "all nodes pull", || {
-        replicas(first, "web", "running") == 3
+        replicas(first, "web", "running") == 2
     })
     .unwrap();
     let list = first

@@ -145,13 +145,10 @@ fn read_by(bed: &Bed, service: &str, file: &str) -> Vec<String> {
     bed.hosts().iter().flat_map(read).collect()
 }
 
-#[test]
-fn new_secret_restarts_only_its_users() {
-    let bed = bed("secret", 2);
-    bed.form_cluster().unwrap();
+pub(in crate::bed) fn new_secret_restarts_only_its_users(bed: &Bed) {
     let host = &bed.hosts()[0];
     let project = Project::new("secret").unwrap();
-    deploy_web(&bed, &project, 2);
+    deploy_web(bed, &project, 2);
     let (web, sleep) = (bed.image("web:1"), bed.image("sleep:1"));
     let compose = format!(
         "services:\n  web: {{image: '{web}', secrets: [key]}}\n  aside: {{image: '{sleep}'}}\n\
@@ -169,7 +166,7 @@ fn new_secret_restarts_only_its_users() {
     };
     set("the-first-value");
     apply(host, &project);
-    let there = |value: &str| read_by(&bed, "web-web", "/run/secrets/key") == [value, value];
+    let there = |value: &str| read_by(bed, "web-web", "/run/secrets/key") == [value, value];
     assert!(there("the-first-value"));
     let aside = || {
         let all = bed.hosts().iter().flat_map(containers);
@@ -177,7 +174,7 @@ fn new_secret_restarts_only_its_users() {
         aside.collect::<Vec<_>>()
     };
     let before = aside();
-    under_load(&bed, |_| {
+    under_load(bed, |_| {
         set("the-second-value");
         poll_until(SOON, "the new value", || there("the-second-value")).unwrap();
         poll_until(SOON, "the end of the rollout", || {
@@ -205,11 +202,18 @@ fn new_secret_restarts_only_its_users() {
 }
 
 #[test]
-fn update_does_not_wait_for_the_interval_of_a_health_check() {
-    let bed = bed("early", 1);
+fn updates_are_judged_and_rolled_back() {
+    let bed = bed("back", 1);
     bed.form_cluster().unwrap();
+
+    // The first scenario counts revisions, and ends with the replicas that the second starts from.
+    failed_rollout_is_rolled_back(&bed);
+    update_does_not_wait_for_the_interval_of_a_health_check(&bed);
+}
+
+fn update_does_not_wait_for_the_interval_of_a_health_check(bed: &Bed) {
     let (host, project) = (bed.host(1), Project::new("early").unwrap());
-    deploy_web(&bed, &project, 2);
+    deploy_web(bed, &project, 2);
     apply(host, &project);
     let change = |keys: &str| {
         let image = bed.image("web:2");
@@ -238,18 +242,15 @@ fn update_does_not_wait_for_the_interval_of_a_health_check() {
     settles(host, 2);
 }
 
-#[test]
-fn failed_rollout_is_rolled_back() {
-    let bed = bed("back", 1);
-    bed.form_cluster().unwrap();
+fn failed_rollout_is_rolled_back(bed: &Bed) {
     let project = Project::new("back").unwrap();
-    deploy_web(&bed, &project, 2);
+    deploy_web(bed, &project, 2);
     let host = &bed.hosts()[0];
     apply(host, &project);
     let before = containers(host);
 
     // A tag that the registry does not have is rejected before anything starts.
-    change_image(&bed, &project, "web:missing");
+    change_image(bed, &project, "web:missing");
     let refused = refusal(host, &["apply", &project.path("jaco.yaml")]);
     assert_eq!(refused["code"], "image_pull_failed", "{refused}");
     let status = host.jaco_json(&["status", "web"]).unwrap();
@@ -260,10 +261,10 @@ fn failed_rollout_is_rolled_back() {
         bed.image("web:2")
     );
     for (broken, reported) in [(None, "exited with code 1"), (Some(elsewhere), "port 80")] {
-        under_load(&bed, |_| {
+        under_load(bed, |_| {
             match &broken {
                 Some(compose) => drop(project.write("compose.yaml", compose).unwrap()),
-                None => change_image(&bed, &project, "web:broken"),
+                None => change_image(bed, &project, "web:broken"),
             }
             assert_rolled_back(host, &project, reported);
             poll_until(SOON, "the old revision alone", || {

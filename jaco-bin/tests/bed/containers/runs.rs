@@ -7,7 +7,7 @@ use jaco_testkit::bed::{Bed, Host, SOON, poll_ok, poll_until};
 use jaco_testkit::project::Project;
 use serde_json::Value;
 
-use crate::support::{apply, bed, containers, refusal, shell};
+use crate::support::{apply, containers, refusal, shell};
 
 /// Deploys a stateful service that fails to start, and a service that runs every minute.
 fn deploy(bed: &Bed, project: &Project) {
@@ -32,13 +32,10 @@ fn one_offs(host: &Host) -> Vec<Value> {
     rows.filter(|row| row["one_off"] == true).cloned().collect()
 }
 
-#[test]
-fn one_off_runs_attached_and_on_schedule() {
-    let bed = bed("runs", 2);
-    bed.form_cluster().unwrap();
+pub(in crate::bed) fn one_off_runs_attached_and_on_schedule(bed: &Bed) {
     let host = bed.host(1);
     let project = Project::new("runs").unwrap();
-    deploy(&bed, &project);
+    deploy(bed, &project);
 
     // The service fails until the run has written the schema to their shared volume.
     let run = ["run", "jobs/db"];

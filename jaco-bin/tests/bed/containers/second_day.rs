@@ -109,10 +109,7 @@ fn client_that_resolved_once_keeps_its_service() {
     assert!(source.contains(&clients[0].on("_default").to_string()));
 }
 
-#[test]
-fn steady_udp_sender_follows_an_update() {
-    let bed = bed("udpflow", 1);
-    bed.form_cluster().unwrap();
+pub(in crate::bed) fn steady_udp_sender_follows_an_update(bed: &Bed) {
     let host = bed.host(1);
     let project = Project::new("udpflow").unwrap();
 
@@ -128,9 +125,9 @@ fn steady_udp_sender_follows_an_update() {
     };
     deploy(1);
 
-    let address = containers_of(&bed, "sink")[0].on("_default");
+    let address = containers_of(bed, "sink")[0].on("_default");
     let socket_in = |service| {
-        let namespace = containers_of(&bed, service)[0].namespace();
+        let namespace = containers_of(bed, service)[0].namespace();
         namespace
             .enter(|| UdpSocket::bind("0.0.0.0:8125").unwrap())
             .unwrap()
@@ -148,10 +145,7 @@ fn steady_udp_sender_follows_an_update() {
     .unwrap();
 }
 
-#[test]
-fn peers_find_each_other_before_they_are_healthy() {
-    let bed = bed("peers", 2);
-    bed.form_cluster().unwrap();
+pub(in crate::bed) fn peers_find_each_other_before_they_are_healthy(bed: &Bed) {
     let project = Project::new("peers").unwrap();
 
     let peer = |name: &str, keys: &str, other: &str| {

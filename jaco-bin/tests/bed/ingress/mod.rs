@@ -2,7 +2,7 @@
 
 mod certs;
 mod clients;
-mod ports;
-mod route_rules;
+pub(super) mod ports;
+pub(super) mod route_rules;
 mod staging;
 mod traefik;

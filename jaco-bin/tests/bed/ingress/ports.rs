@@ -8,7 +8,7 @@ use jaco_testkit::bed::{Bed, Host, SOON, poll_until};
 use jaco_testkit::project::Project;
 
 use crate::support::network::running_containers;
-use crate::support::{apply, bed, refusal};
+use crate::support::{apply, refusal};
 
 const PORT: u16 = 6000;
 
@@ -58,13 +58,10 @@ fn deploy(bed: &Bed, project: &Project, replicas: usize) {
     apply(bed.host(1), project);
 }
 
-#[test]
-fn udp_port_works_on_every_host_and_fails_over() {
-    let bed = bed("ports", 3);
-    bed.form_cluster().unwrap();
+pub(in crate::bed) fn udp_port_works_on_every_host_and_fails_over(bed: &Bed) {
     let project = Project::new("ports").unwrap();
-    deploy(&bed, &project, 3);
-    let stores = running_containers(&bed, "ports");
+    deploy(bed, &project, 3);
+    let stores = running_containers(bed, "ports");
     assert_eq!(stores.len(), 3);
     for store in &stores {
         store.repeat_datagrams(PORT);
@@ -112,12 +109,12 @@ fn udp_port_works_on_every_host_and_fails_over() {
     })
     .unwrap();
     // When a replica is removed, its flows move to a remaining one.
-    deploy(&bed, &project, 1);
+    deploy(bed, &project, 1);
     poll_until(SOON, "one replica", || {
-        running_containers(&bed, "ports").len() == 1
+        running_containers(bed, "ports").len() == 1
     })
     .unwrap();
-    let left = running_containers(&bed, "ports").remove(0).name;
+    let left = running_containers(bed, "ports").remove(0).name;
     for client in &clients {
         poll_until(SOON, "the flow has moved", || {
             client.try_ask().as_ref() == Some(&left)
@@ -126,10 +123,7 @@ fn udp_port_works_on_every_host_and_fails_over() {
     }
 }
 
-#[test]
-fn host_network_service_is_reachable_through_any_node() {
-    let bed = bed("hostnet", 2);
-    bed.form_cluster().unwrap();
+pub(in crate::bed) fn host_network_service_is_reachable_through_any_node(bed: &Bed) {
     let project = Project::new("hostnet").unwrap();
     let jaco = "deployment: lights\nroutes:\n\
                 \x20 - {domain: lights.example.com, service: hub, port: 8123, tls: off}\n\

@@ -9,7 +9,7 @@ use jaco_testkit::bed::http::{Request, Response};
 use jaco_testkit::bed::{Bed, Host, SOON, poll_until};
 use jaco_testkit::project::Project;
 
-use crate::support::{apply, bed, refusal};
+use crate::support::{apply, refusal};
 
 const JACO: &str = "\
 deployment: shop
@@ -53,10 +53,7 @@ fn set_users(host: &Host, project: &Project, users: &str) {
     host.jaco_text(&set).unwrap();
 }
 
-#[test]
-fn route_rules_hold_on_every_node() {
-    let bed = bed("front", 3);
-    bed.form_cluster().unwrap();
+pub(in crate::bed) fn route_rules_hold_on_every_node(bed: &Bed) {
     let first = bed.host(1);
     let project = Project::new("front").unwrap();
     let (web, next) = (bed.image("web:1"), bed.image("web:2"));
@@ -71,14 +68,14 @@ fn route_rules_hold_on_every_node() {
     assert!(missing.to_string().contains("jaco secret set users"));
     set_users(first, &project, "ada:one\n");
     apply(first, &project);
-    on_every_node(&bed, "the routes are served", |host| {
+    on_every_node(bed, "the routes are served", |host| {
         curl(host, &["http://sso.test/"]).starts_with("web 1")
     });
 
-    domains_and_pages(&bed);
-    passwords(&bed, &project);
-    sessions_and_limits(&bed);
-    maintenance(&bed);
+    domains_and_pages(bed);
+    passwords(bed, &project);
+    sessions_and_limits(bed);
+    maintenance(bed);
     let shown = first.jaco_text(&["get", "route", "shop.test"]).unwrap();
     assert!(shown.contains("basic_auth users"), "{shown}");
 }

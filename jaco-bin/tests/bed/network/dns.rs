@@ -100,13 +100,10 @@ fn check(host: &Host, client: &str, names: &[&str], expected: &[Ipv4Addr]) {
     }
 }
 
-#[test]
-fn names_resolve_only_within_their_networks() {
-    let bed = bed("dns", 1);
-    bed.form_cluster().unwrap();
+pub(in crate::bed) fn names_resolve_only_within_their_networks(bed: &Bed) {
     let host = bed.host(1);
     let project = Project::new("dns").unwrap();
-    deploy(&bed, &project);
+    deploy(bed, &project);
     start(host, &project);
     let [web, api, db, side] = ["web", "api", "db", "side"].map(|name| container(host, name));
     let webs: Vec<_> = containers(host)
@@ -319,10 +316,7 @@ fn regression_no_upstream_resolvers_warns_once() {
     assert_eq!(warnings, 1, "{log}");
 }
 
-#[test]
-fn regression_first_replica_on_a_bridge_resolves_names() {
-    let bed = bed("dnsfirst", 1);
-    bed.form_cluster().unwrap();
+pub(in crate::bed) fn regression_first_replica_on_a_bridge_resolves_names(bed: &Bed) {
     let host = bed.host(1);
     let image = bed.image("job:1");
     for number in 0..5 {

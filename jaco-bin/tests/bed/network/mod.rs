@@ -1,8 +1,8 @@
 //! Bridges, the mesh, isolation and DNS.
 
 mod bridges;
-mod dns;
+pub(super) mod dns;
 mod isolation;
 mod mesh;
 mod pools;
-mod shared;
+pub(super) mod shared;

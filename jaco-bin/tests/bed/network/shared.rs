@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use jaco_testkit::bed::{Bed, Host, SOON, poll_until};
 use jaco_testkit::project::Project;
 
-use crate::support::{bed, containers, replicas};
+use crate::support::{containers, replicas};
 
 /// Deploys one replica of each service on each host.
 fn deploy(bed: &Bed, name: &str, services: &[(&str, &str)]) {
@@ -58,15 +58,12 @@ fn reaches(host: &Host, service: &str, address: Ipv4Addr) -> bool {
     inside(host, service, &line).contains("web 1")
 }
 
-#[test]
-fn deployments_connect_only_on_shared_networks() {
-    let bed = bed("shared", 2);
-    bed.form_cluster().unwrap();
+pub(in crate::bed) fn deployments_connect_only_on_shared_networks(bed: &Bed) {
     let host = bed.host(1);
     host.jaco_text(&["network", "create", "proxy"]).unwrap();
-    deploy(&bed, "shop", &[("web", "proxy, own"), ("db", "own")]);
-    deploy(&bed, "gate", &[("front", "proxy")]);
-    deploy(&bed, "aside", &[("web", "own")]);
+    deploy(bed, "shop", &[("web", "proxy, own"), ("db", "own")]);
+    deploy(bed, "gate", &[("front", "proxy")]);
+    deploy(bed, "aside", &[("web", "own")]);
     poll_until(SOON, "everything runs", || {
         let running = |name| replicas(host, name, "running");
         running("shop") + running("gate") + running("aside") == 8
