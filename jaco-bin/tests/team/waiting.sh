@@ -35,6 +35,13 @@ main() {
     prints ACTIVE jaco status
     fails 'not 1;' jaco rollout promote --if-revision 1
 
+    # The port closes later, without a request or a health check to show it.
+    add "services: {web: {entrypoint: [sh, -c, 'httpd; exec sleep 600'],
+        healthcheck: !override {disable: true}}}"
+    jaco apply jaco.yaml --wait
+    jaco exec shop/web -- killall httpd
+    eventually prints 'DOWN.*nothing listens on port 80' jaco status shop
+
     jaco delete shop --wait
     omits shop docker ps --all
 }

@@ -57,6 +57,11 @@ pub(super) fn of<'a>(state: &ClusterState, deployment: &'a Deployment) -> Vec<Fa
         .collect()
 }
 
+/// Returns true if a route's last requests have failed, also those from before the latest change.
+pub(super) fn has_failed_last(state: &ClusterState, deployment: &Deployment) -> bool {
+    open_routes(deployment).any(|route| is_mostly_errors(&responses(state, route)))
+}
+
 fn changed_at(deployment: &Deployment) -> Timestamp {
     deployment
         .replicas

@@ -31,6 +31,9 @@ pub(super) struct BeforeAfter {
     doubted_since: Option<Timestamp>,
     /// The responses since that time has become long.
     late: ErrorCount,
+    /// The time at which a doubt could no longer be checked, as during a restart of the database.
+    /// It stays open until the next response that counts, or for [`LASTING`].
+    suspended_at: Option<Timestamp>,
 }
 
 impl BeforeAfter {
@@ -59,15 +62,30 @@ impl BeforeAfter {
         }
     }
 
+    /// Drops the evidence, but not the responses from before the update.
+    pub(super) fn restart(&mut self) {
+        *self = Self {
+            reported: self.before(),
+            ..Self::default()
+        };
+    }
+
     pub(super) fn add(&mut self, phase: UpdatePhase, sample: &ServiceSample, now: Timestamp) {
+        self.suspended_at.take_if(|at| now.since(*at) > LASTING);
+
         let UpdatePhase::Updated { is_checked } = phase else {
             if phase == UpdatePhase::Waiting {
                 self.waiting.add(sample.all);
             }
             self.recent = RecentResponses::default();
-            self.doubted_since = None;
+            if self.doubted_since.take().is_some() {
+                self.suspended_at = Some(now);
+            }
             return;
         };
+        if sample.all.requests > 0 {
+            self.suspended_at = None;
+        }
 
         let mut count = sample.all;
         self.after.add(count);
@@ -86,7 +104,9 @@ impl BeforeAfter {
     }
 
     pub(super) fn verdict(&self) -> ResponseVerdict {
-        if self.doubted_since.is_none() {
+        if self.suspended_at.is_some() {
+            ResponseVerdict::Doubtful
+        } else if self.doubted_since.is_none() {
             ResponseVerdict::Acceptable
         } else if self.late.errors >= MIN_ERRORS && self.late.rate() > self.tolerated_rate() {
             ResponseVerdict::Worse(self.summary())

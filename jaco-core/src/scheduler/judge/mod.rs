@@ -101,10 +101,9 @@ impl ResponseJudge {
         let mut needs_plan = false;
 
         for deployment in judged(state) {
-            let known = earlier
-                .remove(&deployment.name)
-                .filter(|trial| trial.revision == deployment.current);
+            let known = earlier.remove(&deployment.name);
             let mut trial = known.unwrap_or_else(|| Trial::new(deployment));
+            trial.follow(deployment);
             trial
                 .watched_since
                 .retain(|name, _| deployment.is_rolling_out(name));
@@ -151,12 +150,10 @@ impl ResponseJudge {
         now: Timestamp,
     ) -> Vec<Step> {
         for (name, trial) in &mut self.trials {
-            let deployment = state.deployments.get(name);
-            let Some(deployment) =
-                deployment.filter(|deployment| deployment.current == trial.revision)
-            else {
+            let Some(deployment) = state.deployments.get(name) else {
                 continue;
             };
+            trial.follow(deployment);
 
             if let Some(failure) = trial.failure(deployment, now) {
                 steps.retain(|step| step.deployment() != Some(name));
@@ -198,6 +195,34 @@ impl Trial {
             delayed_since: None,
             watched_since: BTreeMap::new(),
         }
+    }
+
+    /// Continues with a revision that has arrived during the trial. One with the same versions,
+    /// such as a scale, keeps the evidence. Any keeps the baseline, or the errors of a bad update
+    /// would become the usual ones.
+    fn follow(&mut self, deployment: &Deployment) {
+        if self.revision == deployment.current {
+            return;
+        }
+
+        let spec = deployment.spec();
+        let is_same = deployment.revisions.get(&self.revision).is_some_and(|old| {
+            let mut names = spec.services.keys().chain(old.spec.services.keys());
+            spec.routes == old.spec.routes
+                && !names.any(|name| spec.changes_service(&old.spec, name))
+        });
+
+        let mut services = std::mem::take(&mut self.services);
+        for comparisons in services.values_mut() {
+            comparisons.side_by_side = SideBySide::default();
+            if !is_same {
+                comparisons.before_after.restart();
+            }
+        }
+        *self = Self {
+            services,
+            ..Self::new(deployment)
+        };
     }
 
     fn add(

@@ -9,9 +9,13 @@ use crate::cluster::crash::crash_loop;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
 use crate::manifest::spec::{ServiceKind, UpdateConfig};
+use crate::view::failing_routes;
 
 /// The longest run that is required of a replica in a crash loop.
 const MAX_PROBATION: Duration = Duration::from_secs(60);
+
+/// The time in which the nodes report whether a route that has failed still does.
+const ROUTE_PROBATION: Duration = Duration::from_secs(8);
 
 /// Returns the time until all replicas have run for long enough.
 pub(super) fn remaining(state: &ClusterState, deployment: &Deployment) -> Duration {
@@ -23,6 +27,7 @@ pub(super) fn remaining(state: &ClusterState, deployment: &Deployment) -> Durati
             let age = state.clock.since(replica.container_start());
             required_run(state, deployment, replica)?.checked_sub(age)
         })
+        .chain(failing_routes::has_failed_last(state, deployment).then_some(ROUTE_PROBATION))
         .max()
         .unwrap_or_default()
 }

@@ -21,8 +21,17 @@ pub(super) fn failures(
 ) -> Option<DeploymentCondition> {
     let name = &progress.service;
     let idle = idle_rows(state, deployment, name);
+    // A restart is about to replace these, so their failures are not its outcome.
+    let is_renewed = |row: &ReplicaRow| {
+        let rollout = deployment
+            .rollouts
+            .get(name)
+            .filter(|rollout| rollout.is_moving());
+        rollout.is_some_and(|rollout| rollout.renews(&deployment.replicas[&row.id]))
+    };
     let stuck = idle
         .iter()
+        .filter(|row| !is_renewed(row))
         .find_map(|row| row.stuck_reason(deployment.current));
 
     // A failed job is about to fail the rollouts that wait for it, whose outcome is more useful.
