@@ -125,7 +125,11 @@ test: ## Run every check, and all but the long tests
 test-all: ## Also run the long tests, and all other test-* targets
 	@JACO_SIM_SEEDS=300 $(MAKE) test PROFILE=all
 	@$(MAKE) test-compat test-apps test-behaviour test-engines test-benches test-cli test-arm64
-	@$(MAKE) test-clients test-machines
+	@$(MAKE) test-clients test-machines test-rustic
+
+.PHONY: test-rustic
+test-rustic: deps ## Exchange repositories with the library that version 0.1.0 was built on
+	$(CARGO) test --workspace --features jaco-restic/rustic-tests --test volume_worker rustic::
 
 .PHONY: test-compat
 test-compat: deps ## Check the API, the data and upgrades of the releases (CHECKS=api for one part)

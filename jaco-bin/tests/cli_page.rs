@@ -12,7 +12,8 @@ const GROUPS: [(&str, &str, &str); 8] = [
     (
         "deploying",
         "Deploying",
-        "deploy init validate plan apply scale restart stop start maintenance rollout rollback \
+        "deploy move-out init validate \
+         plan apply scale restart stop start maintenance rollout rollback \
          delete preview source",
     ),
     (

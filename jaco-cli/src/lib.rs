@@ -151,6 +151,7 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
             commands::rotate::run(context, RotatedKey::StateKey).await
         }
         CliCommand::Deploy(args) => commands::deploy::run(context, args).await,
+        CliCommand::MoveOut(args) => commands::moving::outbound::run(context, &args).await,
         CliCommand::Init(args) => commands::init::run(context, &args).await,
         CliCommand::Apply(args) => commands::apply::run(context, &args).await,
         CliCommand::Validate(args) => commands::validate::run(context, &args).await,

@@ -1,6 +1,6 @@
 //! The work that commands leave to the program, because it needs an adapter or the daemon's code.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use jaco_core::cluster::backup::BackupMeta;
@@ -31,6 +31,12 @@ pub trait CliPorts: Sync {
         state_keys: &[[u8; 32]],
         archive: Box<dyn Archive>,
     ) -> (Box<dyn Archive>, CheckDecryption);
+
+    /// Returns the program that has the helper of `volume_worker::tree_stream`. Without one,
+    /// imports are tar archives.
+    fn folder_sender(&self) -> Option<PathBuf> {
+        None
+    }
 
     /// Returns access to the files of this host's daemon.
     #[cfg(target_os = "linux")]

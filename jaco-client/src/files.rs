@@ -20,7 +20,7 @@ pub fn read_ca(path: &Path) -> Result<String, Error> {
 }
 
 /// Replaces a file atomically. Only the user can read it, or enter its directory if that is new.
-pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let directory = path.parent().unwrap_or(path);
     platform::create_private_directory(directory)?;
 

@@ -6,6 +6,7 @@ use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 
 use jaco_core::error::{Error, ErrorCode, Report};
 use jaco_core::id::{DeploymentName, PREVIEW_ENVIRONMENT, REHEARSAL_PREFIX, is_dns_label};
+use jaco_core::manifest::bind_facts::{BindOwners, FileAccess, is_placeholder};
 use jaco_core::manifest::bounds::{MAX_CONTENTS, MAX_MANIFEST};
 use jaco_core::manifest::inputs::{ProjectInputs, RequiredInputs, ValueCommand};
 use jaco_core::manifest::project_files::COMPOSE_NAMES;
@@ -466,12 +467,8 @@ impl<'a> LocalFiles<'a> {
     }
 }
 
-impl ProjectFiles for LocalFiles<'_> {
-    fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
-        read_file(&expand_home(path), MAX_CONTENTS).map_err(|error| reason(&error))
-    }
-
-    fn list(&self, path: &str) -> Result<Vec<ListedFile>, FileError> {
+impl LocalFiles<'_> {
+    fn walk(&self, path: &str) -> Result<Walk, FileError> {
         let top = &expand_home(path);
         let mut inside = vec![self.project.clone()];
         if top.is_absolute() || !top.is_symlink() {
@@ -484,7 +481,33 @@ impl ProjectFiles for LocalFiles<'_> {
         };
         walk.visit(top, String::new())?;
         walk.files.sort_by(|a, b| a.path.cmp(&b.path));
-        Ok(walk.files)
+        Ok(walk)
+    }
+}
+
+impl ProjectFiles for LocalFiles<'_> {
+    fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
+        read_file(&expand_home(path), MAX_CONTENTS).map_err(|error| reason(&error))
+    }
+
+    fn list(&self, path: &str) -> Result<Vec<ListedFile>, FileError> {
+        Ok(self.walk(path)?.files)
+    }
+
+    fn owners(&self, path: &str, is_recursive: bool) -> Option<BindOwners> {
+        if is_recursive {
+            return Some(self.walk(path).ok()?.owners);
+        }
+
+        let path = expand_home(path);
+        let mut owners = BindOwners::default();
+        match std::fs::metadata(&path) {
+            Ok(metadata) => owners.root = access(&metadata),
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
+            Err(_) => return None,
+        }
+        owners.has_files = has_files(&path, 0);
+        Some(owners)
     }
 
     fn variable(&self, name: &str) -> Option<String> {
@@ -501,8 +524,28 @@ impl ProjectFiles for LocalFiles<'_> {
     }
 }
 
+fn access(file: &std::fs::Metadata) -> FileAccess {
+    FileAccess::new(platform::owner(file), platform::mode(file))
+}
+
+/// Returns true if a folder has more than placeholders and empty folders, or cannot be read.
+fn has_files(folder: &Path, depth: usize) -> bool {
+    let Some(entries) = std::fs::read_dir(folder).ok().filter(|_| depth < MAX_DEPTH) else {
+        return true;
+    };
+
+    entries.flatten().any(|entry| {
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            has_files(&entry.path(), depth + 1)
+        } else {
+            !is_placeholder(&entry.file_name().to_string_lossy())
+        }
+    })
+}
+
 /// Expands a leading `~` to the home directory.
-fn expand_home(path: &str) -> PathBuf {
+#[doc(hidden)]
+pub fn expand_home(path: &str) -> PathBuf {
     match (Path::new(path).strip_prefix("~"), std::env::home_dir()) {
         (Ok(rest), Some(home)) => home.join(rest),
         _ => PathBuf::from(path),
@@ -521,6 +564,7 @@ struct Walk {
     /// Directories that symlinks may point into.
     inside: Vec<PathBuf>,
     files: Vec<ListedFile>,
+    owners: BindOwners,
     bytes: u64,
     /// Number of files and directories visited. Directories count too, because symlinks can
     /// multiply a few empty ones without limit.
@@ -550,6 +594,15 @@ impl Walk {
                 MAX_TREE_BYTES >> 30
             );
             return Err(FileError::Other(message));
+        }
+
+        let access = access(&metadata);
+        if relative.is_empty() {
+            self.owners.root = access;
+        } else if metadata.is_dir() {
+            self.owners.folders.insert(relative.clone(), access);
+        } else if access.owner() != self.owners.root.owner() {
+            self.owners.files.insert(relative.clone(), access.owner());
         }
 
         if metadata.is_file() {

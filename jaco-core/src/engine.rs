@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::one_off::TerminalSize;
 use crate::error::ErrorCode;
 use crate::id::{DeploymentName, ReplicaId};
+use crate::manifest::bind_facts::FileAccess;
 use crate::manifest::host_access::Granted;
 use crate::manifest::spec::{ContainerSpec, Content, VolumeSpec};
 use crate::time::Timestamp;
@@ -90,6 +91,37 @@ pub struct EngineVolume {
     pub replica: ReplicaId,
     pub path: String,
     pub name: String,
+}
+
+/// A name in a volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct VolumeEntry {
+    /// The path from the volume's root, which itself has an empty one.
+    pub path: String,
+    pub access: FileAccess,
+    pub body: EntryBody,
+}
+
+impl VolumeEntry {
+    /// Creates an entry at a path from the volume's root.
+    pub fn new(path: &str, access: FileAccess, body: EntryBody) -> Self {
+        Self {
+            path: path.to_owned(),
+            access,
+            body,
+        }
+    }
+}
+
+/// The type and the contents of a [`VolumeEntry`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum EntryBody {
+    Folder,
+    File(Vec<u8>),
+    /// A link or a special file, or more data than the reader accepts.
+    Other,
 }
 
 /// A container as reported by the engine.

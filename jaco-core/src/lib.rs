@@ -18,6 +18,7 @@ pub mod id;
 pub mod images;
 pub mod manifest;
 pub mod migration;
+pub mod moving;
 pub mod node;
 pub mod notify;
 mod path_spellings;

@@ -12,7 +12,9 @@ use jaco_core::error::Error;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
 use jaco_core::manifest::{Bundle, parse};
 use jaco_core::ports::volume_store::LocalVolume;
-use jaco_core::previews::{check_rehearsal, expiry, is_orphan, parent_notices, prepare, scrubs};
+use jaco_core::previews::{
+    check_rehearsal, expiry, is_orphan, parent_notices, prepare, scrub_sources, scrubs,
+};
 use jaco_core::{use_cases, view};
 use jaco_testkit::builders::{Cluster, new_node};
 
@@ -518,6 +520,41 @@ fn late_build_does_not_open_a_closed_preview() {
     wait(&mut cluster, HOUR);
     assert!(cluster.state.files.is_empty());
     up(&mut cluster, "pr-1").unwrap();
+}
+
+#[test]
+fn only_the_parent_chooses_scrub_from() {
+    let separate = WITH_DATA.replace("wipe", "wipe, scrub_from: /copy/");
+
+    for (parent, branch, expected) in [
+        (separate.as_str(), WITH_DATA, Some("/copy")),
+        (WITH_DATA, separate.as_str(), None),
+    ] {
+        let (mut cluster, node) = with_store(parent, COMPOSE);
+        back_up(&mut cluster, &node);
+        cluster.must(command(&cluster, "pr-1", branch, COMPOSE).unwrap());
+
+        let (_, transfer) = transfer(&cluster).unwrap();
+        let (volume, _) = scrubs(&cluster.state, &transfer).unwrap().remove(0);
+        let paths = scrub_sources(&cluster.state, &transfer);
+        assert_eq!(paths.get(&volume).map(String::as_str), expected);
+    }
+}
+
+#[test]
+fn scrub_from_needs_a_command_and_a_separate_path() {
+    for (keys, reason) in [
+        ("none, scrub_from: /copy", "needs a `scrub` command"),
+        ("wipe, scrub_from: copy", "an absolute path"),
+        ("wipe, scrub_from: /", "overlaps the mount"),
+        ("wipe, scrub_from: /x/../db", "overlaps the mount"),
+        ("wipe, scrub_from: /db/old", "overlaps the mount"),
+    ] {
+        let jaco = format!("{JACO}{}", WITH_DATA.replace("wipe", keys));
+        let report = Project::default().refused(&jaco, COMPOSE);
+
+        assert!(report.contains(reason), "{keys}: {report}");
+    }
 }
 
 #[test]

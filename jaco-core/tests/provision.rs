@@ -108,7 +108,6 @@ interfaces=[{"ifname": "eth0", "addr_info": [{"local": "10.0.0.1"}]}, {"ifname":
         &[
             "Docker 18.9 is too old",
             "nginx uses tcp port 80",
-            "a container uses tcp port 443",
             "another program uses udp port 51820",
         ],
     );

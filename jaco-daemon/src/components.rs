@@ -10,6 +10,7 @@ use crate::config::Config;
 use crate::identity::{self, Identity, STANDBY_DIR};
 use crate::member::LocalMember;
 use crate::ports::{DaemonPorts, LocalHost, NodePorts, VolumePorts};
+use crate::services::bind_copies::NodeBinds;
 use crate::services::bridges::BridgeService;
 use crate::services::checks::MemberChecks;
 use crate::services::exec::ExecService;
@@ -184,13 +185,14 @@ fn open_volumes(
     let presence = VolumePresence::open(member.clone(), data_dir, store, Arc::clone(&locks))
         .context("read the volumes that this node has had")?;
 
-    let volumes = VolumeService::new(
-        config,
+    let binds = NodeBinds::open(
         member,
+        data_dir,
         Arc::clone(&ports.store),
-        Arc::clone(unnamed),
-        presence,
-        Arc::clone(&ports.guard),
-    );
+        Arc::clone(&ports.helpers),
+    )
+    .context("read the copies of relative binds")?;
+
+    let volumes = VolumeService::new(config, member, ports, Arc::clone(unnamed), presence, binds);
     Ok((Arc::new(volumes), locks))
 }

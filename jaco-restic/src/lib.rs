@@ -10,11 +10,13 @@
 //! | `tree` | describes the files of a volume, on disk or in a snapshot |
 //! | `capture` | turns a volume into a snapshot |
 //! | `restore` | turns a snapshot into a volume |
+//! | `import` | copies a folder of the client into a volume |
 
 mod capture;
 mod disk;
 mod failure;
 mod format;
+mod import;
 mod link;
 mod parallel;
 mod repository;
@@ -30,6 +32,7 @@ use jaco_core::ports::volume_copies::{WORKER_SOCKET, worker_directory};
 use jaco_core::ports::volume_worker::JobFailure;
 use jaco_core::ports::volume_worker::wire::{ROOT_IDS_VARIABLE, SCRATCH_DIRECTORY};
 
+pub use import::{send_folder, write_stream};
 use link::DaemonLink;
 pub use repository::{CallError, FileCalls};
 pub use tree::RootIds;

@@ -11,6 +11,7 @@ use jaco_core::ports::volume_worker::{
 
 use crate::capture::{Capture, SnapshotLabel};
 use crate::failure::{JobResult, Warnings};
+use crate::import;
 use crate::repository::{FileCalls, Repository, RepositoryFolder, prune, repair};
 use crate::restore::{Restore, VolumePlace};
 use crate::tree::RootIds;
@@ -104,6 +105,15 @@ impl Worker {
             WorkerJob::RequireRemovable => self.place(request).require_removable()?,
             WorkerJob::Verify(id) => self.restore(request, id)?.verify_stored().map(drop)?,
             WorkerJob::Repair => outcome.damaged_files = repair(&mut self.open(request)?)?,
+            WorkerJob::RemoveFiles(paths) => {
+                import::remove_files(&self.place(request).data, paths)?;
+            }
+            WorkerJob::Import => import::receive(
+                &self.place(request).data,
+                &*self.calls,
+                request,
+                self.host.root_ids,
+            )?,
             _ => return Err(JobFailure::other("the worker does not support this job")),
         }
         Ok(outcome)

@@ -26,6 +26,8 @@ pub(super) struct HostFiles {
     pub(super) trees: BTreeMap<usize, PathBuf>,
     /// `None` if the container has no address of its own or mounts its own file.
     pub(super) resolv_conf: Option<PathBuf>,
+    /// The directories of the volumes with copies of binds, by their key.
+    pub(super) copies: BTreeMap<String, String>,
 }
 
 /// The directory that holds the files of all replicas.

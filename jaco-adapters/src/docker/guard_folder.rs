@@ -112,6 +112,10 @@ impl GuardFolder {
         if volumes.is_empty() || !roster.exists() {
             return Ok(());
         }
+
+        if self.was_killed(id) {
+            fs::remove_file(roster.join(id).with_extension(KILLED))?;
+        }
         write(&roster.join(id), &volumes)
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bollard::models::ContainerCreateBody;
+use bollard::models::{ContainerCreateBody, Mount};
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::node::containers::labels::{
     CLUSTER_LABEL, ContainerRole, SCRATCH_LABEL, blank_labels,
@@ -12,8 +12,8 @@ use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_copies::{VolumeCheck, VolumeHelpers, VolumeWorker, WorkerMounts};
 use jaco_core::ports::volume_store::VolumeStore;
 
+use super::idle_helper::{mount, remove};
 use super::launch::{DockerHelpers, confined, local_error, unique_name};
-use super::volume_store::{mount, remove};
 use super::worker::ContainerWorker;
 use super::{guard_folder, roles};
 
@@ -51,29 +51,27 @@ impl VolumeHelpers for DockerHelpers {
             (mount.volume_options.get_or_insert_default().subpath).clone_from(subpath);
             mount
         });
-        let environment = check.environment.iter();
-        let body = ContainerCreateBody {
-            image: Some(check.image.clone()),
-            entrypoint: Some(check.command.clone()),
-            labels: Some(blank_labels().into_iter().collect()),
-            user: check.user.clone(),
-            env: Some(
-                environment
-                    .map(|(name, it)| format!("{name}={it}"))
-                    .collect(),
-            ),
-            ..Default::default()
-        };
-        let mut host = confined(mounts.collect());
-        host.memory = Some(CHECK_MEMORY);
-        host.cpu_shares = Some(CHECK_CPU_SHARES);
-        host.cap_drop = Some(vec!["NET_RAW".to_owned(), "MKNOD".to_owned()]);
-        let container = self
-            .start_temporary(unique_name("check"), body, host)
-            .await?;
-        let ended = container.ended().await;
-        container.remove().await;
-        Ok(ended?)
+        self.run_confined(check, mounts.collect()).await
+    }
+
+    async fn derive_volume(
+        &self,
+        volume: &str,
+        command: &VolumeCheck,
+        source: &str,
+        source_path: &str,
+    ) -> Result<(i64, String), RuntimeError> {
+        let mut mounts = vec![mount(source, source_path)];
+        for (target, subpath) in &command.mounts {
+            let mut output = mount(volume, target);
+            let options = output.volume_options.get_or_insert_default();
+            options.subpath.clone_from(subpath);
+            // The volume gets the owner and mode of the image's folder, as at a first start.
+            options.no_copy = Some(false);
+            mounts.push(output);
+        }
+
+        self.run_confined(command, mounts).await
     }
 
     async fn is_in_use(&self, volume: &str) -> Result<bool, RuntimeError> {
@@ -97,5 +95,38 @@ impl VolumeHelpers for DockerHelpers {
 
     fn uptime(&self) -> Result<Duration, RuntimeError> {
         guard_folder::uptime().map_err(|error| local_error(&error))
+    }
+}
+
+impl DockerHelpers {
+    /// Runs a command without a network. Returns its exit code and the end of its output.
+    async fn run_confined(
+        &self,
+        check: &VolumeCheck,
+        mounts: Vec<Mount>,
+    ) -> Result<(i64, String), RuntimeError> {
+        let environment = check.environment.iter();
+        let body = ContainerCreateBody {
+            image: Some(check.image.clone()),
+            entrypoint: Some(check.command.clone()),
+            labels: Some(blank_labels().into_iter().collect()),
+            user: check.user.clone(),
+            env: Some(
+                environment
+                    .map(|(name, value)| format!("{name}={value}"))
+                    .collect(),
+            ),
+            ..Default::default()
+        };
+        let mut host = confined(mounts);
+        host.memory = Some(CHECK_MEMORY);
+        host.cpu_shares = Some(CHECK_CPU_SHARES);
+        host.cap_drop = Some(vec!["NET_RAW".to_owned(), "MKNOD".to_owned()]);
+        let container = self
+            .start_temporary(unique_name("check"), body, host)
+            .await?;
+        let ended = container.ended().await;
+        container.remove().await;
+        Ok(ended?)
     }
 }

@@ -19,7 +19,7 @@ use jaco_core::ports::{Ids, RuntimeError};
 use super::engine::{DockerEngine, LONG_TIMEOUT};
 use super::error::DockerFailure;
 use super::guard_folder::{GuardFolder, GuardLink};
-use super::volume_store::{ensure_image, remove};
+use super::idle_helper::{ensure_image, remove};
 use super::{DockerRuntime, attached};
 use crate::system::SystemIds;
 

@@ -20,6 +20,7 @@ mod guard;
 mod guard_folder;
 mod helpers;
 mod hooks;
+mod idle_helper;
 mod images;
 mod inspections;
 mod launch;
@@ -34,6 +35,7 @@ mod registry;
 mod roles;
 mod tar_end;
 mod usage;
+mod volume_entries;
 mod volume_store;
 mod volumes;
 mod watch;
@@ -192,6 +194,18 @@ impl ContainerRuntime for DockerRuntime {
 
     async fn start(&self, request: &ContainerRequest) -> Result<String, RuntimeError> {
         self.lifecycle.start(request).await
+    }
+
+    fn can_restart(&self) -> bool {
+        true
+    }
+
+    async fn restart(
+        &self,
+        container_id: &str,
+        request: &ContainerRequest,
+    ) -> Result<(), RuntimeError> {
+        self.lifecycle.restart(container_id, request).await
     }
 
     async fn check_health(&self, container_id: &str) -> Result<bool, RuntimeError> {

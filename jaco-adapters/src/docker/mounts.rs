@@ -47,6 +47,15 @@ pub(super) fn mounts(
         match &mount.source {
             MountSource::Volume {
                 key,
+                subpath: Some(file),
+                ..
+            } if let Some(directory) = host_files.copies.get(key) => {
+                let path = format!("{directory}/{file}");
+                all.strict
+                    .extend(single_file(mount, index, path, volume_name(request, key)?));
+            }
+            MountSource::Volume {
+                key,
                 nocopy,
                 subpath,
             } => {
@@ -95,6 +104,34 @@ pub(super) fn mounts(
         }
     }
     Ok(all)
+}
+
+/// Mounts the only file of a volume by its path, which works on all engines. No container can write
+/// to the volume's directory, so none can replace the file by a link.
+fn single_file(mount: &Mount, index: usize, path: String, name: String) -> [EngineMount; 2] {
+    // Without this, `docker volume prune` would take the volume for unused.
+    let reference = EngineMount {
+        target: Some(format!("/dev/.jaco/{index}")),
+        read_only: Some(true),
+        ..volume(mount, name, true, None)
+    };
+
+    [strict(mount, MountType::BIND, Some(path)), reference]
+}
+
+/// Returns the binds whose paths must exist. The engine checks them only in a new container.
+pub(super) fn required_paths(request: &ContainerRequest) -> Vec<EngineMount> {
+    request
+        .spec
+        .mounts
+        .iter()
+        .filter_map(|mount| match &mount.source {
+            MountSource::Bind(bind) if !bind.create_host_path => {
+                Some(strict(mount, MountType::BIND, Some(bind.path.clone())))
+            }
+            _ => None,
+        })
+        .collect()
 }
 
 fn volume_name(request: &ContainerRequest, key: &str) -> Result<String, RuntimeError> {

@@ -8,37 +8,31 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::body_try_stream;
-use bollard::models::{
-    ContainerCreateBody, ContainerInspectResponse, HostConfig, Mount, MountType,
-    MountVolumeOptions, Volume,
-};
+use bollard::models::{ContainerInspectResponse, Volume};
 use bollard::query_parameters::{
-    CreateContainerOptions, CreateImageOptionsBuilder, DownloadFromContainerOptionsBuilder,
-    InspectContainerOptions, ListVolumesOptionsBuilder, RemoveContainerOptionsBuilder,
+    DownloadFromContainerOptionsBuilder, InspectContainerOptions, ListVolumesOptionsBuilder,
     RemoveVolumeOptions, UploadToContainerOptionsBuilder,
 };
-use futures::{StreamExt, TryStreamExt};
+use futures::StreamExt;
 use jaco_core::id::{ClusterId, DeploymentName, ReplicaId};
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::node::containers::labels::{
-    CLUSTER_LABEL, ContainerRole, DEPLOYMENT_LABEL, HELPER_IMAGE, HELPER_LABEL, SCRATCH_LABEL,
-    VOLUME_LABEL,
+    CLUSTER_LABEL, ContainerRole, DEPLOYMENT_LABEL, HELPER_LABEL, SCRATCH_LABEL, VOLUME_LABEL,
 };
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::Archive;
-use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
+use jaco_core::ports::volume_store::{LocalVolume, VolumeEntries, VolumeStore};
 use jaco_core::time::Timestamp;
 use tokio::sync::mpsc;
 
 use super::archives::outgoing;
 use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::error::{DockerFailure, ignore_not_found};
+use super::idle_helper::{self, MOUNT_POINT, remove};
 use super::tar_end::TarEnd;
-use super::{DockerRuntime, disks, images, roles, volumes};
+use super::{DockerRuntime, disks, roles, volumes};
 
-/// Path at which helper containers mount the volume.
-const MOUNT_POINT: &str = "/volume";
 /// Number of archive bytes that cover the volume's root directory and the next two entries.
 const FIRST_ENTRIES_BYTES: usize = 8192;
 /// The only entry of a new ext4 file system.
@@ -56,26 +50,7 @@ struct Mounted {
 
 impl Mounted {
     async fn new(engine: &Arc<DockerEngine>, volume: &str) -> Result<Self, RuntimeError> {
-        check_plain(engine, volume).await?;
-        ensure_image(engine).await?;
-        let mount = mount(volume, MOUNT_POINT);
-        let body = ContainerCreateBody {
-            image: Some(format!("{}:{}", HELPER_IMAGE.0, HELPER_IMAGE.1)),
-            cmd: Some(vec!["-".to_owned()]),
-            labels: Some(HashMap::from([(
-                HELPER_LABEL.to_owned(),
-                volume.to_owned(),
-            )])),
-            host_config: Some(HostConfig {
-                mounts: Some(vec![mount]),
-                network_mode: Some("none".to_owned()),
-                ..Default::default()
-            }),
-            ..Default::default()
-        };
-        let docker = engine.client().await?.docker;
-        let made = docker.create_container(None::<CreateContainerOptions>, body);
-        let container = engine.within(LONG_TIMEOUT, made).await?.id;
+        let container = idle_helper::on_volume(engine, volume).await?;
         Ok(Self {
             engine: Arc::clone(engine),
             container,
@@ -157,36 +132,6 @@ fn time_of_empty_root(start: &[u8]) -> io::Result<Option<Timestamp>> {
     Ok(is_empty.then_some(modified))
 }
 
-/// Returns a mount that does not copy the image's files into the volume.
-pub(super) fn mount(volume: &str, target: &str) -> Mount {
-    Mount {
-        target: Some(target.to_owned()),
-        source: Some(volume.to_owned()),
-        typ: Some(MountType::VOLUME),
-        volume_options: Some(MountVolumeOptions {
-            no_copy: Some(true),
-            ..Default::default()
-        }),
-        ..Default::default()
-    }
-}
-
-/// Rejects volumes with a custom driver or options, which could map to any directory on this or
-/// another host.
-pub(super) async fn check_plain(engine: &DockerEngine, name: &str) -> Result<(), RuntimeError> {
-    volumes::check_name(name)?;
-    let docker = engine.client().await?.docker;
-    let volume = engine
-        .within(SHORT_TIMEOUT, docker.inspect_volume(name))
-        .await?;
-    if volume.driver == "local" && volume.options.is_empty() {
-        return Ok(());
-    }
-    Err(RuntimeError::Refused(format!(
-        "volume {name} uses a custom driver or options; back it up with the driver's own tools"
-    )))
-}
-
 fn incomplete_read() -> DockerFailure {
     let reason =
         "Docker could not read the entire volume; a file may have changed while it was copied";
@@ -194,36 +139,6 @@ fn incomplete_read() -> DockerFailure {
         status: 0,
         reason: reason.to_owned(),
     }
-}
-
-pub(super) async fn remove(engine: &DockerEngine, container: &str) -> Result<(), DockerFailure> {
-    let docker = engine.client().await?.docker;
-    let options = RemoveContainerOptionsBuilder::new()
-        .force(true)
-        .v(true)
-        .build();
-    let removed = docker.remove_container(container, Some(options));
-    ignore_not_found(engine.within(LONG_TIMEOUT, removed).await)
-}
-
-pub(super) async fn ensure_image(engine: &DockerEngine) -> Result<(), RuntimeError> {
-    let (name, tag) = HELPER_IMAGE;
-    if images::has(engine, &format!("{name}:{tag}")).await? {
-        return Ok(());
-    }
-    let docker = engine.client().await?.docker;
-    let options = CreateImageOptionsBuilder::new()
-        .from_src("-")
-        .repo(name)
-        .tag(tag)
-        .build();
-    // An empty tar archive consists of just the end marker.
-    let empty = bollard::body_full(vec![0; 1024].into());
-    let made = docker.create_image(Some(options), Some(empty), None);
-    engine
-        .within(LONG_TIMEOUT, made.try_for_each(async |_| Ok(())))
-        .await?;
-    Ok(())
 }
 
 /// The archive of a volume that is being exported.
@@ -354,6 +269,10 @@ impl VolumeStore for DockerRuntime {
             }
             done => Ok(done?),
         }
+    }
+
+    fn entries(&self) -> Option<&dyn VolumeEntries> {
+        Some(self)
     }
 
     async fn close_all(&self) -> Result<(), RuntimeError> {

@@ -1,15 +1,17 @@
 //! Creates named volumes on demand, and checks that a deployment may use them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use bollard::models::{Volume, VolumeCreateRequest};
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::manifest::bounds::is_volume_name;
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::node::containers::labels::{DEPLOYMENT_LABEL, REPLICA_LABEL, VOLUMES_LABEL};
+use jaco_core::node::containers::labels::{
+    BIND_LABEL, DEPLOYMENT_LABEL, REPLICA_LABEL, VOLUMES_LABEL,
+};
 use jaco_core::ports::RuntimeError;
-use jaco_core::ports::container_runtime::EngineVolume;
+use jaco_core::ports::container_runtime::{ContainerRequest, EngineVolume};
 use jaco_core::volumes::ownership::{check_options, is_own};
 
 use super::convert::map;
@@ -52,6 +54,23 @@ pub(super) async fn find(
         Err(failure) if failure.is_not_found() => Ok(None),
         Err(failure) => Err(failure.into()),
     }
+}
+
+/// Returns the host's directory of each volume with the copy of a bind, by its key.
+pub(super) async fn copy_directories(
+    engine: &DockerEngine,
+    request: &ContainerRequest,
+) -> Result<BTreeMap<String, String>, RuntimeError> {
+    let mut directories = BTreeMap::new();
+
+    for (key, spec) in &request.volumes {
+        if spec.labels.contains_key(BIND_LABEL)
+            && let Some(volume) = find(engine, &spec.engine_name).await?
+        {
+            directories.insert(key.clone(), volume.mountpoint);
+        }
+    }
+    Ok(directories)
 }
 
 /// Lists the anonymous volumes of containers that have no [`VOLUMES_LABEL`].
@@ -128,6 +147,10 @@ fn check_external(
     labels: &HashMap<String, String>,
     granted: Granted,
 ) -> Result<(), RuntimeError> {
+    if labels.contains_key(BIND_LABEL) {
+        return Err(RuntimeError::VolumeNotOwned(spec.engine_name.clone()));
+    }
+
     let owner = labels.get(DEPLOYMENT_LABEL);
     if granted.host || owner.is_none() || owner == spec.labels.get(DEPLOYMENT_LABEL) {
         return Ok(());

@@ -16,8 +16,8 @@ use tokio::net::{UnixListener, UnixStream};
 
 use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::error::DockerFailure;
+use super::idle_helper::{check_plain, mount};
 use super::launch::{DockerHelpers, HelperContainer, bind, local_error, unique_name};
-use super::volume_store::{check_plain, mount};
 use super::{guard_folder, volumes, worker_privileges};
 
 /// The argument with which `jaco` runs as a worker.

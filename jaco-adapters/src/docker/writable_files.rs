@@ -47,7 +47,7 @@ pub(super) async fn copy_into(
     Ok(())
 }
 
-async fn upload(
+pub(super) async fn upload(
     engine: &DockerEngine,
     id: &str,
     place: &str,
@@ -73,25 +73,45 @@ async fn owner(engine: &DockerEngine, id: &str) -> Result<Option<(u32, u32)>, Ru
         return Ok(None);
     }
 
-    let passwd = read_text(engine, id, "/etc/passwd").await?;
-    let groups = read_text(engine, id, "/etc/group").await?;
-    Ok(container_user::resolve(&user, &passwd, &groups))
+    resolve_user(engine, id, &user).await
 }
 
-/// Returns the start of a container's file, or nothing if the file is missing.
-async fn read_text(engine: &DockerEngine, id: &str, path: &str) -> Result<String, RuntimeError> {
+/// Looks a user up in the files of a container.
+pub(super) async fn resolve_user(
+    engine: &DockerEngine,
+    id: &str,
+    user: &str,
+) -> Result<Option<(u32, u32)>, RuntimeError> {
+    let passwd = read_text(engine, id, "/etc/passwd").await?;
+    let groups = read_text(engine, id, "/etc/group").await?;
+    Ok(container_user::resolve(user, &passwd, &groups))
+}
+
+/// Returns the archive of a path, or nothing if it is missing. Stops once `max_bytes` is exceeded.
+pub(super) async fn download(
+    engine: &DockerEngine,
+    id: &str,
+    path: &str,
+    max_bytes: usize,
+) -> Result<Vec<u8>, RuntimeError> {
     let docker = engine.client().await?.docker;
     let options = DownloadFromContainerOptionsBuilder::new().path(path);
     let mut chunks = Box::pin(docker.download_from_container(id, Some(options.build())));
 
     let mut packed = Vec::new();
-    while packed.len() < MAX_ACCOUNT_BYTES {
+    while packed.len() <= max_bytes {
         match engine.within(LONG_TIMEOUT, chunks.try_next()).await {
             Ok(Some(chunk)) => packed.extend(chunk),
             Err(failure) if !failure.is_not_found() => return Err(failure.into()),
             Ok(None) | Err(_) => break,
         }
     }
+    Ok(packed)
+}
+
+/// Returns the start of a container's file, or nothing if the file is missing.
+async fn read_text(engine: &DockerEngine, id: &str, path: &str) -> Result<String, RuntimeError> {
+    let packed = download(engine, id, path, MAX_ACCOUNT_BYTES).await?;
 
     let mut text = Vec::new();
     let mut archive = Archive::new(packed.as_slice());
@@ -158,7 +178,7 @@ fn cannot_pack(mount: &Mount, error: &std::io::Error) -> RuntimeError {
     RuntimeError::Refused(format!("cannot pack the files of {target}: {error}"))
 }
 
-fn header(kind: EntryType, mode: u32, size: u64, (uid, gid): (u32, u32)) -> Header {
+pub(super) fn header(kind: EntryType, mode: u32, size: u64, (uid, gid): (u32, u32)) -> Header {
     let mut header = Header::new_gnu();
     header.set_entry_type(kind);
     header.set_mode(mode & 0o7777);

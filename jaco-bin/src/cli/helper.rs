@@ -4,11 +4,20 @@
 use std::ffi::OsString;
 
 use jaco_adapters::docker::{GUARD_COMMAND, KILL_COMMAND, WORKER_COMMAND, run_guard, run_kill};
+use jaco_core::ports::volume_worker::tree_stream;
 
 /// Runs the helper that the arguments name, if any, and returns its exit code.
 pub(super) fn run(arguments: &[OsString]) -> Option<u8> {
     let outcome = match arguments.get(1)?.to_str()? {
         WORKER_COMMAND => jaco_restic::serve(),
+        tree_stream::COMMAND => {
+            let sent = jaco_restic::send_folder(&arguments[2..]);
+            return Some(
+                sent.inspect_err(|error| eprintln!("{error}"))
+                    .is_err()
+                    .into(),
+            );
+        }
         GUARD_COMMAND => tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()

@@ -38,6 +38,11 @@ impl CliPorts for CliAdapters {
     }
 
     #[cfg(target_os = "linux")]
+    fn folder_sender(&self) -> Option<std::path::PathBuf> {
+        std::env::current_exe().ok()
+    }
+
+    #[cfg(target_os = "linux")]
     fn daemon(&self) -> &dyn jaco_cli::ports::InstalledDaemon {
         &crate::daemon::installed::DaemonFiles
     }

@@ -127,7 +127,6 @@ crash-and-written-files:
     start
     eventually grep file journal
   outcome: file kept
-  outcome_with_jaco: file lost
 
 exit-zero-with-always:
   compose:

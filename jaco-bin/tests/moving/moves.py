@@ -7,6 +7,7 @@ Without arguments, it runs every test except `bench`.
 import itertools
 import os
 import random
+import re
 import signal
 import subprocess
 import sys
@@ -133,9 +134,12 @@ def failed_move_restarts_old_stack(lab: Lab) -> None:
             for port in (80, 443):
                 assert poll(partial(stack.fetch, port)) == page, f"port {port} changed its owner"
 
-        # The copies of the first attempt are stale by now.
+        # The copies of the first attempt may have writes of their own, so a person must drop them.
         with stack.under_writes("second move"):
             stack.raise_release()
+            with moving(stack) as (_, lines):
+                for volume in re.findall("jaco volume remove ([^`]+)", "\n".join(lines)):
+                    stack.jaco("volume", "remove", volume)
             stack.move_in()
             assert poll(lambda: stack.fetch(80)).startswith("web 1")
 

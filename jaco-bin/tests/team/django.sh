@@ -32,6 +32,7 @@ write_project() {
     sed -i 's/django/shop/; s/gallery.test/shop.example.com/; s/, tls: off//' jaco.yaml
     sed -i 's/^environment: .*/environment: [.env, cluster]/' jaco.yaml
     { guide previews yaml 1 && guide previews yaml 2; } >>jaco.yaml
+    sed -i 's|old=/copy/18/docker|old=/copy|' jaco.yaml
 
     printf 'REGISTRY=%s\nRELEASE=1\n' "$REGISTRY" | tee .env >.env.preview
     echo PASSWORD=preview >>.env.preview

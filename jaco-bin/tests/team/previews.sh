@@ -20,6 +20,7 @@ END
     containers_reach_nothing
     token_reaches_nothing
     closed_name_stays_closed
+    preview_has_only_what_the_scrub_wrote
 }
 
 failed_scrub_removes_the_preview() {
@@ -84,6 +85,17 @@ END
     omits 'shop.example.com|"shop"' as "$token" status -o json
     fails 'is a preview' as "$token" volume backup shop.pr-12/data ~/data.tar.gz
     fails 'is a preview' as "$token" scale shop.pr-12/web=2
+}
+
+preview_has_only_what_the_scrub_wrote() {
+    local rule='scrub_from: /copy, scrub: "cut -c-6 /copy/index.html >/data/new"'
+    sed -i "s|scrub: \".*\"|$rule|" jaco.yaml
+    jaco apply jaco.yaml --wait
+
+    # The new rule ends the open preview.
+    eventually omits pr-12 jaco status -o json
+    as "$token" preview up pr-12 --reopen
+    prints '^new.orders$' jaco exec shop.pr-12/web -- sh -c 'ls -A /data && cat /data/new'
 }
 
 closed_name_stays_closed() {

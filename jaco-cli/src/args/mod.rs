@@ -70,6 +70,8 @@ pub(crate) enum CliCommand {
     State(StateCommand),
     /// Deploy a directory: create jaco.yaml if it is missing, build, apply and print the URLs
     Deploy(DeployArgs),
+    /// Write a folder for docker compose with the current data, then delete the deployment
+    MoveOut(MoveOutArgs),
     /// Create a jaco.yaml for a compose file
     Init(Init),
     /// Create or update a deployment from its files
@@ -357,8 +359,32 @@ pub(crate) struct DeployArgs {
     /// Deploy for the first time without the data that the project has on this machine
     #[arg(long)]
     pub(crate) start_empty: bool,
+    /// Copy that data to the cluster and stop its docker compose stack, without asking
+    #[arg(long, conflicts_with_all = ["start_empty", "no_wait"])]
+    pub(crate) move_in: bool,
     #[command(flatten)]
     pub(crate) waiting: WaitArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct MoveOutArgs {
+    /// New folder for the project of the current folder
+    pub(crate) folder: PathBuf,
+    /// Compose profile to enable; can be repeated (default: COMPOSE_PROFILES in .env)
+    #[arg(long = "profile")]
+    pub(crate) profiles: Vec<String>,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+}
+
+/// The treatment of the data that a new deployment's project has on this machine.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum ProjectData {
+    #[default]
+    Ignore,
+    Ask,
+    MoveIn,
 }
 
 #[derive(Debug, Args)]
@@ -385,9 +411,8 @@ pub(crate) struct Apply {
     /// Show what would change without applying it
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// True if a new deployment must have the data of the project in the current folder.
     #[arg(skip)]
-    pub(crate) needs_project_data: bool,
+    pub(crate) project_data: ProjectData,
     #[command(flatten)]
     pub(crate) waiting: WaitArgs,
 }

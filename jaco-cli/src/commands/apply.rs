@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use jaco_client::{messages, project};
 use jaco_core::error::Error;
-use jaco_core::manifest::Builds;
+use jaco_core::manifest::Bundle;
 use jaco_core::manifest::bundle::take_bytes;
+use jaco_core::moving::inbound::keep_imported_kinds;
 use jaco_core::view::changes::{AppliedRevision, Change, ChangeAction};
 use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::status::Status;
@@ -13,7 +14,7 @@ use jaco_core::view::verdict::ConditionKind;
 
 use super::build::{self, BuildSettings, ImageReuse};
 use super::inputs::{BundlePurpose, LoadedProject, print_notices};
-use super::project_data;
+use super::moving::inbound::StackMove;
 use super::waiting::conclude;
 use crate::args::Apply;
 use crate::connection::{client, with_retries};
@@ -56,7 +57,27 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
         }
     };
 
-    let (mut bundle, _) = project.resolve(args.strict, &images)?;
+    let (bundle, _) = project.resolve(args.strict, &images)?;
+    let Some(mut stack) = StackMove::plan(context, &bundle, args).await? else {
+        return submit(context, args, bundle).await;
+    };
+
+    let origin = stack.origin();
+    let deploy = async {
+        // The stack may have written to its small binds until it stopped.
+        let (mut last, _) = project.resolve(args.strict, &images)?;
+        keep_imported_kinds(&bundle, &mut last);
+        last.set_compose_origin(&origin);
+        submit(context, args, last).await
+    };
+    stack.run(deploy).await
+}
+
+async fn submit(
+    context: &Context,
+    args: &Apply,
+    mut bundle: Bundle,
+) -> Result<AppliedRevision, Failure> {
     let client = client(&context.global)?;
     let contents = take_bytes(&mut bundle.contents);
     let bytes = serde_json::to_vec(&bundle).map_err(Error::internal)?;
@@ -68,15 +89,6 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
 
     let planned: AppliedRevision =
         with_retries(|| client.apply_for(&bundle, request(true))).await?;
-    if args.needs_project_data
-        && planned.revision == 1
-        && planned.changed
-        && let Some(spec) = manifests
-            .resolve(profiles, args.strict, Builds::Done(&images))
-            .spec
-    {
-        project_data::require_imported(context, &spec).await?;
-    }
     print_changes(context, &planned);
 
     if args.dry_run {

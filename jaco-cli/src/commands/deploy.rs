@@ -7,7 +7,7 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::{Builds, DomainChoice};
 
 use super::{apply, init};
-use crate::args::{Apply, ComposeFiles, DeployArgs};
+use crate::args::{Apply, ComposeFiles, DeployArgs, ProjectData};
 use crate::{Context, Failure, exit};
 
 pub(crate) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failure> {
@@ -30,6 +30,13 @@ pub(crate) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
         (true, Some(domain)) => check_domain(context, &args.profiles, &domain)?,
     }
 
+    let project_data = if args.move_in {
+        ProjectData::MoveIn
+    } else if args.start_empty || context.environment.is_some() {
+        ProjectData::Ignore
+    } else {
+        ProjectData::Ask
+    };
     let apply = Apply {
         jaco: PathBuf::from(JACO),
         files: ComposeFiles {
@@ -42,7 +49,7 @@ pub(crate) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
         on: args.on,
         pull: false,
         dry_run: false,
-        needs_project_data: !args.start_empty && context.environment.is_none(),
+        project_data,
         waiting: args.waiting.by_default(),
     };
     let applied = apply::apply(context, &apply).await?;

@@ -32,6 +32,7 @@ pub(crate) mod maintenance;
 pub(crate) mod mcp;
 #[cfg(target_os = "linux")]
 pub(crate) mod migrate;
+pub(crate) mod moving;
 pub(crate) mod net;
 pub(crate) mod network;
 pub(crate) mod node;
@@ -41,7 +42,6 @@ pub(crate) mod offline;
 pub(crate) mod plan;
 mod plan_markdown;
 pub(crate) mod preview;
-mod project_data;
 mod push;
 mod push_progress;
 pub(crate) mod registry;

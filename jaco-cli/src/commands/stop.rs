@@ -99,6 +99,56 @@ pub(crate) async fn start(
     scale(context, &target, changes, waiting, "Nothing to start").await
 }
 
+/// Stops all services as a step of another command, and adds their sizes to `stopped`.
+pub(super) async fn suspend(
+    context: &Context,
+    name: &str,
+    stopped: &mut Vec<(ServiceName, u32)>,
+) -> Result<(), Failure> {
+    let target = CommandTarget::resolve_exactly(context, Some(name)).await?;
+    let (deployment, status) = read(context, &target).await?;
+    let update = client(&context.global)?
+        .rollout(named(&deployment.row.name))
+        .await
+        .ok();
+
+    for service in stopping::services_to_stop(&deployment, &status, update.as_ref(), None)? {
+        context.printer.note(&format!("Stopping {name}/{service}"));
+        let applied = scale_service(context, name, &service, 0).await?;
+        let sizes = applied.changes.iter().find_map(|change| change.replicas);
+        stopped.extend(sizes.map(|[before, _]| (service, before as u32)));
+    }
+    for_deployment(context, name, WaitArgs::FOR_STEP).await
+}
+
+/// Starts the services that [`suspend`] has stopped.
+pub(super) async fn resume(
+    context: &Context,
+    name: &str,
+    stopped: Vec<(ServiceName, u32)>,
+) -> Result<(), Failure> {
+    for (service, replicas) in stopped {
+        scale_service(context, name, &service, replicas).await?;
+    }
+    for_deployment(context, name, WaitArgs::FOR_STEP).await
+}
+
+async fn scale_service(
+    context: &Context,
+    deployment: &str,
+    service: &ServiceName,
+    replicas: u32,
+) -> Result<AppliedRevision, Failure> {
+    let client = client(&context.global)?;
+    let request = messages::ScaleRequest {
+        deployment: deployment.to_owned(),
+        service: service.to_string(),
+        replicas,
+    };
+
+    with_retries(|| client.scale(request.clone())).await
+}
+
 /// Reads the target's deployment and status. Fails if the service does not exist.
 async fn read(
     context: &Context,
@@ -174,18 +224,12 @@ async fn scale(
     waiting: WaitArgs,
     if_unchanged: &str,
 ) -> Result<(), Failure> {
-    let client = client(&context.global)?;
     let deployment = target.deployment.clone();
     let mut services = Vec::new();
     let mut refusals = Vec::new();
 
     for (service, replicas) in changes {
-        let request = messages::ScaleRequest {
-            deployment: deployment.clone(),
-            service: service.to_string(),
-            replicas,
-        };
-        let applied: AppliedRevision = match with_retries(|| client.scale(request.clone())).await {
+        let applied = match scale_service(context, &deployment, &service, replicas).await {
             Ok(applied) => applied,
             Err(Failure::Error(error)) if error.code == ErrorCode::ValidationFailed => {
                 refusals.push(error.message);

@@ -11,6 +11,7 @@ use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::confirm::confirm;
+use super::moving::import;
 use super::{volume_copies as copies, volume_store};
 use crate::args::{VolumeCommand, VolumeName};
 use crate::connection::{client, with_retries};
@@ -108,7 +109,8 @@ pub(crate) async fn run(context: &Context, command: VolumeCommand) -> Result<(),
         }
         VolumeCommand::Forget { name } => forget(context, &VolumeName { name, node: None }).await,
         VolumeCommand::Import { volume, directory } => {
-            fill(context, &volume, archive::from_directory(&directory)?).await
+            let archive = import::archive(context, &volume, &directory).await?;
+            fill(context, &volume, archive).await
         }
         VolumeCommand::Remove { volume, yes } => {
             let consequence = format!("This deletes {} and its data.", full_name(&volume));

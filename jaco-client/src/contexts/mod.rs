@@ -43,6 +43,12 @@ impl Contexts {
         }
     }
 
+    /// Returns the directory, which also has the user's other files.
+    #[doc(hidden)]
+    pub fn directory(&self) -> &std::path::Path {
+        &self.dir
+    }
+
     /// Returns the name of the default context.
     pub fn current(&self) -> Option<String> {
         match fs::read_to_string(self.dir.join(CURRENT)) {

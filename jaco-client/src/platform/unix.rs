@@ -2,7 +2,7 @@
 
 use std::fs::{DirBuilder, File, FileType, Metadata, OpenOptions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileTypeExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 use futures::Stream;
@@ -43,6 +43,10 @@ pub fn open_without_waiting(path: &Path) -> io::Result<File> {
 /// Returns the permission bits that a copy of the file gets in a container.
 pub fn mode(file: &Metadata) -> u32 {
     file.permissions().mode() & 0o7777
+}
+
+pub(crate) fn owner(file: &Metadata) -> (u32, u32) {
+    (file.uid(), file.gid())
 }
 
 /// Returns true for a Unix socket.

@@ -47,6 +47,10 @@ pub fn mode(_: &Metadata) -> u32 {
     0o755
 }
 
+pub(crate) fn owner(_: &Metadata) -> (u32, u32) {
+    (0, 0)
+}
+
 /// Returns true for a Unix socket.
 pub fn is_socket(_: FileType) -> bool {
     false

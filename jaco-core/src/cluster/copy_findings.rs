@@ -21,4 +21,6 @@ pub enum CopyFinding {
     BackupsRemoved(usize),
     /// A transfer could not copy something, such as an extended attribute.
     Inexact(String),
+    /// A container has written to this node's copy of a relative bind. Needs state format 3.
+    BindWritten,
 }

@@ -2,11 +2,12 @@
 
 use super::state::ClusterState;
 use super::volumes::unnamed;
+use super::written_binds;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::ServiceSpec;
 
-/// Returns true if the service's replicas keep data on their nodes, according to its manifests or
-/// its image.
+/// Returns true if the service's replicas keep data on their nodes, according to its manifests,
+/// its image or their writes to a bind.
 pub fn keeps_data(
     state: &ClusterState,
     deployment: &DeploymentName,
@@ -14,10 +15,8 @@ pub fn keeps_data(
     service: &ServiceSpec,
 ) -> bool {
     let held = state.volumes.get(deployment);
-    let spec = state
-        .deployments
-        .get(deployment)
-        .map(|deployment| deployment.spec());
+    let deployment = state.deployments.get(deployment);
+    let spec = deployment.map(|deployment| deployment.spec());
 
     // The only writer of remote storage waits too, since it may still run on its lost node.
     let mut mounts = service.container.mounts.iter();
@@ -26,4 +25,7 @@ pub fn keeps_data(
 
     service.is_stateful() && !is_free
         || held.is_some_and(|volumes| unnamed(volumes, name, service).next().is_some())
+        || deployment.is_some_and(|deployment| {
+            !written_binds::of_service(held, deployment, (name, service)).is_empty()
+        })
 }

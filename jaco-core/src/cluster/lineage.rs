@@ -26,6 +26,9 @@ pub(crate) struct LineageRecord {
     pub(crate) origins: BTreeMap<ReplicaId, u64>,
     /// The identities that wait for a replica, oldest first.
     pub(crate) vacant: Vec<VacantIdentity>,
+    /// The host name that each service's first replica has taken over from docker compose.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) adopted: BTreeMap<ServiceName, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,21 +54,50 @@ impl LineageRecord {
 
     /// Returns the lasting name of a replica. A preview has those of its parent, like its data.
     pub(crate) fn hostname(&self, replica: &Replica) -> String {
-        let name = match self.origin(replica) {
-            0 => replica.id.to_string(),
-            origin => {
-                let parent = replica.deployment.parent();
-                let deployment = parent.as_ref().unwrap_or(&replica.deployment);
-                format!("{deployment}-{}-{origin}", replica.service)
-            }
-        };
-
-        // The end of a long name is what distinguishes replicas.
-        let name = name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
-        name[name.len().saturating_sub(MAX_HOSTNAME)..]
-            .trim_matches('-')
-            .to_ascii_lowercase()
+        match self.origin(replica) {
+            0 => valid_hostname(replica.id.as_str()),
+            origin => self.name_of(&replica.deployment, &replica.service, origin),
+        }
     }
+
+    /// Returns the lasting name of each service's first replica, also of a stopped one.
+    pub(crate) fn hostnames(
+        &self,
+        state: &ClusterState,
+        deployment: &Deployment,
+    ) -> BTreeMap<ServiceName, String> {
+        let stopped = self.vacant.iter().map(|vacant| {
+            let name = self.name_of(&deployment.name, &vacant.service, vacant.origin);
+            (vacant.service.clone(), name)
+        });
+        let placed = deployment
+            .replicas
+            .values()
+            .rev()
+            .filter(|replica| has_identity(state, deployment, replica))
+            .map(|replica| (replica.service.clone(), self.hostname(replica)));
+
+        stopped.chain(placed).collect()
+    }
+
+    fn name_of(&self, deployment: &DeploymentName, service: &ServiceName, origin: u64) -> String {
+        if let Some(adopted) = self.adopted.get(service).filter(|_| origin == 1) {
+            return adopted.clone();
+        }
+
+        let parent = deployment.parent();
+        let deployment = parent.as_ref().unwrap_or(deployment);
+        valid_hostname(&format!("{deployment}-{service}-{origin}"))
+    }
+}
+
+/// Keeps the end of a long name, which is what distinguishes replicas.
+fn valid_hostname(name: &str) -> String {
+    let name = name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+
+    name[name.len().saturating_sub(MAX_HOSTNAME)..]
+        .trim_matches('-')
+        .to_ascii_lowercase()
 }
 
 /// Returns true for a service with several replicas, of which each has its own data.

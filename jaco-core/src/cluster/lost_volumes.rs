@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::deployment::{Deployment, Replica};
 use super::state::ClusterState;
 use super::volumes::{of_service, unnamed_key};
+use super::written_binds;
 use crate::cluster::volume_users::mounts_volume;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
@@ -49,15 +50,20 @@ fn users<'a>(deployment: &'a Deployment, volume: &'a str) -> impl Iterator<Item 
     })
 }
 
-/// Returns true if the next replica of a service would mount a named or unnamed volume.
+/// Returns true if the next replica of a service would mount a volume or a written bind.
 pub(crate) fn is_mounted(
-    spec: &DeploymentSpec,
+    deployment: &Deployment,
     (name, service): (&ServiceName, &ServiceSpec),
     volume: &str,
 ) -> bool {
     match volume.strip_prefix(&unnamed_key(name, "")) {
         Some(path) => service.keeps(path),
-        None => of_service(spec, service).any(|mounted| mounted == volume),
+        None => {
+            of_service(deployment.spec(), service).any(|mounted| mounted == volume)
+                || written_binds::lasting(&deployment.revision().bundle, name, service)
+                    .values()
+                    .any(|path| written_binds::volume_name(&deployment.name, path) == volume)
+        }
     }
 }
 
@@ -74,9 +80,8 @@ pub(crate) fn obstacle(
     deployment: &Deployment,
     service: (&ServiceName, &ServiceSpec),
 ) -> Option<String> {
-    let spec = deployment.spec();
     let (volume, node) =
-        all(state, deployment).find(|(volume, _)| is_mounted(spec, service, volume))?;
+        all(state, deployment).find(|(volume, _)| is_mounted(deployment, service, volume))?;
     let (problem, advice) = describe(state, deployment, volume, node);
 
     Some(format!("{problem}; {advice}"))
@@ -176,7 +181,9 @@ fn is_on_disk(deployment: &Deployment, volume: &str) -> bool {
     let has_driver = declared.any(|other| other.engine_name == volume && !other.is_plain());
 
     let mut services = spec.services.iter();
-    !deployment.deleting && !has_driver && services.any(|service| is_mounted(spec, service, volume))
+    !deployment.deleting
+        && !has_driver
+        && services.any(|service| is_mounted(deployment, service, volume))
 }
 
 /// Returns true if the volume was last used on `node`, and no replica has its own copy elsewhere.

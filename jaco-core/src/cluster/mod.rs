@@ -63,6 +63,7 @@ pub mod volumes;
 pub mod voter_label;
 pub mod voters;
 pub mod vouching;
+pub(crate) mod written_binds;
 
 pub use apply::apply;
 pub use command::{Applied, Command, Entry, Outcome, Proposal};

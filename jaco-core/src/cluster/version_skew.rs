@@ -81,10 +81,18 @@ fn replicated_feature(operation: &Operation<'_>) -> Option<(&'static str, Versio
         {
             Some(("`hook_timeout`", FORMAT_3_SINCE))
         }
+        Operation::Basic(Command::Apply { spec, .. }) if has_scrub_from(spec) => {
+            Some(("`scrub_from`", FORMAT_3_SINCE))
+        }
         Operation::Basic(command) => Some((format_2_feature(command)?, FORMAT_2_SINCE)),
         Operation::SetVariables { .. } => Some(("`jaco env`", operation.since()?)),
         _ => Some(("this command", operation.since()?)),
     }
+}
+
+fn has_scrub_from(spec: &DeploymentSpec) -> bool {
+    spec.preview_policy()
+        .is_some_and(|policy| policy.data.values().any(|data| data.scrub_from.is_some()))
 }
 
 fn format_2_feature(command: &Command) -> Option<&'static str> {

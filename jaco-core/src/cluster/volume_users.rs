@@ -3,6 +3,7 @@
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::{VolumeId, of_service, unnamed_key};
+use crate::cluster::written_binds;
 use crate::id::ReplicaId;
 
 /// Returns the replicas that mount a volume, including those that are still stopping.
@@ -47,6 +48,9 @@ pub(crate) fn mounts_volume(deployment: &Deployment, replica: &Replica, volume: 
     revision.zip(service).is_some_and(|(revision, service)| {
         of_service(&revision.spec, service).any(|name| name == volume)
             || unnamed_keys(replica).any(|key| key == volume)
+            || written_binds::of_replica(deployment, replica)
+                .values()
+                .any(|path| written_binds::volume_name(&deployment.name, path) == volume)
     })
 }
 

@@ -12,6 +12,7 @@ use crate::error::Error;
 use crate::id::ServiceName;
 use crate::images::reference::Digest;
 use crate::manifest::annotations::SourceCommit;
+use crate::manifest::bind_facts::{ComposeOrigin, LastingBinds, OwnersByBind};
 use crate::manifest::bundle::Bundle;
 
 /// The start of every reserved key.
@@ -22,6 +23,9 @@ const PROMOTED_IMAGES: &str = "jaco=promoted-images";
 const SECRET_VALUES: &str = "jaco=secret-values";
 const PLACEHOLDERS: &str = "jaco=placeholders";
 const REOPEN: &str = "jaco=reopen";
+const BIND_OWNERS: &str = "jaco=bind-owners";
+const LASTING_BINDS: &str = "jaco=lasting-binds";
+const COMPOSE_ORIGIN: &str = "jaco=compose-origin";
 
 type PromotedDigests = BTreeMap<ServiceName, Digest>;
 
@@ -31,6 +35,9 @@ payloads! {
     PromotedDigests, (0, 2), "the list of promoted images";
     Vec<String>, (0, 2), "the list of values to redact";
     bool, (0, 2), "a flag of the apply";
+    OwnersByBind, (0, 3), "the list of owners in binds";
+    LastingBinds, (0, 3), "the list of binds";
+    ComposeOrigin, (0, 3), "the record of the move from docker compose";
 }
 
 /// Checks an entry of [`Bundle::variables`] from a client.
@@ -40,6 +47,9 @@ pub(super) fn check(key: &str, json: &str) -> Result<(), DecodeError> {
         COMMIT => check_as::<SourceCommit>(json),
         PROMOTED_IMAGES => check_as::<PromotedDigests>(json),
         SECRET_VALUES => check_as::<Vec<String>>(json),
+        BIND_OWNERS => check_as::<OwnersByBind>(json),
+        LASTING_BINDS => check_as::<LastingBinds>(json),
+        COMPOSE_ORIGIN => check_as::<ComposeOrigin>(json),
         PLACEHOLDERS | REOPEN => check_as::<bool>(json),
         _ if key.starts_with(RESERVED_PREFIX) => Err(DecodeError("an entry of the bundle")),
         _ => Ok(()),
@@ -126,6 +136,42 @@ impl Bundle {
 
     pub(crate) fn reopens_preview(&self) -> bool {
         self.variables.contains_key(REOPEN)
+    }
+
+    pub(crate) fn set_bind_owners(&mut self, owners: &OwnersByBind) {
+        if !owners.is_empty() {
+            self.annotate(BIND_OWNERS, owners);
+        }
+    }
+
+    pub(crate) fn bind_owners(&self) -> OwnersByBind {
+        self.annotation(BIND_OWNERS)
+            .ok()
+            .flatten()
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn set_lasting_binds(&mut self, binds: &LastingBinds) {
+        self.variables.remove(LASTING_BINDS);
+        if !binds.is_empty() {
+            self.annotate(LASTING_BINDS, binds);
+        }
+    }
+
+    pub(crate) fn lasting_binds(&self) -> LastingBinds {
+        self.annotation(LASTING_BINDS)
+            .ok()
+            .flatten()
+            .unwrap_or_default()
+    }
+
+    /// Records what a new deployment takes over from docker compose.
+    pub fn set_compose_origin(&mut self, origin: &ComposeOrigin) {
+        self.annotate(COMPOSE_ORIGIN, origin);
+    }
+
+    pub(crate) fn compose_origin(&self) -> Option<ComposeOrigin> {
+        self.annotation(COMPOSE_ORIGIN).ok()?
     }
 
     pub(super) fn annotate(&mut self, key: &str, value: &impl Payload) {

@@ -74,7 +74,7 @@ payloads! {
     OperationEnvelope, (0, 3), "the command";
     UpdateAction, (0, 3), "the action on the update";
     TagCommand, (0, 2), "the command about watched tags";
-    CopyFinding, (0, 2), "the report about a volume";
+    CopyFinding, (0, 3), "the report about a volume";
 }
 
 impl<'a> Operation<'a> {
@@ -107,8 +107,12 @@ impl<'a> Operation<'a> {
                 Some(OperationEnvelope::SINCE)
             }
             Self::FollowTags(..) => Some(TagCommand::SINCE),
-            Self::ReportFinding { .. } => Some(CopyFinding::SINCE),
+            Self::ReportFinding {
+                finding: CopyFinding::BindWritten,
+                ..
+            } => Some(CopyFinding::SINCE),
             Self::SteerUpdate(..)
+            | Self::ReportFinding { .. }
             | Self::SetVariables { .. }
             | Self::ExpirePreviews
             | Self::AddSource { .. }

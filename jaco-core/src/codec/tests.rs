@@ -115,6 +115,7 @@ fn for_each_operation(check: impl FnMut(Operation<'_>)) {
         CopyFinding::BackupsGone,
         CopyFinding::BackupsRemoved(2),
         CopyFinding::Inexact(text()),
+        CopyFinding::BindWritten,
     ] {
         all.push(Operation::ReportFinding {
             node,

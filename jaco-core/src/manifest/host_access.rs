@@ -441,7 +441,7 @@ pub(crate) fn normal(path: &str) -> String {
 }
 
 /// Returns true if `path` is `directory` or is inside it.
-fn is_below(path: &str, directory: &str) -> bool {
+pub(super) fn is_below(path: &str, directory: &str) -> bool {
     let (path, directory) = (normal(path), normal(directory));
     let rest = path.strip_prefix(directory.trim_end_matches('/'));
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))

@@ -36,6 +36,8 @@ pub const SCRATCH_LABEL: &str = "jaco.scratch";
 pub(crate) const TRANSFER_LABEL: &str = "jaco.transfer";
 /// The label with the log index at which a volume was created for an archive.
 pub(crate) const FILLED_LABEL: &str = "jaco.filled";
+/// The label of the volume with a node's copy of a relative bind, which no compose file may mount.
+pub const BIND_LABEL: &str = "jaco.bind";
 
 /// All labels that only JACO may set.
 pub const RESERVED_LABELS: &[&str] = &[
@@ -54,6 +56,7 @@ pub const RESERVED_LABELS: &[&str] = &[
     SCRATCH_LABEL,
     TRANSFER_LABEL,
     FILLED_LABEL,
+    BIND_LABEL,
     OPTIONS_LABEL,
     EXTRAS_LABEL,
 ];

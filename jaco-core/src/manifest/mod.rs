@@ -7,6 +7,8 @@
 
 pub mod annotations;
 mod assemble;
+pub mod bind_facts;
+pub(crate) mod bind_mounts;
 mod blob;
 mod blob_source;
 pub mod bounds;

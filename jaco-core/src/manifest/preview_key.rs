@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::extras::{PreviewData, PreviewPolicy};
 use super::findings::Findings;
-use super::host_access::normal;
+use super::host_access::{is_below, normal};
 use super::read::{Located, View, boolean, bytes, integer, located, map, non_empty, string};
 use super::spec::{DeploymentSpec, MountSource};
 use super::volume_keys::{at_least, command};
@@ -77,12 +77,24 @@ fn data(view: View<'_>) -> Option<PreviewData> {
             .or_else(|| view.expected("a command, or none")),
     });
     let service = fields.take("service", non_empty).map(ServiceName::new);
+    let scrub_from = fields.take("scrub_from", mount_path);
     fields.close_without_extensions();
 
     Some(PreviewData {
         scrub: scrub?,
         service,
+        scrub_from,
     })
+}
+
+fn mount_path(view: View<'_>) -> Option<String> {
+    let path = string(view)?;
+
+    if path.starts_with('/') {
+        Some(normal(&path))
+    } else {
+        view.expected("an absolute path such as /copy")
+    }
 }
 
 impl PreviewKey {
@@ -161,7 +173,18 @@ fn mistake(spec: &DeploymentSpec, key: &str, data: &PreviewData) -> Option<Strin
         Some(format!(
             "set `service` to the one whose image runs `scrub`; it must mount volume {key:?}"
         ))
+    } else if data.scrub.is_empty() && data.scrub_from.is_some() {
+        Some("`scrub_from` needs a `scrub` command that fills the preview's volume".to_owned())
     } else {
-        None
+        let path = data.scrub_from.as_ref()?;
+        let mounts = &data.scrub_service(spec, key)?.container.mounts;
+        let target = mounts
+            .iter()
+            .map(|mount| &mount.target)
+            .find(|target| is_below(target, path) || is_below(path, target))?;
+
+        Some(format!(
+            "`scrub_from` overlaps the mount at {target}; choose a separate path"
+        ))
     }
 }

@@ -1,5 +1,6 @@
 //! The project files that the client reads while it resolves a manifest.
 
+use super::bind_facts::BindOwners;
 use super::inputs::ProjectInputs;
 
 /// Compose file names to look for next to `jaco.yaml`, in order of preference.
@@ -33,6 +34,12 @@ pub trait ProjectFiles {
     /// Returns the absolute path with all symlinks resolved and `/` as the separator. Returns
     /// `None` if the path does not exist or this implementation has no symlinks.
     fn real_path(&self, _path: &str) -> Option<String> {
+        None
+    }
+
+    /// Returns the owner of a path, and with `is_recursive` those below it. Returns `None` if the
+    /// path does not exist or this implementation has no owners.
+    fn owners(&self, _path: &str, _is_recursive: bool) -> Option<BindOwners> {
         None
     }
 

@@ -79,6 +79,16 @@ impl DeploymentSpec {
             .map(|volume| volume.engine_name.as_str())
     }
 
+    /// Returns the Docker names of a service's volumes that stand for a disk or a path of the host.
+    pub(crate) fn device_volumes(&self, service: &ServiceSpec) -> Vec<String> {
+        service
+            .volume_keys()
+            .filter_map(|key| self.volumes.get(key))
+            .filter(|volume| !volume.external && !volume.is_remote() && !volume.is_plain())
+            .map(|volume| volume.engine_name.clone())
+            .collect()
+    }
+
     /// Returns the host data that a service writes, or reads while another service writes it. A
     /// path that nothing writes may be the same on all nodes.
     pub(crate) fn host_data(&self, service: &ServiceSpec) -> BTreeSet<String> {

@@ -120,6 +120,23 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     /// only the start fails, the container remains, so that the next observation shows why.
     async fn start(&self, request: &ContainerRequest) -> Result<String, RuntimeError>;
 
+    /// Returns true if the engine implements [`Self::restart`].
+    fn can_restart(&self) -> bool {
+        false
+    }
+
+    /// Starts an existing container again, after stopping it if it runs. Fails with
+    /// [`RuntimeError::Refused`] if only a new container can satisfy the request.
+    async fn restart(
+        &self,
+        _container_id: &str,
+        _request: &ContainerRequest,
+    ) -> Result<(), RuntimeError> {
+        Err(RuntimeError::Refused(
+            "this engine cannot restart containers".to_owned(),
+        ))
+    }
+
     /// Runs a container's health check once, and returns true if it passes. The engine's own record
     /// of the health is not affected. Fails if the check exceeds its timeout.
     async fn check_health(&self, container_id: &str) -> Result<bool, RuntimeError> {

@@ -113,6 +113,19 @@ pub trait VolumeHelpers: Send + Sync + 'static {
     async fn check(&self, volume: &str, check: &VolumeCheck)
     -> Result<(i64, String), RuntimeError>;
 
+    /// Runs a command that fills the empty `volume` from the volume `source`, which it finds at
+    /// `source_path`. Returns its exit code and the end of its output. By default, it is refused.
+    async fn derive_volume(
+        &self,
+        _volume: &str,
+        _command: &VolumeCheck,
+        _source: &str,
+        _source_path: &str,
+    ) -> Result<(i64, String), RuntimeError> {
+        let reason = "this runtime cannot fill one volume from another";
+        Err(RuntimeError::Refused(reason.to_owned()))
+    }
+
     /// Returns true if a container other than a helper runs on a volume.
     async fn is_in_use(&self, volume: &str) -> Result<bool, RuntimeError>;
 

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 
 use super::RuntimeError;
-use super::container_runtime::Archive;
+use super::container_runtime::{Archive, ContainerRequest};
 use crate::cluster::volumes::VolumeId;
 use crate::id::{ClusterId, ReplicaId};
 use crate::manifest::spec::VolumeSpec;
 use crate::time::Timestamp;
 
-pub use crate::engine::LocalVolume;
+pub use crate::engine::{EntryBody, LocalVolume, VolumeEntry};
 
 /// Exports, imports and removes entire volumes, using tar archives.
 #[async_trait]
@@ -59,6 +59,37 @@ pub trait VolumeStore: Send + Sync + 'static {
 
     /// Cleans up after volume copies that were interrupted by a crash.
     async fn close_all(&self) -> Result<(), RuntimeError>;
+
+    /// Returns access to single files. Without it, each container gets its own copy of a bind.
+    fn entries(&self) -> Option<&dyn VolumeEntries> {
+        None
+    }
+}
+
+/// Reads and writes single files of volumes.
+#[async_trait]
+pub trait VolumeEntries: Send + Sync {
+    /// Returns the entries at and below those of `paths` that exist. A path whose tar archive
+    /// takes the total over `max_bytes` is one entry of the type [`EntryBody::Other`].
+    async fn read_entries(
+        &self,
+        volume: &str,
+        paths: &[String],
+        max_bytes: usize,
+    ) -> Result<Vec<VolumeEntry>, RuntimeError>;
+
+    /// Creates or replaces entries. Creates the volume if it does not exist.
+    async fn write_entries(
+        &self,
+        volume: &VolumeSpec,
+        entries: &[VolumeEntry],
+    ) -> Result<(), RuntimeError>;
+
+    /// Returns the user and group that a container would run as, if it or its image names one.
+    async fn container_user(
+        &self,
+        request: &ContainerRequest,
+    ) -> Result<Option<(u32, u32)>, RuntimeError>;
 }
 
 /// The volumes of one node, as accessed by any member of the cluster.

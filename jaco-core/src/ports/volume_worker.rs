@@ -55,6 +55,27 @@ pub enum WorkerJob {
     /// Reads the entire repository and removes what is damaged, so that the next capture stores it
     /// again. Keeps the intact blobs of damaged files. Needs no mount.
     Repair,
+    /// Removes files of the volume, by their paths from its root. Needs a writable mount.
+    RemoveFiles(Vec<String>),
+    /// Fills an empty volume from a [`tree_stream`], of which each file call returns the next part.
+    Import,
+}
+
+/// The contract with the helper that prints a folder for an import. Unlike Docker's archives, its
+/// stream keeps all that a backup keeps, and can begin while the folder is in use.
+pub mod tree_stream {
+    /// The first bytes of the stream.
+    pub const MAGIC: &[u8] = b"\0jaco tree 1\n";
+    /// The helper's command. Its arguments are [`LIVE`] or [`STILL`], the folder, and the paths
+    /// in it whose contents to omit.
+    pub const COMMAND: &str = "volume-sender";
+    /// The helper prints [`READY`] to standard error after a first copy. It sends the changes once
+    /// it has read a line from standard input.
+    pub const LIVE: &str = "live";
+    /// The helper makes one copy.
+    pub const STILL: &str = "still";
+    /// The line that marks the end of the first copy.
+    pub const READY: &str = "0";
 }
 
 /// A job, and the repository that it is for.

@@ -129,7 +129,8 @@ fn newest_backup<'a>(
 }
 
 /// Returns the commands that must succeed before a transfer ends, each with the Docker name of its
-/// volume. They come from the parent, as do their images.
+/// volume. They come from the parent, as do their images. Those of [`scrub_sources`] must run on
+/// an empty volume.
 ///
 /// # Errors
 ///
@@ -157,13 +158,37 @@ pub fn scrubs(
         data.check_coverage(parent, key)?;
         if !data.scrub.is_empty() {
             let service = data.scrub_service(parent, key).ok_or_else(withdrawn)?;
-            scrubs.push((
-                volume.engine_name.clone(),
-                check_in(service, key, &data.scrub),
-            ));
+            let mut scrub = check_in(service, key, &data.scrub);
+            if data.scrub_from.is_some() {
+                // Docker cannot mount a subpath of an empty volume.
+                scrub.mounts.retain(|(_, subpath)| subpath.is_none());
+            }
+            scrubs.push((volume.engine_name.clone(), scrub));
         }
     }
     Ok(scrubs)
+}
+
+/// Returns the `scrub_from` paths of a transfer, by the Docker name of the volume. These volumes
+/// must not get their snapshot: it goes to a scratch volume, which only the scrub mounts.
+pub fn scrub_sources(state: &ClusterState, transfer: &Transfer) -> BTreeMap<String, String> {
+    let name = &transfer.deployment;
+    let Some(policy) = previews::parent(state, name)
+        .filter(|_| name.kind() == DeploymentKind::Preview)
+        .and_then(|parent| parent.spec().preview_policy())
+    else {
+        return BTreeMap::new();
+    };
+
+    transfer
+        .volumes
+        .iter()
+        .filter(|(_, volume)| transfer.snapshots.contains_key(&volume.engine_name))
+        .filter_map(|(key, volume)| {
+            let path = policy.data.get(key)?.scrub_from.clone()?;
+            Some((volume.engine_name.clone(), path))
+        })
+        .collect()
 }
 
 /// Returns true for a volume of a preview that has ended. `state` must have been read after the

@@ -32,7 +32,7 @@ use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, FileKind};
 use crate::time::Timestamp;
 
-pub use data::{is_orphan, scrubs};
+pub use data::{is_orphan, scrub_sources, scrubs};
 
 /// The interval at which previews are checked for their end.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(5);

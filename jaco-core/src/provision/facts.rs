@@ -206,6 +206,8 @@ impl Facts {
             let mut taken = taken.filter(|(own, number, _)| own == protocol && *number == port);
             if let Some((.., program)) = taken.next() {
                 let (program, advice) = match &**program {
+                    // The ingress opens these with its first route, after the old proxy has moved.
+                    "docker-proxy" if matches!(port, 80 | 443) => continue,
                     "docker-proxy" => ("a container", "stop it, or publish another port"),
                     other => (other, "stop it, or move it to another port"),
                 };

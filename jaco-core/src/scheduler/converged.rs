@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::one_off;
-use super::placement::static_rejection;
+use super::placement::{bind_home, static_rejection};
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::lost_volumes::has_removed_volumes;
 use crate::cluster::node::{Node, NodeStatus};
@@ -62,6 +62,11 @@ pub(super) fn is_converged(nodes: &Nodes<'_>, deployment: &Deployment) -> bool {
     }
     spec.services.iter().all(|(name, service)| {
         counts.get(name).copied().unwrap_or(0) == wanted(nodes.state, service)
+            && bind_home::destination(nodes.state, deployment, (name, service)).is_none_or(|home| {
+                deployment
+                    .replicas_of(name)
+                    .all(|replica| replica.node == *home)
+            })
     })
 }
 

@@ -5,6 +5,7 @@ use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::unnamed;
+use crate::cluster::written_binds;
 use crate::manifest::spec::ServiceSpec;
 
 /// Returns true if a replica leaves no data behind: its storage is remote, or the files exclude its
@@ -37,5 +38,11 @@ pub(super) fn may_leave(
         .host_data(service)
         .iter()
         .any(|path| service.spans_nodes() || record.holders(path).contains_key(&node.name));
-    !has_volume && !has_host_data
+
+    let volumes = state.volumes.get(&deployment.name);
+    let has_written_bind =
+        written_binds::of_service(volumes, deployment, (&replica.service, service))
+            .iter()
+            .any(|bind| bind.home(service) == Some(&node.name));
+    !has_volume && !has_host_data && !has_written_bind
 }

@@ -35,7 +35,7 @@ use crate::view::plan::DetailedForecast;
 use crate::view::receipt::MaintenanceSet;
 use crate::view::receipt::RunStarted;
 use crate::view::revision_diff::{self, RevisionDiff, RevisionRange};
-use crate::volumes::undo;
+use crate::volumes::{bind_layout, undo};
 use offload::SameThread;
 
 pub use offload::Offload;
@@ -382,8 +382,8 @@ fn check_bundle(
     caller: &Caller,
     bytes: &[u8],
 ) -> Result<(Bundle, DeploymentSpec), Error> {
-    let bundle = decode_bundle(bytes)?;
-    let spec = parse(&bundle)?;
+    let mut bundle = decode_bundle(bytes)?;
+    let mut spec = parse(&bundle)?;
     let visible = state.visible_to(&caller.rights);
     caller.require(&visible, Role::Read, Some(&spec.name))?;
     if spec.name.is_preview() {
@@ -394,6 +394,7 @@ fn check_bundle(
     let may_apply = caller.rights.has(Role::Deploy, Some(&spec.name));
     let checked = if may_apply { state } else { &visible };
 
+    bind_layout::arrange(checked, &mut bundle, &mut spec)?;
     admits(checked, &spec, &caller.rights)?;
     precheck::check_revision(checked, &spec, &caller.rights)?;
     Ok((bundle, spec))

@@ -5,17 +5,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::logs::Selection;
-use crate::cluster::deployment::Deployment;
+use crate::cluster::deployment::{Deployment, ReplicaState};
 use crate::cluster::failed_run::FailedRun;
 use crate::id::{NodeName, ReplicaId, short_id};
 use crate::node::containers::log_archive::{LogSegment, current_container};
+use crate::time::Timestamp;
 
 /// The containers whose logs are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogScope {
     /// The containers that exist, and the last lines of failed ones.
     Current,
-    /// The containers that have been removed.
+    /// The containers that have been removed, and the runs that have crashed.
     Previous,
     /// Both.
     All,
@@ -56,6 +57,15 @@ impl LogSource {
     }
 }
 
+/// Returns the time at which a source ends: the start of the run that followed its last crash.
+pub fn end_of(deployment: &Deployment, source: &LogSource) -> Option<Timestamp> {
+    let seen = &deployment.replicas.get(&source.replica)?.observed;
+    let runs = matches!(seen.state, ReplicaState::Starting | ReplicaState::Running);
+
+    seen.started_at
+        .filter(|_| runs && !source.is_live && source.failed_run.is_none())
+}
+
 /// Returns the most complete copy of each segment, oldest first.
 pub fn best_copies(mut held: Vec<HeldSegment>) -> Vec<HeldSegment> {
     held.sort_by_cached_key(|it| {
@@ -79,7 +89,14 @@ pub fn sources(
         let origin = &held.segment.origin;
         let replica = deployment.replicas.get(&origin.replica);
         let is_current = replica.and_then(|it| current_container(it)) == Some(&origin.container);
-        if selection.has_origin(origin) && !is_current {
+        let has_crashed = replica.is_some_and(|replica| {
+            replica
+                .crashes
+                .iter()
+                .any(|crash| crash.container == origin.container)
+        });
+        let is_wanted = !is_current || has_crashed && scope == LogScope::Previous;
+        if selection.has_origin(origin) && is_wanted {
             let source = replicas.entry((&origin.replica, &origin.node));
             let source = source.or_insert_with(|| LogSource::empty(&origin.replica, &origin.node));
             source.segments.push(held.clone());

@@ -6,6 +6,7 @@ use super::verdict::{self, ChangeState, ConditionKind, Verdict};
 use super::{cert, replica, route};
 use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::deployment::{Deployment, ReplicaState};
+use crate::cluster::lineage::LineageRecord;
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
@@ -28,7 +29,12 @@ pub fn report(
     deployment: Option<&DeploymentName>,
     service: Option<&ServiceName>,
 ) -> Result<StatusReport, Error> {
+    let hostnames = deployment
+        .and_then(|name| state.deployments.get(name))
+        .map(|deployment| LineageRecord::of(state, &deployment.name).hostnames(state, deployment));
+
     Ok(StatusReport {
+        hostnames: hostnames.unwrap_or_default(),
         stale: consensus.is_cut_off(),
         ..collect(state, deployment, service)?
     })

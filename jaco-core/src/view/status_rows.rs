@@ -23,6 +23,9 @@ pub struct StatusReport {
     /// The verdict on each deployment, in the order of their rows.
     #[serde(default)]
     pub verdicts: Vec<Verdict>,
+    /// In the status of one deployment, the lasting host name of each service with data.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub hostnames: BTreeMap<ServiceName, String>,
     #[serde(flatten)]
     pub status: Status,
 }

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::unprotected::{DataPlace, LocalData, local_data};
-use crate::cluster::ClusterState;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::lost_volumes::is_missing;
 use crate::cluster::node::{Node, NodeStatus};
 use crate::cluster::volume_copies::CopyRecord;
 use crate::cluster::volume_users::mounts_volume;
+use crate::cluster::{ClusterState, written_binds};
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec, VolumeSpec};
 use crate::manifest::volume_policy::{MAX_COPIED_VOLUMES, VolumePolicy};
@@ -165,6 +165,10 @@ impl<'a> VolumeGroup<'a> {
             DataPlace::UnnamedVolume => format!(
                 "{service}:{path} is a volume without a name, which cannot change its node; name \
                  it, or list its path as disposable"
+            ),
+            DataPlace::WrittenBind => format!(
+                "{service} has written to {path}, which cannot change its node; {}",
+                written_binds::advice(&path)
             ),
             DataPlace::HostPath => format!(
                 "{service} writes to a path of its host at {path}, which cannot change its node"

@@ -13,7 +13,7 @@
 //! | `standby`, `failover` | where a standby copy is kept, and when it takes over |
 //! | `backups`, `snapshots`, `store` | the snapshots to keep and to restore, and their store |
 //! | `ownership`, `presence`, `places` | the owner of a Docker volume, and its loss or return |
-//! | `left_behind` | data of docker compose that a first deploy would miss |
+//! | `bind_layout` | relative binds that are nested, or whose writes last |
 //! | `unprotected` | data that no backup includes |
 //!
 //! # Invariants
@@ -42,9 +42,9 @@
 //! `b` removes what it has loaded.
 
 pub mod backups;
+pub mod bind_layout;
 pub mod failover;
 pub mod group;
-pub mod left_behind;
 pub mod ownership;
 pub mod places;
 pub mod presence;

@@ -13,7 +13,7 @@ use crate::id::{DeploymentName, NodeName, is_dns_label};
 use crate::manifest::host_access::{Class, Granted, RESERVED_PATHS, of_volume};
 use crate::manifest::is_same_path;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
-use crate::node::containers::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL, VOLUME_LABEL};
+use crate::node::containers::labels::{BIND_LABEL, CLUSTER_LABEL, DEPLOYMENT_LABEL, VOLUME_LABEL};
 
 /// Returns true if a deployment can use the existing volume with these labels as `volume`.
 ///
@@ -30,6 +30,7 @@ pub fn is_own(volume: &VolumeSpec, labels: &BTreeMap<String, String>, granted: G
     let key = |labels: &BTreeMap<_, _>| labels.get(VOLUME_LABEL).cloned().unwrap_or_default();
     is_same(CLUSTER_LABEL)
         && is_same(DEPLOYMENT_LABEL)
+        && is_same(BIND_LABEL)
         && is_same_path(&key(labels), &key(&volume.labels))
 }
 

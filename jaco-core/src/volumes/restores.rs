@@ -222,6 +222,7 @@ fn omissions(
         let path = data.path;
         match data.place {
             DataPlace::UnnamedVolume => format!("{service}:{path} has no name, and starts empty"),
+            DataPlace::WrittenBind => format!("the writes of {service} to {path} stay behind"),
             DataPlace::HostPath => {
                 format!("{service}:{path} is a path of the host, and will show what {to} has there")
             }

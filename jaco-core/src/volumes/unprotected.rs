@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::ClusterState;
 use crate::cluster::volumes::unnamed;
+use crate::cluster::{ClusterState, written_binds};
 use crate::id::ServiceName;
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceKind, ServiceSpec};
 use crate::manifest::storage::MountStorage;
@@ -13,6 +13,8 @@ use crate::manifest::storage::MountStorage;
 pub(super) enum DataPlace {
     UnnamedVolume,
     HostPath,
+    /// Its path is that in the project.
+    WrittenBind,
 }
 
 /// A path in a service's containers whose contents stay on their node.
@@ -23,7 +25,8 @@ pub(super) struct LocalData {
     pub(super) path: String,
 }
 
-/// Returns the unnamed volumes that a service has had, and its writable paths of the host.
+/// Returns the unnamed volumes that a service has had, its writable paths of the host and its
+/// written binds.
 pub(super) fn local_data(
     state: &ClusterState,
     spec: &DeploymentSpec,
@@ -45,7 +48,17 @@ pub(super) fn local_data(
         mounts.filter(|mount| !mount.read_only && matches!(mount.source, MountSource::Bind(_)));
     let binds = binds.map(|mount| data(DataPlace::HostPath, &mount.target));
 
-    volumes.chain(binds).collect()
+    let written = state
+        .deployments
+        .get(&spec.name)
+        .into_iter()
+        .flat_map(|deployment| {
+            written_binds::of_service(state.volumes.get(&spec.name), deployment, (name, service))
+        })
+        .filter(|bind| bind.is_copy)
+        .map(|bind| data(DataPlace::WrittenBind, &bind.path));
+
+    volumes.chain(binds).chain(written).collect()
 }
 
 /// Data that is in no backup, although its deployment has backups.
@@ -93,14 +106,20 @@ pub fn unprotected(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Unprotect
             let what = match data.place {
                 DataPlace::UnnamedVolume => "a volume without a name",
                 DataPlace::HostPath => "a path of the host",
+                DataPlace::WrittenBind => "a bind with writes",
+            };
+            let advice = if data.place == DataPlace::WrittenBind {
+                written_binds::advice(&data.path)
+            } else {
+                format!(
+                    "move its data to a named volume, or list {} as `disposable` in jaco.yaml",
+                    data.path
+                )
             };
 
             UnprotectedData {
                 problem: format!("{name} is {what}, and is in no backup"),
-                advice: format!(
-                    "move its data to a named volume, or list {} as `disposable` in jaco.yaml",
-                    data.path
-                ),
+                advice,
                 name,
             }
         });
@@ -165,7 +184,11 @@ pub(crate) fn uncopied_path(
 ) -> Option<String> {
     let service = spec.services.get_key_value(name)?;
 
-    Some(kept_local_data(state, spec, service).pop_first()?.path)
+    // A program that rewrites its configuration must not make its next update fail.
+    kept_local_data(state, spec, service)
+        .into_iter()
+        .find(|data| data.place != DataPlace::WrittenBind)
+        .map(|data| data.path)
 }
 
 /// Returns a notice if `promote_after` can take a healthy service down, as in a cluster of two.

@@ -91,3 +91,18 @@ fn new_features_are_refused_while_a_member_is_older() {
         precheck::check(&cluster.state, &caller, command).unwrap();
     }
 }
+
+#[test]
+fn scrub_from_is_refused_while_a_member_would_ignore_it() {
+    let mut cluster = Cluster::of(3);
+    cluster.report_version("n3", "0.2.0");
+
+    let settings = "backup: '0 3 * * *'\n\
+        previews: {domain: '{name}.preview.test', data: {db: {scrub: fill, scrub_from: /copy}}}";
+    let command = command(settings, crate::support::copies::COMPOSE);
+    let caller = Caller::local("n1".into(), 0, "root".to_owned());
+
+    let error = precheck::check(&cluster.state, &caller, &command).unwrap_err();
+    let expected = "`scrub_from` needs JACO 0.3.0";
+    assert!(error.message.contains(expected), "{error}");
+}

@@ -125,14 +125,7 @@ fn conflicting_binds_fail_and_unused_ones_warn() {
         .iter()
         .map(|notice| &*notice.message)
         .collect();
-    assert_eq!(
-        reported,
-        [
-            "no active service has the bind \"./b.conf\"",
-            "each container of \"web\" gets its own copy of \"./a.conf\"; changes to it are lost \
-             at each restart (`binds:` in jaco.yaml makes a folder a volume)",
-        ]
-    );
+    assert_eq!(reported, ["no active service has the bind \"./b.conf\"",]);
 }
 
 /// Applies a project whose directory contents are selected by `here`, and whose `binds` setting by

@@ -1,5 +1,6 @@
 //! Integration tests of the module `jaco_core::volumes`.
 
+mod binds;
 mod homes;
 mod identities;
 mod losses;

@@ -30,6 +30,7 @@ use jaco_core::view;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::image::ImagePush;
 use jaco_core::view::image_transfer::PushPlan;
+use jaco_core::volumes::bind_layout;
 
 use super::LocalControlPlane;
 
@@ -105,6 +106,14 @@ impl DeploymentCalls for LocalControlPlane {
             .state(!options.dry_run || bundle.needs_checked_apply())
             .await?;
         caller.require(&state, Role::Deploy, Some(&spec.name))?;
+
+        let seen = Arc::clone(&state);
+        let arrange = move || {
+            let notices = bind_layout::arrange(&seen, &mut bundle, &mut spec)?;
+            Ok((bundle, spec, notices))
+        };
+        let (mut bundle, mut spec, of_binds) = self.ports.compute.run(arrange).await?;
+
         let of_preview = spec
             .name
             .is_preview()
@@ -142,6 +151,7 @@ impl DeploymentCalls for LocalControlPlane {
         if let Some(of_preview) = of_preview {
             notices.extend(of_preview);
         } else {
+            notices.extend(of_binds);
             notices.extend(update_notices(&state, &spec));
             notices.extend(previews::parent_notices(&state, &spec));
             notices.extend(self.data_notices(&state, &spec).await);

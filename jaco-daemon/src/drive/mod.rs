@@ -256,6 +256,7 @@ fn start_container_loops(
             member: member.clone(),
             config: Arc::clone(&node.config),
             shared,
+            restarted: runtime::RestartRecord::open(&member.files, &node.config.data_dir),
             facts: Arc::clone(&node.facts),
             supervisor: Arc::clone(supervisor),
             signals: Arc::clone(&node.signals),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::cluster::ClusterState;
+use jaco_core::cluster::deployment::Replica;
 use jaco_core::id::{ReplicaId, short_id};
 use jaco_core::node::containers::log_archive::{
     self, LogCursor, LogOrigin, MAX_READ_LINES, SegmentFilter, SegmentUpdate, SegmentWriter,
@@ -78,6 +79,14 @@ impl LogArchiver {
         let saved = timeout(REMOVAL_TIMEOUT, self.save_removed(replica, container)).await;
         if let Err(error) = saved.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             tracing::info!(subsystem = "runtime", %replica, %error, "failed to archive log");
+        }
+    }
+
+    /// Archives the log of a container that is about to start again. The next pass repeats a
+    /// failed attempt.
+    pub(crate) async fn save_run(&self, replica: &Replica, container: &str) {
+        if let Some(origin) = log_archive::origin(&self.member.state(), replica, container) {
+            drop(timeout(REMOVAL_TIMEOUT, self.save_running(origin)).await);
         }
     }
 

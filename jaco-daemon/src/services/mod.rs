@@ -2,6 +2,7 @@
 //! on ports, never on adapters, so their tests need no cluster.
 
 pub(crate) mod backups;
+pub(crate) mod bind_copies;
 pub(crate) mod blobs;
 pub(crate) mod bridges;
 pub(crate) mod checks;
@@ -17,6 +18,7 @@ pub(crate) mod log_archiver;
 pub(crate) mod notifier;
 mod pauses;
 pub(crate) mod repositories;
+mod single_job;
 pub(crate) mod snapshot_store;
 pub(crate) mod store_files;
 #[cfg(test)]

@@ -141,6 +141,19 @@ impl NodeUnnamedVolumes {
         Ok(())
     }
 
+    /// Keeps an imported volume for the first replica of its service.
+    pub(crate) fn add(
+        &self,
+        state: &ClusterState,
+        found: &LocalVolume,
+    ) -> Result<(), RuntimeError> {
+        self.update_record(|record| {
+            record.forget(&found.name);
+            record.recover(state, found);
+        })
+        .map_err(|error| RuntimeError::Refused(format!("cannot write {FILE}: {error}")))
+    }
+
     /// Returns the Docker name of the volume with this key in the cluster state.
     pub(crate) fn engine_name(&self, id: &VolumeId) -> String {
         let record = self.record.lock();

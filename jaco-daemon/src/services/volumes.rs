@@ -13,20 +13,25 @@ use jaco_core::cluster::apply::{is_granted, volume_users};
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
 use jaco_core::id::ReplicaId;
 use jaco_core::manifest::spec::VolumeSpec;
+use jaco_core::node::containers::unnamed_volumes;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::Archive;
-use jaco_core::ports::volume_guard::VolumeGuard;
+use jaco_core::ports::volume_copies::VolumeHelpers;
 use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes, VolumeStore};
+use jaco_core::ports::volume_worker::{WorkerJob, tree_stream};
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::adopted;
 use jaco_core::volumes::places::mark_filled;
 use tokio::sync::watch;
 
+use super::bind_copies::NodeBinds;
 use super::pauses::{MAX_STALL, Pauses, while_paused};
+use super::single_job::{self, PeekedArchive};
 use super::unnamed_volumes::NodeUnnamedVolumes;
 use super::volume_presence::VolumePresence;
 use crate::config::Config;
 use crate::member::LocalMember;
+use crate::ports::VolumePorts;
 
 /// Subdirectory of the data directory with a marker file for each volume that is being filled.
 const FILLING: &str = "filling";
@@ -42,7 +47,9 @@ pub(crate) struct VolumeService {
     member: LocalMember,
     store: Arc<dyn VolumeStore>,
     unnamed: Arc<NodeUnnamedVolumes>,
+    helpers: Arc<dyn VolumeHelpers>,
     pub(crate) presence: VolumePresence,
+    pub(crate) binds: NodeBinds,
     filling: PathBuf,
     /// Volumes that are being filled or were left partially filled.
     unfinished: watch::Sender<BTreeSet<String>>,
@@ -56,24 +63,26 @@ impl VolumeService {
     pub(crate) fn new(
         config: &Config,
         member: &LocalMember,
-        store: Arc<dyn VolumeStore>,
+        ports: &VolumePorts,
         unnamed: Arc<NodeUnnamedVolumes>,
         presence: VolumePresence,
-        guard: Arc<dyn VolumeGuard>,
+        binds: NodeBinds,
     ) -> Self {
         let filling = config.data_dir.join(FILLING);
         let unfinished = member.files.list(&filling).into_iter();
         let pauses = Pauses::new(
             Arc::clone(&member.executor),
             Arc::clone(&member.files),
-            Arc::clone(&store),
-            guard,
+            Arc::clone(&ports.store),
+            Arc::clone(&ports.guard),
             config.data_dir.join(PAUSED),
         );
 
         Self {
             member: member.clone(),
-            store,
+            store: Arc::clone(&ports.store),
+            helpers: Arc::clone(&ports.helpers),
+            binds,
             unnamed,
             presence,
             filling,
@@ -113,6 +122,7 @@ impl VolumeService {
                 partially restored volume");
             tokio::time::sleep(RETRY_AFTER).await;
         }
+        self.unnamed.forget(name);
         self.end_filling(name).await;
     }
 
@@ -181,9 +191,37 @@ impl VolumeService {
         granted.map_err(|_| VolumeError::NotGranted)
     }
 
+    /// Returns the Docker name of a volume, which differs for an unnamed one and a written bind.
+    fn engine_name(&self, id: &VolumeId) -> String {
+        let owned = (id.deployment.clone(), id.volume.clone());
+
+        self.binds
+            .record
+            .read(|record| Some(record.data(&owned)?.volume.engine_name.clone()))
+            .unwrap_or_else(|| self.unnamed.engine_name(id))
+    }
+
+    /// Unpacks a tar archive or the stream of an import.
+    async fn unpack(
+        &self,
+        volume: &VolumeSpec,
+        archive: Box<dyn Archive>,
+    ) -> Result<(), RuntimeError> {
+        let archive = PeekedArchive::new(archive, tree_stream::MAGIC.len())
+            .await
+            .map(Box::new)
+            .map_err(RuntimeError::Refused)?;
+
+        if archive.start.starts_with(tree_stream::MAGIC) {
+            single_job::run(&*self.helpers, volume, WorkerJob::Import, Some(archive)).await
+        } else {
+            self.store.fill(&volume.engine_name, archive).await
+        }
+    }
+
     /// Returns true if the Docker volume `name` exists, and belongs to the deployment of `id`.
     async fn belongs_to(&self, id: &VolumeId, name: &str) -> Result<bool, VolumeError> {
-        // The node's own record has mapped the key of an unnamed volume to its name.
+        // The node's own record has mapped the key to its name.
         if name != id.volume {
             return Ok(true);
         }
@@ -268,6 +306,9 @@ impl NodeVolumes for VolumeService {
             .await
             .map_err(VolumeError::Engine)?;
 
+        // An interrupted import must not count as data.
+        volumes.retain(|volume| !self.unfinished.borrow().contains(&volume.name));
+
         let unlabelled = self.store.unlabelled().await.map_err(VolumeError::Engine)?;
         let state = self.member.consensus.snapshot();
         volumes.extend(
@@ -277,12 +318,17 @@ impl NodeVolumes for VolumeService {
         );
 
         volumes.extend(self.unnamed.adopted());
+        volumes.extend(
+            self.binds
+                .record
+                .read(|record| record.volumes(&state, &self.member.name)),
+        );
         Ok(volumes)
     }
 
     async fn read(&self, id: &VolumeId, live: bool) -> Result<Box<dyn Archive>, String> {
         self.grant(id, VolumeAccess::Backup).await?;
-        let name = self.unnamed.engine_name(id);
+        let name = self.engine_name(id);
         if !self.belongs_to(id, &name).await? {
             return Err(VolumeError::Engine(RuntimeError::VolumeNotOwned(name)).into());
         }
@@ -310,10 +356,12 @@ impl NodeVolumes for VolumeService {
     ) -> Result<(), String> {
         self.grant(id, VolumeAccess::Restore).await?;
         let name = &volume.engine_name;
-        if *name != id.volume {
+        let imported = unnamed_volumes::imported(id).filter(|found| found.name == *name);
+        if *name != id.volume && imported.is_none() {
             return Err(VolumeError::WrongVolume.into());
         }
 
+        self.cleaned_up().await;
         let is_first = |unfinished: &mut BTreeSet<String>| unfinished.insert(name.to_owned());
         if !self.unfinished.send_if_modified(is_first) {
             return Err(VolumeError::Busy.into());
@@ -329,7 +377,11 @@ impl NodeVolumes for VolumeService {
             return Err(reason.into());
         }
 
-        let filled = self.store.fill(name, archive).await;
+        let filled = self.unpack(volume, archive).await.and_then(|()| {
+            imported.map_or(Ok(()), |found| {
+                self.unnamed.add(&self.member.state(), &found)
+            })
+        });
         match &filled {
             Ok(()) => self.end_filling(name).await,
             Err(_) => {
@@ -342,7 +394,7 @@ impl NodeVolumes for VolumeService {
 
     async fn remove(&self, id: &VolumeId) -> Result<(), String> {
         self.grant(id, VolumeAccess::Remove).await?;
-        let name = self.unnamed.engine_name(id);
+        let name = self.engine_name(id);
         let removal = self
             .presence
             .begin_removal(&(id.deployment.clone(), name.clone()));
@@ -355,6 +407,7 @@ impl NodeVolumes for VolumeService {
                 .await
                 .map_err(VolumeError::Engine)?;
             self.unnamed.forget(&name);
+            self.binds.forget(&name).map_err(VolumeError::Engine)?;
         }
         Ok(())
     }

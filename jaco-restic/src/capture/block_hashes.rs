@@ -1,6 +1,6 @@
 //! Fast hashes of the blocks in chunks, which show during a pause what has changed.
 //!
-//! The hash is GMAC with a random key that never leaves the process. It is several times faster
+//! The hash is GMAC with a random key that no container can read. It is several times faster
 //! than SHA-256, and no container can construct a collision.
 
 use std::collections::HashMap;
@@ -19,14 +19,18 @@ const BLOCK_BYTES: usize = 8 << 10;
 /// Maximum number of chunks that have hashes. They cover about 200 GB, and take 250 MB.
 const MAX_CHUNKS: usize = 500_000;
 
-pub(super) struct BlockHashes {
+pub(crate) struct BlockHashes {
     key: LessSafeKey,
     by_chunk: Mutex<HashMap<Id, Arc<[u64]>>>,
 }
 
 impl BlockHashes {
     pub(super) fn new() -> Self {
-        let key = UnboundKey::new(&AES_128_GCM, &random::<16>());
+        Self::with_key(&random())
+    }
+
+    pub(crate) fn with_key(key: &[u8; 16]) -> Self {
+        let key = UnboundKey::new(&AES_128_GCM, key);
 
         Self {
             key: LessSafeKey::new(key.expect("the key has the right length")),
@@ -65,7 +69,7 @@ impl BlockHashes {
         Some(ranges.collect())
     }
 
-    fn hash(&self, block: &[u8]) -> u64 {
+    pub(crate) fn hash(&self, block: &[u8]) -> u64 {
         // Nothing is encrypted and no tag is revealed, so the nonce can be constant.
         let nonce = Nonce::assume_unique_for_key([0; NONCE_LEN]);
         let tag = self

@@ -13,7 +13,7 @@
 //! 3. `freeze` clones the files, or saves the blocks whose hash differs. The containers resume.
 //! 4. `seal` uploads the frozen contents and the trees, and `commit` publishes the snapshot.
 
-mod block_hashes;
+pub(crate) mod block_hashes;
 mod freeze;
 mod read;
 mod scan;

@@ -17,7 +17,7 @@ pub(super) fn flush(path: &Path) -> JobResult<()> {
 
 /// Runs `write`, and returns once its changes are on disk. The disk works from the start, whereas
 /// the kernel alone would wait until gigabytes have piled up.
-pub(super) fn flushing(path: &Path, write: impl FnOnce() -> JobResult<()>) -> JobResult<()> {
+pub(crate) fn flushing(path: &Path, write: impl FnOnce() -> JobResult<()>) -> JobResult<()> {
     let (writing, ended) = mpsc::channel::<()>();
 
     std::thread::scope(|scope| {

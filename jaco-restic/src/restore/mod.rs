@@ -9,12 +9,12 @@
 //! The second tree takes the unchanged files of the first as hard links, and the unchanged chunks
 //! of the other files as copies.
 
-mod flush;
-mod pieces;
+pub(crate) mod flush;
+pub(crate) mod pieces;
 mod place;
 mod plan;
 mod switch;
-mod unpack;
+pub(crate) mod unpack;
 mod verify;
 
 use std::path::Path;

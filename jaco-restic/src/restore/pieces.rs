@@ -82,7 +82,7 @@ pub(super) fn download<'a>(
 
 /// Returns the ranges of `data` that remain without the blocks of zeros. `offset` is its place in
 /// the file.
-pub(super) fn data_runs(offset: u64, data: &[u8]) -> Vec<Range<usize>> {
+pub(crate) fn data_runs(offset: u64, data: &[u8]) -> Vec<Range<usize>> {
     let mut runs: Vec<Range<usize>> = Vec::new();
     let mut start = 0;
     while start < data.len() {

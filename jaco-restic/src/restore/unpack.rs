@@ -52,7 +52,7 @@ pub(super) fn unpack(root: &Path, plan: &UnpackPlan<'_>, reader: BlobReader<'_>)
 }
 
 /// Gives `path` the owner, attributes, mode and time of an entry.
-pub(super) fn set_metadata(path: &Path, entry: &Entry) -> io::Result<()> {
+pub(crate) fn set_metadata(path: &Path, entry: &Entry) -> io::Result<()> {
     // A change of the owner clears the setuid bit and the capabilities, so it comes first.
     lchown(path, Some(entry.stat.uid), Some(entry.stat.gid))?;
     attributes::set(path, &entry.attributes);
@@ -69,7 +69,7 @@ pub(super) fn create_private_directory(path: &Path) -> io::Result<()> {
 }
 
 /// Creates an entry. A regular file is one hole of its final size.
-fn create(root: &Path, entry: &Entry) -> io::Result<()> {
+pub(crate) fn create(root: &Path, entry: &Entry) -> io::Result<()> {
     let path = root.join(&entry.path);
     match entry.stat.kind() {
         FileType::Directory => create_private_directory(&path),

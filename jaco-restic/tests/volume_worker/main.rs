@@ -5,8 +5,11 @@
 mod capture;
 mod damage;
 mod formats;
+mod import;
 mod pauses;
 mod property;
 mod restore;
+#[cfg(feature = "rustic-tests")]
+mod rustic;
 mod support;
 mod switch;

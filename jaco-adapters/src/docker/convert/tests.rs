@@ -53,6 +53,7 @@ fn request(spec: ContainerSpec) -> ContainerRequest {
 
 fn converted(request: &ContainerRequest, version: ApiVersion) -> Result<Value, RuntimeError> {
     let host_files = HostFiles {
+        copies: BTreeMap::default(),
         trees: BTreeMap::from([(0, PathBuf::from("/run/files/0"))]),
         resolv_conf: None,
     };

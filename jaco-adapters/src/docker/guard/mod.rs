@@ -27,9 +27,9 @@ use tokio::time::Instant;
 
 use super::engine::SHORT_TIMEOUT;
 use super::guard_folder::{GuardFolder, PauseOrder, uptime};
+use super::idle_helper::remove;
 use super::launch::{DockerHelpers, bind, local_error};
 use super::roles;
-use super::volume_store::remove;
 
 pub use watch::run_guard;
 

@@ -25,9 +25,9 @@ use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::error::{DockerFailure, ignore_not_found};
 use super::files::FileStore;
 use super::guard_folder::GuardFolder;
-use super::mounts::mounts;
+use super::mounts::{mounts, required_paths};
 use super::observe::Labels;
-use super::{hooks, roles, volumes, writable_files};
+use super::{hooks, idle_helper, roles, volumes, writable_files};
 
 /// Timeout of a `post_start` hook.
 const POST_START_TIMEOUT: Duration = Duration::from_secs(300);
@@ -75,6 +75,52 @@ impl Lifecycle {
         }
         self.after_start(&id, &request.spec.post_start).await?;
         Ok(id)
+    }
+
+    /// Starts a container again, with new copies of the files that a reboot has removed.
+    pub(super) async fn restart(
+        &self,
+        id: &str,
+        request: &ContainerRequest,
+    ) -> Result<(), RuntimeError> {
+        let container = self.inspect(id).await?;
+        let Some(container) = container.filter(|container| has_addresses(container, request))
+        else {
+            return Err(RuntimeError::Refused(
+                "its addresses have changed".to_owned(),
+            ));
+        };
+
+        if container
+            .state
+            .is_some_and(|state| state.running == Some(true))
+        {
+            let timing = StopTiming::of(container.config.and_then(|config| config.stop_timeout));
+            self.before_stop(id, request.name.as_str(), timing.grace)
+                .await;
+            self.stop(id, timing).await?;
+
+            let state = self
+                .inspect(id)
+                .await?
+                .and_then(|container| container.state);
+            if state.is_some_and(|state| state.running == Some(true)) {
+                return Err(RuntimeError::Refused("it does not stop".to_owned()));
+            }
+        }
+
+        let required = required_paths(request);
+        if !required.is_empty() {
+            let probe = idle_helper::with_mounts(&self.engine, required).await?;
+            idle_helper::remove(&self.engine, &probe).await?;
+        }
+        self.files.write_files(request).await?;
+        self.enrol(id, request)?;
+
+        let docker = self.engine.client().await?.docker;
+        let started = docker.start_container(id, None::<StartContainerOptions>);
+        self.engine.within(LONG_TIMEOUT, started).await?;
+        self.after_start(id, &request.spec.post_start).await
     }
 
     /// Records the volumes of a container for the guard.
@@ -173,7 +219,8 @@ impl Lifecycle {
 
     async fn create_with_files(&self, request: &ContainerRequest) -> Result<String, RuntimeError> {
         let client = self.engine.client().await?;
-        let host_files = self.files.write_files(request).await?;
+        let mut host_files = self.files.write_files(request).await?;
+        host_files.copies = volumes::copy_directories(&self.engine, request).await?;
         let body = create_body(request, mounts(request, &host_files, client.version)?)?;
         let options = CreateContainerOptionsBuilder::new().name(request.name.as_str());
         let options = match &request.spec.platform {
@@ -283,6 +330,27 @@ impl Lifecycle {
             Err(failure) => Err(failure),
         }
     }
+}
+
+fn has_addresses(container: &ContainerInspectResponse, request: &ContainerRequest) -> bool {
+    let ContainerNetwork::Endpoints(endpoints) = &request.network else {
+        return true;
+    };
+    let address = |network: &str| {
+        let networks = container.network_settings.as_ref()?.networks.as_ref()?;
+        networks
+            .get(network)?
+            .ipam_config
+            .as_ref()?
+            .ipv4_address
+            .as_ref()?
+            .parse()
+            .ok()
+    };
+
+    endpoints
+        .iter()
+        .all(|endpoint| address(&endpoint.network) == Some(endpoint.address))
 }
 
 fn matches(request: &ContainerRequest, labels: &Labels, key: &str) -> bool {

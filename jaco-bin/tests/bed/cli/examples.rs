@@ -109,8 +109,7 @@ fn relative_binds_need_only_jaco_init() {
     jaco(&["init", "--domain", "blog.localhost"]);
     let written = |folder: &Path| std::fs::read_to_string(folder.join("jaco.yaml")).unwrap();
     assert_eq!(written(&project), written(&example));
-    let message = jaco(&["apply", "jaco.yaml", "--wait"]);
-    assert!(message.contains("gets its own copy of"), "{message}");
+    jaco(&["apply", "jaco.yaml", "--wait"]);
     shows(host, "blog.localhost", "/", "a blog of our own");
     assert_eq!(starts(), 1);
 

@@ -150,6 +150,7 @@ const FAIL: &[&str] = &[
     "self-upgrade --url {release}",
     "volume promote shop/data",
     "volume forget shop//srv/db",
+    "move-out out",
     "mcp missing-folder",
     "preview up pr-1 --jaco shop/jaco.yaml",
     "api expose no-domain",

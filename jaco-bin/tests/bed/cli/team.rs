@@ -40,3 +40,8 @@ fn commands_wait_for_routes_jobs_hooks_and_secrets() {
 fn data_and_host_names_are_never_replaced_silently() {
     Team::form(bed("moving", 1)).run("moving", "main");
 }
+
+#[test]
+fn writes_to_binds_last_and_edits_arrive() {
+    Team::form(bed("bindwrites", 2)).run("binds", "main");
+}

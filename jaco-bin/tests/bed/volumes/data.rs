@@ -180,10 +180,12 @@ fn exec_forward_and_volumes_work_across_nodes() {
     let mut stdin = child.stdin.take().unwrap();
     stdin.write_all(&whole[..whole.len() / 2]).unwrap();
     let volumes = || {
-        let listed = host.jaco_json(&["volume", "list", "other"]).unwrap();
-        listed["volumes"].as_array().unwrap().len()
+        let listed = bed.host(2).docker_text(&["volume", "ls"]).unwrap();
+        listed.matches("jaco_other_db").count()
     };
     poll_until(SOON, "the restore has started", || volumes() == 1).unwrap();
+    let listed = host.jaco_text(&["volume", "list"]).unwrap();
+    assert!(!listed.contains("other/db"), "{listed}");
     child.kill().unwrap();
     child.wait().unwrap();
     poll_until(SOON, "the partial volume is removed", || volumes() == 0).unwrap();

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use super::copy_records::{URGENT_BACKOFF, change, failure, holds, outdated};
 use super::events::record;
 use super::transfers::forget_users;
+use super::volumes::record_written_bind;
 use crate::cluster::audit::EventType;
 use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::event_kind::EventKind;
@@ -29,6 +30,7 @@ pub(super) fn apply(
     let now = state.clock;
 
     match finding {
+        CopyFinding::BindWritten => record_written_bind(state, id),
         CopyFinding::VolumeMissing => {
             require_settled(state, id)?;
             change(state, deployment, volume, |record| {

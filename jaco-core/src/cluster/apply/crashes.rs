@@ -17,16 +17,25 @@ const MAX_SERVICE_EVENTS: usize = 5;
 /// Crashes can fill at most one in this many entries of the audit log.
 const CRASH_SHARE_DIVISOR: usize = 10;
 
-/// Records the crash that a replica's observation describes, once for each container.
+/// Records the crash that a replica's observation describes, once for each run of a container.
 pub(super) fn record(state: &mut ClusterState, replica: &Replica) {
     let seen = &replica.observed;
     let (Some(container), Some(cause)) = (&seen.container_id, &seen.cause) else {
         return;
     };
     let container = short_id(container);
-    if (replica.crashes.last()).is_some_and(|last| last.container == container) {
-        return;
+    if let Some(last) = replica
+        .crashes
+        .last()
+        .filter(|last| last.container == container)
+    {
+        let has_run_again =
+            seen.generation == replica.generation && replica.restarts.last_at >= Some(last.at);
+        if !has_run_again || !state.enter_format_3() {
+            return;
+        }
     }
+
     let ran = seen.since.zip(seen.started_at);
     let crash = ReplicaCrash {
         at: state.clock,

@@ -37,6 +37,7 @@
 mod addresses;
 mod backups;
 mod certs;
+mod compose_origin;
 mod console_logins;
 mod copy_findings;
 mod copy_records;
@@ -267,7 +268,12 @@ fn apply_files(
             sources::apply(state, caller, bundle, spec)
         }
         DeploymentKind::Ordinary | DeploymentKind::Api => {
-            deploy::apply(state, caller, bundle, spec)
+            let is_new = !state.deployments.contains_key(&spec.name);
+            let outcome = deploy::apply(state, caller, bundle, spec)?;
+            if is_new {
+                compose_origin::record(state, bundle, spec);
+            }
+            Ok(outcome)
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Tracks which nodes hold the volumes of each deployment.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::events::record;
@@ -63,6 +64,26 @@ pub(super) fn record_unnamed(state: &mut ClusterState, replica: &Replica) {
     };
     let new: Vec<String> = unnamed_keys(replica).filter(|key| !is_known(key)).collect();
     record_placement(state, &replica.deployment, &new, &replica.node);
+}
+
+/// Records the first write to a node's copy of a bind. A repeated report keeps its rank.
+pub(super) fn record_written_bind(state: &mut ClusterState, id: &VolumeId) {
+    let is_known = state
+        .holders(&id.deployment, &id.volume)
+        .any(|node| *node == id.node);
+    if is_known || !state.enter_format_3() {
+        return;
+    }
+
+    record_placement(
+        state,
+        &id.deployment,
+        std::slice::from_ref(&id.volume),
+        &id.node,
+    );
+    if let Some(deployment) = state.deployments.get_mut(&id.deployment) {
+        Arc::make_mut(deployment).ground = state.index;
+    }
 }
 
 /// Drops the anonymous volumes of services that are in no revision. Their nodes then remove them.

@@ -5,6 +5,7 @@ use crate::cluster::host_data::{self, HostDataRecord};
 use crate::cluster::lost_volumes::display_key;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::unnamed;
+use crate::cluster::written_binds;
 use crate::error::Error;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, MountSource, Placement, ServiceSpec};
@@ -90,7 +91,18 @@ fn excluded_home(
         })
     });
 
-    of_volume.or_else(|| {
+    let of_bind = || {
+        let current = state.deployments.get(deployment)?;
+        written_binds::of_service(state.volumes.get(deployment), current, (name, service))
+            .iter()
+            .filter(|bind| bind.is_copy && !bind.is_shared)
+            .find_map(|bind| {
+                let advice = format!("first apply this: {}", written_binds::advice(&bind.path));
+                describe(&bind.path, bind.home(service)?, advice)
+            })
+    };
+
+    of_volume.or_else(of_bind).or_else(|| {
         let homes = host_data.homes(spec, service);
         homes
             .iter()

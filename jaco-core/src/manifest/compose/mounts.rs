@@ -231,14 +231,6 @@ impl MountContext<'_> {
                 "{path:?} is mounted read-only, because {service:?} is `read_only`"
             ));
         }
-        if !*read_only {
-            let message = format!(
-                "each container of {:?} gets its own copy of {path:?}; changes to it are lost \
-                 at each restart (`binds:` in jaco.yaml makes a folder a volume)",
-                self.service
-            );
-            view.findings.notice(view.at(), view.path, message);
-        }
         Some(MountSource::Files(tree))
     }
 

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use super::binds::BindOverrides;
 use super::variables::FileVariables;
 use crate::hash::sha256_hex;
+use crate::manifest::bind_facts::{OwnersByBind, is_placeholder};
 use crate::manifest::blob_source::{BindKind, CarriedFile, ContentError, ContentSource};
 use crate::manifest::bounds::MAX_CONTENTS;
 use crate::manifest::bundle::{BoundAs, Bundle};
@@ -18,6 +19,10 @@ use crate::manifest::spec::Content;
 const MAX_BYTES: u64 = 1024 * 1024;
 /// Maximum number of files in one source, since empty files do not count toward the size limit.
 const MAX_FILES: usize = 4096;
+
+/// The endings of files that are not text, and that no program changes in place.
+const ASSETS: &str =
+    ".avif .ds_store .eot .gif .ico .jpeg .jpg .otf .pdf .png .sql.gz .ttf .webp .woff .woff2";
 
 const ADVICE: &str =
     "data: a volume, filled by `jaco volume import`; config: a fresh copy at each restart";
@@ -72,12 +77,32 @@ impl<'a> ProjectReader<'a> {
         compose: String,
         inactive: BTreeSet<String>,
     ) -> Bundle {
-        Bundle {
+        let owners = self.owners();
+        let mut bundle = Bundle {
             jaco,
             compose,
             inactive,
             ..self.taken.into_inner()
-        }
+        };
+
+        bundle.set_bind_owners(&owners);
+        bundle
+    }
+
+    fn owners(&self) -> OwnersByBind {
+        let taken = self.taken.borrow();
+
+        taken
+            .binds
+            .iter()
+            .filter_map(|(path, bound)| {
+                // An inferred bind is small, and one of the kind `data` has only folders.
+                let owners = self
+                    .files
+                    .owners(&self.locate(path).ok()?, !bound.is_chosen)?;
+                Some((path.clone(), owners))
+            })
+            .collect()
     }
 
     fn list(&self, located: &str) -> Listing {
@@ -108,9 +133,7 @@ impl<'a> ProjectReader<'a> {
             Err(FileError::NotFound) => return Ok(BindKind::Data),
             listed => listed?,
         };
-        // These placeholders exist only because Git cannot track empty folders.
-        let keeps = |file: &ListedFile| matches!(&*file.path, ".gitkeep" | ".keep" | ".gitignore");
-        if listed.iter().all(keeps) {
+        if listed.iter().all(|file| is_placeholder(&file.path)) {
             return Ok(BindKind::Data);
         }
         if paths::is_in_home(path) {
@@ -123,7 +146,13 @@ impl<'a> ProjectReader<'a> {
             let text = std::str::from_utf8(bytes.unwrap_or_default());
             text.is_ok_and(|text| !text.contains('\0'))
         };
-        if read_only || files.iter().all(is_text) {
+
+        // Pictures next to text are a website. On their own, they are more likely to be uploads.
+        let has_text = files
+            .iter()
+            .any(|file| is_text(file) && !is_placeholder(&file.path));
+        let is_source = |file: &CarriedFile| is_text(file) || has_text && is_asset(&file.path);
+        if read_only || files.iter().all(is_source) {
             Ok(BindKind::Config)
         } else {
             Err(ContentError::NotText)
@@ -312,6 +341,12 @@ impl ContentSource for ProjectReader<'_> {
     fn taken(&self) -> BTreeMap<String, Content> {
         self.taken.borrow().contents.clone()
     }
+}
+
+fn is_asset(path: &str) -> bool {
+    let path = path.to_ascii_lowercase();
+
+    ASSETS.split(' ').any(|ending| path.ends_with(ending))
 }
 
 fn check_size(bytes: u64, limit: u64, files: usize) -> Result<(), ContentError> {

@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use crate::manifest::bind_facts::BindOwners;
 use crate::manifest::inputs::ProjectInputs;
 use crate::manifest::paths;
 use crate::manifest::project_files::{FileError, ListedFile, ProjectFiles};
@@ -107,6 +108,10 @@ impl ProjectFiles for RecordingFiles<'_> {
 
     fn list(&self, path: &str) -> Result<Vec<ListedFile>, FileError> {
         self.files.list(path)
+    }
+
+    fn owners(&self, path: &str, is_recursive: bool) -> Option<BindOwners> {
+        self.files.owners(path, is_recursive)
     }
 
     fn inputs(&self) -> Option<&ProjectInputs> {

@@ -5,6 +5,8 @@
 //! generation is left alone, unless the network namespace that it shares was replaced; applying all
 //! actions leaves no difference; each replica has at most one action.
 
+pub mod bind_copies;
+pub mod bind_seed;
 pub mod blobs;
 pub mod container_user;
 pub mod data;
@@ -17,6 +19,7 @@ pub mod pulls;
 pub mod readiness;
 pub mod replacement;
 pub mod report;
+pub mod restarts;
 pub mod stop_timing;
 pub mod unnamed_volumes;
 pub mod workloads;
@@ -186,7 +189,12 @@ pub fn cleanup_report_index(
     state.nodes.get(node)?.returned?;
     let wanted = |container: &ObservedContainer| {
         let wanted = desired.get(&container.replica);
-        wanted.is_some_and(|wanted| is_wanted(wanted, container))
+        wanted.is_some_and(|wanted| {
+            let awaits_restart = container.status == ContainerStatus::Exited
+                && container.spec_hash == wanted.replica.spec_hash.as_str()
+                && wanted.replica.phase == Phase::Active;
+            awaits_restart || is_wanted(wanted, container)
+        })
     };
     observed.iter().all(wanted).then_some(state.index)
 }

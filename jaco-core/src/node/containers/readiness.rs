@@ -64,7 +64,7 @@ impl ProbeHistory {
         };
     }
 
-    /// Records a probe that was neither accepted nor refused. A busy host is no evidence that an
+    /// Records a probe that was neither accepted nor refused. A busy host does not show that an
     /// open port has closed.
     pub fn note_no_response(&mut self) {
         if self.hits == 0 {

@@ -11,7 +11,7 @@ use super::labels::VOLUMES_LABEL;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::Replica;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::unnamed_key;
+use crate::cluster::volumes::{VolumeId, unnamed_key};
 use crate::engine::{ContainerRequest, EngineVolume, LocalVolume};
 use crate::hash::sha256_hex;
 use crate::id::{ClusterId, DeploymentName, NodeName, ReplicaId, ServiceName};
@@ -65,6 +65,15 @@ pub fn paths(service: &ServiceSpec, of_image: &[String]) -> BTreeSet<String> {
     let paths = declared.chain(of_image.filter(|path| !is_mounted(path)));
     let kept = paths.filter(|path| service.keeps(path));
     kept.map(str::to_owned).collect()
+}
+
+/// Returns the volume into which an import for a new deployment goes, if `id` has no name.
+pub fn imported(id: &VolumeId) -> Option<LocalVolume> {
+    id.volume.contains(':').then(|| LocalVolume {
+        name: VolumeSpec::of(id.deployment.as_str(), &id.volume).engine_name,
+        deployment: id.deployment.clone(),
+        key: id.volume.clone(),
+    })
 }
 
 impl UnnamedVolumes {

@@ -7,6 +7,7 @@
 //! deterministic; a replica with volumes is placed where they are
 //! (`tests/volumes/volumes_props.rs`).
 
+pub(crate) mod bind_home;
 mod filter;
 mod occupancy;
 mod place;

@@ -145,8 +145,7 @@ impl Occupancy {
         self.lost = lost.map(|(volume, _)| volume.to_owned()).collect();
         self.select_host_data(state, deployment);
 
-        let required =
-            sidecars::required_nodes(state, deployment.spec(), &self.volumes).into_iter();
+        let required = sidecars::required_nodes(state, deployment, &self.volumes).into_iter();
         let required = required.filter_map(|(service, node)| Some((service, self.position(node)?)));
         self.with_sidecar = required.collect();
 
@@ -219,11 +218,11 @@ impl Occupancy {
 
     /// Returns true if a new replica would mount a volume whose data was lost.
     pub(super) fn has_lost_volume(&self, demand: &PlacementRequest<'_>) -> bool {
-        let spec = demand.deployment.spec();
         let mut lost = self.lost.iter();
         self.homeless.contains(&demand.name.base())
-            || lost
-                .any(|volume| lost_volumes::is_mounted(spec, (demand.name, demand.service), volume))
+            || lost.any(|volume| {
+                lost_volumes::is_mounted(demand.deployment, (demand.name, demand.service), volume)
+            })
     }
 
     /// Returns the number of a service's replicas on each node.

@@ -7,9 +7,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::occupancy::{Occupancy, PlacementRequest, Slot, ring_position};
-use super::{filter, reject, together};
+use super::{bind_home, filter, reject, together};
 use crate::cluster::node::NodeStatus;
-use crate::cluster::volumes;
+use crate::cluster::{volumes, written_binds};
 use crate::id::NodeName;
 use crate::manifest::spec::{NetworkMode, Placement};
 
@@ -25,7 +25,7 @@ pub fn place(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<No
     if occupancy.has_lost_volume(demand) {
         return Vec::new();
     }
-    if shares_volumes(demand) {
+    if has_one_node(demand, occupancy) {
         return place_together(demand, occupancy);
     }
 
@@ -45,10 +45,12 @@ pub fn place(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<No
     chosen
 }
 
-fn shares_volumes(demand: &PlacementRequest<'_>) -> bool {
+fn has_one_node(demand: &PlacementRequest<'_>, occupancy: &Occupancy) -> bool {
     let spec = demand.deployment.spec();
 
-    spec.shares_volumes(demand.service) || spec.shares_host_data(demand.service)
+    spec.shares_volumes(demand.service)
+        || spec.shares_host_data(demand.service)
+        || bind_home::required(demand, occupancy).is_some()
 }
 
 /// Places all replicas on the node of their volumes. New volumes go to a node that suits every
@@ -91,6 +93,13 @@ fn place_anywhere(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> V
     let looks_at_all = demand.count <= SMALL_BATCH || !demand.service.spread_over.is_empty();
     if looks_at_all && !all_or_none {
         let eligible = eligible_nodes(demand, occupancy);
+        let mut preferred = bind_home::preferred(demand, occupancy);
+        preferred.retain(|i| demand.count == 1 && eligible.contains(i));
+        if !preferred.is_empty()
+            && let [node] = &place_by_scan(demand, occupancy, &preferred)[..]
+        {
+            return vec![node.clone()];
+        }
         return place_by_scan(demand, occupancy, &eligible);
     }
     let mut candidates = Candidates::of(demand, occupancy);
@@ -315,7 +324,7 @@ pub(in crate::scheduler) fn verdicts(
     occupancy: &mut Occupancy,
 ) -> Vec<(NodeName, Option<super::Rejection>)> {
     let peer_hosts = network_peer_hosts(demand, occupancy);
-    let mut holders: Vec<usize> = if shares_volumes(demand) {
+    let mut holders: Vec<usize> = if has_one_node(demand, occupancy) {
         together::holder(demand, occupancy).into_iter().collect()
     } else {
         data_holders(demand, occupancy)
@@ -360,7 +369,17 @@ fn data_holders(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec
     let mut held: BTreeMap<usize, (usize, u64)> = BTreeMap::new();
     let spec = demand.deployment.spec();
     let unnamed = volumes::unnamed(&occupancy.volumes, demand.name, demand.service);
-    let volumes: Vec<&str> = spec.local_volumes(demand.service).chain(unnamed).collect();
+    let mut volumes: Vec<&str> = spec.local_volumes(demand.service).chain(unnamed).collect();
+    if volumes.is_empty() {
+        let service = (demand.name, demand.service);
+        let binds = written_binds::of_service(Some(&occupancy.volumes), demand.deployment, service);
+        volumes.extend(
+            binds
+                .iter()
+                .filter(|bind| bind.home(demand.service).is_none())
+                .map(|bind| bind.volume),
+        );
+    }
     for holders in occupancy.holders(&volumes, &spec.host_data(demand.service)) {
         for (node, index) in &holders {
             if let Some(i) = occupancy.position(node) {

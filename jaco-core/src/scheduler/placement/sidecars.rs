@@ -6,18 +6,21 @@
 use std::collections::BTreeMap;
 
 use super::filter::static_rejection;
+use crate::cluster::deployment::Deployment;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::{self, VolumeNodes};
+use crate::cluster::written_binds;
 use crate::id::{NodeName, ServiceName};
-use crate::manifest::spec::{DeploymentSpec, NetworkMode, Placement};
+use crate::manifest::spec::{NetworkMode, Placement};
 
 /// Returns the node for each service with one replica whose sidecar has data. While that node
 /// cannot run the service, it has no entry and runs elsewhere.
 pub(super) fn required_nodes<'a>(
     state: &ClusterState,
-    spec: &DeploymentSpec,
+    deployment: &Deployment,
     held: &'a VolumeNodes,
 ) -> BTreeMap<ServiceName, &'a NodeName> {
+    let spec = deployment.spec();
     let required = spec.services.iter().filter_map(|(name, sidecar)| {
         let NetworkMode::Service(with) = &sidecar.network_mode else {
             return None;
@@ -27,7 +30,12 @@ pub(super) fn required_nodes<'a>(
         let named = volumes::of_service(spec, sidecar);
         let all = named.chain(volumes::unnamed(held, name, sidecar));
         let uses = all.filter_map(|volume| held.get(volume)).flatten();
-        let (node, _) = uses.max_by_key(|(_, index)| **index)?;
+        let node = match uses.max_by_key(|(_, index)| **index) {
+            Some((node, _)) => node,
+            None => written_binds::of_service(Some(held), deployment, (name, sidecar))
+                .first()?
+                .home(sidecar)?,
+        };
 
         let is_single = service.replicas == 1 && service.placement != Placement::Global;
         let is_eligible = static_rejection(state.nodes.get(node)?, service).is_none();

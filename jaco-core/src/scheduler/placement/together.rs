@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use super::bind_home;
 use super::occupancy::{Occupancy, PlacementRequest};
 use crate::cluster::volumes::of_service;
 use crate::manifest::spec::ServiceSpec;
@@ -13,6 +14,10 @@ use crate::volumes::group::VolumeGroup;
 /// Earlier versions could create a volume on several nodes. The node with the most services that
 /// use it wins then, and after that the one on which it was used last.
 pub(super) fn holder(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Option<usize> {
+    if let Some(home) = bind_home::required(demand, occupancy) {
+        return Some(home);
+    }
+
     let spec = demand.deployment.spec();
     let own: Vec<&str> = spec.local_volumes(demand.service).collect();
 

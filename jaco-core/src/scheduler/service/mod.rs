@@ -245,7 +245,7 @@ fn drop_removed_replicas<'a>(
 
         let is_member = plan.state.nodes.contains_key(&replica.node);
         let is_tied = view.is_tied(plan.deployment, replica);
-        let returns = is_tied || view.is_replaced_in_place();
+        let returns = is_tied || view.is_replaced_in_place() && !view.is_away(replica);
         if !returns || !is_member || returning == missing {
             plan.forget(replica);
             continue;

@@ -13,7 +13,7 @@ use crate::cluster::stranded::{has_slow_engine, runs_behind_slow_engine};
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{Placement, ServiceKind, ServiceSpec};
 use crate::scheduler::deployment_plan::{DeploymentPlan, is_gone};
-use crate::scheduler::placement::is_misplaced;
+use crate::scheduler::placement::{bind_home, is_misplaced};
 use crate::scheduler::restart::is_exhausted;
 use crate::scheduler::rollout::Update;
 use crate::scheduler::turns::awaited_service;
@@ -30,6 +30,8 @@ pub(in crate::scheduler) struct ServiceView<'a> {
     pub(super) awaited_service: Option<&'a ServiceName>,
     /// True if the replicas have data on their nodes.
     pub(super) keeps_data: bool,
+    /// The node on which a bind of the service was written, if replicas elsewhere must move there.
+    bind_home: Option<&'a NodeName>,
     /// The desired number of replicas.
     pub(super) wanted: usize,
     /// The number of new replicas at which the rollout holds until it is promoted.
@@ -72,6 +74,7 @@ impl<'a> ServiceView<'a> {
             update: update.with_data(keeps_data || is_unknown),
             awaited_service,
             keeps_data,
+            bind_home: bind_home::destination(plan.state, plan.deployment, (name, spec)),
             wanted: converged::wanted(plan.state, spec),
             canaries: plan
                 .deployment
@@ -91,7 +94,9 @@ impl<'a> ServiceView<'a> {
             let active = replica.phase == Phase::Active;
             let second = global && active && !taken.insert(&replica.node);
             let is_tied = view.is_tied(plan.deployment, replica);
-            let unsuited = || !is_tied && is_misplaced(&demand, &replica.node, plan.occupancy);
+            let is_away = view.is_away(replica);
+            let unsuited =
+                || is_away || !is_tied && is_misplaced(&demand, &replica.node, plan.occupancy);
             let done =
                 view.is_final(replica) && !has_lost_output(plan.state, plan.deployment, replica);
             let ends = view.update.replaces(replica)
@@ -119,7 +124,14 @@ impl<'a> ServiceView<'a> {
 
     /// Returns true if a replica and its replacement must stay on their node.
     pub(super) fn is_tied(&self, deployment: &Deployment, replica: &Replica) -> bool {
-        self.keeps_data && !ties::may_leave(self.state, deployment, self.spec, replica)
+        self.keeps_data
+            && !self.is_away(replica)
+            && !ties::may_leave(self.state, deployment, self.spec, replica)
+    }
+
+    /// Returns true if a replica's bind has been written on another node.
+    pub(super) fn is_away(&self, replica: &Replica) -> bool {
+        self.bind_home.is_some_and(|home| *home != replica.node)
     }
 
     /// Returns the number of active replicas on reachable nodes.

@@ -1,10 +1,13 @@
 //! Decides whether a deployment's data is protected as its files ask.
 
+use crate::scheduler::placement::bind_home;
+use std::collections::BTreeMap;
+
 use super::model::{ConditionKind, DataProtection, DeploymentCondition, Severity};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::incident_kind::IncidentKind;
-use crate::cluster::lost_volumes;
 use crate::cluster::state::ClusterState;
+use crate::cluster::{lost_volumes, written_binds};
 use crate::view::volume_copies::{self, CopyRow};
 
 pub(super) fn conditions(
@@ -24,7 +27,7 @@ pub(super) fn conditions(
     for (volume, node) in lost_volumes::all(state, deployment) {
         let mut services = spec.services.iter();
         let Some((user, _)) =
-            services.find(|service| lost_volumes::is_mounted(spec, *service, volume))
+            services.find(|service| lost_volumes::is_mounted(deployment, *service, volume))
         else {
             continue;
         };
@@ -37,7 +40,52 @@ pub(super) fn conditions(
             ..DeploymentCondition::of_problem(kind, topic, problem, advice)
         });
     }
+
+    conditions.extend(split_binds(state, deployment));
     conditions
+}
+
+/// Returns a condition for each bind that should be one folder, and differs between two nodes.
+fn split_binds(state: &ClusterState, deployment: &Deployment) -> Vec<DeploymentCondition> {
+    let volumes = state.volumes.get(&deployment.name);
+    let mut conditions = BTreeMap::new();
+
+    for (name, service) in &deployment.spec().services {
+        for bind in written_binds::of_service(volumes, deployment, (name, service)) {
+            let Some(home) = bind.home(service).filter(|_| bind.is_copy) else {
+                continue;
+            };
+            let target = format!("{}/{}", deployment.name, bind.path);
+            let is_stuck = bind_home::destination(state, deployment, (name, service)) != Some(home)
+                && deployment
+                    .replicas_of(name)
+                    .any(|replica| replica.is_serving() && replica.node != *home);
+
+            let (problem, advice) = if is_stuck {
+                (
+                    format!("{name} does not see the writes to {target}, which are on {home}"),
+                    format!("let it run on {home}, and move its volumes there"),
+                )
+            } else if let Some(other) = bind.holders.keys().find(|node| *node != home) {
+                (
+                    format!("{target} is in use on {home}, and {other} has other writes to it"),
+                    format!(
+                        "after `jaco volume backup`, run `jaco volume remove {target} \
+                         --node {other}`"
+                    ),
+                )
+            } else {
+                continue;
+            };
+
+            let topic = IncidentKind::VolumeLost.topic(&target);
+            conditions.insert(
+                target,
+                DeploymentCondition::of_problem(ConditionKind::DataAtRisk, topic, problem, advice),
+            );
+        }
+    }
+    conditions.into_values().collect()
 }
 
 pub(super) fn summarize(

@@ -1,8 +1,6 @@
 # An old file and its override: the later one replaces, adds and resets.
 valid: true
 ignored: [version]
-notices:
-  - services.app.volumes[0]: gets its own copy of "./theme.css"
 services:
   app:
     image: linkpile/linkpile:1.0

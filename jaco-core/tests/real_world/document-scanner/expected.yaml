@@ -1,8 +1,6 @@
 # Built from a folder, with a graphics card for the text recognition.
 valid: true
 ignored: [build, consistency, develop, name]
-notices:
-  - services.web.volumes[2]: gets its own copy of "./ocr"
 routes: {street.example.org: "web:8000"}
 services:
   web:

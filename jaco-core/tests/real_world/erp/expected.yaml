@@ -1,8 +1,6 @@
 # Limits by anchor, a password file with an owner, reports and a font beside the compose file.
 valid: true
 ignored: [version]
-notices:
-  - services.ledger.volumes[1]: gets its own copy of "./settings"
 services:
   ledger:
     restart: {condition: on_failure}

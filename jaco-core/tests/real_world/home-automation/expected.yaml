@@ -1,8 +1,6 @@
 # A hub on the host's network, a broker with one file of settings, a stick in a USB port.
 valid: true
 ignored: [links, version]
-notices:
-  - services.broker.volumes[0]: gets its own copy of "./broker/broker.conf"
 services:
   hub:
     image: ghcr.io/hearth-home/hub:stable

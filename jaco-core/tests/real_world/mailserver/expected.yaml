@@ -2,7 +2,6 @@
 valid: true
 ignored: [expose]
 notices:
-  - services.mail.volumes[3]: gets its own copy of "./config/"
   - services.webmail.environment.PLUGINS: variable "WEBMAIL_PLUGINS" is not set
 routes: {mail.example.org: "webmail:80"}
 services:

@@ -5,6 +5,7 @@ mod early_checks;
 mod last_lines;
 mod paused_checks;
 mod probes;
+mod restart_record;
 mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +18,7 @@ use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::ReplicaId;
 use jaco_core::node::containers::readiness::OPEN_PORT_PROBE_INTERVAL;
 use jaco_core::node::containers::report::{self, ReplicaActivity};
-use jaco_core::node::containers::{self, ContainerAction, DesiredReplica};
+use jaco_core::node::containers::{self, ContainerAction, DesiredReplica, restarts};
 use jaco_core::node::health::intervals::{
     CONTAINERS_INTERVAL, ENGINE_RETRY_AFTER, RESYNC_INTERVAL,
 };
@@ -29,8 +30,9 @@ use jaco_core::volumes::standby::explain_expiry;
 use tokio::time::Instant;
 
 use crate::member::LocalMember;
-use crate::supervisor::{LoopSpec, Reads, Reconciler, Wake};
+use crate::supervisor::{LoopSpec, Reads, Reconciler, Wake, without_deadline};
 
+pub(super) use restart_record::RestartRecord;
 pub(super) use tasks::{ReplicaTasks, RuntimeState};
 
 pub(super) struct RuntimeLoop {
@@ -72,7 +74,10 @@ impl Reconciler for RuntimeLoop {
         // stale.
         let busy: BTreeSet<ReplicaId> = shared.local.lock().work.keys().cloned().collect();
         let paused = tasks.volumes.paused();
+        let restarted = tasks.restarted.get();
         let mut observed = tasks.runtime.observe(&member.cluster).await?;
+        restarted.correct(&mut observed);
+        tasks.restarted.update(|record| record.retain(&observed));
 
         let is_recheck = self.open_ports_probed_at.elapsed() >= OPEN_PORT_PROBE_INTERVAL;
         if is_recheck {
@@ -81,7 +86,8 @@ impl Reconciler for RuntimeLoop {
 
         paused_checks::dispatch(tasks, &desired, &mut observed);
         probes::run(tasks, state, &desired, &observed, is_recheck).await;
-        dispatch(tasks, &desired, &observed, &busy);
+        dispatch(tasks, state, &desired, &observed, &busy);
+        sweep_binds(tasks, &observed);
         early_checks::dispatch(tasks, &desired, &observed);
         tasks.prefetch(&desired);
 
@@ -164,45 +170,85 @@ fn by_replica(observed: Vec<ObservedContainer>) -> BTreeMap<ReplicaId, ObservedC
 /// listed.
 fn dispatch(
     tasks: &Arc<ReplicaTasks>,
+    state: &ClusterState,
     desired: &Arc<BTreeMap<ReplicaId, DesiredReplica>>,
     observed: &[ObservedContainer],
     busy: &BTreeSet<ReplicaId>,
 ) {
     let now = tasks.member.clock.now();
-    for action in containers::diff(desired, observed) {
+    let superseded = tasks
+        .volumes
+        .binds
+        .record
+        .read(|record| record.superseded(state));
+    let removals = observed
+        .iter()
+        .filter(|container| superseded.contains(&container.replica))
+        .map(|container| ContainerAction::Remove {
+            replica: container.replica.clone(),
+            container_id: container.id.clone(),
+        });
+
+    for action in removals.chain(containers::diff(desired, observed)) {
+        let replica = action.replica().clone();
         let mut local = tasks.shared.local.lock();
-        if busy.contains(action.replica()) || local.work.contains_key(action.replica()) {
+        if busy.contains(&replica) || local.work.contains_key(&replica) {
             continue;
         }
 
-        match action {
-            ContainerAction::Remove {
-                replica,
-                container_id,
-            } => {
-                local
-                    .work
-                    .insert(replica.clone(), ReplicaActivity::Removing);
-                let unhealthy = desired.get(&replica).and_then(report::never_healthy);
-                let task = Arc::clone(tasks).remove(replica.clone(), container_id, unhealthy);
-                tasks
-                    .supervisor
-                    .spawn_task("container_removal", replica.as_str(), task);
-            }
-            ContainerAction::Start { replica } => {
-                let wanted = &desired[&replica];
-                if report::may_start(wanted, &local, now) {
-                    local
-                        .work
-                        .insert(replica.clone(), ReplicaActivity::Starting);
-                    let task = Arc::clone(tasks).start(Arc::clone(desired), replica.clone());
-                    tasks
-                        .supervisor
-                        .spawn_task("container_start", replica.as_str(), task);
-                }
-            }
+        let existing = match action {
+            ContainerAction::Remove { container_id, .. } => observed
+                .iter()
+                .find(|container| container.id == container_id),
+            ContainerAction::Start { .. } => None,
+        };
+        let startable = desired
+            .get(&replica)
+            .filter(|wanted| report::may_start(wanted, &local, now));
+        let is_reusable = |container: &ObservedContainer| {
+            tasks.runtime.can_restart()
+                && !superseded.contains(&replica)
+                && startable.is_some_and(|wanted| restarts::is_reusable(state, wanted, container))
+        };
+
+        if let Some(container) = existing.filter(|container| !is_reusable(container)) {
+            local
+                .work
+                .insert(replica.clone(), ReplicaActivity::Removing);
+            let unhealthy = desired.get(&replica).and_then(report::never_healthy);
+            let task = Arc::clone(tasks).remove(replica.clone(), container.id.clone(), unhealthy);
+            tasks
+                .supervisor
+                .spawn_task("container_removal", replica.as_str(), task);
+        } else if startable.is_some_and(restarts::is_ready) {
+            local
+                .work
+                .insert(replica.clone(), ReplicaActivity::Starting);
+            let existing = existing.map(|container| container.id.clone());
+            let task = Arc::clone(tasks).start(Arc::clone(desired), replica.clone(), existing);
+            tasks
+                .supervisor
+                .spawn_task("container_start", replica.as_str(), task);
         }
     }
+}
+
+/// Spawns the task that looks for writes to relative binds, if that is due.
+fn sweep_binds(tasks: &ReplicaTasks, observed: &[ObservedContainer]) {
+    if !tasks.volumes.binds.is_sweep_due() {
+        return;
+    }
+
+    let containers = observed
+        .iter()
+        .map(|container| container.replica.clone())
+        .collect();
+    let volumes = Arc::clone(&tasks.volumes);
+    let sweep = async move {
+        without_deadline(volumes.cleaned_up()).await;
+        without_deadline(volumes.binds.sweep(containers)).await;
+    };
+    tasks.supervisor.spawn_task("bind_check", "", sweep);
 }
 
 /// The subscription that wakes the runtime loop when a container changes.

@@ -27,6 +27,7 @@ use tokio::sync::{Notify, Semaphore};
 use tracing::{Instrument, Span};
 
 use super::last_lines;
+use super::restart_record::RestartRecord;
 use crate::config::Config;
 use crate::member::LocalMember;
 use crate::ports::{LocalHost, Tracer};
@@ -76,6 +77,7 @@ pub(crate) struct ReplicaTasks {
     pub(crate) member: LocalMember,
     pub(crate) config: Arc<Config>,
     pub(crate) shared: Arc<RuntimeState>,
+    pub(crate) restarted: RestartRecord,
     pub(crate) supervisor: Arc<Supervisor>,
     pub(crate) signals: Arc<Signals>,
     pub(crate) runtime: Arc<dyn ContainerRuntime>,
@@ -114,24 +116,27 @@ impl ReplicaTasks {
         if let Err(error) = without_deadline(removal).await {
             tracing::warn!(subsystem = "runtime", %replica, %error, "failed to remove container");
             tokio::time::sleep(ENGINE_RETRY_AFTER).await;
+        } else {
+            without_deadline(self.volumes.binds.release(&replica)).await;
         }
 
         self.shared.local.lock().work.remove(&replica);
         self.shared.wake.notify_one();
     }
 
-    /// Starts the container of one replica and records the result.
+    /// Starts a new container for a replica, or its `existing` one again, and records the result.
     pub(super) async fn start(
         self: Arc<Self>,
         desired: Arc<BTreeMap<ReplicaId, DesiredReplica>>,
         replica: ReplicaId,
+        existing: Option<String>,
     ) {
         let wanted = &desired[&replica];
         let span = match wanted.trace(self.member.clock.now()) {
             Some(trace) => self.tracer.start_span(&replica, trace),
             None => Span::none(),
         };
-        let started = self.try_start(&desired, &replica);
+        let started = self.try_start(&desired, &replica, existing.as_deref());
         let outcome = started
             .instrument(span)
             .await
@@ -157,6 +162,7 @@ impl ReplicaTasks {
         &self,
         desired: &BTreeMap<ReplicaId, DesiredReplica>,
         replica: &ReplicaId,
+        existing: Option<&str>,
     ) -> Result<(), RuntimeError> {
         let wanted = &desired[replica];
         let Some(service) = wanted.service() else {
@@ -168,8 +174,10 @@ impl ReplicaTasks {
             self.shared.local.lock().work.insert(replica.clone(), work);
             self.shared.wake.notify_one();
         };
-        self.ensure_image(service, wanted.replica.revision, &show)
-            .await?;
+        if existing.is_none() {
+            self.ensure_image(service, wanted.replica.revision, &show)
+                .await?;
+        }
 
         let member = &self.member;
         let Some(mut request) =
@@ -200,6 +208,15 @@ impl ReplicaTasks {
             return Ok(());
         }
         containers::data::prepare(&member.state(), wanted, &mut request)?;
+        if existing.is_none() {
+            let volumes = &self.volumes;
+            without_deadline(
+                volumes
+                    .binds
+                    .mount(wanted, &mut request, volumes.cleaned_up()),
+            )
+            .await?;
+        }
 
         let _slot = without_deadline(self.shared.slots.acquire())
             .await
@@ -221,11 +238,43 @@ impl ReplicaTasks {
         // Check again: a path may have been replaced by a symlink during the waits above.
         self.check_host_access(&request)?;
         tracing::info!(subsystem = "runtime", %replica, "starting container");
-        self.runtime.start(&request).await?;
+        match existing {
+            Some(container) => self.restart(&desired[replica], container, &request).await?,
+            None => drop(self.runtime.start(&request).await?),
+        }
         self.meter.record(Measured::ContainerStarted);
 
         // This enters new volumes into the ledger. After a failure, the periodic check does.
         let _ = self.volumes.presence.first_lost(&named).await;
+        Ok(())
+    }
+
+    /// Starts a container again. One that Docker cannot start is removed, for the next pass to
+    /// replace it.
+    async fn restart(
+        &self,
+        wanted: &DesiredReplica,
+        container: &str,
+        request: &ContainerRequest,
+    ) -> Result<(), RuntimeError> {
+        let replica = &wanted.replica;
+        self.archiver.save_run(replica, container).await;
+
+        // No deadline: the container may have to stop first.
+        match without_deadline(self.runtime.restart(container, request)).await {
+            Err(RuntimeError::Refused(error)) => {
+                let error = wanted.redact(RuntimeError::Refused(error));
+                tracing::warn!(subsystem = "runtime", container, %error, "failed to restart");
+                return without_deadline(self.runtime.remove(container)).await;
+            }
+            outcome => outcome?,
+        }
+
+        self.restarted
+            .update(|record| record.record(container, replica.generation));
+        let mut local = self.shared.local.lock();
+        local.probes.remove(container);
+        local.early_checks.remove(container);
         Ok(())
     }
 

@@ -233,11 +233,16 @@ impl Copier {
         };
 
         let done = self.while_wanted(task, test).await;
-        while self.is_creating(&scratch.engine_name) {
+        let discarded = self.discard_scratch(&scratch.engine_name).await;
+        done.and(discarded)
+    }
+
+    /// Removes a scratch volume, which a cancelled task may still be creating.
+    pub(super) async fn discard_scratch(&self, volume: &str) -> CopyResult {
+        while self.is_creating(volume) {
             tokio::time::sleep(LOCK_INTERVAL).await;
         }
-        let discarded = self.helpers.discard(&scratch.engine_name).await;
-        done.and(discarded.map_err(Into::into))
+        Ok(self.helpers.discard(volume).await?)
     }
 
     /// Unpacks and verifies a snapshot. If it is damaged, repairs the repository, so that later

@@ -94,7 +94,17 @@ impl Copier {
         volume: &str,
         check: &VolumeCheck,
     ) -> Result<(i64, String), RuntimeError> {
-        match self.helpers.check(volume, check).await {
+        let ended = self.helpers.check(volume, check).await;
+        self.redact_outcome(owner, ended)
+    }
+
+    /// Removes the secrets of `owner` from the output or the error of a helper's command.
+    pub(super) fn redact_outcome(
+        &self,
+        owner: &DeploymentName,
+        ended: Result<(i64, String), RuntimeError>,
+    ) -> Result<(i64, String), RuntimeError> {
+        match ended {
             Ok((code, output)) => Ok((code, self.redact(owner, &output))),
             Err(RuntimeError::Refused(reason)) => {
                 Err(RuntimeError::Refused(self.redact(owner, &reason)))

@@ -21,6 +21,7 @@ use jaco_core::volumes::tasks::CopyTask;
 
 use super::capture::{CopySession, TakenSnapshots, Writers};
 use super::copier::Copier;
+use super::scrub::ScrubInputs;
 use super::work::{CopyResult, volume_ids};
 use crate::services::copy_error::CopyError;
 
@@ -35,6 +36,24 @@ struct SnapshotLoad {
 
 impl Copier {
     pub(super) async fn stage(&self, task: &CopyTask, id: u64, transfer: &Transfer) -> CopyResult {
+        let inputs = self.scrub_inputs(task, transfer);
+        let stage = self.run_stage(task, id, transfer, &inputs);
+        let mut done = self.while_wanted(task, stage).await;
+
+        for scratch in inputs.values() {
+            let discarded = self.discard_scratch(&scratch.engine_name).await;
+            done = done.and(discarded);
+        }
+        done
+    }
+
+    async fn run_stage(
+        &self,
+        task: &CopyTask,
+        id: u64,
+        transfer: &Transfer,
+        inputs: &ScrubInputs,
+    ) -> CopyResult {
         let _slot = match transfer.stage {
             _ if let Some(parent) = task.deployment.parent() => {
                 Some(self.slots.previews.acquire(&parent).await)
@@ -56,9 +75,9 @@ impl Copier {
 
         let snapshots = match (transfer.stage, transfer.kind) {
             (TransferStage::Loading | TransferStage::Finishing, _) => {
-                let loaded = self.load(task, id, transfer).await;
+                let loaded = self.load(task, id, transfer, inputs).await;
                 loaded.map_err(|error| with_advice(error, transfer))?;
-                self.scrub(transfer).await?;
+                self.scrub(task, id, transfer, inputs).await?;
                 transfer.snapshots.clone()
             }
             (_, TransferKind::Move) => self.send(task, transfer).await?,
@@ -142,12 +161,21 @@ impl Copier {
     }
 
     /// Unpacks and verifies the snapshots. In the last stage, also makes them the volumes.
-    async fn load(&self, task: &CopyTask, id: u64, transfer: &Transfer) -> CopyResult {
+    async fn load(
+        &self,
+        task: &CopyTask,
+        id: u64,
+        transfer: &Transfer,
+        inputs: &ScrubInputs,
+    ) -> CopyResult {
         let mut mounts = self.mounts(task, true);
         for volume in mounts.volumes.values_mut() {
             mark_created(volume, id);
         }
         self.claim(task, &mounts, id, transfer).await?;
+
+        // With `scrub_from`, a scratch volume gets the snapshot in place of the preview's.
+        mounts.volumes.extend(inputs.clone());
 
         // The worker finds a volume under the name of the repository that it reads.
         let loads = loads(transfer);

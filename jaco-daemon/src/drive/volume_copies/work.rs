@@ -65,10 +65,7 @@ impl Copier {
                 let replicated = self.replicate(task, to, *pause, *promote_after);
                 self.while_wanted(task, replicated).await
             }
-            CopyWork::Stage { id, transfer } => {
-                self.while_wanted(task, self.stage(task, *id, transfer))
-                    .await
-            }
+            CopyWork::Stage { id, transfer } => self.stage(task, *id, transfer).await,
             CopyWork::RemoveMoved => {
                 for id in volume_ids(task) {
                     let _removal = self.volumes.presence.begin_removal(&id)?;
@@ -175,7 +172,7 @@ impl Copier {
 
     /// Starts a worker. Docker creates its volumes even if the task is cancelled, and
     /// the clean-up must not come before that.
-    async fn start_worker(
+    pub(super) async fn start_worker(
         &self,
         mounts: &WorkerMounts,
     ) -> Result<Box<dyn VolumeWorker>, CopyError> {

@@ -14,7 +14,7 @@ use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::deployment::Deployment;
 use jaco_core::id::{DeploymentName, ReplicaId};
-use jaco_core::view::log_sources::{LogScope, sources};
+use jaco_core::view::log_sources::{LogScope, end_of, sources};
 use jaco_core::view::logs::{Selection, select, select_removed};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -119,7 +119,8 @@ async fn send_existing(
     }
     let mut readers = Vec::new();
     for source in sources(&deployment, &query.selection, scope, archived) {
-        readers.push(Box::new(SourceReader::new(Arc::clone(query), source)));
+        let end = end_of(&deployment, &source);
+        readers.push(Box::new(SourceReader::new(Arc::clone(query), source, end)));
     }
     readers.sort_by_key(|reader| reader.start());
     merge(query, readers.into_iter().enumerate().collect()).await

@@ -38,6 +38,8 @@ pub(super) struct LiveProgress {
 pub(super) struct SourceReader {
     query: Arc<LogQuery>,
     source: LogSource,
+    /// The time from which lines belong to a later run of the container.
+    end: Option<Timestamp>,
     /// The pass whose lines are returned, once it has started.
     pass: Option<SourcePass>,
     /// The number of matching lines that come before the tail.
@@ -69,11 +71,12 @@ enum LiveLog {
 }
 
 impl SourceReader {
-    pub(super) fn new(query: Arc<LogQuery>, mut source: LogSource) -> Self {
+    pub(super) fn new(query: Arc<LogQuery>, mut source: LogSource, end: Option<Timestamp>) -> Self {
         (source.segments).retain(|held| query.filter.overlaps(&held.segment));
         Self {
             query,
             source,
+            end,
             pass: None,
             skip: 0,
         }
@@ -92,7 +95,7 @@ impl SourceReader {
         }
         let pass = self.pass.as_mut()?;
         loop {
-            let next = pass.next(&self.query, &self.source).await?;
+            let next = pass.next(&self.query, &self.source, self.end).await?;
             if next.line.is_missing || self.skip == 0 {
                 return Some(next);
             }
@@ -123,7 +126,7 @@ impl SourceReader {
             return SourcePass::new(source, query.filter.tail);
         };
         let (mut counting, mut count) = (SourcePass::new(source, None), 0);
-        while let Some(next) = counting.next(query, source).await {
+        while let Some(next) = counting.next(query, source, self.end).await {
             count += usize::from(!next.line.is_missing);
         }
         self.skip = count.saturating_sub(tail as usize);
@@ -157,7 +160,12 @@ impl SourcePass {
         }
     }
 
-    async fn next(&mut self, query: &LogQuery, source: &LogSource) -> Option<TimedLine> {
+    async fn next(
+        &mut self,
+        query: &LogQuery,
+        source: &LogSource,
+        end: Option<Timestamp>,
+    ) -> Option<TimedLine> {
         loop {
             let line = match self.read(query, source).await? {
                 Ok(line) => line,
@@ -167,7 +175,7 @@ impl SourcePass {
                 }
             };
             self.at = line.at.unwrap_or(self.at);
-            if query.filter.is_too_late(self.at) {
+            if query.filter.is_too_late(self.at) || end.is_some_and(|end| self.at >= end) {
                 return None;
             }
             if query.matches(self.at, &line.text).await? {

@@ -1,0 +1,43 @@
+# shellcheck shell=bash
+# Writes to relative binds last, and edits of the project still arrive.
+
+inside() { jaco exec shop/app -- sh -c "$1"; }
+
+apply() { jaco apply jaco.yaml --wait; }
+
+main() {
+    mkdir -p config/empty
+    echo default | tee config/{users,edited,removed} single.conf
+    chown 1883:1883 config/users
+    chmod 600 config/users
+    echo 'deployment: shop' >jaco.yaml
+    cat >compose.yaml <<END
+services:
+  app:
+    image: $REGISTRY/sleep:1
+    stop_signal: SIGKILL
+    healthcheck: {test: 'true', interval: 1s}
+    deploy: {update_config: {monitor: 1s}}
+    volumes: ['./config:/config', './single.conf:/single.conf']
+END
+    apply
+    prints '1883 600' inside 'test -d /config/empty && stat -c "%u %a" /config/users'
+    omits config jaco volume list
+
+    # The replacement is placed before the node has seen these writes.
+    inside 'echo mine | tee /config/users /single.conf'
+    echo new >config/edited
+    rm config/removed
+    apply
+    prints '^mine.mine.new$' inside 'cat /config/users /single.conf /config/edited'
+    inside 'test ! -e /config/removed'
+    prints 'shop/./config.*shop/./single.conf' jaco volume list
+
+    echo theirs >config/users
+    expect 4 'have changed users in ./config' apply
+    eventually prints mine inside 'cat /config/users'
+
+    echo 'services: [{name: app, binds: {./config: data}}]' >>jaco.yaml
+    apply
+    prints '^mine.mine$' inside 'cat /config/users /single.conf'
+}

@@ -1,0 +1,60 @@
+//! Checks and reads the folder of `jaco volume import`.
+
+use std::path::Path;
+
+use jaco_client::messages::ReadRequest;
+use jaco_client::project::{self, JACO};
+use jaco_core::error::Error;
+use jaco_core::manifest::Builds;
+use jaco_core::moving::inbound::{check_import, supports_streams};
+use jaco_core::ports::container_runtime::Archive;
+
+use super::{compose, sender};
+use crate::args::VolumeName;
+use crate::commands::target::find_deployment;
+use crate::connection::{client, with_retries};
+use crate::{Context, Failure, archive, exit};
+
+pub(in crate::commands) async fn archive(
+    context: &Context,
+    volume: &VolumeName,
+    folder: &Path,
+) -> Result<Box<dyn Archive>, Failure> {
+    let mut entries =
+        std::fs::read_dir(folder).map_err(|error| exit::file("read", folder, &error))?;
+    if entries.next().is_none() {
+        // The node rejects this archive.
+        return archive::from_directory(folder);
+    }
+
+    // The cluster checks the volumes of a deployment that it has.
+    let (deployment, key) = &volume.name;
+    if let Ok(manifests) = project::read(Path::new(JACO), &[])
+        && let Some(spec) = manifests.resolve(&[], false, Builds::Assumed).spec
+        && spec.name.as_str() == deployment
+        && find_deployment(context, deployment).await?.is_none()
+    {
+        check_import(&spec, key)?;
+    }
+    if let Ok(Some(writer)) = compose::writer_of(vec![(folder.to_owned(), None)]).await {
+        let message = format!(
+            "the container {writer} may write to {} later; stop it, or use `jaco deploy --move-in`",
+            folder.display()
+        );
+        return Err(Error::invalid("directory", message).into());
+    }
+
+    let client = client(&context.global)?;
+    let nodes = with_retries(|| client.nodes(ReadRequest { consistent: false })).await;
+    if let Some(program) = context.ports.folder_sender()
+        && nodes.is_ok_and(|nodes| supports_streams(&nodes))
+    {
+        return sender::still(&program, folder);
+    }
+
+    context.printer.note(
+        "notice: this import drops hard links, holes and extended attributes; keeping them needs \
+         Linux on this machine, and version 0.3 on all nodes",
+    );
+    archive::from_directory(folder)
+}

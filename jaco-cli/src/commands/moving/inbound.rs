@@ -1,0 +1,402 @@
+//! The first `jaco deploy` of a project with data: copies it while the stack runs, stops the stack,
+//! copies the rest and deploys.
+//!
+//! The originals are only read. Each import is one upload, whose volume the node removes unless it
+//! completes. The old stack starts again only once the deployment's containers are gone.
+
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use futures::future::join_all;
+use jaco_client::Client;
+use jaco_client::messages::{ApplyRequest, AuditRequest, NameRequest, ReadRequest, VolumeRequest};
+use jaco_client::project::expand_home;
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::manifest::bind_facts::ComposeOrigin;
+use jaco_core::manifest::bundle::take_bytes;
+use jaco_core::manifest::{self, Bundle};
+use jaco_core::moving::inbound::{self, ComposeStack, MoveIn};
+use jaco_core::view::changes::AppliedRevision;
+use tokio::sync::Notify;
+
+use super::journal::MoveJournal;
+use super::{compose, sender};
+use crate::args::{Apply, ProjectData, WaitArgs};
+use crate::commands::confirm::{confirm, is_asking};
+use crate::commands::target::find_deployment;
+use crate::commands::waiting::{self, for_deletion};
+use crate::connection::{client, with_retries};
+use crate::exit::INTERRUPTED;
+use crate::{Context, Failure};
+
+const CONSISTENT: ReadRequest = ReadRequest { consistent: true };
+/// The time after which the ingress has closed the ports of a deleted deployment.
+const PORTS_CLOSED_AFTER: Duration = Duration::from_secs(1);
+
+pub(in crate::commands) struct StackMove<'a> {
+    context: &'a Context,
+    client: Client,
+    name: String,
+    plan: MoveIn,
+    journal: MoveJournal,
+}
+
+impl<'a> StackMove<'a> {
+    /// Returns the move to which the user has agreed, or `None` if the apply needs none.
+    pub(in crate::commands) async fn plan(
+        context: &'a Context,
+        bundle: &Bundle,
+        args: &Apply,
+    ) -> Result<Option<Self>, Failure> {
+        if args.project_data == ProjectData::Ignore {
+            return Ok(None);
+        }
+        let is_requested = args.project_data == ProjectData::MoveIn;
+        let spec = manifest::parse(bundle).map_err(Error::from)?;
+        let name = spec.name.to_string();
+
+        let client = client(&context.global)?;
+        let cluster = with_retries(|| client.cluster_status(CONSISTENT)).await?;
+        let id = cluster.cluster_id.as_ref().map_or("", |id| id.as_str());
+        let mut journal = MoveJournal::open(id, &name)?;
+        if journal.exists() {
+            journal.lock()?;
+        }
+
+        if find_deployment(context, &name).await?.is_some() {
+            if is_requested || journal.exists() {
+                require_stopped(&name, bundle).await?;
+            }
+            return journal.remove().map(|()| None);
+        }
+
+        let mut stack = match compose::find(&name, bundle).await {
+            Ok(stack) => stack,
+            Err(_) if compose::docker(&["--version"]).await.is_err() => ComposeStack::default(),
+            Err(failure) if is_requested => return Err(failure),
+            Err(failure) => {
+                context.printer.note(&format!(
+                    "notice: cannot look for volumes of docker compose: {failure}"
+                ));
+                ComposeStack::default()
+            }
+        };
+        stack.node = cluster
+            .nodes
+            .into_iter()
+            .find(|node| is_own_address(&node.address))
+            .map(|node| node.hostname);
+
+        let mut this = Self {
+            context,
+            client,
+            name,
+            plan: MoveIn::default(),
+            journal,
+        };
+        // The stack may have run since the imports of an interrupted move.
+        this.remove_imports().await?;
+        this.journal.began_at = cluster.raft_index;
+        this.journal.has_started = false;
+
+        let nodes = with_retries(|| this.client.nodes(CONSISTENT)).await?;
+        let volumes = with_retries(|| this.client.volumes(CONSISTENT)).await?;
+        this.plan = inbound::plan((bundle, &spec), &stack, &nodes, &volumes, is_requested)?;
+        if !this.plan.has_work() && this.plan.stops.is_empty() {
+            return Ok(None);
+        }
+
+        this.check_apply(bundle.clone()).await?;
+        if this.plan.has_work() {
+            let is_supported =
+                inbound::supports_streams(&nodes) && context.ports.folder_sender().is_some();
+            this.require_consent(args, is_supported)?;
+        }
+        this.journal.lock()?;
+        Ok(Some(this))
+    }
+
+    pub(in crate::commands) fn origin(&self) -> ComposeOrigin {
+        self.plan.origin.clone()
+    }
+
+    /// Moves the data, and then awaits `deploy`. After a failure, the old stack runs again.
+    pub(in crate::commands) async fn run(
+        &mut self,
+        deploy: impl Future<Output = Result<AppliedRevision, Failure>>,
+    ) -> Result<AppliedRevision, Failure> {
+        let printer = self.context.printer;
+        let moved = async {
+            self.copy().await?;
+            printer.note(&format!("Starting {}", self.name));
+            deploy.await
+        };
+        let outcome = tokio::select! {
+            outcome = moved => outcome,
+            _ = tokio::signal::ctrl_c() => Err(Failure::Silent(INTERRUPTED)),
+        };
+
+        if outcome.is_ok() {
+            printer.note("The original data is unchanged, and gets no further writes.");
+            self.journal.remove()?;
+        } else if let Err(failure) = self.undo().await {
+            printer.note(&format!(
+                "notice: the move could not be undone completely: {failure}; repeat the command \
+                 to continue it"
+            ));
+        }
+        outcome
+    }
+
+    /// Fails before anything is stopped if the cluster would reject the files.
+    async fn check_apply(&self, mut bundle: Bundle) -> Result<(), Failure> {
+        take_bytes(&mut bundle.contents);
+        let request = ApplyRequest {
+            bundle: serde_json::to_vec(&bundle).map_err(Error::internal)?,
+            dry_run: true,
+            pull: false,
+        };
+
+        with_retries(|| self.client.apply_for(&bundle, request.clone()))
+            .await
+            .map(drop)
+    }
+
+    fn require_consent(&self, args: &Apply, is_supported: bool) -> Result<(), Failure> {
+        let name = &self.name;
+        let steps = self.plan.steps();
+        let is_requested = args.project_data == ProjectData::MoveIn;
+
+        let advice = if !is_supported {
+            "that needs Linux here and version 0.3 on all nodes, so stop the stack and use `jaco \
+             volume import`"
+        } else if !is_requested && (!is_asking(false) || args.waiting.is_declined()) {
+            "pass --move-in to do that"
+        } else {
+            self.context.printer.note(&format!(
+                "To move {name} in, JACO will:\n  {}",
+                steps.join("\n  ")
+            ));
+            return confirm(
+                self.context,
+                "The originals stay as they are.",
+                is_requested,
+            );
+        };
+
+        let message = format!(
+            "{name} has data on this machine, and moving it in would {}; {advice}, or pass \
+             --start-empty to leave the data behind",
+            steps.join(", ")
+        );
+        Err(Error::invalid("volumes", message).into())
+    }
+
+    async fn copy(&mut self) -> Result<(), Failure> {
+        let Self {
+            context,
+            client,
+            name,
+            plan,
+            journal,
+        } = self;
+        journal.imported = plan
+            .imports
+            .iter()
+            .map(|import| import.key.clone())
+            .collect();
+        journal.save()?;
+
+        let program = context.ports.folder_sender().unwrap_or_default();
+        let failed = Notify::new();
+        let mut controls = Vec::new();
+        let mut uploads = Vec::new();
+        for import in &plan.imports {
+            context.printer.note(&format!("Copying {}", import.key));
+            let in_container =
+                !plan.stops.is_empty() || std::fs::read_dir(expand_home(&import.key)).is_err();
+            let (archive, control) = sender::live(&program, import, in_container).await?;
+            let request = volume_request(name, &import.key, import.node.as_str());
+
+            controls.push(control);
+            uploads.push(async {
+                client
+                    .restore_volume(request, archive)
+                    .await
+                    .inspect_err(|_| failed.notify_one())
+            });
+        }
+
+        let switch = async {
+            let mut controls = controls;
+            tokio::select! {
+                _ = join_all(controls.iter_mut().map(sender::SenderControl::ready)) => {}
+                () = failed.notified() => return Ok(Vec::new()),
+            }
+
+            stop(context, plan, journal).await?;
+            controls.iter_mut().for_each(sender::SenderControl::finish);
+            Ok::<_, Failure>(controls)
+        };
+
+        // A stop is never abandoned halfway, or it could overtake the start that undoes it.
+        let uploaded = futures::future::try_join_all(uploads);
+        let (switched, uploaded) = tokio::join!(switch, uploaded);
+        switched?;
+        uploaded?;
+
+        journal.has_started = true;
+        journal.save()
+    }
+
+    async fn undo(&mut self) -> Result<(), Failure> {
+        let printer = self.context.printer;
+        let name = &self.name;
+
+        if self.journal.has_started && self.is_deployed().await? {
+            // Without a stack to return to, the deployment stays for its logs.
+            if self.journal.stopped.is_empty() {
+                return self.journal.remove();
+            }
+
+            let request = NameRequest {
+                name: name.clone(),
+                consistent: false,
+            };
+            with_retries(|| self.client.delete(request.clone())).await?;
+            for_deletion(self.context, name, WaitArgs::FOR_STEP).await?;
+            tokio::time::sleep(PORTS_CLOSED_AFTER).await;
+            printer.note(&format!(
+                "Deleted {name}. Its named volumes are kept, with what it has written since its \
+                 start: see `jaco volume list {name}`."
+            ));
+        }
+
+        compose::control(
+            &["update", "--restart=always"],
+            &self.journal.always_restarting,
+        )
+        .await?;
+        compose::control(&["start"], self.journal.stopped.iter().rev()).await?;
+        if !self.journal.stopped.is_empty() {
+            printer.note("The containers of docker compose run again.");
+        }
+
+        self.remove_imports().await?;
+        self.journal.remove()
+    }
+
+    async fn is_deployed(&self) -> Result<bool, Failure> {
+        match waiting::read(self.context, &self.name).await {
+            Err(Failure::Error(error)) if error.code == ErrorCode::DeploymentNotFound => Ok(false),
+            report => report.map(|_| true),
+        }
+    }
+
+    /// Removes the volumes of an unfinished move, unless a container may have written to them.
+    async fn remove_imports(&mut self) -> Result<(), Failure> {
+        if self.journal.imported.is_empty() {
+            return Ok(());
+        }
+
+        let request = AuditRequest {
+            consistent: true,
+            ..AuditRequest::default()
+        };
+        let log = with_retries(|| self.client.audit(request.clone())).await?;
+        if !inbound::are_imports_unused(&log.events, &self.name, self.journal.began_at) {
+            return Ok(());
+        }
+
+        let list = with_retries(|| self.client.volumes(CONSISTENT)).await?;
+        for row in list.volumes {
+            if row.deployment.as_str() == self.name && self.journal.imported.contains(&row.volume) {
+                let request = volume_request(&self.name, &row.volume, row.node.as_str());
+                with_retries(|| self.client.remove_volume(request.clone())).await?;
+            }
+        }
+
+        self.journal.imported.clear();
+        self.journal.save()
+    }
+}
+
+async fn stop(context: &Context, plan: &MoveIn, journal: &mut MoveJournal) -> Result<(), Failure> {
+    for container in plan.stops.iter().flatten() {
+        if container.always_restarts {
+            journal.always_restarting.insert(container.id.clone());
+        }
+        if container.is_running && !journal.stopped.contains(&container.id) {
+            journal.stopped.push(container.id.clone());
+        }
+    }
+
+    // Containers of an interrupted move may have been removed since.
+    let existing = BTreeSet::from_iter(plan.stops.iter().flatten().map(|container| &container.id));
+    journal.stopped.retain(|id| existing.contains(id));
+    journal.always_restarting.retain(|id| existing.contains(id));
+    journal.save()?;
+    if existing.is_empty() {
+        return Ok(());
+    }
+
+    context
+        .printer
+        .note("Stopping the containers of docker compose");
+    compose::control(
+        &["update", "--restart=unless-stopped"],
+        &journal.always_restarting,
+    )
+    .await?;
+    for stage in &plan.stops {
+        compose::control(&["stop"], stage.iter().map(|container| &container.id)).await?;
+    }
+
+    let sources = Vec::from_iter(
+        plan.imports
+            .iter()
+            .map(|import| (expand_home(&import.key), import.volume.clone())),
+    );
+    match compose::writer_of(sources).await? {
+        Some(writer) => {
+            let message =
+                format!("the container {writer} can write to the data too; stop it first");
+            Err(Error::invalid("volumes", message).into())
+        }
+        None => Ok(()),
+    }
+}
+
+/// Fails if the stack runs next to a deployment, whose data a move would have to replace.
+async fn require_stopped(name: &str, bundle: &Bundle) -> Result<(), Failure> {
+    let stack = compose::find(name, bundle).await.unwrap_or_default();
+    if stack
+        .containers
+        .iter()
+        .all(|container| !container.is_running)
+    {
+        return Ok(());
+    }
+
+    let message = format!(
+        "{name} exists in the cluster, and also runs under docker compose; run `docker compose \
+         stop` to keep the cluster's data, or `jaco delete {name}` to move in again"
+    );
+    Err(Error::invalid("deployment", message).into())
+}
+
+fn volume_request(deployment: &str, key: &str, node: &str) -> VolumeRequest {
+    VolumeRequest {
+        deployment: deployment.to_owned(),
+        volume: key.to_owned(),
+        node: node.to_owned(),
+        ..VolumeRequest::default()
+    }
+}
+
+fn is_own_address(address: &str) -> bool {
+    address
+        .parse()
+        .is_ok_and(|address: SocketAddr| UdpSocket::bind((address.ip(), 0)).is_ok())
+}

@@ -1,0 +1,119 @@
+//! The relative binds that have become data, because a container has written to its copy.
+//!
+//! The node reports the first write, and the state then lists it as a holder of the volume with
+//! [`volume_name`]. `node::containers::bind_copies` describes the node's side.
+
+use std::collections::BTreeMap;
+
+use super::deployment::{Deployment, Replica};
+use super::volumes::VolumeNodes;
+use crate::hash::sha256_hex;
+use crate::id::{DeploymentName, NodeName, ServiceName};
+use crate::manifest::bundle::Bundle;
+use crate::manifest::paths::as_name;
+use crate::manifest::spec::{FileKind, Mount, MountSource, ServiceSpec};
+
+/// Returns the name under which the state records a written bind. The hash keeps `./db` apart from
+/// a volume `db`.
+pub(crate) fn volume_name(deployment: &DeploymentName, path: &str) -> String {
+    let hash = sha256_hex(path.as_bytes());
+
+    format!("jaco_{deployment}_{:.100}-{hash:.8}", as_name(path))
+}
+
+/// Returns true for the copy of a relative bind.
+pub(crate) fn is_copy(mount: &Mount) -> bool {
+    matches!(&mount.source, MountSource::Files(tree) if tree.kind == FileKind::Bind)
+}
+
+/// Returns the paths of a service's copies whose writes last, by the target of their mount.
+pub(crate) fn lasting(
+    bundle: &Bundle,
+    name: &ServiceName,
+    service: &ServiceSpec,
+) -> BTreeMap<String, String> {
+    if !service.container.mounts.iter().any(is_copy) {
+        return BTreeMap::new();
+    }
+
+    bundle
+        .lasting_binds()
+        .remove(&name.base())
+        .unwrap_or_default()
+}
+
+/// Returns [`lasting`] for the revision of a replica.
+pub(crate) fn of_replica(deployment: &Deployment, replica: &Replica) -> BTreeMap<String, String> {
+    let revision = deployment.revisions.get(&replica.revision);
+
+    revision
+        .zip(deployment.service_of(replica))
+        .map(|(revision, service)| lasting(&revision.bundle, &replica.service, service))
+        .unwrap_or_default()
+}
+
+/// A bind of a service that has been written on at least one node.
+pub(crate) struct WrittenBind<'a> {
+    pub(crate) path: String,
+    pub(crate) volume: &'a str,
+    /// The log index of the first write on each node.
+    pub(crate) holders: &'a BTreeMap<NodeName, u64>,
+    /// True if another service mounts it too.
+    pub(crate) is_shared: bool,
+    /// True until `jaco.yaml` sets it to `data`.
+    pub(crate) is_copy: bool,
+}
+
+impl<'a> WrittenBind<'a> {
+    /// Returns the node of the first write, unless the service has its own data on each node. A
+    /// later write elsewhere began with the project's files, so it is not newer data.
+    pub(crate) fn home(&self, service: &ServiceSpec) -> Option<&'a NodeName> {
+        let has_one_home = !service.spans_nodes()
+            && (service.replicas <= 1 || self.is_shared || service.extras().shares_volumes);
+        let (node, _) = self.holders.iter().min_by_key(|(_, index)| **index)?;
+
+        has_one_home.then_some(node)
+    }
+}
+
+/// Returns the written binds that the next replica of a service mounts.
+pub(crate) fn of_service<'a>(
+    volumes: Option<&'a VolumeNodes>,
+    deployment: &Deployment,
+    (name, service): (&ServiceName, &ServiceSpec),
+) -> Vec<WrittenBind<'a>> {
+    let bundle = &deployment.revision().bundle;
+    let Some(volumes) = volumes.filter(|_| !bundle.binds.is_empty()) else {
+        return Vec::new();
+    };
+
+    let describe = |path: &str, is_copy| {
+        let (volume, holders) = volumes.get_key_value(&volume_name(&deployment.name, path))?;
+        let users = bundle
+            .lasting_binds()
+            .into_values()
+            .filter(|binds| binds.values().any(|other| other == path));
+
+        Some(WrittenBind {
+            path: path.to_owned(),
+            volume,
+            holders,
+            is_shared: users.count() + deployment.spec().mounting(path).count() > 1,
+            is_copy,
+        })
+    };
+
+    lasting(bundle, name, service)
+        .values()
+        .filter_map(|path| describe(path, true))
+        .chain(service.volume_keys().filter_map(|key| describe(key, false)))
+        .collect()
+}
+
+/// Returns the two settings that end the limits of a written bind.
+pub(crate) fn advice(path: &str) -> String {
+    format!(
+        "`binds: {{{path}: data}}` in jaco.yaml makes a folder a volume that can be backed up and \
+         moved, and `config` drops its writes"
+    )
+}

@@ -1,0 +1,75 @@
+//! The facts about relative binds and their origin that travel in a bundle, next to the files.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{NodeName, ServiceName};
+
+/// The owner and the permission bits of a file or a folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FileAccess {
+    pub uid: u32,
+    pub gid: u32,
+    pub mode: u32,
+}
+
+impl FileAccess {
+    /// Creates the access from a user and group ID, and permission bits.
+    pub fn new((uid, gid): (u32, u32), mode: u32) -> Self {
+        Self { uid, gid, mode }
+    }
+
+    /// Returns the user and group ID.
+    pub fn owner(self) -> (u32, u32) {
+        (self.uid, self.gid)
+    }
+}
+
+/// That of a folder which Docker creates.
+impl Default for FileAccess {
+    fn default() -> Self {
+        Self::new((0, 0), 0o755)
+    }
+}
+
+/// The owners in a bind on the client's machine. They differ between checkouts, so they are not in
+/// the spec.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BindOwners {
+    pub root: FileAccess,
+    /// True if a folder that was not listed has more than placeholders, or cannot be read.
+    pub has_files: bool,
+    /// The folders below the root, also empty ones.
+    pub folders: BTreeMap<String, FileAccess>,
+    /// The user and group of each file that does not have those of the root.
+    pub files: BTreeMap<String, (u32, u32)>,
+}
+
+/// Returns true for a file that exists only because Git cannot track empty folders.
+pub fn is_placeholder(name: &str) -> bool {
+    matches!(name, ".gitkeep" | ".keep" | ".gitignore")
+}
+
+/// The owners of each bind, by its path.
+pub(crate) type OwnersByBind = BTreeMap<String, BindOwners>;
+
+/// The path of each bind whose writes last, by service and by the target of its mount.
+pub(crate) type LastingBinds = BTreeMap<ServiceName, BTreeMap<String, String>>;
+
+/// The part of a deployment's identity that it takes over from docker compose.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ComposeOrigin {
+    /// The host names that Docker had generated.
+    pub(crate) hostnames: BTreeMap<ServiceName, String>,
+    /// The node with its paths of the host and external volumes.
+    pub(crate) node: Option<NodeName>,
+}
+
+/// Returns true for a host name that Docker has made of a container's ID.
+pub(crate) fn is_generated_hostname(name: &str) -> bool {
+    name.len() == 12 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}

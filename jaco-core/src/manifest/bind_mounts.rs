@@ -1,0 +1,120 @@
+//! Lists and adds the mounts of relative binds in a bundle. A spec lacks the paths of copies.
+
+use super::blob_source::BindKind;
+use super::bundle::{BoundAs, Bundle};
+use super::findings::Findings;
+use super::paths;
+use super::spec::{DeploymentSpec, MountSource};
+use super::yaml::{self, Value, YamlNode};
+use crate::id::ServiceName;
+
+/// A mount of a bind that is data, or may become data.
+#[derive(Clone, Debug)]
+pub(crate) struct BindMount {
+    pub(crate) service: ServiceName,
+    /// The source as the compose file spells it, which is its key in [`Bundle::files`].
+    pub(crate) source: String,
+    /// The normalized source, which is its key in [`Bundle::binds`].
+    pub(crate) path: String,
+    pub(crate) target: String,
+    pub(crate) bound: BoundAs,
+    pub(crate) is_file: bool,
+    pub(crate) read_only: bool,
+}
+
+impl BindMount {
+    pub(crate) fn is_data(&self) -> bool {
+        self.bound.kind == BindKind::Data
+    }
+}
+
+/// Lists the mounts of all binds, except those that `jaco.yaml` sets to `config`.
+pub(crate) fn list(bundle: &Bundle, spec: &DeploymentSpec) -> Vec<BindMount> {
+    let Some(document) = document(bundle) else {
+        return Vec::new();
+    };
+
+    let describe = |service: &str, entry: &YamlNode| {
+        let (source, target) = source_and_target(entry)?;
+        let path = paths::join_explicit("", source);
+        let target = paths::without_slash(target);
+        let mounts = &spec.services.get(service)?.container.mounts;
+        let mount = mounts.iter().find(|mount| mount.target == target)?;
+        let bound = *bundle.binds.get(&path)?;
+
+        let is_file = match &mount.source {
+            MountSource::Files(tree) if !bound.is_chosen => tree.is_file(),
+            MountSource::Volume { key, .. } if *key == path => false,
+            _ => return None,
+        };
+        Some(BindMount {
+            service: service.into(),
+            source: source.to_owned(),
+            path,
+            target,
+            bound,
+            is_file,
+            read_only: mount.read_only,
+        })
+    };
+
+    let mut mounts = Vec::new();
+    for service in document.section("services") {
+        let entries = service.value.items("volumes").iter();
+        mounts.extend(entries.filter_map(|entry| describe(&service.key, entry)));
+    }
+    mounts
+}
+
+/// Adds mounts to services that have some already.
+pub(crate) fn add(bundle: &mut Bundle, mounts: &[BindMount]) {
+    let Some(mut document) = document(bundle) else {
+        return;
+    };
+
+    for service in document.section_mut("services") {
+        let Some(YamlNode {
+            value: Value::Sequence(entries),
+            at,
+            ..
+        }) = service.value.get_mut("volumes")
+        else {
+            continue;
+        };
+
+        for mount in mounts
+            .iter()
+            .filter(|mount| mount.service.as_str() == service.key)
+        {
+            let access = if mount.read_only { "ro" } else { "rw" };
+            let entry = format!("{}:{}:{access}", mount.source, mount.target);
+            entries.push(YamlNode::text(entry, *at));
+            bundle.binds.insert(mount.path.clone(), mount.bound);
+        }
+    }
+
+    bundle.compose.clear();
+    yaml::write_json(&document, &mut bundle.compose);
+}
+
+fn document(bundle: &Bundle) -> Option<YamlNode> {
+    if bundle.binds.is_empty() {
+        return None;
+    }
+
+    let findings = Findings::default();
+    yaml::parse(&bundle.compose, findings.open(""), &findings)
+}
+
+fn source_and_target(entry: &YamlNode) -> Option<(&str, &str)> {
+    match entry.as_text() {
+        Some(text) => {
+            let mut parts = text.split(':');
+            parts.next().zip(parts.next())
+        }
+        None => entry
+            .get("source")?
+            .as_text()
+            .zip(entry.get("target")?.as_text()),
+    }
+}

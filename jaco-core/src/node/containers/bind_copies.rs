@@ -1,0 +1,441 @@
+//! The copies of relative binds on a node, each of which becomes data at its first write.
+//!
+//! Every version of a bind's files gets a volume, which the containers of that version share. The
+//! invariant is that **a copy is removed only after it has been found equal to the project's files,
+//! with no container left on it**.
+//!
+//! For example, Mosquitto mounts `./config`, and is free to run anywhere. Then it adds a user. The
+//! next check finds the change, and the node reports it. From then on the service stays here, its
+//! next version gets the same volume, and edits of the project are merged into it file by file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::DesiredReplica;
+use super::bind_seed::{BindSeed, hashes};
+use crate::cluster::state::ClusterState;
+use crate::cluster::written_binds::{self, volume_name};
+use crate::engine::{ContainerRequest, LocalVolume, RuntimeError, VolumeEntry};
+use crate::hash::sha256_hex;
+use crate::id::{DeploymentName, NodeName, ReplicaId};
+use crate::manifest::bind_facts::FileAccess;
+use crate::manifest::spec::VolumeSpec;
+use crate::time::Timestamp;
+use crate::volumes::OwnedVolume;
+
+/// Maximum size of the archive of a copy without writes, which has 1 MiB and 10,000 entries.
+pub const MAX_COPY_BYTES: usize = 24 << 20;
+
+/// Most programs write soon or never, so the interval between checks grows with the copy's age.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The record of a node's copies, stored on its disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BindCopies {
+    copies: Vec<BindCopy>,
+}
+
+/// One volume with the files of a bind.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BindCopy {
+    deployment: DeploymentName,
+    path: String,
+    is_file: bool,
+    pub volume: VolumeSpec,
+    pub phase: BindPhase,
+    /// The replicas whose containers mount it.
+    pub users: BTreeSet<ReplicaId>,
+    /// The hash of each file that the project had when it was last copied or merged.
+    base: BTreeMap<String, String>,
+    /// The paths at which Docker may have created an empty file for another mount.
+    mount_points: BTreeSet<String>,
+    created_at: Timestamp,
+}
+
+/// The role of a [`BindCopy`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum BindPhase {
+    /// No container has had it, and it may lack files.
+    Filling,
+    Unchanged,
+    /// It is the bind's data on this node.
+    Written,
+    /// It is the data, and is being copied into the volume of the kind `data`.
+    Converting,
+    /// It has writes, and another volume is the data. It is kept until an operator removes it.
+    SetAside,
+}
+
+/// The circumstances of a copy's last check. A change of them makes the next one due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BindCheck {
+    at: Timestamp,
+    revision: Option<u64>,
+    serving: usize,
+    completed: usize,
+}
+
+/// The edits of a project that a written copy still lacks.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct BindMerge {
+    pub write: Vec<VolumeEntry>,
+    pub remove: Vec<String>,
+}
+
+impl BindCopies {
+    /// Returns the copies of all deployments.
+    pub fn all(&self) -> &[BindCopy] {
+        &self.copies
+    }
+
+    /// Returns the copy that is the data of a bind, by the name that the state has for it.
+    pub fn data(&self, id: &OwnedVolume) -> Option<&BindCopy> {
+        self.copies
+            .iter()
+            .find(|copy| copy.is_data() && copy.id() == *id)
+    }
+
+    /// Returns the copy in the volume with this name.
+    pub fn get(&self, volume: &str) -> Option<&BindCopy> {
+        self.copies
+            .iter()
+            .find(|copy| copy.volume.engine_name == volume)
+    }
+
+    /// Adds or replaces a copy.
+    pub fn put(&mut self, copy: &BindCopy) {
+        self.forget(&copy.volume.engine_name);
+        self.copies.push(copy.clone());
+    }
+
+    /// Drops the copy in the volume with this name.
+    pub fn forget(&mut self, volume: &str) {
+        self.copies.retain(|copy| copy.volume.engine_name != volume);
+    }
+
+    /// Records a write. The first copy of a bind that has one becomes its data.
+    pub fn mark_written(&mut self, copy: &BindCopy) {
+        let phase = match self.data(&copy.id()) {
+            Some(_) => BindPhase::SetAside,
+            None => BindPhase::Written,
+        };
+        self.put(&BindCopy {
+            phase,
+            ..copy.clone()
+        });
+    }
+
+    /// Drops the users whose containers are gone.
+    pub fn retain_users(&mut self, exists: impl Fn(&ReplicaId) -> bool) {
+        for copy in &mut self.copies {
+            copy.users.retain(&exists);
+        }
+    }
+
+    /// Returns the replicas that need a new container, because another copy has become the data.
+    pub fn superseded(&self, state: &ClusterState) -> BTreeSet<ReplicaId> {
+        let stays = |id: &&ReplicaId| {
+            state.replica(id).is_ok_and(|replica| {
+                replica.is_serving()
+                    && !replica.service.is_one_off()
+                    && replica.revision == state.deployments[&replica.deployment].current
+            })
+        };
+
+        self.copies
+            .iter()
+            .filter(|copy| !copy.is_data() && self.data(&copy.id()).is_some())
+            .flat_map(|copy| &copy.users)
+            .filter(stays)
+            .cloned()
+            .collect()
+    }
+
+    /// Lists the copies with writes, and those that only the state has, which can then be removed.
+    pub fn volumes(&self, state: &ClusterState, node: &NodeName) -> Vec<LocalVolume> {
+        let mut volumes = BTreeMap::new();
+        for (name, deployment) in &state.deployments {
+            let binds = deployment.revision().bundle.lasting_binds();
+            for path in binds.into_values().flat_map(BTreeMap::into_values) {
+                let id = (name.clone(), volume_name(name, &path));
+                if is_recorded(state, node, &id) {
+                    volumes.insert(id, path);
+                }
+            }
+        }
+
+        for copy in &self.copies {
+            let own = &copy.volume.engine_name;
+            if copy.is_converted() {
+                volumes.remove(&copy.id());
+            } else if copy.is_data() {
+                volumes.insert(copy.id(), copy.path.clone());
+            } else if copy.phase == BindPhase::SetAside {
+                volumes.insert((copy.deployment.clone(), own.clone()), own.clone());
+            }
+        }
+
+        volumes
+            .into_iter()
+            .map(|((deployment, name), key)| LocalVolume {
+                name,
+                deployment,
+                key,
+            })
+            .collect()
+    }
+}
+
+impl BindCopy {
+    /// Describes the copy that a container gets while its bind has no writes.
+    pub fn new(seed: &BindSeed, request: &ContainerRequest, now: Timestamp) -> Self {
+        let name = format!(
+            "{}.{:.12}",
+            volume_name(&seed.deployment, &seed.path),
+            seed.version()
+        );
+
+        Self {
+            deployment: seed.deployment.clone(),
+            path: seed.path.clone(),
+            is_file: seed.is_file(),
+            volume: seed.copy_volume(&name, request),
+            phase: BindPhase::Filling,
+            users: BTreeSet::new(),
+            base: hashes(seed.entries()),
+            mount_points: BTreeSet::new(),
+            created_at: now,
+        }
+    }
+
+    /// Returns the name that the state has for the bind.
+    pub fn id(&self) -> OwnedVolume {
+        (
+            self.deployment.clone(),
+            volume_name(&self.deployment, &self.path),
+        )
+    }
+
+    /// Returns true if the data has moved to the volume of the kind `data`.
+    pub fn is_converted(&self) -> bool {
+        self.volume.engine_name == VolumeSpec::of(self.deployment.as_str(), &self.path).engine_name
+    }
+
+    fn is_data(&self) -> bool {
+        matches!(self.phase, BindPhase::Written | BindPhase::Converting)
+    }
+
+    /// Records that a replica is about to mount the copy, which has the edits of `seed`.
+    pub fn add_user(&mut self, replica: &ReplicaId, seed: &BindSeed) {
+        self.users.insert(replica.clone());
+        self.mount_points.extend(seed.mount_points.keys().cloned());
+        self.base = hashes(seed.entries());
+    }
+
+    /// Returns true if the volume's files differ from the project's. Owners do not count, because
+    /// many images change them at each start, and neither does Python's cache.
+    pub fn has_writes(&self, found: &[VolumeEntry]) -> bool {
+        let empty = sha256_hex(b"");
+        let mut found = hashes(found);
+
+        found.retain(|path, hash| {
+            let is_mount_point = self.mount_points.contains(path) && *hash == empty;
+            let is_cache = path.split('/').any(|name| name == "__pycache__");
+            self.base.contains_key(path) || !is_mount_point && !is_cache
+        });
+        found != self.base
+    }
+
+    /// Returns the circumstances of a check at this time.
+    pub fn check(&self, state: &ClusterState, now: Timestamp) -> BindCheck {
+        let users = || self.users.iter().filter_map(|id| state.replica(id).ok());
+
+        BindCheck {
+            at: now,
+            revision: state
+                .deployments
+                .get(&self.deployment)
+                .map(|deployment| deployment.current),
+            serving: users().filter(|replica| replica.is_serving()).count(),
+            completed: users()
+                .filter(|replica| replica.has_completed() || replica.has_ended())
+                .count(),
+        }
+    }
+
+    /// Returns true if the node should look for writes, or remove the copy.
+    pub fn is_check_due(
+        &self,
+        state: &ClusterState,
+        last: Option<&BindCheck>,
+        now: Timestamp,
+    ) -> bool {
+        let interval =
+            (now.since(self.created_at) / 4).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
+
+        (self.phase == BindPhase::Unchanged || self.is_obsolete(state))
+            && last.is_none_or(|last| {
+                now.since(last.at) >= interval || self.check(state, last.at) != *last
+            })
+    }
+
+    /// Returns true if the copy is data that the state lacks. A preview is tied to no node.
+    pub fn is_unreported(&self, state: &ClusterState, node: &NodeName) -> bool {
+        self.is_data()
+            && !self.is_converted()
+            && self.deployment.parent().is_none()
+            && state.supports_format_3()
+            && !is_recorded(state, node, &self.id())
+    }
+
+    /// Returns true if the volume can be removed, unless a last check finds writes.
+    pub fn is_obsolete(&self, state: &ClusterState) -> bool {
+        let is_closed_preview =
+            self.deployment.parent().is_some() && !state.deployments.contains_key(&self.deployment);
+
+        self.users.is_empty()
+            && (is_closed_preview
+                || matches!(self.phase, BindPhase::Filling | BindPhase::Unchanged))
+    }
+
+    /// Checks that a replica may begin with the project's files, on a node without the bind's data.
+    ///
+    /// # Errors
+    ///
+    /// [`RuntimeError::Refused`] if they would take the place of data.
+    pub fn require_no_data(
+        &self,
+        state: &ClusterState,
+        wanted: &DesiredReplica,
+    ) -> Result<(), RuntimeError> {
+        let replica = &wanted.replica;
+        if is_recorded(state, &replica.node, &self.id()) {
+            return Err(self.missing());
+        }
+
+        let home = wanted.service().and_then(|service| {
+            let volumes = state.volumes.get(&self.deployment);
+            written_binds::of_service(volumes, &wanted.deployment, (&replica.service, service))
+                .iter()
+                .find(|bind| bind.path == self.path && !bind.is_shared)?
+                .home(service)
+        });
+        home.map_or(Ok(()), |home| {
+            let path = &self.path;
+            Err(RuntimeError::Refused(format!(
+                "its writes to {path} are on {home}; `binds: {{{path}: config}}` in jaco.yaml \
+                 starts without them"
+            )))
+        })
+    }
+
+    /// Returns the error for data that this node no longer has.
+    pub fn missing(&self) -> RuntimeError {
+        self.unusable("its volume is missing")
+    }
+
+    /// Checks that the data can be mounted for `seed`. A folder can contain a link to any file of
+    /// the host, so it must never be taken for a single file.
+    ///
+    /// # Errors
+    ///
+    /// [`RuntimeError::Refused`] if a file has become a folder, or the reverse.
+    pub fn require_same_type(&self, seed: &BindSeed) -> Result<(), RuntimeError> {
+        if self.is_file == seed.is_file() {
+            return Ok(());
+        }
+        Err(self.unusable("it has changed between a file and a folder"))
+    }
+
+    fn unusable(&self, reason: &str) -> RuntimeError {
+        let Self {
+            deployment, path, ..
+        } = self;
+
+        RuntimeError::Refused(format!(
+            "{path} has been written, and {reason}; to start with the project's files, stop the \
+             service and run `jaco volume remove {deployment}/{path}`"
+        ))
+    }
+
+    /// Returns the files that the project has added, changed or removed.
+    pub fn edited(&self, seed: &BindSeed) -> Vec<String> {
+        let new = hashes(seed.entries());
+        let all: BTreeSet<&String> = self.base.keys().chain(new.keys()).collect();
+
+        all.into_iter()
+            .filter(|path| self.base.get(*path) != new.get(*path))
+            .cloned()
+            .collect()
+    }
+
+    /// Plans the merge of the project's edits, given the entries at [`Self::edited`].
+    ///
+    /// # Errors
+    ///
+    /// [`RuntimeError::Refused`] if a container has changed an edited file too. A rollback must not
+    /// fail, so it keeps the container's file.
+    pub fn merge(
+        &self,
+        wanted: &DesiredReplica,
+        seed: &BindSeed,
+        found: &[VolumeEntry],
+    ) -> Result<BindMerge, RuntimeError> {
+        let new = hashes(seed.entries());
+        let present = hashes(found);
+        let mut merge = BindMerge::default();
+        let mut conflicts = Vec::new();
+
+        for path in self.edited(seed) {
+            let existing = found.iter().find(|entry| entry.path == path);
+            let is_folder = existing.is_some() && !present.contains_key(&path);
+            if present.get(&path) == new.get(&path) {
+                continue;
+            }
+
+            if is_folder || present.get(&path) != self.base.get(&path) {
+                conflicts.push(path);
+            } else if let Some(entry) = seed.entries().iter().find(|entry| entry.path == path) {
+                let owner = existing.unwrap_or(entry).access.owner();
+                let access = FileAccess::new(owner, entry.access.mode);
+                merge.write.push(VolumeEntry {
+                    access,
+                    ..entry.clone()
+                });
+            } else {
+                merge.remove.push(path);
+            }
+        }
+
+        if conflicts.is_empty() || wanted.deployment.is_rolled_back() {
+            return Ok(merge);
+        }
+        Err(self.conflict(seed, &conflicts))
+    }
+
+    fn conflict(&self, seed: &BindSeed, paths: &[String]) -> RuntimeError {
+        let subject = if self.is_file {
+            self.path.clone()
+        } else {
+            format!("{:.300} in {}", paths.join(", "), self.path)
+        };
+
+        RuntimeError::Refused(format!(
+            "both the project and the service have changed {subject}, so nothing was overwritten; \
+             make both equal with `jaco cp` from or to {}, and apply again",
+            seed.mount.target
+        ))
+    }
+}
+
+fn is_recorded(state: &ClusterState, node: &NodeName, (deployment, volume): &OwnedVolume) -> bool {
+    state
+        .holders(deployment, volume)
+        .any(|holder| holder == node)
+}

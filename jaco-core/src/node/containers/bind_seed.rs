@@ -1,0 +1,232 @@
+//! The files and owners with which a relative bind of a container begins.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::DesiredReplica;
+use super::labels::{BIND_LABEL, CLUSTER_LABEL, DEPLOYMENT_LABEL};
+use crate::cluster::written_binds;
+use crate::engine::{ContainerRequest, EntryBody, VolumeEntry};
+use crate::hash::sha256_hex;
+use crate::id::DeploymentName;
+use crate::manifest::bind_facts::{BindOwners, FileAccess};
+use crate::manifest::spec::{Content, FileTree, Mount, MountSource, VolumeSpec};
+use crate::volumes::bind_layout::below;
+
+/// The name that the file of a single-file bind has in its volume.
+pub const SINGLE_FILE: &str = "file";
+
+/// One mount of a bind that is data, or may become data.
+#[derive(Clone, Debug)]
+pub struct BindSeed {
+    pub(super) deployment: DeploymentName,
+    pub(super) path: String,
+    pub(super) mount: Mount,
+    /// The root, the other folders and the files, in this order.
+    entries: Vec<VolumeEntry>,
+    /// The other mounts that are inside this one, and whether each may be a file.
+    pub(super) mount_points: BTreeMap<String, bool>,
+    /// False if the image decides who owns a new volume.
+    has_owner: bool,
+}
+
+/// Returns the binds of a container, whose request must have the bytes of its files.
+pub fn seeds(wanted: &DesiredReplica, request: &ContainerRequest) -> Vec<BindSeed> {
+    let Some(revision) = wanted.deployment.revisions.get(&wanted.replica.revision) else {
+        return Vec::new();
+    };
+    let lasting = written_binds::of_replica(&wanted.deployment, &wanted.replica);
+    let owners = revision.bundle.bind_owners();
+
+    let seed = |mount: &Mount| {
+        let (path, tree) = match &mount.source {
+            MountSource::Files(tree) => (lasting.get(&mount.target)?, Some(tree)),
+            MountSource::Volume { key, .. } if revision.bundle.binds.contains_key(key) => {
+                (key, None)
+            }
+            _ => return None,
+        };
+        let owners = owners.get(path);
+
+        Some(BindSeed {
+            deployment: wanted.replica.deployment.clone(),
+            path: path.clone(),
+            mount: mount.clone(),
+            entries: entries(&owners.cloned().unwrap_or_default(), tree, request),
+            mount_points: mount_points(mount, request),
+            has_owner: owners.is_some() || request.spec.user.is_some(),
+        })
+    };
+    request.spec.mounts.iter().filter_map(seed).collect()
+}
+
+impl BindSeed {
+    /// Returns the entries of a new volume.
+    pub fn entries(&self) -> &[VolumeEntry] {
+        &self.entries
+    }
+
+    /// Returns true if a new volume of the kind `data` needs [`Self::entries`].
+    pub fn has_owner(&self) -> bool {
+        self.has_owner
+    }
+
+    /// Returns the volume of a bind of the kind `data`.
+    pub fn data_volume(&self, request: &ContainerRequest) -> Option<VolumeSpec> {
+        request
+            .volumes
+            .get(&self.path)
+            .filter(|_| !self.is_copy())
+            .cloned()
+    }
+
+    /// Gives the files of the bind's owner to the container's user, if that could write nothing.
+    /// The owner is then the account of a laptop or a CI runner.
+    pub fn open_to(&mut self, user: (u32, u32)) {
+        let top = self.entries[usize::from(self.is_file())].access;
+        let can_write = user.0 == 0
+            || top.mode & 0o002 != 0
+            || top.mode & 0o020 != 0 && top.gid == user.1
+            || self.entries.iter().any(|entry| entry.access.uid == user.0);
+        if can_write || self.mount.read_only && self.is_copy() {
+            return;
+        }
+
+        for entry in self
+            .entries
+            .iter_mut()
+            .filter(|entry| entry.access.uid == top.uid)
+        {
+            entry.access = FileAccess::new(user, entry.access.mode);
+        }
+    }
+
+    /// Returns the folders that other mounts need. Docker cannot create them in a read-only mount,
+    /// and would give their parents to root.
+    pub fn folders_for_mounts(&self) -> Vec<VolumeEntry> {
+        let mut folders = BTreeSet::new();
+        for (path, _) in self.mount_points.iter().filter(|(_, is_file)| !**is_file) {
+            folders.extend(parents(path).chain([path.as_str()]));
+        }
+
+        folders
+            .into_iter()
+            .map(|path| VolumeEntry::new(path, self.entries[0].access, EntryBody::Folder))
+            .collect()
+    }
+
+    /// Returns the spec of the volume with a copy. It has no key, so listings omit it.
+    pub(super) fn copy_volume(&self, name: &str, request: &ContainerRequest) -> VolumeSpec {
+        let mut labels = request.labels.clone();
+        labels.retain(|key, _| key == CLUSTER_LABEL || key == DEPLOYMENT_LABEL);
+        labels.insert(BIND_LABEL.to_owned(), self.path.clone());
+
+        VolumeSpec {
+            engine_name: name.to_owned(),
+            labels,
+            ..VolumeSpec::default()
+        }
+    }
+
+    /// Replaces the source of this mount by `volume`.
+    pub fn attach(&self, volume: VolumeSpec, request: &mut ContainerRequest) {
+        let mounts = request.spec.mounts.iter_mut();
+        for mount in mounts.filter(|mount| mount.target == self.mount.target) {
+            mount.source = MountSource::Volume {
+                key: self.path.clone(),
+                // Docker would give an empty volume the files and the owner from the image.
+                nocopy: self.has_owner || self.is_copy(),
+                subpath: self.is_file().then(|| SINGLE_FILE.to_owned()),
+            };
+        }
+        request.volumes.insert(self.path.clone(), volume);
+    }
+
+    fn is_copy(&self) -> bool {
+        written_binds::is_copy(&self.mount)
+    }
+
+    pub(super) fn is_file(&self) -> bool {
+        matches!(&self.mount.source, MountSource::Files(tree) if tree.is_file())
+    }
+
+    /// Returns a hash that equal copies share.
+    pub(super) fn version(&self) -> String {
+        let access = Vec::from_iter(self.entries.iter().map(|entry| (&entry.path, entry.access)));
+        let all = serde_json::json!([self.is_file(), access, hashes(&self.entries)]);
+
+        sha256_hex(all.to_string().as_bytes())
+    }
+}
+
+/// Returns the hash of each file by its path. Anything else but a folder has an empty hash.
+pub(super) fn hashes(entries: &[VolumeEntry]) -> BTreeMap<String, String> {
+    entries
+        .iter()
+        .filter_map(|entry| match &entry.body {
+            EntryBody::Folder => None,
+            EntryBody::File(bytes) => Some((entry.path.clone(), sha256_hex(bytes))),
+            EntryBody::Other => Some((entry.path.clone(), String::new())),
+        })
+        .collect()
+}
+
+fn entries(
+    owners: &BindOwners,
+    tree: Option<&FileTree>,
+    request: &ContainerRequest,
+) -> Vec<VolumeEntry> {
+    let usual = FileAccess::new(owners.root.owner(), 0o755);
+    let is_file = tree.is_some_and(FileTree::is_file);
+    let mut folders = if is_file {
+        BTreeMap::new()
+    } else {
+        owners.folders.clone()
+    };
+    folders.insert(String::new(), if is_file { usual } else { owners.root });
+
+    let mut files = Vec::new();
+    for file in tree.iter().flat_map(|tree| &tree.files) {
+        for parent in parents(&file.path) {
+            folders.entry(parent.to_owned()).or_insert(usual);
+        }
+
+        let owner = owners
+            .files
+            .get(&file.path)
+            .copied()
+            .unwrap_or(usual.owner());
+        let bytes = request.contents.get(&file.content).and_then(Content::bytes);
+        files.push(VolumeEntry::new(
+            if is_file { SINGLE_FILE } else { &file.path },
+            FileAccess::new(owner, file.mode),
+            bytes.map_or(EntryBody::Other, |bytes| EntryBody::File(bytes.to_vec())),
+        ));
+    }
+
+    folders
+        .iter()
+        .map(|(path, access)| VolumeEntry::new(path, *access, EntryBody::Folder))
+        .chain(files)
+        .collect()
+}
+
+fn parents(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').map(|(slash, _)| &path[..slash])
+}
+
+fn mount_points(outer: &Mount, request: &ContainerRequest) -> BTreeMap<String, bool> {
+    request
+        .spec
+        .mounts
+        .iter()
+        .filter_map(|mount| {
+            let may_be_file = match &mount.source {
+                MountSource::Files(tree) => tree.is_file(),
+                MountSource::Volume { subpath, .. } => subpath.is_some(),
+                MountSource::Bind(_) => true,
+                MountSource::Anonymous | MountSource::Tmpfs { .. } => false,
+            };
+            Some((below(&mount.target, &outer.target)?.to_owned(), may_be_file))
+        })
+        .collect()
+}

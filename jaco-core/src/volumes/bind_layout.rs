@@ -1,0 +1,212 @@
+//! Completes a bundle so that its relative binds behave as the folders of one project do.
+//!
+//! Each bind is its own volume or copy, because Docker before version 26 cannot mount a part of a
+//! volume. If one service mounts `./data:/data` and another `./data/tv:/tv`, the first therefore
+//! also gets `./data/tv:/data/tv`. Both then see the same files, and run on the same node.
+
+use std::collections::BTreeSet;
+
+use crate::cluster::lineage::LineageRecord;
+use crate::cluster::state::ClusterState;
+use crate::cluster::written_binds::volume_name;
+use crate::error::Error;
+use crate::manifest::bind_facts::{ComposeOrigin, LastingBinds};
+use crate::manifest::bind_mounts::{self, BindMount};
+use crate::manifest::bundle::{Bundle, parse};
+use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
+
+/// Maximum number of mounts that nested binds add to a deployment.
+const MAX_NESTED_MOUNTS: usize = 1_000;
+
+/// Adds the mounts of nested binds, and records the binds whose writes last. Returns a notice for
+/// each folder whose files stay behind.
+///
+/// # Errors
+///
+/// `validation_failed` if a new bind would hide a part of existing data.
+pub fn arrange(
+    state: &ClusterState,
+    bundle: &mut Bundle,
+    spec: &mut DeploymentSpec,
+) -> Result<Vec<String>, Error> {
+    // A backup restores a deployment from its bundle alone.
+    let hostnames = LineageRecord::of(state, &spec.name).adopted;
+    if !hostnames.is_empty() && bundle.compose_origin().is_none() {
+        bundle.set_compose_origin(&ComposeOrigin {
+            hostnames,
+            node: None,
+        });
+    }
+
+    let mut mounts = bind_mounts::list(bundle, spec);
+    let nested = nested_mounts(state, spec, &mounts)?;
+    if !nested.is_empty() {
+        bind_mounts::add(bundle, &nested);
+        *spec = parse(bundle)?;
+        mounts.extend(nested);
+    }
+
+    bundle.set_lasting_binds(&lasting(state, spec, &mounts));
+    Ok(notices(state, bundle, spec))
+}
+
+/// Returns the path of `inner` from `outer`, if it is below it.
+pub(crate) fn below<'a>(inner: &'a str, outer: &str) -> Option<&'a str> {
+    inner.strip_prefix(outer)?.strip_prefix('/')
+}
+
+fn nested_mounts(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    mounts: &[BindMount],
+) -> Result<Vec<BindMount>, Error> {
+    let current = state
+        .deployments
+        .get(&spec.name)
+        .map(|deployment| deployment.revision());
+    let before = current
+        .map(|revision| bind_mounts::list(&revision.bundle, &revision.spec))
+        .unwrap_or_default();
+    let written = written_paths(mounts);
+
+    // The data of an inner bind stays in its folder when its own service is removed.
+    let mut known = BTreeSet::new();
+    let folders: Vec<&BindMount> = mounts
+        .iter()
+        .chain(before.iter().filter(|mount| mount.is_data()))
+        .filter(|mount| !mount.is_file && known.insert(&mount.path))
+        .collect();
+
+    let mut added = Vec::new();
+    // A copy of the entire project is source code, which must not follow the database.
+    for outer in mounts
+        .iter()
+        .filter(|mount| mount.is_data() || !mount.path.ends_with('.'))
+    {
+        for inner in &folders {
+            let Some(rest) = below(&inner.path, &outer.path) else {
+                continue;
+            };
+            let target = format!("{}/{rest}", outer.target);
+            let own = &spec.services[&outer.service].container.mounts;
+
+            if own.iter().all(|mount| mount.target != target)
+                && (inner.is_data()
+                    || written.contains(&outer.path)
+                    || written.contains(&inner.path))
+                && may_nest(state, spec, &before, outer, inner)?
+                && added.iter().all(|other: &BindMount| {
+                    other.service != outer.service || other.target != target
+                })
+            {
+                added.push(BindMount {
+                    service: outer.service.clone(),
+                    target,
+                    read_only: outer.read_only,
+                    ..(*inner).clone()
+                });
+            }
+            if added.len() > MAX_NESTED_MOUNTS {
+                let message = format!("nested binds need more than {MAX_NESTED_MOUNTS} mounts");
+                return Err(Error::invalid("volumes", message));
+            }
+        }
+    }
+    Ok(added)
+}
+
+/// Returns false if `outer` has its own files in the place of `inner`, which a mount would hide.
+fn may_nest(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    before: &[BindMount],
+    outer: &BindMount,
+    inner: &BindMount,
+) -> Result<bool, Error> {
+    let mounts_of =
+        |bind: &BindMount| Vec::from_iter(before.iter().filter(|old| old.path == bind.path));
+    let outers = mounts_of(outer);
+    let inners = mounts_of(inner);
+
+    // Earlier versions kept them apart.
+    if !outers.is_empty() && !inners.is_empty() {
+        return Ok(outers
+            .iter()
+            .any(|outer| inners.iter().any(|inner| contains(outer, inner))));
+    }
+    if !is_held(state, spec, outer) || is_held(state, spec, inner) {
+        return Ok(true);
+    }
+    if !inner.is_data() {
+        return Ok(outers.is_empty());
+    }
+
+    let message = format!(
+        "bind {} would start empty, although it is in {1}, which has data; mount {1} instead",
+        inner.path, outer.path
+    );
+    Err(Error::invalid("volumes", message))
+}
+
+/// Returns true if a container has one mount inside the other.
+fn contains(outer: &BindMount, inner: &BindMount) -> bool {
+    inner.service == outer.service && below(&inner.target, &outer.target).is_some()
+}
+
+fn is_held(state: &ClusterState, spec: &DeploymentSpec, bind: &BindMount) -> bool {
+    let has_holder = |volume: &str| state.holders(&spec.name, volume).next().is_some();
+
+    has_holder(&volume_name(&spec.name, &bind.path))
+        || bind.is_data() && has_holder(&VolumeSpec::of(spec.name.as_str(), &bind.path).engine_name)
+}
+
+fn written_paths(mounts: &[BindMount]) -> BTreeSet<&String> {
+    mounts
+        .iter()
+        .filter(|mount| !mount.read_only)
+        .map(|mount| &mount.path)
+        .collect()
+}
+
+/// Returns the copies that need a volume. The others stay in the node's memory.
+fn lasting(state: &ClusterState, spec: &DeploymentSpec, mounts: &[BindMount]) -> LastingBinds {
+    let written = written_paths(mounts);
+    let mut lasting = LastingBinds::new();
+
+    for copy in mounts.iter().filter(|mount| !mount.is_data()) {
+        if written.contains(&copy.path)
+            || is_held(state, spec, copy)
+            || mounts.iter().any(|inner| contains(copy, inner))
+        {
+            lasting
+                .entry(copy.service.clone())
+                .or_default()
+                .insert(copy.target.clone(), copy.path.clone());
+        }
+    }
+    lasting
+}
+
+fn notices(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec<String> {
+    let name = &spec.name;
+    let is_new = |volume: &str| state.holders(name, volume).next().is_none();
+
+    bundle
+        .bind_owners()
+        .into_iter()
+        .filter(|(path, owners)| {
+            owners.has_files
+                && spec
+                    .volumes
+                    .get(path)
+                    .is_some_and(|volume| is_new(&volume.engine_name))
+                && is_new(&volume_name(name, path))
+        })
+        .map(|(path, _)| {
+            format!(
+                "{path} is a volume that starts without the files of that folder; `jaco volume \
+                 import {name}/{path} {path}` fills an empty one"
+            )
+        })
+        .collect()
+}

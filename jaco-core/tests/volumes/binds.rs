@@ -1,0 +1,143 @@
+//! Relative binds that are nested, or that become data at their first write.
+
+use std::sync::Arc;
+
+use jaco_core::cluster::Command;
+use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::volume_copies::CopyStep;
+use jaco_core::error::Error;
+use jaco_core::hash::sha256_hex;
+use jaco_core::id::NodeName;
+use jaco_core::volumes::bind_layout::arrange;
+use jaco_testkit::builders::Cluster;
+
+use crate::support::shop::{self, converge, nodes, only, running};
+use crate::support::{JACO, Project};
+
+const OUTER: &str = "a: {image: a, volumes: ['./data:/data']}";
+const INNER: &str = "b: {image: b, volumes: ['./data/tv:/tv']}";
+const WRITER: &str = "a: {image: a, volumes: ['./config:/config']}";
+const READER: &str = "b: {image: b, volumes: ['./config:/config:ro']}";
+
+fn compose(services: &[&str]) -> String {
+    format!("services: {{{}}}", services.join(", "))
+}
+
+fn deploy(cluster: &mut Cluster, services: &[&str]) -> Result<(), Error> {
+    let resolved = Project::default()
+        .file("config/users", "admin")
+        .resolve(JACO, &compose(services));
+    let mut bundle = resolved.bundle.unwrap();
+    let mut spec = resolved.spec.unwrap();
+    arrange(&cluster.state, &mut bundle, &mut spec)?;
+
+    run(
+        cluster,
+        Command::Apply {
+            bundle: Arc::new(bundle),
+            spec: Arc::new(spec),
+            privileged: false,
+        },
+    );
+    Ok(())
+}
+
+fn run(cluster: &mut Cluster, command: Command) {
+    cluster.must(command);
+    converge(cluster, |_| {});
+}
+
+fn write(cluster: &mut Cluster, node: &NodeName) {
+    let volume = format!("jaco_shop_config-{:.8}", sha256_hex(b"./config"));
+    let report = CopyStep::Report {
+        node: node.clone(),
+        deployment: "shop".into(),
+        event: CopyFinding::BindWritten
+            .event(&cluster.state, &volume)
+            .unwrap(),
+    };
+
+    run(cluster, Command::VolumeCopies(report));
+}
+
+fn drain(cluster: &mut Cluster, node: &NodeName, drain: bool) {
+    run(
+        cluster,
+        Command::NodeDrain {
+            node: node.clone(),
+            drain,
+        },
+    );
+}
+
+fn targets(cluster: &Cluster) -> Vec<&str> {
+    let mounts = &cluster.state.deployments["shop"].spec().services["a"]
+        .container
+        .mounts;
+
+    mounts.iter().map(|mount| mount.target.as_str()).collect()
+}
+
+#[test]
+fn service_is_free_to_move_until_its_first_write() {
+    let mut cluster = Cluster::of(3);
+    deploy(&mut cluster, &[WRITER]).unwrap();
+    let first = only(&cluster, "a").node;
+    drain(&mut cluster, &first, true);
+    let home = only(&cluster, "a").node;
+    assert_ne!(home, first);
+
+    write(&mut cluster, &home);
+    run(&mut cluster, shop::scale("a", 0));
+    drain(&mut cluster, &home, true);
+    run(&mut cluster, shop::scale("a", 1));
+    assert!(nodes(&cluster, &["a"]).is_empty());
+
+    drain(&mut cluster, &home, false);
+    assert_eq!(only(&cluster, "a").node, home);
+}
+
+#[test]
+fn all_users_of_a_bind_move_to_its_first_write() {
+    let mut cluster = Cluster::of(3);
+    deploy(&mut cluster, &[WRITER, READER]).unwrap();
+    let other = only(&cluster, "a").node;
+    assert_eq!(only(&cluster, "b").node, other);
+
+    // A former container has written while it stopped.
+    let home = cluster
+        .state
+        .nodes
+        .keys()
+        .find(|node| **node != other)
+        .unwrap()
+        .clone();
+
+    for node in [&home, &other, &home] {
+        write(&mut cluster, node);
+        assert_eq!(nodes(&cluster, &["a", "b"]), [home.clone()].into());
+    }
+}
+
+#[test]
+fn outer_bind_has_the_inner_one_also_after_its_service() {
+    let mut cluster = Cluster::of(3);
+    deploy(&mut cluster, &[OUTER, INNER]).unwrap();
+    assert_eq!(nodes(&cluster, &["a", "b"]).len(), 1);
+
+    for services in [&[OUTER, INNER][..], &[OUTER], &[OUTER]] {
+        deploy(&mut cluster, services).unwrap();
+        assert_eq!(targets(&cluster), ["/data", "/data/tv"]);
+    }
+}
+
+#[test]
+fn nested_bind_never_hides_existing_data() {
+    let mut apart = running("", &compose(&[OUTER, INNER]));
+    deploy(&mut apart, &[OUTER, INNER]).unwrap();
+    assert_eq!(targets(&apart), ["/data"]);
+
+    let mut cluster = running("", &compose(&[OUTER]));
+    let error = deploy(&mut cluster, &[OUTER, INNER]).unwrap_err();
+    assert!(error.message.contains("mount ./data instead"), "{error}");
+}
