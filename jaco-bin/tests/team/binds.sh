@@ -40,4 +40,9 @@ END
     echo 'services: [{name: app, binds: {./config: data}}]' >>jaco.yaml
     apply
     prints '^mine.mine$' inside 'cat /config/users /single.conf'
+
+    jaco stop --wait
+    jaco volume remove shop/./config
+    jaco start --wait
+    inside 'test ! -e /config/users'
 }

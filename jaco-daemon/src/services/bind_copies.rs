@@ -195,8 +195,9 @@ impl NodeBinds {
                 self.convert(data, &volume).await?;
             }
             data if is_new => {
+                // The state keeps this node as a holder after a converted volume is removed.
                 if data.is_none() {
-                    fresh.require_no_data(&self.member.state(), wanted)?;
+                    fresh.require_no_data_elsewhere(&self.member.state(), wanted)?;
                 }
                 if seed.has_owner() {
                     files.write_entries(&volume, seed.entries()).await?;

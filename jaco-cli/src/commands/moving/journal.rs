@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::PathBuf;
 
 use jaco_client::contexts::Contexts;
@@ -78,9 +78,7 @@ impl MoveJournal {
 
     pub(super) fn remove(&self) -> Result<(), Failure> {
         match fs::remove_file(&self.path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(exit::file("remove", &self.path, &error))
-            }
+            Err(error) if self.exists() => Err(exit::file("remove", &self.path, &error)),
             _ => Ok(()),
         }
     }

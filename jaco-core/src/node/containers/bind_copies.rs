@@ -314,17 +314,30 @@ impl BindCopy {
         state: &ClusterState,
         wanted: &DesiredReplica,
     ) -> Result<(), RuntimeError> {
-        let replica = &wanted.replica;
-        if is_recorded(state, &replica.node, &self.id()) {
+        if is_recorded(state, &wanted.replica.node, &self.id()) {
             return Err(self.missing());
         }
+        self.require_no_data_elsewhere(state, wanted)
+    }
 
+    /// Checks that no other node has the bind's data.
+    ///
+    /// # Errors
+    ///
+    /// [`RuntimeError::Refused`] with that node.
+    pub fn require_no_data_elsewhere(
+        &self,
+        state: &ClusterState,
+        wanted: &DesiredReplica,
+    ) -> Result<(), RuntimeError> {
+        let replica = &wanted.replica;
         let home = wanted.service().and_then(|service| {
             let volumes = state.volumes.get(&self.deployment);
             written_binds::of_service(volumes, &wanted.deployment, (&replica.service, service))
                 .iter()
                 .find(|bind| bind.path == self.path && !bind.is_shared)?
                 .home(service)
+                .filter(|home| **home != replica.node)
         });
         home.map_or(Ok(()), |home| {
             let path = &self.path;
