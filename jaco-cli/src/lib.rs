@@ -26,6 +26,7 @@ pub mod ports;
 mod printer;
 mod program;
 mod releases;
+mod signals;
 mod spellings;
 mod ssh;
 mod systemd;
@@ -210,9 +211,11 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Plan(args) => commands::plan::run(context, &args).await,
         CliCommand::Why { replica } => commands::plan::why(context, replica).await,
         CliCommand::Maintenance(command) => commands::maintenance::run(context, command).await,
-        CliCommand::Restart { target, waiting } => {
-            commands::revisions::restart(context, target.as_deref(), waiting).await
-        }
+        CliCommand::Restart {
+            target,
+            in_place,
+            waiting,
+        } => commands::revisions::restart(context, target.as_deref(), in_place, waiting).await,
         CliCommand::Stop {
             target,
             yes,

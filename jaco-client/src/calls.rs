@@ -63,6 +63,9 @@ calls! {
             -> view::changes::AppliedRevision;
         /// Promotes the canaries of a deployment, unless it is at another revision.
         promote_revision = CanaryClient::promote(PromoteRequest) -> view::changes::AppliedRevision;
+        /// Stops and starts the existing containers, which keep all their files.
+        restart_in_place = ContainersClient::restart(RestartRequest)
+            -> view::changes::AppliedRevision;
         /// Drops the recorded nodes of a path of the host, or of an external volume.
         forget_host_data = HostDataClient::forget(VolumeRequest)
             -> view::receipt::HostDataForgotten;
@@ -232,6 +235,8 @@ calls! {
     uploads {
         /// Uploads an image to the nodes.
         upload_image = DeployClient::push_image(ImagePiece) -> view::image::ImagePush;
+        /// Uploads an archive into a volume of the next revision.
+        upload_new_volume = ImportsClient::prepare(VolumePiece) -> view::volume::VolumeRow;
         /// Uploads an archive into a volume.
         upload_volume = VolumeClient::restore(VolumePiece) -> view::volume::VolumeRow;
     }

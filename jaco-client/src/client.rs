@@ -465,15 +465,26 @@ impl Client {
         request: proto::VolumeRequest,
         archive: Box<dyn Archive>,
     ) -> Result<VolumeRow, CallError> {
-        let first = proto::VolumePiece {
-            volume: Some(request),
-            data: Vec::new(),
-        };
-        let chunk = |data| proto::VolumePiece { volume: None, data };
-        let restored = send(first, archive, chunk, async |chunks| {
+        let sent = send(first_piece(request), archive, data_piece, async |chunks| {
             self.upload_volume(chunks).await
         });
-        restored.await.map_err(archive_interrupted)?
+        sent.await.map_err(archive_interrupted)?
+    }
+
+    /// Fills a volume that the deployment's next revision adds.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::restore_volume`].
+    pub async fn prepare_volume(
+        &self,
+        request: proto::VolumeRequest,
+        archive: Box<dyn Archive>,
+    ) -> Result<VolumeRow, CallError> {
+        let sent = send(first_piece(request), archive, data_piece, async |chunks| {
+            self.upload_new_volume(chunks).await
+        });
+        sent.await.map_err(archive_interrupted)?
     }
 
     /// Streams the log lines of a service.
@@ -512,6 +523,17 @@ impl Client {
 
         daemon.messages(output)
     }
+}
+
+fn first_piece(request: proto::VolumeRequest) -> proto::VolumePiece {
+    proto::VolumePiece {
+        volume: Some(request),
+        data: Vec::new(),
+    }
+}
+
+fn data_piece(data: Vec<u8>) -> proto::VolumePiece {
+    proto::VolumePiece { volume: None, data }
 }
 
 /// Returns the error for a local archive that could not be read to the end.

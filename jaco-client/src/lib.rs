@@ -29,6 +29,7 @@ mod failover;
 #[doc(hidden)]
 pub mod files;
 mod images;
+mod local_files;
 #[doc(hidden)]
 pub mod openapi;
 #[doc(hidden)]

@@ -15,7 +15,9 @@ macro_rules! calls {
         use crate::transport::proto::v1::audit_client::AuditClient;
         use crate::transport::proto::v1::canary_client::CanaryClient;
         use crate::transport::proto::v1::host_data_client::HostDataClient;
+        use crate::transport::proto::v1::imports_client::ImportsClient;
         use crate::transport::proto::v1::cluster_client::ClusterClient;
+        use crate::transport::proto::v1::containers_client::ContainersClient;
         use crate::transport::proto::v1::deploy_client::DeployClient;
         use crate::transport::proto::v1::exposure_client::ExposureClient;
         use crate::transport::proto::v1::file_client::FileClient;

@@ -101,6 +101,8 @@ pub struct VolumeEntry {
     pub path: String,
     pub access: FileAccess,
     pub body: EntryBody,
+    /// The time to set as that of its last change, in seconds since 1970.
+    pub modified: Option<u64>,
 }
 
 impl VolumeEntry {
@@ -110,6 +112,7 @@ impl VolumeEntry {
             path: path.to_owned(),
             access,
             body,
+            modified: None,
         }
     }
 }
@@ -120,7 +123,9 @@ impl VolumeEntry {
 pub enum EntryBody {
     Folder,
     File(Vec<u8>),
-    /// A link or a special file, or more data than the reader accepts.
+    /// A symbolic link with this target.
+    Link(String),
+    /// A hard link or a special file, or more data than the reader accepts.
     Other,
 }
 

@@ -34,12 +34,12 @@ const EXCUSED_CALLS: &[(&str, &str)] = &[
     (
         "a run has one cluster, and no medium for archives",
         "Cluster/Backup Cluster/ScheduleBackups Cluster/EndBackupSchedule Volume/Backup \
-         Volume/RestoreDeployment",
+         Volume/RestoreDeployment Imports/Prepare",
     ),
     (
-        "the fake engine cannot attach to a container, build, or check a login",
+        "the fake engine cannot attach to a container, restart it, build, or check a login",
         "Exec/Run Exec/RunOneOff Deploy/BuildImage Cluster/LogInToRegistry \
-         Cluster/LogOutOfRegistry",
+         Cluster/LogOutOfRegistry Containers/Restart",
     ),
     (
         "no TLS and no API server runs in the simulation",

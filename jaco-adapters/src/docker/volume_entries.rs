@@ -131,6 +131,7 @@ fn pack(volume: &str, entries: &[VolumeEntry]) -> Result<Vec<u8>, RuntimeError> 
         let (kind, data) = match &entry.body {
             EntryBody::Folder => (EntryType::Directory, [].as_slice()),
             EntryBody::File(data) => (EntryType::Regular, data.as_slice()),
+            EntryBody::Link(_) => (EntryType::Symlink, [].as_slice()),
             _ => return Err(failed(volume, &io::ErrorKind::Unsupported.into())),
         };
 
@@ -140,10 +141,14 @@ fn pack(volume: &str, entries: &[VolumeEntry]) -> Result<Vec<u8>, RuntimeError> 
             data.len() as u64,
             entry.access.owner(),
         );
-        header.set_mtime(now);
-        archive
-            .append_data(&mut header, name_in_helper(&entry.path)?, data)
-            .map_err(|error| failed(volume, &error))?;
+        header.set_mtime(entry.modified.unwrap_or(now));
+
+        let name = name_in_helper(&entry.path)?;
+        match &entry.body {
+            EntryBody::Link(target) => archive.append_link(&mut header, name, target),
+            _ => archive.append_data(&mut header, name, data),
+        }
+        .map_err(|error| failed(volume, &error))?;
     }
     archive.into_inner().map_err(|error| failed(volume, &error))
 }
@@ -172,6 +177,9 @@ fn unpack(path: &str, packed: &[u8]) -> io::Result<Vec<VolumeEntry>> {
                 let mut data = Vec::new();
                 entry.read_to_end(&mut data)?;
                 EntryBody::File(data)
+            }
+            EntryType::Symlink => {
+                EntryBody::Link(entry.link_name()?.unwrap_or_default().display().to_string())
             }
             _ => EntryBody::Other,
         };

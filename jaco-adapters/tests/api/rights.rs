@@ -179,7 +179,7 @@ fn request(rpc: &Rpc) -> Vec<u8> {
             ..proto::MaintenanceRequest::default()
         }
         .encode_to_vec(),
-        "Deploy/Restart" | "Deploy/RunNow" => proto::RestartRequest {
+        "Containers/Restart" | "Deploy/Restart" | "Deploy/RunNow" => proto::RestartRequest {
             deployment: name(),
             service: hush(),
         }
@@ -209,7 +209,7 @@ fn request(rpc: &Rpc) -> Vec<u8> {
         | "Volume/Promote"
         | "HostData/Forget"
         | "Volume/Cancel" => volume().encode_to_vec(),
-        "Volume/Restore" => proto::VolumePiece {
+        "Imports/Prepare" | "Volume/Restore" => proto::VolumePiece {
             volume: Some(volume()),
             data: Vec::new(),
         }

@@ -117,7 +117,6 @@ restart-and-written-files:
     await_containers app 1
     succeeds inside app test -e /tmp/file
   outcome: "yes"
-  outcome_with_jaco: "no"
 
 restart-runs-a-job-again:
   compose:

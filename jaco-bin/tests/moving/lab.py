@@ -260,6 +260,12 @@ class Project:
         else:
             self.compose("up", "--detach", "--force-recreate", "--no-deps", service)
 
+    def restart_in_place(self, service: str) -> None:
+        if self.is_on_jaco:
+            self.jaco("restart", f"{self.name}/{service}", "--in-place", *WAIT)
+        else:
+            self.compose("restart", service)
+
     def stop(self, service: str) -> None:
         if self.is_on_jaco:
             self.jaco("stop", f"{self.name}/{service}", "--yes", *WAIT)

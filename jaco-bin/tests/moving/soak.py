@@ -91,7 +91,7 @@ def generate(seed: int) -> Plan:
         naming = dice.choice([None, None, "hostname", "container_name"])
         services.append(Service(name, sorted(set(mounts)), restart, naming))
 
-    steps = dice.sample(["crash", "restart", "update", "stop", "reboot"], 2)
+    steps = dice.sample(["crash", "restart", "replace", "update", "stop", "reboot"], 2)
     if dice.random() < 0.25:
         steps.insert(0, "move in")
     return Plan(user, services, [(step, dice.choice(services).name) for step in steps])
@@ -213,6 +213,8 @@ class Trial:
                     for service in services.values():
                         revive(project, service)
                 case "restart":
+                    project.restart_in_place(name)
+                case "replace":
                     project.restart(name)
                 case "update":
                     project.update()
@@ -238,7 +240,7 @@ class Trial:
 def revive(project: Project, service: Service) -> None:
     """Starts a killed service if its restart policy leaves that to the user."""
     if service.restart == "no":
-        project.restart(service.name)
+        project.restart_in_place(service.name)
     elif service.restart is None and not project.is_on_jaco:
         project.compose("start", service.name)
 

@@ -8,8 +8,12 @@ apply() { jaco apply jaco.yaml --wait; }
 main() {
     mkdir -p config/empty
     echo default | tee config/{users,edited,removed} single.conf
+    printf '\0' >>single.conf
+    ln -s users config/link
+    touch -d @1000000000 config/edited
     chown 1883:1883 config/users
     chmod 600 config/users
+    cp -p config/users key
     echo 'deployment: shop' >jaco.yaml
     cat >compose.yaml <<END
 services:
@@ -18,19 +22,21 @@ services:
     stop_signal: SIGKILL
     healthcheck: {test: 'true', interval: 1s}
     deploy: {update_config: {monitor: 1s}}
-    volumes: ['./config:/config', './single.conf:/single.conf']
+    volumes: ['./config:/config', './single.conf:/single.conf', './key:/key:ro']
 END
     apply
     prints '1883 600' inside 'test -d /config/empty && stat -c "%u %a" /config/users'
+    prints '^users.1000000000$' inside 'readlink /config/link; stat -c %Y /config/edited'
+    prints '1883 600' inside 'stat -c "%u %a" /key'
     omits config jaco volume list
 
     # The replacement is placed before the node has seen these writes.
     inside 'echo mine | tee /config/users /single.conf'
     echo new >config/edited
-    rm config/removed
+    rm config/{removed,link}
     apply
     prints '^mine.mine.new$' inside 'cat /config/users /single.conf /config/edited'
-    inside 'test ! -e /config/removed'
+    inside 'test ! -e /config/removed -a ! -L /config/link'
     prints 'shop/./config.*shop/./single.conf' jaco volume list
 
     echo theirs >config/users

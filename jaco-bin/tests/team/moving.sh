@@ -18,7 +18,7 @@ END
 
     docker volume create --label $project=shop --label com.docker.compose.volume=db shop_db
     docker run --detach --name shop-db-1 --network none --stop-signal KILL \
-        --volume shop_db:/var/lib/mysql \
+        --volume shop_db:/var/lib/mysql --restart on-failure:3 \
         --label $project=shop --label "$project.working_dir=$PWD" \
         --label com.docker.compose.container-number=1 --label com.docker.compose.service=db \
         "$REGISTRY/sleep:1"
@@ -28,9 +28,12 @@ END
     fails 'copy folder ./uploads.*copy volume db.*--move-in' jaco deploy
     omits shared cat jaco.yaml
     fails 'it has: ./uploads, db' jaco volume import shop/pictures ./uploads
+    docker create --name backup --volume "$PWD/uploads:/saved:ro" "$REGISTRY/sleep:1"
+    fails 'backup mounts ./uploads too' jaco deploy --move-in
+    docker rm backup
     jaco deploy --move-in
     prints 'rows.*picture' inside 'cat /var/lib/mysql/table; head -c 7 /uploads/file'
-    prints shop-db-1_compose docker ps --all
+    prints '^no$' docker inspect --format '{{.HostConfig.RestartPolicy.Name}}' shop-db-1_compose
 
     fails 'db is a database' jaco scale shop/db=2
     jaco restart --wait
@@ -40,6 +43,19 @@ END
     inside 'echo kept >/outside-any-mount'
     docker kill shop-db-2
     eventually prints kept inside 'cat /outside-any-mount'
+    jaco restart --in-place --wait
+    prints kept inside 'cat /outside-any-mount'
+
+    echo edit >uploads/settings
+    prints 'changes to settings do not arrive' jaco deploy
+
+    mkdir later
+    printf 'added\0' >later/file
+    sed -i "s|volumes: \[|&'./later:/later', |" compose.yaml
+    sed -i 's|^\( *\)"\?./uploads"\?: data|\1./later: data\n&|' jaco.yaml
+    fails 'copy folder ./later.*--move-in' jaco deploy
+    jaco deploy --move-in
+    prints added inside 'head -c 5 /later/file'
 
     fails 'jaco stop shop/db' jaco volume forget "shop/$outside"
     jaco stop --wait
@@ -51,6 +67,7 @@ END
 
     prints '"folder"' jaco move-out ../out -o json
     prints rows cat ../out/jaco-volumes/db/table
+    prints 'sleep:1@sha256' cat ../out/compose.yaml
     prints "hostname: .?$name" cat ../out/compose.yaml
     rmdir "$outside"
 }

@@ -193,6 +193,9 @@ pub(crate) enum CliCommand {
     Restart {
         /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml)
         target: Option<String>,
+        /// Keep the containers and their files, and restart all at once, like docker compose
+        #[arg(long)]
+        in_place: bool,
         #[command(flatten)]
         waiting: WaitArgs,
     },

@@ -14,7 +14,7 @@ pub(crate) struct Logs {
     /// Keep printing new lines
     #[arg(short, long, conflicts_with_all = ["previous", "until"])]
     pub(crate) follow: bool,
-    /// Show the logs of removed containers, such as those that crashed
+    /// Show the logs of removed containers, and of runs that crashed
     #[arg(short, long)]
     pub(crate) previous: bool,
     /// Show lines from this time on, also of removed containers: an age, a date or a time in UTC,

@@ -62,12 +62,12 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
         return submit(context, args, bundle).await;
     };
 
-    let origin = stack.origin();
+    let plan = stack.plan.clone();
     let deploy = async {
         // The stack may have written to its small binds until it stopped.
         let (mut last, _) = project.resolve(args.strict, &images)?;
         keep_imported_kinds(&bundle, &mut last);
-        last.set_compose_origin(&origin);
+        plan.annotate(&mut last);
         submit(context, args, last).await
     };
     stack.run(deploy).await

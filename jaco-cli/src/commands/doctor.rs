@@ -1,8 +1,10 @@
 //! `jaco doctor`: reports problems of the cluster and how to fix them.
 
 use jaco_client::messages;
+use jaco_core::moving::leftovers::second_writers;
 use jaco_core::view::doctor::{Diagnosis, Finding};
 
+use super::moving::compose;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
 
@@ -13,7 +15,11 @@ pub(crate) async fn run(context: &Context) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let consistent = context.global.consistent;
     let request = messages::ReadRequest { consistent };
-    let diagnosis = with_retries(|| client.rated_diagnosis(request)).await?;
+    let mut diagnosis = with_retries(|| client.rated_diagnosis(request)).await?;
+    diagnosis
+        .findings
+        .splice(..0, second_writers(&compose::running().await));
+
     context.printer.document(&diagnosis, |diagnosis| {
         let findings = diagnosis.findings.iter();
         join(

@@ -9,12 +9,11 @@ use jaco_core::ports::Ids;
 use jaco_core::use_cases::rehearsal::{RehearsalCopy, RehearsalReport, rehearse};
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::rollout::StepRow;
-#[cfg(unix)]
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::follow::require_converged;
 use super::preview::{await_data, named};
 use crate::connection::{client, with_retries};
+use crate::signals::cancellation;
 use crate::{Context, Failure};
 
 /// The update to rehearse.
@@ -137,22 +136,6 @@ impl RehearsalCopy for RemoteCopy<'_> {
     fn inconclusive(reason: String) -> Failure {
         Failure::NotConverged(reason)
     }
-}
-
-/// Waits for Ctrl-C, the end of the terminal, or the signal with which a pipeline is cancelled.
-async fn cancellation() {
-    #[cfg(unix)]
-    if let Ok(mut terminate) = signal(SignalKind::terminate())
-        && let Ok(mut hangup) = signal(SignalKind::hangup())
-    {
-        return tokio::select! {
-            _ = terminate.recv() => {}
-            _ = hangup.recv() => {}
-            _ = tokio::signal::ctrl_c() => {}
-        };
-    }
-
-    let _ = tokio::signal::ctrl_c().await;
 }
 
 pub(super) fn render(report: &RehearsalReport) -> String {

@@ -149,6 +149,7 @@ async fn confirm_shared_data(
 pub(crate) async fn restart(
     context: &Context,
     target: Option<&str>,
+    in_place: bool,
     waiting: WaitArgs,
 ) -> Result<(), Failure> {
     let target = CommandTarget::resolve(context, target).await?;
@@ -164,7 +165,15 @@ pub(crate) async fn restart(
         deployment: target.deployment,
         service: target.service,
     };
-    let applied: AppliedRevision = with_retries(|| client.restart(request.clone())).await?;
+    let applied = if in_place {
+        with_retries(|| client.restart_in_place(request.clone())).await?
+    } else {
+        let applied = with_retries(|| client.restart(request.clone())).await?;
+        context
+            .printer
+            .note("New containers drop the files outside their mounts; --in-place keeps them.");
+        applied
+    };
 
     let line = revision(&applied);
     finish(context, applied, waiting, line).await

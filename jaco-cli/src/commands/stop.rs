@@ -9,7 +9,7 @@ use jaco_core::view::status::Status;
 use jaco_core::view::stopping;
 use serde::Serialize;
 
-use super::confirm::confirm;
+use super::confirm::{confirm, is_asking};
 use super::preview::named;
 use super::target::CommandTarget;
 use super::waiting::{for_deployment, for_revision, known_revision};
@@ -56,10 +56,14 @@ pub(crate) async fn stop(
     if !services.is_empty() {
         let names: Vec<&str> = services.iter().map(ServiceName::as_str).collect();
         let consequence = format!(
-            "This removes the containers of {} in {}. Named volumes are kept.",
+            "This removes the containers of {} in {}, with their files outside any mount. Volumes \
+             are kept.",
             names.join(", "),
             target.deployment
         );
+        if !is_asking(yes) {
+            context.printer.note(&consequence);
+        }
         confirm(context, &consequence, yes)?;
     }
 

@@ -65,6 +65,7 @@ impl<'a> Operation<'a> {
             | Self::KeepHistory(_) => EntryRequirement::Role(Role::Admin, None),
             Self::SteerUpdate(deployment, _)
             | Self::SteerSource(deployment, _)
+            | Self::RestartInPlace(deployment, _)
             | Self::ForgetHostData(deployment, _) => {
                 EntryRequirement::Role(Role::Deploy, Some(deployment))
             }

@@ -215,6 +215,8 @@ pub const RPCS: &[Rpc] = &[
     ),
     rpc("Volume/MoveTo", DEPLOY, true, "volume move"),
     rpc("Volume/Promote", DEPLOY, true, "volume promote"),
+    rpc("Containers/Restart", DEPLOY, true, "restart --in-place"),
+    rpc("Imports/Prepare", DEPLOY, true, "deploy --move-in"),
     rpc("HostData/Forget", DEPLOY, true, "volume forget"),
     rpc("Volume/Cancel", DEPLOY, true, "volume cancel"),
     rpc("Watch/Status", READ, true, "status --watch"),

@@ -14,10 +14,14 @@ use super::kept_data::keeps_data;
 use super::state::ClusterState;
 use super::volumes::unnamed;
 use crate::id::{DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
+use crate::manifest::bind_facts::ComposeOrigin;
 use crate::manifest::spec::{Placement, ServiceKind};
 
 /// Maximum length of a host name.
 const MAX_HOSTNAME: usize = 63;
+
+/// Maximum number of vacant identities of a deployment. The oldest are dropped.
+const MAX_VACANT: usize = 256;
 
 /// The identities of one deployment. They outlive it, as its volumes do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +33,15 @@ pub(crate) struct LineageRecord {
     /// The host name that each service's first replica has taken over from docker compose.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) adopted: BTreeMap<ServiceName, String>,
+    /// Those of its further replicas.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) adopted_siblings: BTreeMap<ServiceName, Vec<String>>,
+    /// The node on which each service stays that has used its host under docker compose.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) hosts: BTreeMap<ServiceName, NodeName>,
+    /// The `name` that each volume from docker compose had there, by its key.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) volume_names: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +56,23 @@ pub(crate) struct VacantIdentity {
 impl LineageRecord {
     pub(crate) fn of(state: &ClusterState, name: &DeploymentName) -> Self {
         state.record(name.as_str()).unwrap_or_default()
+    }
+
+    /// Returns the part that a bundle needs to restore the deployment.
+    pub(crate) fn compose_origin(self) -> ComposeOrigin {
+        ComposeOrigin {
+            hostnames: self.adopted,
+            siblings: self.adopted_siblings,
+            volume_names: self.volume_names,
+            hosts: self.hosts,
+            node: None,
+        }
+    }
+
+    pub(crate) fn add_vacant(&mut self, identity: VacantIdentity) {
+        self.vacant.push(identity);
+        self.vacant
+            .drain(..self.vacant.len().saturating_sub(MAX_VACANT));
     }
 
     pub(crate) fn origin(&self, replica: &Replica) -> u64 {
@@ -80,8 +110,29 @@ impl LineageRecord {
         stopped.chain(placed).collect()
     }
 
+    /// Returns the lasting name of each replica that has one.
+    pub(crate) fn replica_hostnames(
+        &self,
+        state: &ClusterState,
+        deployment: &Deployment,
+    ) -> BTreeMap<ReplicaId, String> {
+        deployment
+            .replicas
+            .values()
+            .filter(|replica| has_identity(state, deployment, replica))
+            .map(|replica| (replica.id.clone(), self.hostname(replica)))
+            .collect()
+    }
+
     fn name_of(&self, deployment: &DeploymentName, service: &ServiceName, origin: u64) -> String {
-        if let Some(adopted) = self.adopted.get(service).filter(|_| origin == 1) {
+        let adopted = match origin.checked_sub(2) {
+            None => self.adopted.get(service),
+            Some(position) => self
+                .adopted_siblings
+                .get(service)
+                .and_then(|names| names.get(position as usize)),
+        };
+        if let Some(adopted) = adopted {
             return adopted.clone();
         }
 

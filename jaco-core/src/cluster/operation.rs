@@ -84,6 +84,8 @@ pub(crate) enum Operation<'a> {
     KeepHistory(bool),
     /// Drops the recorded nodes of a path of the host, or of an external volume.
     ForgetHostData(&'a DeploymentName, String),
+    /// Stops and starts the existing containers of a service, or of all.
+    RestartInPlace(&'a DeploymentName, Option<ServiceName>),
     /// Adds a refused call to the audit log.
     RecordRefusal(RefusedCall),
 }

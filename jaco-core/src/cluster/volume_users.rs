@@ -1,8 +1,9 @@
 //! Finds the replicas that mount a volume.
 
 use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::lineage::LineageRecord;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::{VolumeId, of_service, unnamed_key};
+use crate::cluster::volumes::{VolumeId, of_service, split_sibling, unnamed_key};
 use crate::cluster::written_binds;
 use crate::id::ReplicaId;
 
@@ -11,10 +12,15 @@ pub fn volume_users<'a>(state: &'a ClusterState, id: &'a VolumeId) -> Vec<&'a Re
     let Some(deployment) = state.deployments.get(&id.deployment) else {
         return Vec::new();
     };
+    let (volume, origin) = split_sibling(&id.volume);
+
     let here = deployment.replicas.values().filter(|replica| {
         replica.node == id.node
             && !replica.is_stopped()
-            && mounts_volume(deployment, replica, &id.volume)
+            && mounts_volume(deployment, replica, volume)
+            && origin.is_none_or(|origin| {
+                LineageRecord::of(state, &id.deployment).origin(replica) == origin
+            })
     });
     here.map(|replica| &replica.id).collect()
 }

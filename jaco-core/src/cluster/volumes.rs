@@ -59,6 +59,21 @@ pub fn unnamed_key(service: &ServiceName, path: &str) -> String {
     format!("{service}:{path}")
 }
 
+/// Returns the name that commands use for one of several anonymous volumes with the same key on a
+/// node, such as `db:/var/lib/db#2`. The number is the origin of its replica.
+pub(crate) fn sibling_key(key: &str, origin: u64) -> String {
+    format!("{key}#{origin}")
+}
+
+/// Splits the name of a volume in a command into its key, and the number that selects one of
+/// several anonymous volumes.
+pub fn split_sibling(name: &str) -> (&str, Option<u64>) {
+    name.rsplit_once('#')
+        .filter(|(key, _)| key.contains(':'))
+        .and_then(|(key, number)| Some((key, Some(number.parse().ok()?))))
+        .unwrap_or((name, None))
+}
+
 /// Returns the keys of a service's existing anonymous volumes that are not disposable.
 pub fn unnamed<'a>(
     volumes: &'a VolumeNodes,

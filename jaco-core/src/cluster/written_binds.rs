@@ -68,8 +68,12 @@ impl<'a> WrittenBind<'a> {
     /// Returns the node of the first write, unless the service has its own data on each node. A
     /// later write elsewhere began with the project's files, so it is not newer data.
     pub(crate) fn home(&self, service: &ServiceSpec) -> Option<&'a NodeName> {
+        let has_one_history = self.holders.len() == 1 && service.max_replicas_per_node.is_none();
         let has_one_home = !service.spans_nodes()
-            && (service.replicas <= 1 || self.is_shared || service.extras().shares_volumes);
+            && (service.replicas <= 1
+                || has_one_history
+                || self.is_shared
+                || service.extras().shares_volumes);
         let (node, _) = self.holders.iter().min_by_key(|(_, index)| **index)?;
 
         has_one_home.then_some(node)

@@ -166,7 +166,7 @@ impl Bundle {
     }
 
     /// Records what a new deployment takes over from docker compose.
-    pub fn set_compose_origin(&mut self, origin: &ComposeOrigin) {
+    pub(crate) fn set_compose_origin(&mut self, origin: &ComposeOrigin) {
         self.annotate(COMPOSE_ORIGIN, origin);
     }
 

@@ -68,6 +68,7 @@ enum OperationEnvelope {
     },
     RecordRefusal(RefusedCall),
     ForgetHostData(String),
+    RestartInPlace(Option<ServiceName>),
 }
 
 payloads! {
@@ -103,9 +104,10 @@ impl<'a> Operation<'a> {
         match self {
             Self::Basic(_) => None,
             Self::SteerUpdate(_, UpdateAction::PromoteRevision(_)) => Some(UpdateAction::SINCE),
-            Self::DoubtCanaries { .. } | Self::RecordRefusal(_) | Self::ForgetHostData(..) => {
-                Some(OperationEnvelope::SINCE)
-            }
+            Self::DoubtCanaries { .. }
+            | Self::RecordRefusal(_)
+            | Self::ForgetHostData(..)
+            | Self::RestartInPlace(..) => Some(OperationEnvelope::SINCE),
             Self::FollowTags(..) => Some(TagCommand::SINCE),
             Self::ReportFinding {
                 finding: CopyFinding::BindWritten,
@@ -186,6 +188,9 @@ impl<'a> Operation<'a> {
             }
             Self::ForgetHostData(deployment, path) => {
                 OperationEnvelope::ForgetHostData(path).about(deployment)
+            }
+            Self::RestartInPlace(deployment, service) => {
+                OperationEnvelope::RestartInPlace(service).about(deployment)
             }
             Self::RecordRefusal(call) => OperationEnvelope::RecordRefusal(call).about_cluster(),
             Self::KeepHistory(is_on) => OperationEnvelope::KeepHistory(is_on).about_cluster(),
@@ -319,6 +324,7 @@ impl OperationEnvelope {
             },
             Self::LogOut { cookie_hash } => Operation::LogOut { cookie_hash },
             Self::ForgetHostData(path) => Operation::ForgetHostData(deployment, path),
+            Self::RestartInPlace(service) => Operation::RestartInPlace(deployment, service),
             Self::RecordRefusal(call) => Operation::RecordRefusal(call),
             Self::KeepHistory(is_on) => Operation::KeepHistory(is_on),
         }

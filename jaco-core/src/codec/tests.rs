@@ -66,6 +66,7 @@ fn for_each_operation(check: impl FnMut(Operation<'_>)) {
         },
         Operation::KeepHistory(true),
         Operation::ForgetHostData(deployment, text()),
+        Operation::RestartInPlace(deployment, None),
         Operation::RecordRefusal(RefusedCall {
             token: "ci".into(),
             call: text(),

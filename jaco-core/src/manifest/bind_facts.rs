@@ -34,8 +34,8 @@ impl Default for FileAccess {
     }
 }
 
-/// The owners in a bind on the client's machine. They differ between checkouts, so they are not in
-/// the spec.
+/// The owners, links and times in a bind on the client's machine. They differ between checkouts, so
+/// they are not in the spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BindOwners {
@@ -46,6 +46,13 @@ pub struct BindOwners {
     pub folders: BTreeMap<String, FileAccess>,
     /// The user and group of each file that does not have those of the root.
     pub files: BTreeMap<String, (u32, u32)>,
+    /// The target of each symbolic link that stays in the bind. The spec has copies in its place.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub links: BTreeMap<String, String>,
+    /// The time of each file's last change, in seconds since 1970. A folder that was not listed
+    /// has only its newest files.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub times: BTreeMap<String, u64>,
 }
 
 /// Returns true for a file that exists only because Git cannot track empty folders.
@@ -65,8 +72,28 @@ pub(crate) type LastingBinds = BTreeMap<ServiceName, BTreeMap<String, String>>;
 pub struct ComposeOrigin {
     /// The host names that Docker had generated.
     pub(crate) hostnames: BTreeMap<ServiceName, String>,
+    /// Those of the further containers of each service.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) siblings: BTreeMap<ServiceName, Vec<String>>,
+    /// The `name` of each copied volume, by its key. The original keeps that name in Docker.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) volume_names: BTreeMap<String, String>,
+    /// The old host of each service that needs it, although it has no data there.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) hosts: BTreeMap<ServiceName, NodeName>,
     /// The node with its paths of the host and external volumes.
     pub(crate) node: Option<NodeName>,
+}
+
+impl ComposeOrigin {
+    /// Adds the services and volumes of a later move.
+    pub(crate) fn extend(&mut self, later: Self) {
+        self.hostnames.extend(later.hostnames);
+        self.siblings.extend(later.siblings);
+        self.volume_names.extend(later.volume_names);
+        self.hosts.extend(later.hosts);
+        self.node = later.node;
+    }
 }
 
 /// Returns true for a host name that Docker has made of a container's ID.

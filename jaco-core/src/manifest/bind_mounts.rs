@@ -1,4 +1,4 @@
-//! Lists and adds the mounts of relative binds in a bundle. A spec lacks the paths of copies.
+//! Lists and changes the mounts in a bundle's compose document. A spec lacks the paths of copies.
 
 use super::blob_source::BindKind;
 use super::bundle::{BoundAs, Bundle};
@@ -30,6 +30,9 @@ impl BindMount {
 
 /// Lists the mounts of all binds, except those that `jaco.yaml` sets to `config`.
 pub(crate) fn list(bundle: &Bundle, spec: &DeploymentSpec) -> Vec<BindMount> {
+    if bundle.binds.is_empty() {
+        return Vec::new();
+    }
     let Some(document) = document(bundle) else {
         return Vec::new();
     };
@@ -97,11 +100,25 @@ pub(crate) fn add(bundle: &mut Bundle, mounts: &[BindMount]) {
     yaml::write_json(&document, &mut bundle.compose);
 }
 
-fn document(bundle: &Bundle) -> Option<YamlNode> {
-    if bundle.binds.is_empty() {
-        return None;
+/// Removes the `name` of these volumes, so that they get the deployment's own.
+pub(crate) fn remove_volume_names(bundle: &mut Bundle, keys: &[&String]) {
+    let Some(mut document) = document(bundle) else {
+        return;
+    };
+
+    for volume in document.section_mut("volumes") {
+        if keys.contains(&&volume.key)
+            && let Some(settings) = volume.value.as_mapping_mut()
+        {
+            settings.remove("name");
+        }
     }
 
+    bundle.compose.clear();
+    yaml::write_json(&document, &mut bundle.compose);
+}
+
+fn document(bundle: &Bundle) -> Option<YamlNode> {
     let findings = Findings::default();
     yaml::parse(&bundle.compose, findings.open(""), &findings)
 }

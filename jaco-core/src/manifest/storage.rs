@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::host_access::normal;
-use super::spec::{DeploymentSpec, Mount, MountSource, ServiceSpec, VolumeSpec};
+use super::spec::{
+    DeploymentSpec, Mount, MountSource, NetworkMode, Placement, ServiceSpec, VolumeSpec,
+};
 
 /// Directories of the host whose contents do not outlive a reboot.
 const VOLATILE: [&str; 5] = ["/dev", "/proc", "/sys", "/run", "/var/run"];
@@ -149,13 +151,32 @@ impl DeploymentSpec {
         !self.splits_volumes(service) || self.shares_host_data(service)
     }
 
+    /// Returns true if a service uses a path, a device or the network of its host, and neither its
+    /// data nor its files choose that host.
+    pub(crate) fn needs_its_host(&self, service: &ServiceSpec) -> bool {
+        let uses_host = service.network_mode == NetworkMode::Host
+            || !service.container.devices.is_empty()
+            || service.container.mounts.iter().any(|mount| {
+                matches!(
+                    self.storage(service, mount),
+                    MountStorage::HostData(_) | MountStorage::HostResource
+                )
+            });
+
+        uses_host
+            && service.constraints.is_empty()
+            && matches!(service.placement, Placement::Spread | Placement::Pack)
+            && self.host_data(service).is_empty()
+            && self.local_volumes(service).next().is_none()
+    }
+
     fn tying_services(&self) -> impl Iterator<Item = &ServiceSpec> {
         self.services
             .values()
             .filter(|service| !service.spans_nodes())
     }
 
-    fn host_mounts<'a>(
+    pub(crate) fn host_mounts<'a>(
         &'a self,
         service: &'a ServiceSpec,
     ) -> impl Iterator<Item = (String, &'a Mount)> {
@@ -181,7 +202,7 @@ pub(crate) fn is_inside(path: &str, directory: &str) -> bool {
 }
 
 /// Returns true for a path with no data of the service. A monitor mounts `/` to measure its host.
-fn is_volatile(path: &str) -> bool {
+pub(crate) fn is_volatile(path: &str) -> bool {
     path == "/" || is_socket(path) || VOLATILE.iter().any(|directory| is_inside(path, directory))
 }
 

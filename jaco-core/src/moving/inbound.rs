@@ -1,47 +1,24 @@
-//! Decides what a first deploy copies from docker compose, and to which node.
+//! Decides what a deploy copies from docker compose.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::comparison::Comparison;
+use super::destination::node_for;
+use super::stack::{ComposeContainer, ComposeStack, PlannedImport};
 use crate::cluster::audit::{Event, EventType};
-use crate::cluster::node::NodeStatus;
-use crate::cluster::volumes::unnamed_key;
+use crate::cluster::volumes::{sibling_key, split_sibling, unnamed_key};
 use crate::error::Error;
-use crate::id::{NodeName, ServiceName};
-use crate::manifest::bind_facts::{ComposeOrigin, is_generated_hostname};
+use crate::id::ServiceName;
+use crate::images::Digest;
+use crate::manifest::bind_facts::ComposeOrigin;
 use crate::manifest::bundle::Bundle;
-use crate::manifest::spec::{
-    Attribute, DeploymentSpec, MountSource, Placement, ServiceSpec, VolumeSpec,
-};
+use crate::manifest::spec::{DeploymentSpec, MountSource, Placement, ServiceSpec, VolumeSpec};
 use crate::manifest::{BindKind, is_same_path};
 use crate::release::Version;
-use crate::view::cluster::{NodeInventory, NodeRow};
+use crate::view::cluster::NodeInventory;
+use crate::view::status::DeployedParts;
 use crate::view::volume::VolumeList;
 use crate::volumes::bind_layout::below;
-
-/// The containers and volumes that docker compose has for the project on the client's machine.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct ComposeStack {
-    pub containers: Vec<ComposeContainer>,
-    /// The Docker name of each volume, by its key in the compose file.
-    pub volumes: BTreeMap<String, String>,
-    /// The node that the client's machine is, if it is one.
-    pub node: Option<NodeName>,
-}
-
-/// A container of docker compose.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct ComposeContainer {
-    pub id: String,
-    pub service: String,
-    pub hostname: String,
-    pub is_running: bool,
-    /// True for `restart: always`, with which Docker starts a stopped container after a reboot.
-    pub always_restarts: bool,
-    /// The Docker names of its volumes, by their path in the container.
-    pub volumes: BTreeMap<String, String>,
-}
 
 /// The steps of a move.
 #[derive(Clone, Debug, Default)]
@@ -50,23 +27,25 @@ pub struct MoveIn {
     pub imports: Vec<PlannedImport>,
     /// The containers to stop, in stages, so that a database outlasts its clients.
     pub stops: Vec<Vec<ComposeContainer>>,
-    pub origin: ComposeOrigin,
-}
-
-/// The copy of one volume or folder.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct PlannedImport {
-    /// The volume's name in `jaco volume` commands, which for a folder is its path.
-    pub key: String,
-    /// The Docker volume to copy, or `None` for the folder.
-    pub volume: Option<String>,
-    /// The paths in the folder that are imports of their own.
-    pub omitted: Vec<String>,
-    pub node: NodeName,
+    /// The effects of the move that the user may not expect.
+    pub notices: Vec<String>,
+    origin: ComposeOrigin,
+    /// The images that the containers run.
+    images: BTreeMap<ServiceName, Digest>,
 }
 
 impl MoveIn {
+    /// Adds what the services take over from their old containers.
+    pub fn annotate(&self, bundle: &mut Bundle) {
+        bundle.set_compose_origin(&self.origin);
+
+        let mut images = self.images.clone();
+        images.extend(bundle.promoted_images().unwrap_or_default());
+        if !images.is_empty() {
+            bundle.set_promoted_images(&images);
+        }
+    }
+
     /// Returns true if the deploy must stop or copy something, for which it needs consent.
     pub fn has_work(&self) -> bool {
         !self.imports.is_empty()
@@ -86,6 +65,10 @@ impl MoveIn {
                 "folder"
             };
             format!("copy {kind} {} to {}", import.key, import.node)
+        }));
+
+        steps.extend(self.origin.hosts.iter().map(|(service, node)| {
+            format!("keep {service} on {node}, whose paths, devices or network it uses")
         }));
 
         let running = self
@@ -112,6 +95,16 @@ pub fn supports_streams(inventory: &NodeInventory) -> bool {
     })
 }
 
+/// Returns true if the files have a service or a volume that the deployment lacks.
+pub fn has_new_parts(spec: &DeploymentSpec, deployed: &DeployedParts) -> bool {
+    spec.services.iter().any(|(name, service)| {
+        !deployed.services.contains(name)
+            || service
+                .volume_keys()
+                .any(|key| !deployed.volumes.contains(key))
+    })
+}
+
 /// Plans the move. Unless `is_requested`, a volume that the cluster has counts as imported, and a
 /// stack without data is left running.
 ///
@@ -127,9 +120,12 @@ pub fn plan(
 ) -> Result<MoveIn, Error> {
     let mut obstacles = Vec::new();
     let sources = sources(bundle, spec, stack, &mut obstacles);
-    let has_host_data = !stack.containers.is_empty()
-        && spec.services.values().any(|service| {
-            !spec.host_data(service).is_empty() || !spec.device_volumes(service).is_empty()
+    let has_host_data = stack
+        .containers
+        .iter()
+        .filter_map(|container| spec.services.get(container.service.as_str()))
+        .any(|service| {
+            spec.host_mounts(service).next().is_some() || !spec.device_volumes(service).is_empty()
         });
     if sources.is_empty() && !has_host_data && !is_requested {
         return Ok(MoveIn::default());
@@ -150,14 +146,20 @@ pub fn plan(
     let mut imports = Vec::new();
     for (key, volume) in &sources {
         let mut rows = existing.volumes.iter();
-        if rows.any(|row| row.deployment == *name && is_same_path(&row.volume, key)) {
+        if rows.any(|row| {
+            row.deployment == *name
+                && is_same_path(split_sibling(&row.volume).0, split_sibling(key).0)
+        }) {
             if is_running || is_requested {
                 obstacles.push(format!(
                     "the cluster has its own {key}: run `jaco volume remove {name}/{key}`"
                 ));
             }
-        } else if let Some(node) = node_for(spec, key, stack, inventory) {
-            let inner = sources.keys().filter_map(|other| below(other, key));
+        } else if let Some(node) = node_for(spec, key, stack, inventory, existing) {
+            let inner = sources
+                .keys()
+                .chain(&stack.deployed.volumes)
+                .filter_map(|other| below(other, key));
             imports.push(PlannedImport {
                 key: key.clone(),
                 volume: volume.clone(),
@@ -174,6 +176,13 @@ pub fn plan(
         }
     }
 
+    if is_running && !stack.deployed.services.is_empty() {
+        obstacles
+            .push("a new service still runs here: run `docker compose stop` for it".to_owned());
+    }
+    let comparison = Comparison::of(bundle, spec, stack, &imports);
+    obstacles.extend(comparison.obstacles);
+
     if !obstacles.is_empty() {
         let message = format!(
             "{name} has data on this machine, and cannot move in: {}; or pass --start-empty to \
@@ -184,8 +193,22 @@ pub fn plan(
     }
     Ok(MoveIn {
         imports,
-        stops: stop_order(spec, stack),
-        origin: origin(stack, has_host_data),
+        stops: stack.stop_order(spec),
+        notices: Vec::from_iter(comparison.notices),
+        images: stack.images(spec),
+        origin: ComposeOrigin {
+            volume_names: spec
+                .volumes
+                .iter()
+                .filter(|(key, volume)| {
+                    sources.contains_key(*key) && has_own_name(spec, key, volume)
+                })
+                .map(|(key, volume)| (key.clone(), volume.engine_name.clone()))
+                .collect(),
+            hosts: stack.hosts(spec),
+            node: stack.node.clone().filter(|_| has_host_data),
+            ..stack.hostnames()
+        },
     })
 }
 
@@ -229,7 +252,9 @@ pub fn check_import(spec: &DeploymentSpec, key: &str) -> Result<(), Error> {
         .is_some_and(|(service, _)| spec.services.contains_key(service));
 
     let message = match declared {
-        Some((key, volume)) if has_own_name(spec, key, volume) => own_name_obstacle(key),
+        Some((key, volume)) if has_own_name(spec, key, volume) => {
+            format!("volume {key} has a `name`: remove it, or use `jaco deploy --move-in`")
+        }
         None if !is_unnamed => format!(
             "the project has no volume {key}; it has: {}",
             Vec::from_iter(spec.volumes.keys().cloned()).join(", ")
@@ -241,10 +266,6 @@ pub fn check_import(spec: &DeploymentSpec, key: &str) -> Result<(), Error> {
 
 fn has_own_name(spec: &DeploymentSpec, key: &str, volume: &VolumeSpec) -> bool {
     volume.engine_name != VolumeSpec::of(spec.name.as_str(), key).engine_name
-}
-
-fn own_name_obstacle(key: &str) -> String {
-    format!("volume {key} has a `name`: remove it to get a copy, or make the volume `external`")
 }
 
 /// Returns the Docker volume to copy for each key, or `None` for a folder.
@@ -272,9 +293,21 @@ fn sources(
 
     // A container shows which volume has the data, whatever the files call it by now.
     let mut mounted: BTreeMap<String, BTreeSet<&String>> = BTreeMap::new();
-    for container in &stack.containers {
-        for (path, volume) in &container.volumes {
-            if let Some(key) = key_at(spec, &container.service, path.trim_end_matches('/')) {
+    for (service, containers) in stack.by_service() {
+        for (origin, container) in (1..).zip(&containers) {
+            for (path, volume) in container.volumes() {
+                let Some(mut key) = key_at(spec, service, path) else {
+                    continue;
+                };
+                if containers.len() > 1 && !spec.volumes.contains_key(&key) {
+                    key = sibling_key(&key, origin);
+                    check_siblings(
+                        service,
+                        &spec.services[service],
+                        containers.len(),
+                        obstacles,
+                    );
+                }
                 mounted.entry(key).or_default().insert(volume);
             }
         }
@@ -282,21 +315,38 @@ fn sources(
     for (key, mut volumes) in mounted {
         if volumes.len() > 1 {
             obstacles.push(format!(
-                "several containers have their own {key}: scale the service to 1, or list the \
-                 path as `disposable` in jaco.yaml"
+                "the containers have different volumes for {key}: run `docker compose up -d`"
             ));
         }
         sources.insert(key, volumes.pop_first().cloned());
     }
 
-    for (key, volume) in &spec.volumes {
-        if !volume.is_plain() {
-            sources.remove(key);
-        } else if sources.contains_key(key) && has_own_name(spec, key, volume) {
-            obstacles.push(own_name_obstacle(key));
-        }
-    }
+    sources.retain(|key, _| {
+        !stack.deployed.volumes.contains(key)
+            && spec
+                .volumes
+                .get(key)
+                .is_none_or(|volume| volume.is_plain() && spec.mounting(key).next().is_some())
+    });
+    obstacles.dedup();
     sources
+}
+
+/// Checks that one node can run all replicas of a service, since their volumes go there.
+fn check_siblings(name: &str, service: &ServiceSpec, count: usize, obstacles: &mut Vec<String>) {
+    let fits = match service.placement {
+        Placement::Hosts(_) | Placement::Global => 1,
+        _ => service
+            .replicas
+            .min(service.max_replicas_per_node.unwrap_or(u32::MAX)),
+    };
+
+    if count > fits as usize {
+        obstacles.push(format!(
+            "{count} containers of {name} have their own volumes, and the files allow {fits} on \
+             one node: change its replicas or placement, or list the paths as `disposable`"
+        ));
+    }
 }
 
 /// Returns the key of the volume that a service will have at a path.
@@ -312,106 +362,5 @@ fn key_at(spec: &DeploymentSpec, service: &str, path: &str) -> Option<String> {
         Some(MountSource::Volume { key, .. }) => Some(key.clone()),
         None | Some(MountSource::Anonymous) => service.keeps(path).then(|| unnamed_key(name, path)),
         Some(_) => None,
-    }
-}
-
-/// Returns the client's own node if it suits the services, and otherwise the first that does.
-fn node_for(
-    spec: &DeploymentSpec,
-    key: &str,
-    stack: &ComposeStack,
-    inventory: &NodeInventory,
-) -> Option<NodeName> {
-    let users = connected_services(spec, key);
-
-    inventory
-        .nodes
-        .iter()
-        .map(|row| &row.node)
-        .filter(|node| node.status == NodeStatus::Ready)
-        .filter(|node| users.iter().all(|name| suits(node, &spec.services[*name])))
-        .min_by_key(|node| Some(&node.hostname) != stack.node.as_ref())
-        .map(|node| node.hostname.clone())
-}
-
-/// Returns the users of a volume, and all services that other volumes tie to them.
-fn connected_services<'a>(spec: &'a DeploymentSpec, key: &'a str) -> BTreeSet<&'a ServiceName> {
-    let owner = key.split_once(':').map(|(service, _)| service);
-    let mut keys = BTreeSet::from([key]);
-    let mut users = BTreeSet::new();
-
-    while let Some((name, service)) = spec.services.iter().find(|(name, service)| {
-        let overlaps = |own| {
-            keys.iter()
-                .any(|key| own == *key || below(own, key).or(below(key, own)).is_some())
-        };
-        !users.contains(name)
-            && (owner == Some(name.as_str()) || service.volume_keys().any(overlaps))
-    }) {
-        users.insert(name);
-        keys.extend(service.volume_keys());
-    }
-    users
-}
-
-fn suits(node: &NodeRow, service: &ServiceSpec) -> bool {
-    let is_listed = match &service.placement {
-        Placement::Hosts(hosts) => hosts.contains(&node.hostname),
-        _ => true,
-    };
-
-    is_listed
-        && service.constraints.iter().all(|constraint| {
-            let actual = match &constraint.attribute {
-                Attribute::Hostname => Some(node.hostname.as_str()),
-                Attribute::Label(key) => node.labels.get(key).map(String::as_str),
-                // The list of nodes lacks it, and the apply checks it.
-                Attribute::Arch => return true,
-            };
-            (actual == Some(&constraint.value)) == constraint.equal
-        })
-}
-
-fn stop_order(spec: &DeploymentSpec, stack: &ComposeStack) -> Vec<Vec<ComposeContainer>> {
-    let mut stages = Vec::new();
-    let mut rest = stack.containers.clone();
-
-    while !rest.is_empty() {
-        let needed: BTreeSet<&str> = rest
-            .iter()
-            .filter_map(|container| spec.services.get(container.service.as_str()))
-            .flat_map(|service| service.depends_on.keys().map(ServiceName::as_str))
-            .collect();
-        let stage: Vec<_> = rest
-            .extract_if(.., |container| !needed.contains(container.service.as_str()))
-            .collect();
-
-        stages.push(if stage.is_empty() {
-            std::mem::take(&mut rest)
-        } else {
-            stage
-        });
-    }
-    stages
-}
-
-fn origin(stack: &ComposeStack, has_host_data: bool) -> ComposeOrigin {
-    let hostnames = stack
-        .containers
-        .iter()
-        .filter(|container| {
-            is_generated_hostname(&container.hostname)
-                && container.id.starts_with(&container.hostname)
-        })
-        .map(|container| {
-            (
-                container.service.as_str().into(),
-                container.hostname.clone(),
-            )
-        });
-
-    ComposeOrigin {
-        hostnames: hostnames.collect(),
-        node: stack.node.clone().filter(|_| has_host_data),
     }
 }

@@ -2,16 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
-
 use crate::cluster::deployment::ReplicaState;
+use crate::cluster::volumes::split_sibling;
 use crate::error::Error;
-use crate::id::ServiceName;
+use crate::id::ReplicaId;
 use crate::manifest::bundle::Bundle;
-use crate::manifest::paths::{self, as_name, is_same_path};
-use crate::manifest::spec::{DeploymentSpec, MountSource, NetworkMode, Placement};
+use crate::manifest::paths::{as_name, is_same_path};
+use crate::manifest::spec::{DeploymentSpec, MountSource, Placement};
+use crate::view::changes::{Change, ChangeAction};
 use crate::view::status::Status;
 use crate::view::volume::{VolumeList, VolumeRow};
+
+pub use super::compose_file::{adapt, keep_sizes};
 
 /// The folder for the volumes that have no place in the project.
 const VOLUMES: &str = "./jaco-volumes";
@@ -25,15 +27,40 @@ pub struct PlannedExport {
     pub path: String,
     /// True for a bind of a single file.
     pub is_file: bool,
+    /// The volume's key in the compose file.
+    pub(super) key: String,
+    /// The replicas whose own volume it is, if others have one with the same key.
+    pub(super) owners: Vec<ReplicaId>,
 }
 
 /// Checks that the deployment can be stopped, and that docker compose will have its files.
+/// `changes` are those that an apply of the files would make.
 ///
 /// # Errors
 ///
 /// `validation_failed` with every obstacle and its remedy.
-pub fn check(spec: &DeploymentSpec) -> Result<(), Error> {
+pub fn check(spec: &DeploymentSpec, changes: &[Change]) -> Result<(), Error> {
     let mut obstacles = Vec::new();
+
+    let changed: Vec<&str> = changes
+        .iter()
+        .filter(|change| change.kind == "service")
+        .filter(|change| {
+            change.action != ChangeAction::Changed
+                || change
+                    .keys
+                    .iter()
+                    .any(|key| key != "replicas" && key != "digest")
+        })
+        .map(|change| change.name.as_str())
+        .collect();
+    if !changed.is_empty() {
+        obstacles.push(format!(
+            "the files differ from what runs for {}: see `jaco plan`, and use the files and \
+             profiles of the running release, or deploy these first",
+            changed.join(", ")
+        ));
+    }
 
     for (name, service) in &spec.services {
         if service.placement == Placement::Global {
@@ -89,8 +116,8 @@ pub fn notices(spec: &DeploymentSpec) -> Vec<String> {
     }
     for (name, service) in &spec.services {
         for path in spec
-            .host_data(service)
-            .into_iter()
+            .host_mounts(service)
+            .map(|(path, _)| path)
             .chain(spec.device_volumes(service))
         {
             notices.push(format!("{name} needs {path}, which stays on its node"));
@@ -109,7 +136,7 @@ pub fn notices(spec: &DeploymentSpec) -> Vec<String> {
 ///
 /// # Errors
 ///
-/// `validation_failed` if a node does not respond, or replicas have different data.
+/// `validation_failed` if a node does not respond, or the current volume is unknown.
 pub fn exports(
     bundle: &Bundle,
     spec: &DeploymentSpec,
@@ -137,165 +164,59 @@ pub fn exports(
             .find(|(_, volume)| volume.engine_name == row.engine_name);
         if declared.is_none_or(|(_, volume)| volume.is_plain()) {
             by_key
-                .entry(declared.map_or(&row.volume, |(key, _)| key))
+                .entry(declared.map_or(split_sibling(&row.volume).0, |(key, _)| key))
                 .or_default()
                 .push(row);
         }
     }
 
-    let was_used = |row: &&VolumeRow| {
+    let users = |row: &VolumeRow| {
         running
             .volumes
             .iter()
-            .any(|old| old.id() == row.id() && !old.used_by.is_empty())
+            .find(|old| old.node == row.node && old.engine_name == row.engine_name)
+            .map(|old| old.used_by.clone())
+            .unwrap_or_default()
     };
     let mut exports = Vec::new();
     for (key, mut rows) in by_key {
-        if rows.iter().any(was_used) {
-            rows.retain(was_used);
+        if rows.len() > 1 {
+            rows.retain(|row| !users(row).is_empty());
         }
-        let [row] = rows[..] else {
+        if rows.is_empty() {
             let message = format!(
-                "several replicas have their own {key}, which docker compose cannot mount; scale \
-                 the service to 1, and remove the other volumes"
+                "there are several volumes {key}, and none is in use; start their service, or \
+                 remove all but one"
             );
             return Err(Error::invalid("volume", message));
-        };
+        }
 
         let is_bind = bundle.binds.contains_key(key);
-        exports.push(PlannedExport {
-            row: VolumeRow {
-                volume: key.to_owned(),
-                ..row.clone()
-            },
-            path: if is_bind && key.starts_with("./") {
-                key.to_owned()
-            } else {
-                format!("{VOLUMES}/{}", folder_name(key))
-            },
-            is_file: is_bind
-                && bundle.files.iter().any(|(path, files)| {
-                    is_same_path(path, key) && matches!(&files[..], [file] if file.path.is_empty())
-                }),
-        });
+        for (number, row) in (1..).zip(&rows) {
+            exports.push(PlannedExport {
+                row: (*row).clone(),
+                path: match number {
+                    1 if is_bind && key.starts_with("./") => key.to_owned(),
+                    1 => format!("{VOLUMES}/{}", folder_name(key)),
+                    _ => format!("{VOLUMES}/{}.{number}", folder_name(key)),
+                },
+                is_file: is_bind
+                    && bundle.files.iter().any(|(path, files)| {
+                        is_same_path(path, key)
+                            && matches!(&files[..], [file] if file.path.is_empty())
+                    }),
+                key: key.to_owned(),
+                owners: if rows.len() > 1 {
+                    users(row)
+                } else {
+                    Vec::new()
+                },
+            });
+        }
     }
     Ok(exports)
 }
 
 fn folder_name(key: &str) -> String {
     as_name(key).replace('.', "_")
-}
-
-/// Changes a printed compose document, so that it mounts the exports. `project` is the absolute
-/// path of the old folder, next to which other files stay.
-pub fn adapt(
-    document: &mut Value,
-    spec: &DeploymentSpec,
-    exports: &[PlannedExport],
-    hostnames: &BTreeMap<ServiceName, String>,
-    project: &str,
-) {
-    let exported = |key: &str| exports.iter().find(|export| export.row.volume == key);
-
-    for (name, settings) in &spec.services {
-        let service = &mut document["services"][name.as_str()];
-        let mut entries = service["volumes"].as_array().cloned().unwrap_or_default();
-
-        for entry in &mut entries {
-            let (source, target) = source_and_target(entry);
-            let Some(mount) = settings
-                .container
-                .mounts
-                .iter()
-                .find(|mount| mount.target == target)
-            else {
-                continue;
-            };
-
-            let path = match &mount.source {
-                MountSource::Volume { key, subpath, .. } => exported(key).map(|export| {
-                    paths::join_explicit(&export.path, subpath.as_deref().unwrap_or_default())
-                }),
-                MountSource::Files(_) => exported(&paths::join_explicit("", &source))
-                    .map(|export| export.path.clone())
-                    .or_else(|| outside(&source, project)),
-                _ => None,
-            };
-            if let Some(path) = path {
-                *entry = bind(&path, &target, mount.read_only);
-            }
-        }
-
-        for export in exports {
-            if let Some((owner, target)) = export.row.volume.split_once(':')
-                && owner == name.as_str()
-                && settings
-                    .container
-                    .mounts
-                    .iter()
-                    .all(|mount| mount.target != target || mount.source == MountSource::Anonymous)
-            {
-                entries.retain(|entry| source_and_target(entry).1 != target);
-                entries.push(bind(&export.path, target, false));
-            }
-        }
-        if !entries.is_empty() {
-            service["volumes"] = entries.into();
-        }
-
-        if let Some(hostname) = hostnames.get(name)
-            && settings.replicas <= 1
-            && settings.container.hostname.is_none()
-            && settings.network_mode == NetworkMode::Networks
-        {
-            service["hostname"] = json!(hostname);
-        }
-    }
-
-    keep_outside_paths(document, project);
-}
-
-fn keep_outside_paths(document: &mut Value, project: &str) {
-    for (section, pointer) in [
-        ("services", "/build"),
-        ("services", "/build/context"),
-        ("secrets", "/file"),
-        ("configs", "/file"),
-    ] {
-        let members = document.get_mut(section).and_then(Value::as_object_mut);
-        for (_, member) in members.into_iter().flatten() {
-            if let Some(Value::String(path)) = member.pointer_mut(pointer)
-                && let Some(absolute) = outside(path, project)
-            {
-                *path = absolute;
-            }
-        }
-    }
-}
-
-fn outside(path: &str, project: &str) -> Option<String> {
-    paths::join("", path)
-        .starts_with("..")
-        .then(|| paths::join(project, path))
-}
-
-fn bind(path: &str, target: &str, read_only: bool) -> Value {
-    let access = if read_only { ":ro" } else { "" };
-
-    json!(format!("{path}:{target}{access}"))
-}
-
-fn source_and_target(entry: &Value) -> (String, String) {
-    let text = |key: &str| entry[key].as_str().unwrap_or_default();
-    let (source, target) = match entry
-        .as_str()
-        .map(|short| Vec::from_iter(short.split(':')))
-        .as_deref()
-    {
-        Some([target]) => ("", *target),
-        Some([source, target, ..]) => (*source, *target),
-        _ => (text("source"), text("target")),
-    };
-
-    (source.to_owned(), paths::without_slash(target))
 }

@@ -327,6 +327,16 @@ pub trait VolumeCalls: Send + Sync + 'static {
         archive: Box<dyn Archive>,
     ) -> Result<VolumeRow, Error>;
 
+    /// Works like [`Self::fill_volume`] for a volume that only the next revision will have.
+    async fn prepare_volume(
+        &self,
+        caller: &Caller,
+        wanted: &Wanted,
+        archive: Box<dyn Archive>,
+    ) -> Result<VolumeRow, Error> {
+        self.fill_volume(caller, wanted, archive).await
+    }
+
     /// Removes a volume that no replica uses, including its data.
     async fn remove_volume(&self, caller: &Caller, wanted: &Wanted) -> Result<VolumeRow, Error>;
 

@@ -11,7 +11,9 @@ use crate::cluster::deployment::{Cause, Deployment, Replacement, Replica, Replic
 use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::update::OpenStage;
 use crate::id::ServiceName;
-use crate::manifest::spec::{FailureAction, Healthcheck, ServiceKind, ServiceSpec, UpdateConfig};
+use crate::manifest::spec::{
+    FailureAction, Healthcheck, NetworkMode, ServiceKind, ServiceSpec, UpdateConfig,
+};
 use crate::time::Timestamp;
 
 /// Maximum duration of a rollout step, unless the service's health check needs longer.
@@ -241,8 +243,24 @@ impl<'a> Update<'a> {
     fn has_silent_ports(&self, replica: &Replica) -> bool {
         self.moving().is_some_and(|rollout| {
             let silent = replica.observed.silent_ports();
-            !silent.is_subset(&rollout.silent_ports)
+            !silent.is_subset(&rollout.silent_ports) && !self.awaits_sidecars()
         })
+    }
+
+    /// Returns true while sidecars are in the network of an old replica. They may be what listens
+    /// on its ports, and they follow only once it is gone.
+    fn awaits_sidecars(&self) -> bool {
+        let shared = NetworkMode::Service(self.name.clone());
+
+        self.deployment
+            .spec()
+            .services
+            .values()
+            .any(|service| service.network_mode == shared)
+            && self
+                .deployment
+                .replicas_of(self.name)
+                .any(|replica| self.replaces(replica))
     }
 
     /// Returns the time from which a running replica may replace an old one.

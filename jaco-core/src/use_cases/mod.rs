@@ -17,6 +17,7 @@ use async_trait::async_trait;
 use crate::access::{Caller, Role};
 use crate::cluster::apply::{admits, rollback_target};
 use crate::cluster::deployment::Maintenance;
+use crate::cluster::operation::Operation;
 use crate::cluster::update_action::{RollbackRisks, UpdateAction};
 use crate::cluster::{ClusterState, Command, Outcome, precheck};
 use crate::error::{Error, ErrorCode};
@@ -232,6 +233,17 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         service: Option<ServiceName>,
     ) -> Result<AppliedRevision, Error> {
         let command = Command::restart(deployment, service)?;
+        commit_revision(self, caller, deployment, command).await
+    }
+
+    /// Stops and starts the existing containers of one service, or of all, in a new revision.
+    async fn restart_in_place(
+        &self,
+        caller: &Caller,
+        deployment: &DeploymentName,
+        service: Option<ServiceName>,
+    ) -> Result<AppliedRevision, Error> {
+        let command = Operation::RestartInPlace(deployment, service).into_command();
         commit_revision(self, caller, deployment, command).await
     }
 

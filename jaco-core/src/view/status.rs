@@ -8,13 +8,14 @@ use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::deployment::{Deployment, ReplicaState};
 use crate::cluster::lineage::LineageRecord;
 use crate::cluster::state::ClusterState;
+use crate::cluster::written_binds;
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 
 pub use super::service_progress::{ServiceProgress, progress};
 pub use super::status_rows::{
-    DeploymentList, DeploymentRow, DeploymentStatus, ReplicaList, RouteList, ScheduledJobRow,
-    Status, StatusReport,
+    DeployedParts, DeploymentList, DeploymentRow, DeploymentStatus, ReplicaList, RouteList,
+    ScheduledJobRow, Status, StatusReport,
 };
 pub use crate::codec::messages::status::{WaitOutcome, wait_outcome};
 
@@ -29,14 +30,47 @@ pub fn report(
     deployment: Option<&DeploymentName>,
     service: Option<&ServiceName>,
 ) -> Result<StatusReport, Error> {
-    let hostnames = deployment
+    let (hostnames, replica_hostnames) = deployment
         .and_then(|name| state.deployments.get(name))
-        .map(|deployment| LineageRecord::of(state, &deployment.name).hostnames(state, deployment));
+        .map(|deployment| {
+            let lineage = LineageRecord::of(state, &deployment.name);
+            (
+                lineage.hostnames(state, deployment),
+                lineage.replica_hostnames(state, deployment),
+            )
+        })
+        .unwrap_or_default();
 
     Ok(StatusReport {
-        hostnames: hostnames.unwrap_or_default(),
+        parts: deployment.and_then(|name| parts(state, name)),
+        hostnames,
+        replica_hostnames,
         stale: consensus.is_cut_off(),
         ..collect(state, deployment, service)?
+    })
+}
+
+fn parts(state: &ClusterState, name: &DeploymentName) -> Option<DeployedParts> {
+    let deployment = state.deployments.get(name)?;
+    let spec = deployment.spec();
+    let written = spec
+        .services
+        .iter()
+        .flat_map(|service| written_binds::of_service(state.volumes.get(name), deployment, service))
+        .map(|bind| bind.path);
+    let mounted = spec
+        .services
+        .values()
+        .flat_map(|service| service.volume_keys().map(str::to_owned));
+
+    Some(DeployedParts {
+        digests: spec
+            .services
+            .iter()
+            .filter_map(|(name, service)| Some((name.clone(), service.container.digest.clone()?)))
+            .collect(),
+        services: spec.services.keys().cloned().collect(),
+        volumes: mounted.chain(written).collect(),
     })
 }
 

@@ -1,6 +1,6 @@
 //! The documents of `jaco status` and `jaco get`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,8 @@ use super::replica::ReplicaRow;
 use super::route::RouteRow;
 use super::verdict::model::Verdict;
 use crate::cluster::rollout::RolloutStatus;
-use crate::id::{DeploymentKind, DeploymentName, ServiceName};
+use crate::id::{DeploymentKind, DeploymentName, ReplicaId, ServiceName};
+use crate::images::Digest;
 use crate::time::Timestamp;
 
 /// The output of `jaco status`.
@@ -26,8 +27,25 @@ pub struct StatusReport {
     /// In the status of one deployment, the lasting host name of each service with data.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hostnames: BTreeMap<ServiceName, String>,
+    /// The lasting host name of each replica with data.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub replica_hostnames: BTreeMap<ReplicaId, String>,
+    /// In the status of one deployment, its services and volumes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parts: Option<DeployedParts>,
     #[serde(flatten)]
     pub status: Status,
+}
+
+/// The services and volumes of a deployment's current revision.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct DeployedParts {
+    pub services: BTreeSet<ServiceName>,
+    /// The keys of volumes, and the paths of binds that are data.
+    pub volumes: BTreeSet<String>,
+    /// The digest of each service whose image is pinned.
+    pub digests: BTreeMap<ServiceName, Digest>,
 }
 
 impl StatusReport {

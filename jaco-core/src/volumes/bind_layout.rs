@@ -6,11 +6,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::lineage::LineageRecord;
+use super::compose_origin;
 use crate::cluster::state::ClusterState;
 use crate::cluster::written_binds::volume_name;
 use crate::error::Error;
-use crate::manifest::bind_facts::{ComposeOrigin, LastingBinds};
+use crate::manifest::bind_facts::{BindOwners, LastingBinds};
 use crate::manifest::bind_mounts::{self, BindMount};
 use crate::manifest::bundle::{Bundle, parse};
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
@@ -29,14 +29,7 @@ pub fn arrange(
     bundle: &mut Bundle,
     spec: &mut DeploymentSpec,
 ) -> Result<Vec<String>, Error> {
-    // A backup restores a deployment from its bundle alone.
-    let hostnames = LineageRecord::of(state, &spec.name).adopted;
-    if !hostnames.is_empty() && bundle.compose_origin().is_none() {
-        bundle.set_compose_origin(&ComposeOrigin {
-            hostnames,
-            node: None,
-        });
-    }
+    compose_origin::restore(state, bundle, spec)?;
 
     let mut mounts = bind_mounts::list(bundle, spec);
     let nested = nested_mounts(state, spec, &mounts)?;
@@ -46,8 +39,13 @@ pub fn arrange(
         mounts.extend(nested);
     }
 
-    bundle.set_lasting_binds(&lasting(state, spec, &mounts));
-    Ok(notices(state, bundle, spec))
+    compose_origin::keep_hosts(state, bundle, spec);
+    bundle.set_lasting_binds(&lasting(state, bundle, spec, &mounts));
+    Ok([
+        notices(state, bundle, spec),
+        ignored_edits(state, bundle, spec),
+    ]
+    .concat())
 }
 
 /// Returns the path of `inner` from `outer`, if it is below it.
@@ -169,13 +167,22 @@ fn written_paths(mounts: &[BindMount]) -> BTreeSet<&String> {
 }
 
 /// Returns the copies that need a volume. The others stay in the node's memory.
-fn lasting(state: &ClusterState, spec: &DeploymentSpec, mounts: &[BindMount]) -> LastingBinds {
+fn lasting(
+    state: &ClusterState,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+    mounts: &[BindMount],
+) -> LastingBinds {
     let written = written_paths(mounts);
+    let owners = bundle.bind_owners();
     let mut lasting = LastingBinds::new();
 
     for copy in mounts.iter().filter(|mount| !mount.is_data()) {
         if written.contains(&copy.path)
             || is_held(state, spec, copy)
+            || owners
+                .get(&copy.path)
+                .is_some_and(|owners| needs_owners(bundle, spec, copy, owners))
             || mounts.iter().any(|inner| contains(copy, inner))
         {
             lasting
@@ -185,6 +192,35 @@ fn lasting(state: &ClusterState, spec: &DeploymentSpec, mounts: &[BindMount]) ->
         }
     }
     lasting
+}
+
+/// Returns true for a copy with private files of a user other than root, such as the key of a
+/// database. In the node's memory, all files belong to root.
+fn needs_owners(
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+    copy: &BindMount,
+    owners: &BindOwners,
+) -> bool {
+    // Without its capabilities, root can read only its own files.
+    let container = &spec.services[&copy.service].container;
+    if container.user.is_none() && !container.cap_drop.is_empty() {
+        return false;
+    }
+
+    bundle
+        .files
+        .get(&copy.source)
+        .into_iter()
+        .flatten()
+        .any(|file| {
+            let owner = owners
+                .files
+                .get(&file.path)
+                .copied()
+                .unwrap_or(owners.root.owner());
+            file.mode & 0o004 == 0 && owner != (0, 0)
+        })
 }
 
 fn notices(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec<String> {
@@ -207,6 +243,32 @@ fn notices(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec<
                 "{path} is a volume that starts without the files of that folder; `jaco volume \
                  import {name}/{path} {path}` fills an empty one"
             )
+        })
+        .collect()
+}
+
+/// Returns a notice for each data folder that has changed in the project since the last revision.
+fn ignored_edits(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec<String> {
+    let Some(deployment) = state.deployments.get(&spec.name) else {
+        return Vec::new();
+    };
+    let before = deployment.revision().bundle.bind_owners();
+
+    bundle
+        .bind_owners()
+        .into_iter()
+        .filter(|(path, _)| {
+            spec.volumes.contains_key(path) && deployment.spec().volumes.contains_key(path)
+        })
+        .filter_map(|(path, mut now)| {
+            let newest = before.get(&path)?.times.values().max().copied();
+            now.times.retain(|_, time| Some(*time) > newest);
+            let files = Vec::from_iter(now.times.into_keys()).join(", ");
+
+            (!files.is_empty()).then(|| format!(
+                "{path} is a volume, so the project's changes to {files:.300} do not arrive; copy \
+                 them into a container with `jaco cp`"
+            ))
         })
         .collect()
 }

@@ -14,6 +14,7 @@
 //! | `backups`, `snapshots`, `store` | the snapshots to keep and to restore, and their store |
 //! | `ownership`, `presence`, `places` | the owner of a Docker volume, and its loss or return |
 //! | `bind_layout` | relative binds that are nested, or whose writes last |
+//! | `compose_origin` | the volumes and hosts that services have from docker compose |
 //! | `unprotected` | data that no backup includes |
 //!
 //! # Invariants
@@ -43,6 +44,7 @@
 
 pub mod backups;
 pub mod bind_layout;
+mod compose_origin;
 pub mod failover;
 pub mod group;
 pub mod ownership;
@@ -63,10 +65,11 @@ use std::sync::Arc;
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::node::{Node, NodeStatus};
 use crate::cluster::volume_users::volume_users;
-use crate::cluster::volumes::{VolumeId, of_service};
+use crate::cluster::volumes::{VolumeId, of_service, split_sibling};
 use crate::cluster::{ClusterState, lost_volumes};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ReplicaId};
+use crate::manifest::bounds::MAX_FILLED_VOLUMES;
 use crate::manifest::is_same_path;
 use crate::manifest::spec::{Placement, ServiceSpec, VolumeSpec};
 use crate::scheduler::placement::static_rejection;
@@ -101,7 +104,7 @@ pub fn find<'a>(
         .iter()
         .filter(|row| row.deployment == wanted.deployment);
     let matches = |row: &&VolumeRow| {
-        is_same_path(&row.volume, &wanted.key)
+        (is_same_path(&row.volume, &wanted.key) || split_sibling(&row.volume).0 == wanted.key)
             && wanted.node.as_ref().is_none_or(|node| row.node == *node)
     };
     let mut found: Vec<&VolumeRow> = of_deployment.clone().filter(matches).collect();
@@ -121,8 +124,28 @@ pub fn find<'a>(
             let known: Vec<&str> = known.into_iter().collect();
             Err(unknown(wanted, &known, &list.silent))
         }
+        [first, others @ ..] if others.iter().any(|row| row.volume != first.volume) => {
+            let names = Vec::from_iter(
+                found
+                    .iter()
+                    .map(|row| format!("{} on {}", row.volume, row.node)),
+            );
+            let message = format!("several volumes match; choose one: {}", names.join(", "));
+            Err(Error::invalid("volume", message))
+        }
         several => Err(ambiguous(wanted, several.iter().map(|row| &row.node))),
     }
+}
+
+/// Returns true if the node of an anonymous volume has another with the same key.
+pub fn has_siblings(list: &VolumeList, row: &VolumeRow) -> bool {
+    list.volumes.iter().any(|other| {
+        other.deployment == row.deployment
+            && other.node == row.node
+            && other.engine_name != row.engine_name
+            && other.volume.contains(':')
+            && split_sibling(&other.volume).0 == split_sibling(&row.volume).0
+    })
 }
 
 /// Returns an unreachable node that also holds the volume.
@@ -245,6 +268,46 @@ pub fn destination(
             Error::new(ErrorCode::ValidationFailed, message).with("field", "node")
         })?;
     Ok((node, key, volume))
+}
+
+/// Works like [`destination`] for a volume that the current revision lacks.
+///
+/// # Errors
+///
+/// `unknown_host`, or `validation_failed` without a node, and if the cluster has the volume.
+pub fn upcoming_destination(
+    state: &ClusterState,
+    wanted: &Wanted,
+) -> Result<(NodeName, String, VolumeSpec), Error> {
+    let Wanted {
+        deployment,
+        key,
+        node,
+    } = wanted;
+    let node = node
+        .as_ref()
+        .ok_or_else(|| Error::invalid("node", "name the node for the volume"))?;
+    state.node(node)?;
+
+    let volume = VolumeSpec::of(deployment.as_str(), key);
+    if state
+        .holders(deployment, &volume.engine_name)
+        .any(|holder| holder != node)
+    {
+        return Err(Error::invalid(
+            "volume",
+            format!("another node has the volume {key} already"),
+        ));
+    }
+    if state
+        .volumes
+        .get(deployment)
+        .is_some_and(|volumes| volumes.len() >= MAX_FILLED_VOLUMES)
+    {
+        let message = format!("{deployment} has {MAX_FILLED_VOLUMES} volumes; remove some first");
+        return Err(Error::invalid("volume", message));
+    }
+    Ok((node.clone(), key.clone(), volume))
 }
 
 fn declared(deployment: &Deployment, wanted: &Wanted) -> Result<(String, VolumeSpec), Error> {

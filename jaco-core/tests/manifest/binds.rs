@@ -95,11 +95,7 @@ fn ambiguous_bind_requires_an_explicit_kind() {
     );
 
     let file = service("volumes: ['./one.sqlite:/one']");
-    let refused = project.refused(JACO, &file);
-    assert!(
-        refused.contains("`binds: {./one.sqlite: config}`"),
-        "{refused}"
-    );
+    assert_eq!(mounted(&project.web(JACO, &file)), "writes 1");
     let refused = project.refused(&with_bind_kind("./one.sqlite", "data"), &file);
     assert!(
         refused.contains("only a folder can be data, not a file"),

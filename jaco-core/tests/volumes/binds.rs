@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use jaco_core::cluster::Command;
+use jaco_core::access::Caller;
 use jaco_core::cluster::copy_findings::CopyFinding;
 use jaco_core::cluster::volume_copies::CopyStep;
+use jaco_core::cluster::{Command, precheck};
 use jaco_core::error::Error;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::NodeName;
@@ -140,4 +141,24 @@ fn nested_bind_never_hides_existing_data() {
     let mut cluster = running("", &compose(&[OUTER]));
     let error = deploy(&mut cluster, &[OUTER, INNER]).unwrap_err();
     assert!(error.message.contains("mount ./data instead"), "{error}");
+}
+
+#[test]
+fn further_replicas_join_a_written_bind() {
+    let mut cluster = Cluster::of(3);
+    deploy(&mut cluster, &[WRITER]).unwrap();
+    let home = only(&cluster, "a").node;
+    write(&mut cluster, &home);
+
+    let admin = Caller::local("n1".into(), 0, "root".to_owned());
+    let error = precheck::check(&cluster.state, &admin, &shop::scale("a", 3)).unwrap_err();
+    assert!(error.message.contains("volumes: shared"), "{error}");
+
+    deploy(
+        &mut cluster,
+        &[&WRITER.replace("image: a", "image: a, scale: 3")],
+    )
+    .unwrap();
+    assert_eq!(shop::replicas(&cluster, "a").len(), 3);
+    assert_eq!(nodes(&cluster, &["a"]), [home].into());
 }

@@ -92,3 +92,20 @@ fn replicas_with_their_own_data_have_one_address_each() {
     assert!(cluster.state.replicas().all(|replica| replica.number > 2));
     assert_eq!(addresses(&cluster), before);
 }
+
+#[test]
+fn restart_in_place_keeps_the_replicas() {
+    let mut cluster = running(TWO, QUEUE);
+    cluster.must(shop::restart(
+        r#"@extension:{"restart_in_place":"my_queue"}"#,
+    ));
+    converge(&mut cluster, |_| {});
+
+    let replicas = cluster
+        .state
+        .replicas()
+        .filter(|replica| replica.is_serving())
+        .map(|replica| (replica.number, replica.generation));
+    assert_eq!(Vec::from_iter(replicas), [(1, 2), (2, 2)]);
+    assert!(!cluster.state.deployments["shop"].rollouts["my_queue"].is_moving());
+}

@@ -4,6 +4,7 @@ mod binds;
 mod homes;
 mod identities;
 mod losses;
+mod moving;
 mod owners;
 mod places;
 mod policies;

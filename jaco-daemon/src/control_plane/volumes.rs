@@ -7,11 +7,11 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::apply::{external_users, volume_users};
-use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
+use jaco_core::cluster::volumes::{VolumeAccess, VolumeId, split_sibling};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, NodeName};
-use jaco_core::manifest::spec::DeploymentSpec;
+use jaco_core::manifest::spec::{DeploymentSpec, VolumeSpec};
 use jaco_core::node::containers;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::{BackupOptions, StateCalls, VolumeCalls};
@@ -28,6 +28,9 @@ use super::LocalControlPlane;
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum time that an apply waits for a node's list of volumes.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A function that returns the node, the key and the spec of the volume for an upload.
+type FindDestination = fn(&ClusterState, &Wanted) -> Result<(NodeName, String, VolumeSpec), Error>;
 
 #[async_trait]
 impl VolumeCalls for LocalControlPlane {
@@ -96,47 +99,18 @@ impl VolumeCalls for LocalControlPlane {
         wanted: &Wanted,
         archive: Box<dyn Archive>,
     ) -> Result<VolumeRow, Error> {
-        let membership = self.require_member()?;
-        let state = self.state(true).await?;
-
-        let client = caller.clone();
-        let seen = Arc::clone(&state);
-        let may_open = Box::new(move |owner: &str| {
-            let owner = DeploymentName::new(owner);
-            client.require(&seen, Role::Deploy, Some(&owner)).is_ok()
-        });
-        let (archive, check_decryption) =
-            self.ports
-                .crypto
-                .open_archive(Arc::clone(&membership.sealer), may_open, archive);
-
-        let (node, key, volume) = volumes::destination(&state, wanted)?;
-        let row = VolumeRow {
-            deployment: wanted.deployment.clone(),
-            engine_name: volume.engine_name.clone(),
-            used_by: Vec::new(),
-            volume: key,
-            node,
-        };
-        let (id, volumes) = self
-            .grant_access(caller, &row, VolumeAccess::Restore)
-            .await?;
-
-        let volume = containers::owned(
-            &membership.member.cluster,
-            &row.deployment,
-            &row.volume,
-            &volume,
-        );
-        let filled = volumes.fill(&id, &volume, archive).await;
-        // A failed decryption also fails the fill, and is the more precise error.
-        check_decryption()?;
-        filled.map_err(|reason| failed(&id, &reason))?;
-
-        self.record_held(caller, id, true)
+        self.fill(caller, wanted, archive, volumes::destination)
             .await
-            .map_err(Error::after_change)?;
-        Ok(row)
+    }
+
+    async fn prepare_volume(
+        &self,
+        caller: &Caller,
+        wanted: &Wanted,
+        archive: Box<dyn Archive>,
+    ) -> Result<VolumeRow, Error> {
+        self.fill(caller, wanted, archive, volumes::upcoming_destination)
+            .await
     }
 
     async fn remove_volume(&self, caller: &Caller, wanted: &Wanted) -> Result<VolumeRow, Error> {
@@ -156,9 +130,11 @@ impl VolumeCalls for LocalControlPlane {
         let removed = volumes.remove(&id).await;
         removed.map_err(|reason| failed(&id, &reason))?;
 
-        self.record_held(caller, id, false)
-            .await
-            .map_err(Error::after_change)?;
+        if !volumes::has_siblings(&list, &row) {
+            self.record_held(caller, id, false)
+                .await
+                .map_err(Error::after_change)?;
+        }
         Ok(row)
     }
 
@@ -184,6 +160,60 @@ impl VolumeCalls for LocalControlPlane {
 }
 
 impl LocalControlPlane {
+    async fn fill(
+        &self,
+        caller: &Caller,
+        wanted: &Wanted,
+        archive: Box<dyn Archive>,
+        destination: FindDestination,
+    ) -> Result<VolumeRow, Error> {
+        let membership = self.require_member()?;
+        let state = self.state(true).await?;
+
+        let client = caller.clone();
+        let seen = Arc::clone(&state);
+        let may_open = Box::new(move |owner: &str| {
+            let owner = DeploymentName::new(owner);
+            client.require(&seen, Role::Deploy, Some(&owner)).is_ok()
+        });
+        let (archive, check_decryption) =
+            self.ports
+                .crypto
+                .open_archive(Arc::clone(&membership.sealer), may_open, archive);
+
+        let (node, key, volume) = destination(&state, wanted)?;
+        let row = VolumeRow {
+            deployment: wanted.deployment.clone(),
+            engine_name: volume.engine_name.clone(),
+            used_by: Vec::new(),
+            volume: key,
+            node,
+        };
+        let (id, volumes) = self
+            .grant_access(caller, &row, VolumeAccess::Restore)
+            .await?;
+
+        let volume = containers::owned(
+            &membership.member.cluster,
+            &row.deployment,
+            split_sibling(&row.volume).0,
+            &volume,
+        );
+        let filled = volumes.fill(&id, &volume, archive).await;
+        // A failed decryption also fails the fill, and is the more precise error.
+        check_decryption()?;
+        filled.map_err(|reason| failed(&id, &reason))?;
+
+        let id = VolumeId {
+            volume: split_sibling(&id.volume).0.to_owned(),
+            ..id
+        };
+        self.record_held(caller, id, true)
+            .await
+            .map_err(Error::after_change)?;
+        Ok(row)
+    }
+
     /// Records which nodes already have the new volumes of a deployment, so that its services start
     /// where their data is.
     pub(super) async fn find_existing_volumes(

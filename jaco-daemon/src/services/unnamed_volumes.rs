@@ -156,11 +156,7 @@ impl NodeUnnamedVolumes {
 
     /// Returns the Docker name of the volume with this key in the cluster state.
     pub(crate) fn engine_name(&self, id: &VolumeId) -> String {
-        let record = self.record.lock();
-        let volumes = record.all().iter();
-        let mut named = volumes
-            .filter(|volume| volume.deployment == id.deployment && volume.key() == id.volume);
-        let found = named.next().map(|volume| volume.engine_name.clone());
+        let found = self.record.lock().engine_name_of(id);
         found.unwrap_or_else(|| id.volume.clone())
     }
 

@@ -318,6 +318,13 @@ impl NodeVolumes for VolumeService {
         );
 
         volumes.extend(self.unnamed.adopted());
+        let unnamed = self.unnamed.record();
+        for volume in &mut volumes {
+            if let Some(key) = unnamed.listed_key(&volume.name) {
+                volume.key = key;
+            }
+        }
+
         volumes.extend(
             self.binds
                 .record

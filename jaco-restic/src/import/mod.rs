@@ -23,10 +23,11 @@ pub use send::{send_folder, write_stream};
 pub(crate) fn remove_files(root: &Path, paths: &[String]) -> JobResult<()> {
     for path in paths.iter().map(Path::new) {
         let place = root.join(path);
-        if place
+        let folder = place.parent().unwrap_or(root);
+        let is_inside = folder
             .canonicalize()
-            .is_ok_and(|real| real == place && real.starts_with(root))
-        {
+            .is_ok_and(|real| real == folder && real.starts_with(root));
+        if is_inside && place.symlink_metadata().is_ok() {
             fs::remove_file(place).or_cannot("remove", path)?;
         }
     }

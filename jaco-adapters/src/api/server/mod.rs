@@ -4,6 +4,7 @@ mod archives;
 mod backlog;
 mod canaries;
 mod cluster;
+mod containers;
 mod deploy;
 mod exec;
 mod exposure;
@@ -40,11 +41,13 @@ use crate::system::SystemClock;
 use crate::transport::proto::v1::audit_server::AuditServer;
 use crate::transport::proto::v1::canary_server::CanaryServer;
 use crate::transport::proto::v1::cluster_server::ClusterServer;
+use crate::transport::proto::v1::containers_server::ContainersServer;
 use crate::transport::proto::v1::deploy_server::DeployServer;
 use crate::transport::proto::v1::exec_server::ExecServer;
 use crate::transport::proto::v1::exposure_server::ExposureServer;
 use crate::transport::proto::v1::file_server::FileServer;
 use crate::transport::proto::v1::host_data_server::HostDataServer;
+use crate::transport::proto::v1::imports_server::ImportsServer;
 use crate::transport::proto::v1::logs_server::LogsServer;
 use crate::transport::proto::v1::notify_server::NotifyServer;
 use crate::transport::proto::v1::preview_server::PreviewServer;
@@ -106,6 +109,8 @@ pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
         .add_service(ExposureServer::new(api.clone()))
         .add_service(PreviewServer::new(api.clone()))
         .add_service(CanaryServer::new(api.clone()))
+        .add_service(ContainersServer::new(api.clone()))
+        .add_service(ImportsServer::new(api.clone()))
         .add_service(HostDataServer::new(api.clone()))
         .add_service(SourceServer::new(api.clone()))
         .add_service(LogsServer::new(api));

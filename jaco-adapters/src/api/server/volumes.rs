@@ -1,4 +1,4 @@
-//! The `Volume` service: lists, copies, moves and removes volumes.
+//! The `Volume` and `Imports` services, which list, copy, move and remove volumes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +30,7 @@ use super::streams::JsonStream;
 use super::{Api, non_empty, refuse};
 use crate::transport::Reply;
 use crate::transport::proto::v1 as proto;
+use crate::transport::proto::v1::imports_server::Imports;
 use crate::transport::proto::v1::volume_server::Volume;
 
 fn wanted(request: proto::VolumeRequest) -> Wanted {
@@ -65,7 +66,45 @@ fn restore_request(request: proto::SnapshotRequest) -> Result<RestoreRequest, Er
     Ok(restore)
 }
 
+/// The revision that has the volume of an upload.
+enum UploadTarget {
+    Declared,
+    Upcoming,
+}
+
 impl Api {
+    async fn receive(
+        &self,
+        request: Request<Streaming<proto::VolumePiece>>,
+        target: UploadTarget,
+    ) -> Reply<JsonStream<VolumeRow>> {
+        let (caller, mut chunks) = self.authenticated(request)?;
+        let first = chunks.next().await.transpose()?.unwrap_or_default();
+        let wanted = wanted(first.volume.unwrap_or_default());
+        self.require(&caller, Role::Deploy, &wanted.deployment)
+            .await?;
+        let (sender, receiver) = mpsc::channel(1);
+        let control_plane = Arc::clone(&self.control_plane);
+        // Start the response immediately, because a restore may take longer than the request
+        // timeout.
+        tokio::spawn(async move {
+            let archive = Box::new(ReceivedArchive(chunks));
+            let filled = match target {
+                UploadTarget::Declared => {
+                    control_plane.fill_volume(&caller, &wanted, archive).await
+                }
+                UploadTarget::Upcoming => {
+                    control_plane
+                        .prepare_volume(&caller, &wanted, archive)
+                        .await
+                }
+            };
+            let filled = filled.map_err(refuse).and_then(|row| document(&row));
+            let _ = sender.send(filled).await;
+        });
+        Ok(Response::new(ReceiverStream::new(receiver)))
+    }
+
     /// Begins or previews a restore. That of an entire deployment also sets cluster secrets.
     async fn begin_restore(
         &self,
@@ -151,22 +190,7 @@ impl Volume for Api {
         &self,
         request: Request<Streaming<proto::VolumePiece>>,
     ) -> Reply<Self::RestoreStream> {
-        let (caller, mut chunks) = self.authenticated(request)?;
-        let first = chunks.next().await.transpose()?.unwrap_or_default();
-        let wanted = wanted(first.volume.unwrap_or_default());
-        self.require(&caller, Role::Deploy, &wanted.deployment)
-            .await?;
-        let (sender, receiver) = mpsc::channel(1);
-        let control_plane = Arc::clone(&self.control_plane);
-        // Start the response immediately, because a restore may take longer than the request
-        // timeout.
-        tokio::spawn(async move {
-            let archive = Box::new(ReceivedArchive(chunks));
-            let filled = control_plane.fill_volume(&caller, &wanted, archive).await;
-            let filled = filled.map_err(refuse).and_then(|row| document(&row));
-            let _ = sender.send(filled).await;
-        });
-        Ok(Response::new(ReceiverStream::new(receiver)))
+        self.receive(request, UploadTarget::Declared).await
     }
 
     async fn remove(&self, request: Request<proto::VolumeRequest>) -> JsonReply<VolumeRemoved> {
@@ -273,5 +297,17 @@ impl Volume for Api {
 
     async fn cancel(&self, request: Request<proto::VolumeRequest>) -> JsonReply<CopyStatus> {
         self.commit_step(request, transfers::plan_cancel).await
+    }
+}
+
+#[async_trait]
+impl Imports for Api {
+    type PrepareStream = JsonStream<VolumeRow>;
+
+    async fn prepare(
+        &self,
+        request: Request<Streaming<proto::VolumePiece>>,
+    ) -> Reply<Self::PrepareStream> {
+        self.receive(request, UploadTarget::Upcoming).await
     }
 }

@@ -1,13 +1,15 @@
 //! Finds, stops and starts the containers of docker compose on this machine.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::Bundle;
-use jaco_core::moving::inbound::{ComposeContainer, ComposeStack};
+use jaco_core::moving::stack::{ComposeContainer, ComposeMount, ComposeStack};
+use jaco_core::node::containers::labels::{DEPLOYMENT_LABEL, HELPER_IMAGE};
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -16,8 +18,24 @@ use crate::Failure;
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 const FOLDER_LABEL: &str = "com.docker.compose.project.working_dir";
 const SERVICE_LABEL: &str = "com.docker.compose.service";
+const NUMBER_LABEL: &str = "com.docker.compose.container-number";
 const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
+const FILE_LABELS: [&str; 2] = [
+    "com.docker.compose.project.config_files",
+    "com.docker.compose.project.environment_file",
+];
 const VOLUME_LABEL: &str = "com.docker.compose.volume";
+
+/// Maximum time for a listing that a command can do without.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns the running containers, or none if Docker is missing or slow.
+pub(in crate::commands) async fn running() -> Vec<ComposeContainer> {
+    match tokio::time::timeout(LISTING_TIMEOUT, inspect("container", &[])).await {
+        Ok(Ok(containers)) => containers.iter().map(describe).collect(),
+        _ => Vec::new(),
+    }
+}
 
 /// Returns the stack of the project in the current folder.
 pub(super) async fn find(deployment: &str, bundle: &Bundle) -> Result<ComposeStack, Failure> {
@@ -26,17 +44,15 @@ pub(super) async fn find(deployment: &str, bundle: &Bundle) -> Result<ComposeSta
         .map_err(Error::internal)?;
     let label = |container: &Value, key: &str| text(&container["Config"]["Labels"][key]);
 
-    let mut containers = inspect(
-        "container",
-        &["--all", "--filter", &format!("label={PROJECT_LABEL}")],
-    )
-    .await?;
-    containers.retain(|container| {
-        Path::new(&label(container, FOLDER_LABEL))
-            .canonicalize()
-            .is_ok_and(|own| own == folder)
-            && label(container, ONE_OFF_LABEL) != "True"
-    });
+    let (mut containers, others): (Vec<_>, Vec<_>) = inspect("container", &["--all"])
+        .await?
+        .into_iter()
+        .partition(|container| {
+            Path::new(&label(container, FOLDER_LABEL))
+                .canonicalize()
+                .is_ok_and(|own| own == folder)
+        });
+    containers.retain(|container| label(container, ONE_OFF_LABEL) != "True");
 
     let mut projects = BTreeSet::from_iter(
         containers
@@ -48,7 +64,24 @@ pub(super) async fn find(deployment: &str, bundle: &Bundle) -> Result<ComposeSta
     }
 
     let mut stack = ComposeStack::default();
-    stack.containers = containers.iter().map(describe).collect();
+    stack.home = env::home_dir().unwrap_or_default().display().to_string();
+    stack.folder = containers.first().map_or_else(
+        || folder.display().to_string(),
+        |container| label(container, FOLDER_LABEL),
+    );
+
+    // The helper of a move that was killed may still be there.
+    stack.others = others
+        .iter()
+        .map(describe)
+        .filter(|other| other.image.split_once(':') != Some(HELPER_IMAGE))
+        .collect();
+    for inspected in &containers {
+        let mut container = describe(inspected);
+        add_image(&mut container, &text(&inspected["Image"])).await?;
+        stack.containers.push(container);
+    }
+
     for project in projects {
         for volume in inspect(
             "volume",
@@ -98,14 +131,77 @@ fn describe(inspected: &Value) -> ComposeContainer {
     let mut container = ComposeContainer::default();
     container.id = text(&inspected["Id"]);
     container.service = text(&inspected["Config"]["Labels"][SERVICE_LABEL]);
+    container.project = text(&inspected["Config"]["Labels"][PROJECT_LABEL]);
+    container.deployment = inspected["Config"]["Labels"][DEPLOYMENT_LABEL]
+        .as_str()
+        .map(str::to_owned);
+    container.number = text(&inspected["Config"]["Labels"][NUMBER_LABEL])
+        .parse()
+        .unwrap_or_default();
     container.hostname = text(&inspected["Config"]["Hostname"]);
     container.is_running = inspected["State"]["Running"] == true;
-    container.always_restarts = policy["Name"] == "always";
-    container.volumes = mounts(inspected)
-        .filter(|mount| mount["Type"] == "volume")
-        .map(|mount| (text(&mount["Destination"]), text(&mount["Name"])))
+    container.restart = match policy["MaximumRetryCount"].as_u64() {
+        Some(count @ 1..) => format!("{}:{count}", text(&policy["Name"])),
+        _ => text(&policy["Name"]),
+    };
+    container.name = text(&inspected["Name"]).replace('/', "");
+    container.image = text(&inspected["Config"]["Image"]);
+    container.environment = environment(inspected);
+    container.mounts = mounts(inspected)
+        .filter(|mount| mount["Type"] != "tmpfs")
+        .map(describe_mount)
+        .collect();
+
+    for key in FILE_LABELS {
+        container.files.extend(
+            text(&inspected["Config"]["Labels"][key])
+                .split_terminator(',')
+                .map(str::to_owned),
+        );
+    }
+    container.ports = inspected["HostConfig"]["PortBindings"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .flat_map(|(_, bindings)| items(bindings))
+        .filter_map(|binding| text(&binding["HostPort"]).parse().ok())
         .collect();
     container
+}
+
+fn describe_mount(inspected: &Value) -> ComposeMount {
+    let mut mount = ComposeMount::default();
+    mount.volume = (inspected["Type"] == "volume").then(|| text(&inspected["Name"]));
+    mount.source = text(&inspected["Source"]);
+    mount.target = text(&inspected["Destination"]);
+    mount.is_writable = inspected["RW"] == true;
+    mount
+}
+
+async fn add_image(container: &mut ComposeContainer, id: &str) -> Result<(), Failure> {
+    // With containerd's store, an image that has lost its tag can be gone while its container runs.
+    let Ok(output) = docker(&["image", "inspect", id]).await else {
+        container.image_environment = container.environment.clone();
+        return Ok(());
+    };
+    let [image]: [Value; 1] = serde_json::from_str(&output).map_err(Error::internal)?;
+
+    container.image_digests = items(&image["RepoDigests"]).map(text).collect();
+    container.image_environment = environment(&image);
+    container.image_volumes = image["Config"]["Volumes"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(path, _)| path.trim_end_matches('/').to_owned())
+        .collect();
+    Ok(())
+}
+
+fn environment(inspected: &Value) -> BTreeMap<String, String> {
+    items(&inspected["Config"]["Env"])
+        .filter_map(|entry| entry.as_str()?.split_once('='))
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
 }
 
 /// Returns the name of a running container that can write to a source. Each is a Docker volume if
@@ -161,25 +257,37 @@ pub(super) async fn docker(arguments: &[impl AsRef<OsStr>]) -> Result<String, Fa
 
 /// Inspects the containers or volumes that a listing with these flags has.
 async fn inspect(kind: &str, flags: &[&str]) -> Result<Vec<Value>, Failure> {
-    let attempt = async || {
-        let listed = docker(&[&[kind, "ls", "--quiet"], flags].concat()).await?;
-        if listed.is_empty() {
-            return Ok(Vec::new());
+    let list = async || docker(&[&[kind, "ls", "--quiet"], flags].concat()).await;
+    let mut names = Vec::from_iter(list().await?.lines().map(str::to_owned));
+
+    while !names.is_empty() {
+        let arguments = Vec::from_iter(
+            [kind, "inspect"]
+                .into_iter()
+                .chain(names.iter().map(String::as_str)),
+        );
+        let failure = match docker(&arguments).await {
+            Ok(output) => return Ok(serde_json::from_str(&output).map_err(Error::internal)?),
+            Err(failure) => failure,
+        };
+
+        // Some may have been removed between the two commands.
+        let listed = list().await?;
+        let count = names.len();
+        names.retain(|name| listed.lines().any(|line| line == name));
+        if names.len() == count {
+            return Err(failure);
         }
-
-        let arguments = Vec::from_iter([kind, "inspect"].into_iter().chain(listed.lines()));
-        Ok(serde_json::from_str(&docker(&arguments).await?).map_err(Error::internal)?)
-    };
-
-    // One of them may be removed between the two commands.
-    match attempt().await {
-        Err(_) => attempt().await,
-        found => found,
     }
+    Ok(Vec::new())
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
 }
 
 fn mounts(container: &Value) -> impl Iterator<Item = &Value> {
-    container["Mounts"].as_array().into_iter().flatten()
+    items(&container["Mounts"])
 }
 
 fn text(value: &Value) -> String {

@@ -1,4 +1,4 @@
-//! The first `jaco deploy` of a project with data: copies it while the stack runs, stops the stack,
+//! The `jaco deploy` of a project with new data: copies it while the stack runs, stops the stack,
 //! copies the rest and deploys.
 //!
 //! The originals are only read. Each import is one upload, whose volume the node removes unless it
@@ -10,24 +10,25 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use jaco_client::Client;
-use jaco_client::messages::{ApplyRequest, AuditRequest, NameRequest, ReadRequest, VolumeRequest};
+use jaco_client::messages::{AuditRequest, NameRequest, ReadRequest, VolumeRequest};
 use jaco_client::project::expand_home;
+use jaco_core::cluster::volumes::split_sibling;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::manifest::bind_facts::ComposeOrigin;
-use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::{self, Bundle};
-use jaco_core::moving::inbound::{self, ComposeStack, MoveIn};
+use jaco_core::moving::inbound::{self, MoveIn};
+use jaco_core::moving::stack::ComposeStack;
 use jaco_core::view::changes::AppliedRevision;
 use tokio::sync::Notify;
 
 use super::journal::MoveJournal;
-use super::{compose, sender};
+use super::{compose, dry_run, sender};
 use crate::args::{Apply, ProjectData, WaitArgs};
 use crate::commands::confirm::{confirm, is_asking};
 use crate::commands::target::find_deployment;
 use crate::commands::waiting::{self, for_deletion};
 use crate::connection::{client, with_retries};
 use crate::exit::INTERRUPTED;
+use crate::signals::cancellation;
 use crate::{Context, Failure};
 
 const CONSISTENT: ReadRequest = ReadRequest { consistent: true };
@@ -38,7 +39,7 @@ pub(in crate::commands) struct StackMove<'a> {
     context: &'a Context,
     client: Client,
     name: String,
-    plan: MoveIn,
+    pub(in crate::commands) plan: MoveIn,
     journal: MoveJournal,
 }
 
@@ -64,11 +65,16 @@ impl<'a> StackMove<'a> {
             journal.lock()?;
         }
 
+        let must_be_stopped = is_requested || journal.exists();
+        let mut deployed = None;
         if find_deployment(context, &name).await?.is_some() {
-            if is_requested || journal.exists() {
-                require_stopped(&name, bundle).await?;
+            deployed = waiting::read(context, &name)
+                .await?
+                .parts
+                .filter(|parts| must_be_stopped || inbound::has_new_parts(&spec, parts));
+            if deployed.is_none() {
+                return Ok(None);
             }
-            return journal.remove().map(|()| None);
         }
 
         let mut stack = match compose::find(&name, bundle).await {
@@ -82,6 +88,12 @@ impl<'a> StackMove<'a> {
                 ComposeStack::default()
             }
         };
+        if let Some(parts) = deployed {
+            if stack.exclude(parts) && must_be_stopped {
+                return Err(runs_twice(&name).into());
+            }
+            journal.close()?;
+        }
         stack.node = cluster
             .nodes
             .into_iter()
@@ -109,16 +121,15 @@ impl<'a> StackMove<'a> {
 
         this.check_apply(bundle.clone()).await?;
         if this.plan.has_work() {
+            for notice in &this.plan.notices {
+                context.printer.note(&format!("notice: {notice}"));
+            }
             let is_supported =
                 inbound::supports_streams(&nodes) && context.ports.folder_sender().is_some();
             this.require_consent(args, is_supported)?;
         }
         this.journal.lock()?;
         Ok(Some(this))
-    }
-
-    pub(in crate::commands) fn origin(&self) -> ComposeOrigin {
-        self.plan.origin.clone()
     }
 
     /// Moves the data, and then awaits `deploy`. After a failure, the old stack runs again.
@@ -134,7 +145,7 @@ impl<'a> StackMove<'a> {
         };
         let outcome = tokio::select! {
             outcome = moved => outcome,
-            _ = tokio::signal::ctrl_c() => Err(Failure::Silent(INTERRUPTED)),
+            () = cancellation() => Err(Failure::Silent(INTERRUPTED)),
         };
 
         if outcome.is_ok() {
@@ -151,16 +162,8 @@ impl<'a> StackMove<'a> {
 
     /// Fails before anything is stopped if the cluster would reject the files.
     async fn check_apply(&self, mut bundle: Bundle) -> Result<(), Failure> {
-        take_bytes(&mut bundle.contents);
-        let request = ApplyRequest {
-            bundle: serde_json::to_vec(&bundle).map_err(Error::internal)?,
-            dry_run: true,
-            pull: false,
-        };
-
-        with_retries(|| self.client.apply_for(&bundle, request.clone()))
-            .await
-            .map(drop)
+        self.plan.annotate(&mut bundle);
+        dry_run(&self.client, bundle).await.map(drop)
     }
 
     fn require_consent(&self, args: &Apply, is_supported: bool) -> Result<(), Failure> {
@@ -204,7 +207,7 @@ impl<'a> StackMove<'a> {
         journal.imported = plan
             .imports
             .iter()
-            .map(|import| import.key.clone())
+            .map(|import| split_sibling(&import.key).0.to_owned())
             .collect();
         journal.save()?;
 
@@ -222,7 +225,7 @@ impl<'a> StackMove<'a> {
             controls.push(control);
             uploads.push(async {
                 client
-                    .restore_volume(request, archive)
+                    .prepare_volume(request, archive)
                     .await
                     .inspect_err(|_| failed.notify_one())
             });
@@ -273,11 +276,9 @@ impl<'a> StackMove<'a> {
             ));
         }
 
-        compose::control(
-            &["update", "--restart=always"],
-            &self.journal.always_restarting,
-        )
-        .await?;
+        for (id, policy) in &self.journal.policies {
+            compose::control(&["update", "--restart", policy], [id]).await?;
+        }
         compose::control(&["start"], self.journal.stopped.iter().rev()).await?;
         if !self.journal.stopped.is_empty() {
             printer.note("The containers of docker compose run again.");
@@ -309,12 +310,18 @@ impl<'a> StackMove<'a> {
             return Ok(());
         }
 
-        let list = with_retries(|| self.client.volumes(CONSISTENT)).await?;
-        for row in list.volumes {
-            if row.deployment.as_str() == self.name && self.journal.imported.contains(&row.volume) {
-                let request = volume_request(&self.name, &row.volume, row.node.as_str());
-                with_retries(|| self.client.remove_volume(request.clone())).await?;
-            }
+        // The last of several anonymous volumes loses its number, so each needs a new list.
+        loop {
+            let list = with_retries(|| self.client.volumes(CONSISTENT)).await?;
+            let Some(row) = list.volumes.iter().find(|row| {
+                row.deployment.as_str() == self.name
+                    && self.journal.imported.contains(split_sibling(&row.volume).0)
+            }) else {
+                break;
+            };
+
+            let request = volume_request(&self.name, &row.volume, row.node.as_str());
+            with_retries(|| self.client.remove_volume(request.clone())).await?;
         }
 
         self.journal.imported.clear();
@@ -324,8 +331,10 @@ impl<'a> StackMove<'a> {
 
 async fn stop(context: &Context, plan: &MoveIn, journal: &mut MoveJournal) -> Result<(), Failure> {
     for container in plan.stops.iter().flatten() {
-        if container.always_restarts {
-            journal.always_restarting.insert(container.id.clone());
+        if container.returns_at_boot() {
+            journal
+                .policies
+                .insert(container.id.clone(), container.restart.clone());
         }
         if container.is_running && !journal.stopped.contains(&container.id) {
             journal.stopped.push(container.id.clone());
@@ -335,7 +344,7 @@ async fn stop(context: &Context, plan: &MoveIn, journal: &mut MoveJournal) -> Re
     // Containers of an interrupted move may have been removed since.
     let existing = BTreeSet::from_iter(plan.stops.iter().flatten().map(|container| &container.id));
     journal.stopped.retain(|id| existing.contains(id));
-    journal.always_restarting.retain(|id| existing.contains(id));
+    journal.policies.retain(|id, _| existing.contains(id));
     journal.save()?;
     if existing.is_empty() {
         return Ok(());
@@ -344,11 +353,7 @@ async fn stop(context: &Context, plan: &MoveIn, journal: &mut MoveJournal) -> Re
     context
         .printer
         .note("Stopping the containers of docker compose");
-    compose::control(
-        &["update", "--restart=unless-stopped"],
-        &journal.always_restarting,
-    )
-    .await?;
+    compose::control(&["update", "--restart=no"], journal.policies.keys()).await?;
     for stage in &plan.stops {
         compose::control(&["stop"], stage.iter().map(|container| &container.id)).await?;
     }
@@ -368,22 +373,13 @@ async fn stop(context: &Context, plan: &MoveIn, journal: &mut MoveJournal) -> Re
     }
 }
 
-/// Fails if the stack runs next to a deployment, whose data a move would have to replace.
-async fn require_stopped(name: &str, bundle: &Bundle) -> Result<(), Failure> {
-    let stack = compose::find(name, bundle).await.unwrap_or_default();
-    if stack
-        .containers
-        .iter()
-        .all(|container| !container.is_running)
-    {
-        return Ok(());
-    }
-
+/// Returns the error for a stack next to a deployment, whose data a move would have to replace.
+fn runs_twice(name: &str) -> Error {
     let message = format!(
         "{name} exists in the cluster, and also runs under docker compose; run `docker compose \
          stop` to keep the cluster's data, or `jaco delete {name}` to move in again"
     );
-    Err(Error::invalid("deployment", message).into())
+    Error::invalid("deployment", message)
 }
 
 fn volume_request(deployment: &str, key: &str, node: &str) -> VolumeRequest {

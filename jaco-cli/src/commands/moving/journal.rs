@@ -1,6 +1,6 @@
 //! The record of a move in progress, from which the same command continues after a kill.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
@@ -23,8 +23,8 @@ pub(super) struct MoveJournal {
     pub(super) has_started: bool,
     /// The containers that it has stopped, in that order.
     pub(super) stopped: Vec<String>,
-    /// The containers from which it has taken `restart: always`.
-    pub(super) always_restarting: BTreeSet<String>,
+    /// The restart policies that it has taken from containers, by their ID.
+    pub(super) policies: BTreeMap<String, String>,
     #[serde(skip)]
     path: PathBuf,
     #[serde(skip)]
@@ -63,6 +63,14 @@ impl MoveJournal {
             .map_err(|_| Error::invalid("--move-in", "another command is moving this stack"))?;
         self.lock = Some(file);
         Ok(())
+    }
+
+    /// Ends the record of a move whose apply has arrived.
+    pub(super) fn close(&mut self) -> Result<(), Failure> {
+        self.imported.clear();
+        self.stopped.clear();
+        self.policies.clear();
+        self.remove()
     }
 
     pub(super) fn exists(&self) -> bool {

@@ -18,11 +18,14 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
+use super::dry_run;
 use crate::args::{ComposeFiles, InputArgs, MoveOutArgs, WaitArgs};
+use crate::commands::build::{ImageReuse, current_images};
 use crate::commands::confirm::confirm;
 use crate::commands::inputs::{BundlePurpose, LoadedProject};
 use crate::commands::{stop, waiting};
 use crate::connection::{client, with_retries};
+use crate::signals::cancellation;
 use crate::{Context, Failure, diagnostics, exit};
 
 const CONSISTENT: ReadRequest = ReadRequest { consistent: true };
@@ -61,8 +64,18 @@ pub(crate) async fn run(context: &Context, args: &MoveOutArgs) -> Result<(), Fai
     let client = client(&context.global)?;
     let report = waiting::read(context, name).await?;
     let running = with_retries(|| client.volumes(CONSISTENT)).await?;
-    outbound::check(&spec)?;
-    outbound::exports(&bundle, &spec, &running, &running)?;
+    let images = current_images(
+        context,
+        &project.manifests,
+        &files.profiles,
+        ImageReuse::Plan { pull: false },
+    )
+    .await?;
+    let changes = dry_run(&client, project.resolve(false, &images)?.0)
+        .await?
+        .changes;
+    outbound::check(&spec, &changes)?;
+    let known = outbound::exports(&bundle, &spec, &running, &running)?;
 
     let folder = &args.folder;
     let cannot_write = |error| exit::file("write", folder, &error);
@@ -78,14 +91,8 @@ pub(crate) async fn run(context: &Context, args: &MoveOutArgs) -> Result<(), Fai
     let write = async {
         let folder = folder.canonicalize().map_err(cannot_write)?;
         let here = Path::new(".").canonicalize().map_err(cannot_write)?;
-        stop::suspend(context, name, &mut stopped).await?;
 
-        // A bind can become data while its container stops.
-        let list = with_retries(|| client.volumes(CONSISTENT)).await?;
-        let exports = outbound::exports(&bundle, &spec, &list, &running)?;
-        outbound::require_unused(&exports, &waiting::read(context, name).await?.status)?;
-
-        let mut omitted = Vec::from_iter(exports.iter().map(|export| here.join(&export.path)));
+        let mut omitted = Vec::from_iter(known.iter().map(|export| here.join(&export.path)));
         omitted.push(folder.clone());
         for file in COMPOSE_NAMES {
             omitted.extend([
@@ -93,10 +100,24 @@ pub(crate) async fn run(context: &Context, args: &MoveOutArgs) -> Result<(), Fai
                 here.join(file.replace(".y", ".override.y")),
             ]);
         }
+        context.printer.note("Copying the project's files");
         copy_project(&here, &folder, &omitted)
             .await
             .map_err(cannot_write)?;
 
+        stop::suspend(context, name, &mut stopped).await?;
+
+        // A bind can become data while its container stops.
+        let list = with_retries(|| client.volumes(CONSISTENT)).await?;
+        let exports = outbound::exports(&bundle, &spec, &list, &running)?;
+        outbound::require_unused(&exports, &waiting::read(context, name).await?.status)?;
+
+        for export in exports
+            .iter()
+            .filter(|export| !omitted.contains(&here.join(&export.path)))
+        {
+            remove_copied(&folder.join(&export.path)).map_err(cannot_write)?;
+        }
         for export in &exports {
             context
                 .printer
@@ -105,11 +126,12 @@ pub(crate) async fn run(context: &Context, args: &MoveOutArgs) -> Result<(), Fai
         }
 
         let mut document = document.printed();
+        outbound::keep_sizes(&mut document, &changes);
         outbound::adapt(
             &mut document,
             &spec,
             &exports,
-            &report.hostnames,
+            &report,
             &here.to_string_lossy(),
         );
         let yaml = serde_saphyr::to_string(&document).map_err(Error::internal)?;
@@ -118,7 +140,11 @@ pub(crate) async fn run(context: &Context, args: &MoveOutArgs) -> Result<(), Fai
             .map_err(cannot_write)
     };
 
-    if let Err(failure) = write.await {
+    let outcome = tokio::select! {
+        outcome = write => outcome,
+        () = cancellation() => Err(Failure::Silent(exit::INTERRUPTED)),
+    };
+    if let Err(failure) = outcome {
         stop::resume(context, name, stopped).await?;
         context.printer.note(&format!(
             "{name} runs as before. Remove {} before you try again.",
@@ -165,6 +191,7 @@ async fn copy_project(from: &Path, to: &Path, omitted: &[PathBuf]) -> io::Result
         } else {
             require_success(
                 Command::new("cp")
+                    .kill_on_drop(true)
                     .arg("-a")
                     .args([path, target])
                     .status()
@@ -173,6 +200,17 @@ async fn copy_project(from: &Path, to: &Path, omitted: &[PathBuf]) -> io::Result
         }
     }
     Ok(())
+}
+
+/// Removes the project's version of a bind from the new folder. A link could lead out of it.
+fn remove_copied(path: &Path) -> io::Result<()> {
+    if path.ancestors().any(Path::is_symlink) || !path.exists() {
+        Ok(())
+    } else if path.is_dir() {
+        fs::remove_dir_all(path)
+    } else {
+        fs::remove_file(path)
+    }
 }
 
 fn copy_access(from: &Path, to: &Path) -> io::Result<()> {

@@ -6,7 +6,7 @@ use std::process::{ChildStdin, Command, Stdio};
 
 use jaco_client::project::expand_home;
 use jaco_core::error::Error;
-use jaco_core::moving::inbound::PlannedImport;
+use jaco_core::moving::stack::PlannedImport;
 use jaco_core::node::containers::labels::HELPER_IMAGE;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_worker::tree_stream::{COMMAND, LIVE, READY, STILL};

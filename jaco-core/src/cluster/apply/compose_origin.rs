@@ -1,37 +1,107 @@
-//! Records what a new deployment takes over from docker compose.
+//! Records what new services and volumes take over from docker compose.
+
+use std::collections::BTreeMap;
 
 use super::volumes::record_placement;
 use crate::cluster::host_data::HostDataRecord;
-use crate::cluster::lineage::LineageRecord;
+use crate::cluster::lineage::{LineageRecord, VacantIdentity};
 use crate::cluster::state::ClusterState;
+use crate::cluster::volumes::unnamed;
+use crate::id::ServiceName;
 use crate::manifest::bind_facts::is_generated_hostname;
 use crate::manifest::bundle::Bundle;
 use crate::manifest::spec::DeploymentSpec;
 
-pub(super) fn record(state: &mut ClusterState, bundle: &Bundle, spec: &DeploymentSpec) {
+pub(super) fn record(
+    state: &mut ClusterState,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+    before: Option<&DeploymentSpec>,
+) {
     let name = spec.name.as_str();
     let Some(origin) = bundle.compose_origin().filter(|_| state.enter_format_3()) else {
         return;
     };
 
+    let is_new = |service: &ServiceName| {
+        spec.services.contains_key(service)
+            && before.is_none_or(|before| !before.services.contains_key(service))
+    };
+
     let mut lineage = LineageRecord::of(state, &spec.name);
-    lineage.adopted = origin.hostnames;
-    lineage.adopted.retain(|service, hostname| {
-        spec.services.contains_key(service) && is_generated_hostname(hostname)
-    });
+    lineage.adopted.extend(
+        origin
+            .hostnames
+            .into_iter()
+            .filter(|(service, name)| is_new(service) && is_generated_hostname(name)),
+    );
+    lineage.hosts.extend(
+        origin
+            .hosts
+            .into_iter()
+            .filter(|(service, _)| is_new(service)),
+    );
+    lineage.volume_names.extend(
+        origin
+            .volume_names
+            .into_iter()
+            .filter(|(key, _)| spec.volumes.contains_key(key)),
+    );
+
+    for (service, names) in origin.siblings {
+        if is_new(&service) && names.iter().all(|name| is_generated_hostname(name)) {
+            reserve_siblings(state, spec, &service, names.len(), &mut lineage);
+            lineage.adopted_siblings.insert(service, names);
+        }
+    }
     state.store_record(name, &lineage);
 
     let Some(node) = origin.node.filter(|node| state.nodes.contains_key(node)) else {
         return;
     };
     let mut host_data = HostDataRecord::of(state, &spec.name);
-    for service in spec
+    for (_, service) in spec
         .services
-        .values()
-        .filter(|service| !service.spans_nodes())
+        .iter()
+        .filter(|(name, service)| is_new(name) && !service.spans_nodes())
     {
-        host_data.add(spec.host_data(service), &node, state.index);
+        let mut paths = spec.host_data(service);
+        paths.retain(|path| before.is_none() || host_data.holders(path).is_empty());
+        host_data.add(paths, &node, state.index);
         record_placement(state, &spec.name, &spec.device_volumes(service), &node);
     }
     state.store_record(name, &host_data);
+}
+
+/// Sends all replicas of a service to the node that has received their anonymous volumes.
+fn reserve_siblings(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    service: &ServiceName,
+    siblings: usize,
+    lineage: &mut LineageRecord,
+) {
+    let holder = state.volumes.get(&spec.name).and_then(|volumes| {
+        let mut holders =
+            unnamed(volumes, service, &spec.services[service]).map(|key| &volumes[key]);
+        holders
+            .next()
+            .filter(|nodes| nodes.len() == 1)?
+            .keys()
+            .next()
+    });
+    let Some(node) = holder else {
+        return;
+    };
+
+    // The last identity is taken first.
+    lineage.vacant.retain(|vacant| vacant.service != *service);
+    for origin in (1..=siblings as u64 + 1).rev() {
+        lineage.add_vacant(VacantIdentity {
+            service: service.clone(),
+            origin,
+            node: node.clone(),
+            addresses: BTreeMap::new(),
+        });
+    }
 }

@@ -8,9 +8,6 @@ use crate::cluster::lineage::{LineageRecord, VacantIdentity, has_distinct_replic
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, NetworkName, NodeName, ServiceName};
 
-/// Maximum number of vacant identities of a deployment. The oldest are dropped.
-const MAX_VACANT: usize = 256;
-
 /// Keeps the identity of a replica that is about to be removed.
 pub(super) fn vacate(state: &mut ClusterState, replica: &Replica) {
     let name = &replica.deployment;
@@ -27,15 +24,12 @@ pub(super) fn vacate(state: &mut ClusterState, replica: &Replica) {
             addresses.clear();
         }
 
-        record.vacant.push(VacantIdentity {
+        record.add_vacant(VacantIdentity {
             service: replica.service.clone(),
             origin: known.origin(replica),
             node: replica.node.clone(),
             addresses,
         });
-        record
-            .vacant
-            .drain(..record.vacant.len().saturating_sub(MAX_VACANT));
     }
 
     if record != known && state.enter_format_3() {

@@ -249,6 +249,11 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, operation: Operation<'_>)
         } => console_logins::log_in(state, proof, &cookie_hash, session),
         Operation::LogOut { cookie_hash } => console_logins::log_out(state, &cookie_hash),
         Operation::ForgetHostData(name, path) => host_data::forget(state, by, name, &path),
+        Operation::RestartInPlace(name, service) => {
+            let outcome = deploy::restart(state, caller, name, service.as_ref())?;
+            retries::keep_containers(state, name);
+            Ok(outcome)
+        }
         Operation::RecordRefusal(call) => tokens::record_refusal(state, &call),
         Operation::KeepHistory(is_on) => settings::keep_history(state, by, is_on),
     }
@@ -268,11 +273,12 @@ fn apply_files(
             sources::apply(state, caller, bundle, spec)
         }
         DeploymentKind::Ordinary | DeploymentKind::Api => {
-            let is_new = !state.deployments.contains_key(&spec.name);
+            let before = state
+                .deployments
+                .get(&spec.name)
+                .map(|deployment| Arc::clone(deployment.spec()));
             let outcome = deploy::apply(state, caller, bundle, spec)?;
-            if is_new {
-                compose_origin::record(state, bundle, spec);
-            }
+            compose_origin::record(state, bundle, spec, before.as_deref());
             Ok(outcome)
         }
     }

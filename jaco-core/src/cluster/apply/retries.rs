@@ -1,4 +1,4 @@
-//! Starts containers again at an operator's request: those that failed, and finished jobs.
+//! Starts containers again at an operator's request.
 
 use std::sync::Arc;
 
@@ -47,7 +47,26 @@ pub(super) fn rerun_job(state: &mut ClusterState, name: &DeploymentName, job: &S
     });
 }
 
-/// Replaces the containers of the chosen replicas in place, with all their restarts available.
+/// Carries out the restarts that this entry has begun with the existing containers. These count as
+/// placed now, so the rollout judges them instead of replacing them.
+pub(super) fn keep_containers(state: &mut ClusterState, name: &DeploymentName) {
+    state.enter_format_3();
+    let now = state.clock;
+    let deployment = Arc::clone(&state.deployments[name]);
+    let is_chosen = |replica: &Replica| {
+        deployment
+            .rollouts
+            .get(&replica.service)
+            .is_some_and(|rollout| rollout.restarts && rollout.started_at == now)
+    };
+
+    restart(state, name, is_chosen);
+    for replica in current_replicas(&deployment).filter(|replica| is_chosen(replica)) {
+        change_replica(state, name, &replica.id, |replica| replica.placed_at = now);
+    }
+}
+
+/// Starts the containers of the chosen replicas again, with all their restarts available.
 fn restart(state: &mut ClusterState, name: &DeploymentName, is_chosen: impl Fn(&Replica) -> bool) {
     let Some(deployment) = state.deployments.get(name).cloned() else {
         return;

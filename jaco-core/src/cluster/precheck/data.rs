@@ -151,11 +151,15 @@ pub(super) fn check_writers(
         return Ok(());
     };
 
+    let writes_copy =
+        written_binds::of_service(state.volumes.get(&spec.name), deployment, (name, service))
+            .iter()
+            .any(|bind| bind.is_copy && !bind.is_shared);
     let files = deployment.kept_applies().next();
     let declared = files.and_then(|revision| revision.spec.services.get(name));
     if replicas <= service.replicas.max(1)
         || declared.is_some_and(|declared| declared.replicas > 1)
-        || !writes_data(spec, service)
+        || !writes_data(spec, service) && !writes_copy
     {
         return Ok(());
     }
@@ -166,7 +170,9 @@ pub(super) fn check_writers(
             "{name} is a database: its replicas would write to the same files, or be separate \
              databases under one name; if you mean that, set `replicas` in its files"
         )
-    } else if !service.extras().shares_volumes && would_meet(state, spec, service, replicas) {
+    } else if !service.extras().shares_volumes
+        && (writes_copy || would_meet(state, spec, service, replicas))
+    {
         format!(
             "several replicas of {name} would write to the same files; if the program allows that, \
              set `volumes: shared` for it in jaco.yaml"

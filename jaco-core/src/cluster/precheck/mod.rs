@@ -107,6 +107,10 @@ fn check_arguments(
             };
             deployments::check(state, &caller.rights, &rollback)
         }
+        Operation::RestartInPlace(deployment, service) => {
+            let restart = Command::restart(deployment, service.clone())?;
+            deployments::check(state, &caller.rights, &restart)
+        }
         Operation::SetVariables { basis, .. } => {
             variables::check_change(state, &caller.rights, &basis.deployment)
         }
@@ -149,6 +153,7 @@ fn check_readable(
     let needs_records = matches!(
         operation,
         Operation::Basic(Command::Scale { .. } | Command::Restart { .. })
+            | Operation::RestartInPlace(..)
             | Operation::SteerUpdate(
                 _,
                 UpdateAction::Promote

@@ -36,6 +36,7 @@ pub(super) fn check(
         Operation::Basic(
             Command::Restart { .. } | Command::Maintenance { .. } | Command::ShowSecrets { .. },
         )
+        | Operation::RestartInPlace(..)
         | Operation::SteerSource(..) => Ok(()),
         Operation::SteerUpdate(_, UpdateAction::Abort) => {
             check_host_access(state, &caller.rights, deployment)?;

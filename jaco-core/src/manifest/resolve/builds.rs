@@ -13,6 +13,9 @@ use crate::manifest::read::{
 use crate::manifest::yaml::{Mapping, Value, YamlEntry, YamlNode};
 use crate::manifest::{nested_keys, paths};
 
+/// The image of a service that has only `build`, under [`Builds::Assumed`].
+pub(crate) const ASSUMED_IMAGE: &str = "built-by-apply";
+
 /// The treatment of services with `build:`.
 #[derive(Clone, Copy, Debug, Default)]
 pub enum Builds<'a> {
@@ -216,7 +219,7 @@ pub(super) fn fill(document: &mut YamlNode, builds: Builds<'_>) {
             Builds::Refused => {}
             Builds::Assumed => {
                 if service.get("image").is_none_or(YamlNode::is_empty) {
-                    service.set("image", at, YamlNode::text("built-by-apply", at));
+                    service.set("image", at, YamlNode::text(ASSUMED_IMAGE, at));
                 }
             }
             Builds::Done(images) => {

@@ -53,6 +53,7 @@ use secret_commands::CommandSecret;
 use variables::FileVariables;
 
 pub use super::inputs::Source;
+pub(crate) use builds::ASSUMED_IMAGE;
 pub use builds::{Build, Builds};
 
 /// The kind that `jaco init` writes for a bind of a build context.
@@ -285,11 +286,11 @@ pub fn starter(
                 privileged.any(|service| service.name.as_str() == name)
             };
             let head = &super::starter::named(&request.jaco.text, variables.project_name());
-            let binds_without_kind = reading.binds_without_kind.borrow();
+
             let builds = builds::decode(&compose, "", &findings);
             let binds = |path: &str| {
                 let bind = paths::join_explicit("", path);
-                let suggested = *binds_without_kind.get(&bind)?;
+                let suggested = reading.suggested_kind(&bind)?;
 
                 // A volume would keep the first version of the source code.
                 let is_source = !paths::is_in_home(&bind)

@@ -14,6 +14,7 @@ use crate::manifest::bundle::{BoundAs, Bundle};
 use crate::manifest::paths;
 use crate::manifest::project_files::{FileError, ListedFile, ProjectFiles};
 use crate::manifest::spec::Content;
+use crate::manifest::storage::overlaps;
 
 /// Maximum size of one source, in bytes.
 const MAX_BYTES: u64 = 1024 * 1024;
@@ -37,7 +38,7 @@ pub(super) struct ProjectReader<'a> {
     variables: &'a FileVariables,
     choices: &'a BindOverrides,
     /// Binds whose kind could not be inferred, each with a suggested kind.
-    pub(super) binds_without_kind: RefCell<BTreeMap<String, &'static str>>,
+    binds_without_kind: RefCell<BTreeMap<String, &'static str>>,
     taken: RefCell<Bundle>,
     /// Cached read errors, so that a second use does not retry.
     failed: RefCell<BTreeMap<String, ContentError>>,
@@ -139,6 +140,13 @@ impl<'a> ProjectReader<'a> {
         if paths::is_in_home(path) {
             return Err(ContentError::InHome);
         }
+
+        // A single file cannot be a volume, so a database in one is a copy whose writes last.
+        if self.is_file(path) {
+            self.tree(path, MAX_CONTENTS as u64)?;
+            return Ok(BindKind::Config);
+        }
+
         let files = self.tree(path, MAX_BYTES)?;
         let contents = &self.taken.borrow().contents;
         let is_text = |file: &CarriedFile| {
@@ -167,13 +175,20 @@ impl<'a> ProjectReader<'a> {
         reason: ContentError,
     ) -> ContentError {
         let is_file = self.is_file(&bind);
-        let word = if read_only || is_file {
+        let fits_a_copy = match &reason {
+            ContentError::TooLarge { bytes, .. } => *bytes <= MAX_CONTENTS as u64,
+            ContentError::TooManyFiles { .. } | ContentError::List(_) => false,
+            _ => true,
+        };
+        let word = if read_only && fits_a_copy || is_file {
             "config"
         } else {
             "data"
         };
         let setting = format!("set `binds: {{{bind}: {word}}}` for this service in jaco.yaml");
-        let advice = if is_file && !read_only {
+        let advice = if is_file && !fits_a_copy {
+            "mount its folder instead, or use an absolute path".to_owned()
+        } else if is_file && !read_only {
             format!(
                 "mount its folder instead, or {setting}: each container then writes its \
                  own copy"
@@ -181,14 +196,36 @@ impl<'a> ProjectReader<'a> {
         } else {
             format!("{setting} ({ADVICE})")
         };
-        // `jaco init` must never opt in to sending files from the home directory.
-        if word == "data" || !paths::is_in_home(&bind) {
-            self.binds_without_kind.borrow_mut().insert(bind, word);
+
+        // `jaco init` must never opt in to dropping writes, or to sending the home directory.
+        let mut suggested = self.binds_without_kind.borrow_mut();
+        if word == "data" {
+            suggested.insert(bind, word);
+        } else if !is_file && !paths::is_in_home(&bind) {
+            suggested.entry(bind).or_insert(word);
         }
         ContentError::UndecidedBind {
             reason: Box::new(reason),
             advice,
         }
+    }
+
+    /// Returns the kind that `jaco init` writes for a bind. A copy of a folder that overlaps with
+    /// data would never show that data's changes.
+    pub(super) fn suggested_kind(&self, bind: &str) -> Option<&'static str> {
+        let suggested = self.binds_without_kind.borrow();
+        let own = *suggested.get(bind)?;
+
+        let has_data = suggested
+            .iter()
+            .any(|(other, word)| *word == "data" && overlaps(bind, other))
+            || self
+                .taken
+                .borrow()
+                .binds
+                .iter()
+                .any(|(other, bound)| bound.kind == BindKind::Data && overlaps(bind, other));
+        Some(if has_data { "data" } else { own })
     }
 
     pub(super) fn is_file(&self, path: &str) -> bool {

@@ -25,7 +25,7 @@ use crate::manifest::spec::VolumeSpec;
 use crate::time::Timestamp;
 use crate::volumes::OwnedVolume;
 
-/// Maximum size of the archive of a copy without writes, which has 1 MiB and 10,000 entries.
+/// Maximum size of the archive of a copy without writes, such as a single file of 16 MiB.
 pub const MAX_COPY_BYTES: usize = 24 << 20;
 
 /// Most programs write soon or never, so the interval between checks grows with the copy's age.

@@ -158,13 +158,17 @@ impl BindSeed {
     }
 }
 
-/// Returns the hash of each file by its path. Anything else but a folder has an empty hash.
+/// Returns the hash of each file and link by its path. A special file has an empty hash.
 pub(super) fn hashes(entries: &[VolumeEntry]) -> BTreeMap<String, String> {
     entries
         .iter()
         .filter_map(|entry| match &entry.body {
             EntryBody::Folder => None,
             EntryBody::File(bytes) => Some((entry.path.clone(), sha256_hex(bytes))),
+            EntryBody::Link(target) => Some((
+                entry.path.clone(),
+                sha256_hex(format!("\0link {target}").as_bytes()),
+            )),
             EntryBody::Other => Some((entry.path.clone(), String::new())),
         })
         .collect()
@@ -196,18 +200,37 @@ fn entries(
             .copied()
             .unwrap_or(usual.owner());
         let bytes = request.contents.get(&file.content).and_then(Content::bytes);
-        files.push(VolumeEntry::new(
+        let mut entry = VolumeEntry::new(
             if is_file { SINGLE_FILE } else { &file.path },
             FileAccess::new(owner, file.mode),
             bytes.map_or(EntryBody::Other, |bytes| EntryBody::File(bytes.to_vec())),
-        ));
+        );
+        entry.modified = owners.times.get(&file.path).copied();
+        files.push(entry);
     }
 
-    folders
+    let mut entries: Vec<_> = folders
         .iter()
         .map(|(path, access)| VolumeEntry::new(path, *access, EntryBody::Folder))
         .chain(files)
-        .collect()
+        .collect();
+
+    // A single file is mounted by its path on the host, so it must never be a link.
+    if !is_file {
+        restore_links(&mut entries, &owners.links);
+    }
+    entries
+}
+
+/// Replaces the copies that the client has made of links.
+fn restore_links(entries: &mut Vec<VolumeEntry>, links: &BTreeMap<String, String>) {
+    entries.retain(|entry| parents(&entry.path).all(|parent| !links.contains_key(parent)));
+
+    for entry in entries.iter_mut().skip(1) {
+        if let Some(target) = links.get(&entry.path) {
+            entry.body = EntryBody::Link(target.clone());
+        }
+    }
 }
 
 fn parents(path: &str) -> impl Iterator<Item = &str> {

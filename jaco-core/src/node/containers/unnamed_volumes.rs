@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 use super::labels::VOLUMES_LABEL;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::Replica;
+use crate::cluster::lineage::LineageRecord;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::{VolumeId, unnamed_key};
+use crate::cluster::volumes::{VolumeId, sibling_key, split_sibling, unnamed_key};
 use crate::engine::{ContainerRequest, EngineVolume, LocalVolume};
 use crate::hash::sha256_hex;
 use crate::id::{ClusterId, DeploymentName, NodeName, ReplicaId, ServiceName};
@@ -23,6 +24,10 @@ use crate::time::Timestamp;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnnamedVolumes {
     volumes: Vec<UnnamedVolume>,
+    /// The origin of the replica that each volume belongs to, by Docker name. It keeps a volume
+    /// with its host name, and with the other volumes of its replica.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    origins: BTreeMap<String, u64>,
 }
 
 /// An anonymous volume on this node.
@@ -121,13 +126,17 @@ impl UnnamedVolumes {
 
     /// Adds a labelled volume that the record lacks, for the next replica that needs it.
     pub fn recover(&mut self, state: &ClusterState, found: &LocalVolume) {
-        let Some((service, path)) = found.key.split_once(':') else {
+        let (key, origin) = split_sibling(&found.key);
+        let Some((service, path)) = key.split_once(':') else {
             return;
         };
         let is_known = |it: &UnnamedVolume| it.engine_name == found.name;
         if self.volumes.iter().any(is_known) {
             return;
         }
+
+        self.origins
+            .extend(origin.map(|origin| (found.name.clone(), origin)));
         self.volumes.push(UnnamedVolume {
             deployment: found.deployment.clone(),
             service: ServiceName::new(service),
@@ -151,6 +160,18 @@ impl UnnamedVolumes {
         for former in own.filter(|it| is_deleted(state, it)) {
             former.replica = ReplicaId::new("");
         }
+
+        let lineage = LineageRecord::of(state, &replica.deployment);
+        let origin = lineage.origin(replica);
+        let of_siblings: BTreeSet<u64> = state
+            .deployments
+            .get(&replica.deployment)
+            .into_iter()
+            .flat_map(|deployment| deployment.replicas_of(&replica.service))
+            .filter(|other| other.node == replica.node && other.id != replica.id)
+            .map(|other| lineage.origin(other))
+            .collect();
+
         for path in paths {
             let fits = |it: &UnnamedVolume| {
                 it.deployment == replica.deployment
@@ -167,11 +188,18 @@ impl UnnamedVolumes {
             }
             let is_free = |it: &&mut UnnamedVolume| {
                 let user = state.replica(&it.replica);
-                fits(it) && !user.is_ok_and(|user| user.node == replica.node)
+                let owner = self.origins.get(&it.engine_name);
+                fits(it)
+                    && owner.is_none_or(|owner| !of_siblings.contains(owner))
+                    && !user.is_ok_and(|user| user.node == replica.node)
             };
-            // The volume that was used last has the newest data.
+            // Of those of other origins, the volume that was used last has the newest data.
             let free = self.volumes.iter_mut().filter(is_free);
-            match free.max_by_key(|it| it.since) {
+            let best = free.max_by_key(|volume| {
+                let owner = self.origins.get(&volume.engine_name);
+                (owner == Some(&origin), volume.since, owner)
+            });
+            match best {
                 Some(free) => {
                     free.replica = replica.id.clone();
                     free.since = state.clock;
@@ -179,6 +207,48 @@ impl UnnamedVolumes {
                 None => self.volumes.push(new(replica, path, state.clock)),
             }
         }
+        self.note_origins(state);
+    }
+
+    fn note_origins(&mut self, state: &ClusterState) {
+        for volume in &self.volumes {
+            if let Ok(replica) = state.replica(&volume.replica) {
+                let origin = LineageRecord::of(state, &replica.deployment).origin(replica);
+                self.origins.insert(volume.engine_name.clone(), origin);
+            }
+        }
+    }
+
+    /// Returns the name by which commands refer to a Docker volume, if it is one of these.
+    pub fn listed_key(&self, engine_name: &str) -> Option<String> {
+        let volume = self
+            .volumes
+            .iter()
+            .find(|volume| volume.engine_name == engine_name)?;
+        let key = volume.key();
+        let has_siblings = self.with_key(&volume.deployment, &key).nth(1).is_some();
+
+        Some(match self.origins.get(engine_name) {
+            Some(origin) if has_siblings => sibling_key(&key, *origin),
+            _ => key,
+        })
+    }
+
+    /// Returns the Docker name of the volume that a command refers to.
+    pub fn engine_name_of(&self, id: &VolumeId) -> Option<String> {
+        self.with_key(&id.deployment, split_sibling(&id.volume).0)
+            .map(|volume| volume.engine_name.clone())
+            .find(|name| self.listed_key(name).as_ref() == Some(&id.volume))
+    }
+
+    fn with_key(
+        &self,
+        deployment: &DeploymentName,
+        key: &str,
+    ) -> impl Iterator<Item = &UnnamedVolume> {
+        self.volumes
+            .iter()
+            .filter(move |volume| volume.deployment == *deployment && volume.key() == key)
     }
 
     /// Adds the volumes of its replica to a container.
@@ -215,6 +285,8 @@ impl UnnamedVolumes {
     /// Returns obsolete volumes: those of deleted deployments, and those of services that no stored
     /// revision has. Marks volumes whose services were removed from the manifests.
     pub fn obsolete(&mut self, state: &ClusterState, node: &NodeName) -> Vec<UnnamedVolume> {
+        self.note_origins(state);
+
         for volume in &mut self.volumes {
             let Some(deployment) = state.deployments.get(&volume.deployment) else {
                 continue;
@@ -242,6 +314,7 @@ impl UnnamedVolumes {
     /// Removes a volume that no longer exists in Docker from the record.
     pub fn forget(&mut self, engine_name: &str) {
         self.volumes.retain(|it| it.engine_name != engine_name);
+        self.origins.remove(engine_name);
     }
 }
 

@@ -7,7 +7,8 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::{VolumeNodes, unnamed};
 use crate::cluster::written_binds;
 use crate::id::{NodeName, ServiceName};
-use crate::manifest::spec::{MountSource, ServiceSpec};
+use crate::manifest::bind_mounts;
+use crate::manifest::spec::ServiceSpec;
 
 /// Returns the position of the only node for a service's new replicas, if a bind decides it.
 pub(super) fn required(demand: &PlacementRequest<'_>, occupancy: &Occupancy) -> Option<usize> {
@@ -23,39 +24,52 @@ pub(super) fn required(demand: &PlacementRequest<'_>, occupancy: &Occupancy) -> 
         .then_some(position)
 }
 
-/// Returns the nodes of the other services that mount one of a service's writable folders. Next to
-/// them, it sees their writes from the first one on.
+/// Returns the nodes of the other services that share a writable copy with this one, or of their
+/// data. Next to them, it sees their writes from the first one on.
 pub(super) fn preferred(demand: &PlacementRequest<'_>, occupancy: &Occupancy) -> Vec<usize> {
+    let service = demand.service;
     let bundle = &demand.deployment.revision().bundle;
-    let mounts = &demand.service.container.mounts;
-
-    // The members of a quorum often read one file, and must stay apart.
-    let mut own = written_binds::lasting(bundle, demand.name, demand.service);
-    own.retain(|target, _| {
-        mounts.iter().any(|mount| {
-            mount.target == *target
-                && matches!(&mount.source, MountSource::Files(tree) if !tree.is_file())
-        })
-    });
-    if own.is_empty()
-        || demand.service.replicas > 1
-        || demand.service.spans_nodes()
-        || demand.service.extras().group.is_some()
+    if service.replicas > 1
+        || service.spans_nodes()
+        || service.extras().group.is_some()
+        || written_binds::lasting(bundle, demand.name, service).is_empty()
     {
         return Vec::new();
     }
 
-    bundle
-        .lasting_binds()
-        .iter()
-        .filter(|(name, binds)| {
-            *name != demand.name
-                && binds
-                    .values()
-                    .any(|path| own.values().any(|own| own == path))
-        })
-        .flat_map(|(name, _)| occupancy.hosts_of(demand.deployment, name))
-        .collect()
+    let spec = demand.deployment.spec();
+    let mut copies = bind_mounts::list(bundle, spec);
+    // The members of a quorum often read one file, and must stay apart.
+    copies.retain(|copy| !copy.is_data() && (!copy.is_file || !service.container.is_database()));
+
+    let mut nodes = Vec::new();
+    for other in copies.iter().filter(|other| other.service != *demand.name) {
+        let is_shared = copies.iter().any(|own| {
+            own.service == *demand.name
+                && own.path == other.path
+                && !(own.read_only && other.read_only)
+        });
+        if !is_shared {
+            continue;
+        }
+
+        let settings = &spec.services[&other.service];
+        let volumes = Vec::from_iter(spec.local_volumes(settings).chain(unnamed(
+            &occupancy.volumes,
+            &other.service,
+            settings,
+        )));
+        let holders = occupancy.holders(&volumes, &spec.host_data(settings));
+
+        nodes.extend(occupancy.hosts_of(demand.deployment, &other.service));
+        nodes.extend(
+            holders
+                .iter()
+                .flatten()
+                .filter_map(|(node, _)| occupancy.position(node)),
+        );
+    }
+    nodes
 }
 
 /// Returns the node to which replicas elsewhere must move. They were placed before the first write

@@ -12,6 +12,7 @@ use sha2::Sha256;
 use super::sidecars;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::host_data::{self, HostDataRecord};
+use crate::cluster::lineage::{LineageRecord, VacantIdentity};
 use crate::cluster::lost_volumes;
 use crate::cluster::node::Node;
 use crate::cluster::state::ClusterState;
@@ -35,6 +36,8 @@ pub struct Occupancy {
     pub(super) volumes: VolumeNodes,
     /// The same for its paths of the host and its external volumes.
     host_data: HostDataRecord,
+    /// The identities of its former replicas.
+    pub(super) vacant: Vec<VacantIdentity>,
     /// Its services whose host data is on a node that has left.
     homeless: BTreeSet<ServiceName>,
     /// The selected deployment's volumes whose data was lost with a removed node.
@@ -77,6 +80,7 @@ impl Occupancy {
             per_service: BTreeMap::new(),
             volumes: VolumeNodes::new(),
             host_data: HostDataRecord::default(),
+            vacant: Vec::new(),
             homeless: BTreeSet::new(),
             lost: BTreeSet::new(),
             with_sidecar: BTreeMap::new(),
@@ -144,6 +148,7 @@ impl Occupancy {
         let lost = lost_volumes::all(state, deployment);
         self.lost = lost.map(|(volume, _)| volume.to_owned()).collect();
         self.select_host_data(state, deployment);
+        self.vacant = LineageRecord::of(state, &deployment.name).vacant;
 
         let required = sidecars::required_nodes(state, deployment, &self.volumes).into_iter();
         let required = required.filter_map(|(service, node)| Some((service, self.position(node)?)));

@@ -75,7 +75,7 @@ fn place_together(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> V
             count: demand.count.min(1),
             ..*demand
         };
-        chosen = place_by_scan(&first, occupancy, &eligible);
+        chosen = place_next_to_binds(&first, occupancy, &eligible);
         let Some(node) = chosen.first() else {
             return chosen;
         };
@@ -93,14 +93,7 @@ fn place_anywhere(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> V
     let looks_at_all = demand.count <= SMALL_BATCH || !demand.service.spread_over.is_empty();
     if looks_at_all && !all_or_none {
         let eligible = eligible_nodes(demand, occupancy);
-        let mut preferred = bind_home::preferred(demand, occupancy);
-        preferred.retain(|i| demand.count == 1 && eligible.contains(i));
-        if !preferred.is_empty()
-            && let [node] = &place_by_scan(demand, occupancy, &preferred)[..]
-        {
-            return vec![node.clone()];
-        }
-        return place_by_scan(demand, occupancy, &eligible);
+        return place_next_to_binds(demand, occupancy, &eligible);
     }
     let mut candidates = Candidates::of(demand, occupancy);
     if all_or_none && candidates.len() < demand.count {
@@ -116,6 +109,23 @@ fn place_anywhere(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> V
         candidates.offer(demand, occupancy, i);
     }
     chosen
+}
+
+/// Works like [`place_by_scan`], and prefers the nodes of services with the same writable bind.
+fn place_next_to_binds(
+    demand: &PlacementRequest<'_>,
+    occupancy: &mut Occupancy,
+    eligible: &[usize],
+) -> Vec<NodeName> {
+    let mut preferred = bind_home::preferred(demand, occupancy);
+    preferred.retain(|i| demand.count == 1 && eligible.contains(i));
+
+    if !preferred.is_empty()
+        && let [node] = &place_by_scan(demand, occupancy, &preferred)[..]
+    {
+        return vec![node.clone()];
+    }
+    place_by_scan(demand, occupancy, eligible)
 }
 
 fn place_by_scan(
@@ -406,8 +416,45 @@ fn data_holders(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec
         .filter(|(_, (count, _))| Some(*count) == most);
     let mut best: Vec<_> = best.map(|(i, (_, latest))| (Reverse(latest), i)).collect();
     best.sort_unstable();
-    let best = best.into_iter().map(|(_, i)| i);
-    best.take(demand.count).collect()
+
+    let mut holders = Vec::from_iter(best.into_iter().map(|(_, i)| i));
+    holders.extend(further_holders(demand, occupancy, &counts, &holders));
+    holders.truncate(demand.count);
+    holders
+}
+
+/// Returns a node once for each further replica that has left anonymous volumes there. `first` has
+/// the nodes that get one replica already.
+fn further_holders(
+    demand: &PlacementRequest<'_>,
+    occupancy: &Occupancy,
+    counts: &[u32],
+    first: &[usize],
+) -> Vec<usize> {
+    let mut counts = counts.to_vec();
+    let mut holders = Vec::new();
+
+    for vacant in occupancy
+        .vacant
+        .iter()
+        .rev()
+        .filter(|vacant| vacant.service == *demand.name)
+    {
+        let has_data = volumes::unnamed(&occupancy.volumes, demand.name, demand.service)
+            .any(|key| occupancy.volumes[key].contains_key(&vacant.node));
+        let Some(i) = occupancy.position(&vacant.node).filter(|_| has_data) else {
+            continue;
+        };
+
+        let slot = &occupancy.nodes[i];
+        let is_possible =
+            first.contains(&i) || filter::static_rejection(&slot.node, demand.service).is_none();
+        if counts[i] > 0 && is_possible && score_if_room(demand, slot, counts[i]).is_some() {
+            holders.push(i);
+        }
+        counts[i] += 1;
+    }
+    holders
 }
 
 /// The placement score of a node. Lower is better, and the ring breaks ties.

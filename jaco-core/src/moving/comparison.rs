@@ -1,0 +1,259 @@
+//! Compares the containers on the client's machine with the files that will replace them.
+//!
+//! The files alone do not show where the data is. A stack that was started with `--env-file`, for
+//! example, mounts another folder than its files name. The invariant is that **a move leaves no
+//! data behind, and leaves no container with the original of a copy**, or else it is refused.
+
+use std::collections::BTreeSet;
+
+use super::stack::{ComposeContainer, ComposeMount, ComposeStack, PlannedImport};
+use crate::manifest::bind_mounts::{self, BindMount};
+use crate::manifest::bundle::Bundle;
+use crate::manifest::paths::file_name;
+use crate::manifest::project_files::COMPOSE_NAMES;
+use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec};
+use crate::manifest::storage::{is_inside, is_socket, overlaps};
+
+const ALIGN_FILES: &str = "to use the stack's own files, set `environment` in jaco.yaml to its env \
+    file, and COMPOSE_FILE in that to its compose files; after an edit, run `docker compose up -d`";
+
+pub(super) struct Comparison<'a> {
+    spec: &'a DeploymentSpec,
+    stack: &'a ComposeStack,
+    binds: Vec<BindMount>,
+    /// The reasons against the move, each with its remedy.
+    pub(super) obstacles: BTreeSet<String>,
+    pub(super) notices: BTreeSet<String>,
+}
+
+impl<'a> Comparison<'a> {
+    pub(super) fn of(
+        bundle: &Bundle,
+        spec: &'a DeploymentSpec,
+        stack: &'a ComposeStack,
+        imports: &[PlannedImport],
+    ) -> Self {
+        let mut this = Self {
+            spec,
+            stack,
+            binds: bind_mounts::list(bundle, spec),
+            obstacles: BTreeSet::new(),
+            notices: BTreeSet::new(),
+        };
+
+        let mut differences = BTreeSet::new();
+        for container in &stack.containers {
+            if let Some(service) = spec.services.get(container.service.as_str()) {
+                differences.extend(
+                    container
+                        .mounts
+                        .iter()
+                        .filter_map(|mount| this.changed_mount(container, mount, service)),
+                );
+                differences.extend(this.changed_variables(container, service));
+            } else {
+                this.check_omitted(container);
+            }
+        }
+        if !differences.is_empty() {
+            this.obstacles.insert(format!(
+                "{}: {ALIGN_FILES}",
+                Vec::from_iter(differences).join(", ")
+            ));
+        }
+
+        for import in imports {
+            this.check_other_containers(&import.key, import.volume.as_ref());
+            if import.volume.is_none() {
+                this.check_other_binds(&import.key);
+            }
+        }
+        for bind in this.binds.clone() {
+            if !bind.is_data()
+                && !bind.is_file
+                && !bind.read_only
+                && !stack.deployed.services.contains(&bind.service)
+            {
+                this.check_other_containers(&bind.path, None);
+            }
+        }
+        this
+    }
+
+    /// Checks a container whose service the files lack. The ingress replaces a proxy.
+    fn check_omitted(&mut self, container: &ComposeContainer) {
+        let ComposeContainer { name, service, .. } = container;
+        let is_proxy = container.ports.contains(&80) || container.ports.contains(&443);
+
+        if container.is_running && !is_proxy {
+            self.obstacles.insert(format!(
+                "{service} runs, and is not an active service: pass its --profile, or run `docker \
+                 stop {name}`"
+            ));
+        } else if container.is_running {
+            self.notices.insert(format!(
+                "the proxy {service} is stopped, and does not move in"
+            ));
+        }
+    }
+
+    /// Describes a mount whose data the new container would not get.
+    fn changed_mount(
+        &self,
+        container: &ComposeContainer,
+        old: &ComposeMount,
+        service: &ServiceSpec,
+    ) -> Option<String> {
+        let new = service
+            .container
+            .mounts
+            .iter()
+            .find(|mount| mount.target == old.target)
+            .map(|mount| &mount.source);
+        let bind = match new {
+            Some(MountSource::Bind(bind)) => Some(&bind.path),
+            _ => self
+                .binds
+                .iter()
+                .find(|bind| {
+                    bind.service.as_str() == container.service && bind.target == old.target
+                })
+                .map(|bind| &bind.path),
+        };
+
+        let is_kept = match (new, &old.volume) {
+            (None, Some(_)) => container.image_volumes.contains(&old.target),
+            (None, None) => !old.is_writable || is_socket(&old.source),
+            (Some(MountSource::Volume { key, .. }), Some(name)) => self
+                .spec
+                .volumes
+                .get(key)
+                .is_some_and(|volume| !volume.external || volume.engine_name == *name),
+            (Some(source), Some(_)) => *source == MountSource::Anonymous,
+            // Docker Desktop puts a prefix before the paths of its host.
+            (Some(source), None) => bind.map_or(matches!(source, MountSource::Files(_)), |bind| {
+                old.source.ends_with(&self.stack.locate(bind))
+            }),
+        };
+
+        let source = old.volume.as_ref().unwrap_or(&old.source);
+        (!is_kept && service.keeps(&old.target)).then(|| {
+            format!(
+                "{} has {source} at {}, and the files do not",
+                container.service, old.target
+            )
+        })
+    }
+
+    /// Describes variables that seem to come from other files. Other changes get a notice.
+    fn changed_variables(
+        &mut self,
+        container: &ComposeContainer,
+        service: &ServiceSpec,
+    ) -> Option<String> {
+        let changed: Vec<&str> = container
+            .environment
+            .iter()
+            .filter(|(name, value)| {
+                service
+                    .container
+                    .environment
+                    .get(*name)
+                    .or(container.image_environment.get(*name))
+                    != Some(value)
+            })
+            .map(|(name, _)| name.as_str())
+            .filter(|name| !is_set_by_docker(name))
+            .collect();
+        if changed.is_empty() {
+            return None;
+        }
+
+        let difference = format!(
+            "the files change {} of {}",
+            changed.join(" and "),
+            container.service
+        );
+        let unusual = container
+            .files
+            .iter()
+            .map(|path| file_name(path))
+            .find(|name| {
+                *name != ".env" && !COMPOSE_NAMES.contains(&name.replace(".override", "").as_str())
+            });
+        if let Some(file) = unusual {
+            return Some(format!("{difference}, which was started with {file}"));
+        }
+
+        self.notices.insert(difference);
+        None
+    }
+
+    /// Checks for containers outside the stack that would stay with the original of a copy.
+    fn check_other_containers(&mut self, key: &str, volume: Option<&String>) {
+        let folder = self.stack.locate(key);
+        let remedy = if volume.is_some() {
+            "make it `external`"
+        } else {
+            "give it an absolute path"
+        };
+
+        for other in &self.stack.others {
+            for mount in &other.mounts {
+                let name = &other.name;
+                let is_shared = mount.volume.as_ref() == volume
+                    && (volume.is_some() || is_inside(&mount.source, &folder));
+
+                if is_shared {
+                    self.obstacles.insert(format!(
+                        "the container {name} mounts {key} too, and would not get the copy: \
+                         {remedy}, or remove that container"
+                    ));
+                } else if volume.is_none() && is_inside(&folder, &mount.source) {
+                    self.notices.insert(format!(
+                        "the container {name} will not see later changes of {key}"
+                    ));
+                }
+            }
+        }
+    }
+
+    /// Checks for binds of the project that show a copied folder now, and would not show the copy.
+    fn check_other_binds(&mut self, key: &str) {
+        let folder = self.stack.locate(key);
+
+        for (name, service) in &self.spec.services {
+            for (path, _) in self.spec.host_mounts(service) {
+                if is_inside(&path, &folder)
+                    || is_inside(&path, &self.stack.folder) && overlaps(&path, &folder)
+                {
+                    self.obstacles.insert(format!(
+                        "{path} of {name} would not show the copy of {key}: make both paths \
+                         relative, or both absolute"
+                    ));
+                } else if overlaps(&path, &folder) {
+                    self.notices.insert(format!(
+                        "{path} of {name} will not show later changes of {key}"
+                    ));
+                }
+            }
+        }
+
+        // `volumes::bind_layout` joins all other nested binds.
+        for BindMount { path, service, .. } in self.binds.iter().filter(|bind| {
+            !bind.is_data() && (bind.is_file || bind.path.ends_with('.') && bind.read_only)
+        }) {
+            if overlaps(path, key) {
+                self.obstacles.insert(format!(
+                    "{path} of {service} would not show changes of {key}: mount {key} instead, or \
+                     accept that with `binds: {{{path}: config}}` in jaco.yaml"
+                ));
+            }
+        }
+    }
+}
+
+/// Returns true for a variable that Docker adds from its own settings.
+fn is_set_by_docker(name: &str) -> bool {
+    name == "PATH" || name.to_ascii_lowercase().ends_with("_proxy")
+}

@@ -1,0 +1,57 @@
+//! Applies the record of a move from docker compose to each later revision.
+
+use crate::cluster::lineage::LineageRecord;
+use crate::cluster::state::ClusterState;
+use crate::error::Error;
+use crate::manifest::bind_facts::ComposeOrigin;
+use crate::manifest::bind_mounts;
+use crate::manifest::bundle::{Bundle, parse};
+use crate::manifest::spec::{Attribute, Constraint, DeploymentSpec};
+
+/// Keeps the record of a move in the bundle, from which alone a backup restores the deployment.
+/// A volume whose `name` is that of its original refers to the copy.
+pub(super) fn restore(
+    state: &ClusterState,
+    bundle: &mut Bundle,
+    spec: &mut DeploymentSpec,
+) -> Result<(), Error> {
+    let mut origin = LineageRecord::of(state, &spec.name).compose_origin();
+    origin.extend(bundle.compose_origin().unwrap_or_default());
+    if origin == ComposeOrigin::default() {
+        return Ok(());
+    }
+    bundle.set_compose_origin(&origin);
+
+    let copied: Vec<&String> = spec
+        .volumes
+        .iter()
+        .filter(|(key, volume)| {
+            volume.is_plain() && origin.volume_names.get(*key) == Some(&volume.engine_name)
+        })
+        .map(|(key, _)| key)
+        .collect();
+    if !copied.is_empty() {
+        bind_mounts::remove_volume_names(bundle, &copied);
+        *spec = parse(bundle)?;
+    }
+    Ok(())
+}
+
+/// Adds a constraint to each service that needs its old host, while that is a node.
+pub(super) fn keep_hosts(state: &ClusterState, bundle: &Bundle, spec: &mut DeploymentSpec) {
+    for (name, node) in bundle.compose_origin().unwrap_or_default().hosts {
+        let stays = state.nodes.contains_key(&node)
+            && spec
+                .services
+                .get(&name)
+                .is_some_and(|service| spec.needs_its_host(service));
+
+        if stays && let Some(service) = spec.services.get_mut(&name) {
+            service.constraints.push(Constraint {
+                attribute: Attribute::Hostname,
+                equal: true,
+                value: node.to_string(),
+            });
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! A stack moves in with the data that its containers have, or not at all.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use jaco_core::cluster::Command;
+use jaco_core::cluster::volumes::{VolumeId, split_sibling};
+use jaco_core::error::Error;
+use jaco_core::manifest::Bundle;
+use jaco_core::manifest::spec::DeploymentSpec;
+use jaco_core::moving::inbound::{self, MoveIn};
+use jaco_core::moving::leftovers::second_writers;
+use jaco_core::moving::outbound;
+use jaco_core::moving::stack::{ComposeContainer, ComposeMount, ComposeStack};
+use jaco_core::node::containers::unnamed_volumes::{self, UnnamedVolumes};
+use jaco_core::view::volume::VolumeList;
+use jaco_core::view::{self, cluster::inventory};
+use jaco_core::volumes::bind_layout::arrange;
+use jaco_testkit::builders::Cluster;
+
+use crate::support::shop::{self, converge, nodes};
+use crate::support::{JACO, Project};
+
+const NAMED: &str = "services: {app: {image: app, volumes: ['db:/d']}}
+volumes: {db: {name: my-db}}";
+
+fn files(compose: &str) -> (Bundle, DeploymentSpec) {
+    let resolved = Project::default().resolve(JACO, compose);
+
+    (resolved.bundle.unwrap(), resolved.spec.unwrap())
+}
+
+/// Returns a running container with a path or a volume at `/d`.
+fn container(service: &str, source: &str) -> ComposeContainer {
+    let mut mount = ComposeMount::default();
+    mount.volume = (!source.starts_with('/')).then(|| source.to_owned());
+    mount.source = source.to_owned();
+    mount.target = "/d".to_owned();
+    mount.is_writable = true;
+
+    let mut container = ComposeContainer::default();
+    container.id = "0123456789abcdef".to_owned();
+    container.name = format!("old-{service}");
+    container.service = service.to_owned();
+    container.is_running = true;
+    container.mounts = vec![mount];
+    container
+}
+
+fn stack(containers: impl Into<Vec<ComposeContainer>>) -> ComposeStack {
+    let mut stack = ComposeStack::default();
+    stack.containers = containers.into();
+    stack.node = Some("n2".into());
+    stack.folder = "/srv/shop".to_owned();
+    stack
+}
+
+fn plan(compose: &str, stack: &ComposeStack) -> Result<MoveIn, Error> {
+    let (bundle, spec) = files(compose);
+    let nodes = inventory(&Cluster::of(3).state);
+
+    inbound::plan(
+        (&bundle, &spec),
+        stack,
+        &nodes,
+        &VolumeList::default(),
+        true,
+    )
+}
+
+fn deploy(cluster: &mut Cluster, compose: &str, plan: &MoveIn) -> Arc<DeploymentSpec> {
+    let (mut bundle, mut spec) = files(compose);
+    plan.annotate(&mut bundle);
+    arrange(&cluster.state, &mut bundle, &mut spec).unwrap();
+
+    let spec = Arc::new(spec);
+    cluster.must(Command::Apply {
+        bundle: Arc::new(bundle),
+        spec: Arc::clone(&spec),
+        privileged: false,
+    });
+    converge(cluster, |_| {});
+    spec
+}
+
+#[test]
+fn name_of_a_volume_means_its_copy_in_later_applies() {
+    let mut cluster = Cluster::of(3);
+    let first = plan(NAMED, &stack([container("app", "my-db")])).unwrap();
+    assert_eq!(first.imports[0].volume.as_deref(), Some("my-db"));
+
+    for plan in [first, MoveIn::default()] {
+        assert_eq!(
+            deploy(&mut cluster, NAMED, &plan).volumes["db"].engine_name,
+            "jaco_shop_db"
+        );
+    }
+}
+
+#[test]
+fn containers_that_differ_from_the_files_are_refused() {
+    let mut with_env_file = container("app", "my-db");
+    with_env_file
+        .environment
+        .insert("PASSWORD".to_owned(), "real".to_owned());
+    with_env_file.files.push("/srv/shop/prod.env".to_owned());
+
+    for (compose, old, expected) in [
+        (NAMED, container("extra", "other"), "--profile"),
+        (
+            NAMED,
+            with_env_file,
+            "PASSWORD of app, which was started with prod.env",
+        ),
+        (
+            NAMED,
+            container("app", "/srv/shop/db"),
+            "has /srv/shop/db at /d",
+        ),
+        (
+            "services: {app: {image: app}}",
+            container("app", "my-db"),
+            "has my-db at /d",
+        ),
+        (
+            "services: {app: {image: app, volumes: ['./data:/d']}}",
+            container("app", "/srv/shop/real"),
+            "has /srv/shop/real at /d",
+        ),
+    ] {
+        let error = plan(compose, &stack([old])).unwrap_err();
+        assert!(error.message.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn volume_that_another_project_mounts_is_not_copied() {
+    let mut stack = stack([container("app", "my-db")]);
+    stack.others.push(container("backup", "my-db"));
+
+    let error = plan(NAMED, &stack).unwrap_err();
+    assert!(
+        error.message.contains("old-backup mounts db too"),
+        "{error}"
+    );
+}
+
+#[test]
+fn service_stays_with_the_path_that_it_reads() {
+    let compose = "services: {app: {image: app, scale: 3, volumes: ['/media:/d:ro']}}";
+    let mut cluster = Cluster::of(3);
+    deploy(
+        &mut cluster,
+        compose,
+        &plan(compose, &stack([container("app", "/media")])).unwrap(),
+    );
+
+    cluster.must(shop::scale("app", 0));
+    converge(&mut cluster, |_| {});
+    deploy(&mut cluster, compose, &MoveIn::default());
+    assert_eq!(nodes(&cluster, &["app"]), ["n2".into()].into());
+}
+
+#[test]
+fn each_replica_gets_its_own_unnamed_volume() {
+    let compose = "services: {app: {image: app, scale: 3, volumes: [/d]}}";
+    let plan = plan(
+        compose,
+        &stack(["a", "b", "c"].map(|volume| container("app", volume))),
+    )
+    .unwrap();
+    let id = |key: &str| VolumeId {
+        deployment: "shop".into(),
+        volume: key.to_owned(),
+        node: "n2".into(),
+    };
+
+    let mut cluster = Cluster::of(3);
+    let mut record = UnnamedVolumes::default();
+    for import in &plan.imports {
+        record.recover(
+            &cluster.state,
+            &unnamed_volumes::imported(&id(&import.key)).unwrap(),
+        );
+        cluster.must(Command::VolumeHeld {
+            id: id(split_sibling(&import.key).0),
+            is_held: true,
+        });
+    }
+    deploy(&mut cluster, compose, &plan);
+
+    for _ in 0..2 {
+        assert_eq!(nodes(&cluster, &["app"]), ["n2".into()].into());
+        for replica in cluster.state.replicas() {
+            record.assign(&cluster.state, replica, &BTreeSet::from(["/d".to_owned()]));
+        }
+        let keys = record
+            .all()
+            .iter()
+            .filter_map(|volume| record.listed_key(&volume.engine_name));
+        assert_eq!(Vec::from_iter(keys), ["app:/d#1", "app:/d#2", "app:/d#3"]);
+
+        for replicas in [0, 3] {
+            cluster.must(shop::scale("app", replicas));
+            converge(&mut cluster, |_| {});
+        }
+    }
+}
+
+#[test]
+fn only_the_running_release_moves_out() {
+    let (_, running) = files("services: {app: {image: 'app:1', scale: 2}}");
+
+    for (image, is_accepted) in [("app:1", true), ("app:2", false)] {
+        let (_, spec) = files(&format!("services: {{app: {{image: '{image}'}}}}"));
+        let changes = view::changes(Some(&running), &spec);
+        assert_eq!(outbound::check(&spec, &changes).is_ok(), is_accepted);
+    }
+}
+
+#[test]
+fn old_container_on_the_same_path_is_a_second_writer() {
+    for (path, expected) in [("/srv/db", 1), ("/srv/other", 0)] {
+        let mut old = container("app", path);
+        old.project = "shop".to_owned();
+        let mut new = container("app", "/srv/db");
+        new.deployment = Some("shop".to_owned());
+
+        assert_eq!(second_writers(&[old, new]).len(), expected);
+    }
+}
