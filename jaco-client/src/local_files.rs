@@ -234,17 +234,19 @@ impl Walk {
             return Err(FileError::Other(message));
         }
 
-        let access = access(&metadata);
+        let mut access = access(&metadata);
+        if let Some(target) = inner_link(path, &relative) {
+            let link = path.symlink_metadata().map_err(|error| reason(&error))?;
+            access = FileAccess::new(platform::owner(&link), access.mode);
+            self.owners.links.insert(relative.clone(), target);
+        }
+
         if relative.is_empty() {
             self.owners.root = access;
         } else if metadata.is_dir() {
             self.owners.folders.insert(relative.clone(), access);
         } else if access.owner() != self.owners.root.owner() {
             self.owners.files.insert(relative.clone(), access.owner());
-        }
-
-        if let Some(target) = inner_link(path, &relative) {
-            self.owners.links.insert(relative.clone(), target);
         }
 
         if metadata.is_file() {

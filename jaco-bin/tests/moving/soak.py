@@ -239,9 +239,10 @@ class Trial:
 
 def revive(project: Project, service: Service) -> None:
     """Starts a killed service if its restart policy leaves that to the user."""
-    if service.restart == "no":
-        project.restart_in_place(service.name)
-    elif service.restart is None and not project.is_on_jaco:
+    if service.restart == "no" and project.is_on_jaco:
+        # A wait is for the entire deployment, whose other service may still be down.
+        project.jaco("restart", f"{project.name}/{service.name}", "--in-place", "--no-wait")
+    elif service.restart in (None, "no") and not project.is_on_jaco:
         project.compose("start", service.name)
 
 

@@ -109,7 +109,7 @@ pub fn require_unused(exports: &[PlannedExport], status: &Status) -> Result<(), 
 
 /// Returns a notice for each part of the deployment that the new folder lacks.
 pub fn notices(spec: &DeploymentSpec) -> Vec<String> {
-    let mut notices = Vec::new();
+    let mut notices = vec!["the copies lack extended attributes, such as ACLs".to_owned()];
 
     if !spec.routes.is_empty() {
         notices.push("docker compose has no routes: publish the ports, or add a proxy".to_owned());

@@ -6,6 +6,10 @@ use jaco_core::manifest::{Builds, ResolveRequest, Source, Starter, starter, tria
 use crate::support::{JACO, Project};
 
 fn begin(compose: &str, domain: Option<&str>) -> Starter {
+    begin_in(&Project::default(), compose, domain)
+}
+
+fn begin_in(project: &Project, compose: &str, domain: Option<&str>) -> Starter {
     let source = |name: &str, text: &str| Source {
         name: name.to_owned(),
         text: text.to_owned(),
@@ -19,7 +23,7 @@ fn begin(compose: &str, domain: Option<&str>) -> Starter {
         profiles: &[],
         strict: false,
     };
-    starter(&request, domain, &Project::default()).unwrap()
+    starter(&request, domain, project).unwrap()
 }
 
 /// Returns the resulting deployment, and its routes as `domain/path service:port`.
@@ -217,4 +221,17 @@ fn watchtower_becomes_update() {
         );
         assert!(text.contains("name: tower\n    replicas: 0"), "{text}");
     }
+}
+
+#[test]
+fn reader_of_a_data_folder_does_not_get_a_copy() {
+    let project = Project::default().file("data/logs/all", &"x".repeat(2 << 20));
+    let compose = "services: {app: {image: app, volumes: ['./data:/d']}, \
+                   backup: {image: backup, volumes: ['./data:/d:ro', './data/logs:/l:ro']}}";
+
+    let text = begin_in(&project, compose, None).text;
+    assert_eq!(
+        Vec::from_iter(project.spec(&text, compose).volumes.into_keys()),
+        ["./data", "./data/logs"]
+    );
 }

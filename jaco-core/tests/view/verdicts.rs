@@ -72,7 +72,7 @@ fn pass(cluster: &mut Cluster, seconds: u64) {
 }
 
 fn close_port(cluster: &mut Cluster, port: u16) {
-    let web = shop::only(cluster, "web");
+    let web = shop::replicas(cluster, "web").pop().unwrap();
     let mut observed = seen(&web, Running);
     observed.observation.cause = Some(Cause {
         code: Some(ErrorCode::PortNotListening),
@@ -495,4 +495,20 @@ proptest! {
         prop_assert!(is_notified || verdict.change == ChangeState::Complete, "{verdict:?}");
         prop_assert_ne!(verdict.headline, Headline::Progressing, "{:?}", verdict);
     }
+}
+
+#[test]
+fn restart_does_not_wait_for_the_port_of_a_sidecar() {
+    let mut cluster = shop::running(
+        "",
+        "services: {web: {image: vpn, ports: ['8080:80']}, \
+         app: {image: app, network_mode: 'service:web'}}",
+    );
+    cluster.must(shop::restart("web"));
+    cluster.schedule();
+    close_port(&mut cluster, 80);
+
+    cluster.now = cluster.now + Duration::from_secs(10);
+    cluster.schedule();
+    assert!(!shop::replicas(&cluster, "web")[0].is_serving());
 }
