@@ -22,7 +22,7 @@ async fn crash_each_loop(fault: &str, cause: Crash) {
     let containers = shop.containers().await;
 
     // A fake machine has no git, and so no `sources` loop. A test cluster crashes that one.
-    let loops = bed::Daemon::LOOPS
+    let loops = bed::Daemon::loops()
         .into_iter()
         .filter(|name| *name != "sources");
 

@@ -14,7 +14,7 @@ use crate::failure::{JobResult, Warnings};
 use crate::import;
 use crate::repository::{FileCalls, Repository, RepositoryFolder, prune, repair};
 use crate::restore::{Restore, VolumePlace};
-use crate::tree::RootIds;
+use crate::tree::{RootIds, stamp};
 
 /// The surroundings of a worker.
 pub struct WorkerHost {
@@ -108,6 +108,7 @@ impl Worker {
             WorkerJob::RemoveFiles(paths) => {
                 import::remove_files(&self.place(request).data, paths)?;
             }
+            WorkerJob::Stamp => outcome.stamp = stamp(&self.place(request).data)?,
             WorkerJob::Import => import::receive(
                 &self.place(request).data,
                 &*self.calls,

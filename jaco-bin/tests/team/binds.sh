@@ -51,4 +51,17 @@ END
     jaco volume remove shop/./config
     jaco start --wait
     inside 'test ! -e /config/users'
+
+    # A write is reported without a start or a stop, and its watcher then ends.
+    mkdir late
+    echo default >late/settings
+    echo 'deployment: late' >jaco.yaml
+    sed -i "s|volumes: .*|volumes: ['./late:/late']|" compose.yaml
+    echo 'services: [{name: app, placement: hosts, hosts: [node-1]}]' >>jaco.yaml
+    apply
+    eventually prints volume-worker docker ps --no-trunc
+    jaco exec late/app -- sh -c 'echo changed >/late/settings'
+    eventually prints late/./late jaco volume list
+    jaco stop shop/app --wait
+    eventually omits volume-worker docker ps --no-trunc
 }

@@ -69,5 +69,8 @@ END
     prints rows cat ../out/jaco-volumes/db/table
     prints 'sleep:1@sha256' cat ../out/compose.yaml
     prints "hostname: .?$name" cat ../out/compose.yaml
+
+    printf '\0' >../out/jaco-volumes/db/binary
+    (cd ../out && jaco validate)
     rmdir "$outside"
 }

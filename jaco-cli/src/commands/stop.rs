@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::confirm::{confirm, is_asking};
 use super::preview::named;
 use super::target::CommandTarget;
-use super::waiting::{for_deployment, for_revision, known_revision};
+use super::waiting::{for_deployment, for_revision, for_stop, known_revision};
 use crate::args::WaitArgs;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
@@ -272,6 +272,9 @@ async fn scale(
         })?;
 
     match scaled.services.last() {
+        Some(last) if last.replicas == 0 && !target.service.is_empty() => {
+            for_stop(context, &scaled.deployment, &target.service, waiting).await
+        }
         Some(last) => {
             let last = known_revision(&scaled.deployment, last.revision);
             for_revision(context, &last, waiting).await.map(drop)

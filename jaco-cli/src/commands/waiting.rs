@@ -6,6 +6,7 @@ use std::time::Duration;
 use jaco_client::messages;
 use jaco_core::error::ErrorCode;
 use jaco_core::view::changes::AppliedRevision;
+use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::status::StatusReport;
 use jaco_core::view::verdict::ChangeState;
 use tokio::time::{sleep, timeout};
@@ -105,6 +106,40 @@ pub(super) async fn for_deletion(
         }
         Ok(())
     };
+
+    until_gone(context, deployment, args, poll).await
+}
+
+/// Waits until the containers of a stopped service are gone, whatever state the others are in.
+pub(super) async fn for_stop(
+    context: &Context,
+    deployment: &str,
+    service: &str,
+    args: WaitArgs,
+) -> Result<(), Failure> {
+    let is_own = |row: &ReplicaRow| row.service.as_str() == service && !row.one_off;
+    let poll = async {
+        while read(context, deployment)
+            .await?
+            .status
+            .replicas
+            .iter()
+            .any(is_own)
+        {
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    };
+
+    until_gone(context, service, args, poll).await
+}
+
+async fn until_gone(
+    context: &Context,
+    name: &str,
+    args: WaitArgs,
+    poll: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
     if !is_wanted(context, args) {
         return Ok(());
     }
@@ -113,7 +148,7 @@ pub(super) async fn for_deletion(
     timeout(Duration::from_secs(seconds), poll)
         .await
         .unwrap_or_else(|_| {
-            let reason = format!("timed out after {seconds} s: {deployment} is still stopping");
+            let reason = format!("timed out after {seconds} s: {name} is still stopping");
             Err(Failure::NotConverged(reason))
         })
 }

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{NodeName, ServiceName};
 
+/// The folder in which `jaco move-out` puts volumes. Binds below it are data by default.
+pub(crate) const MOVED_VOLUMES: &str = "./jaco-volumes/";
+
 /// The owner and the permission bits of a file or a folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -6,6 +6,7 @@ use crate::cluster::deployment::ReplicaState;
 use crate::cluster::volumes::split_sibling;
 use crate::error::Error;
 use crate::id::ReplicaId;
+use crate::manifest::bind_facts::MOVED_VOLUMES;
 use crate::manifest::bundle::Bundle;
 use crate::manifest::paths::{as_name, is_same_path};
 use crate::manifest::spec::{DeploymentSpec, MountSource, Placement};
@@ -15,8 +16,8 @@ use crate::view::volume::{VolumeList, VolumeRow};
 
 pub use super::compose_file::{adapt, keep_sizes};
 
-/// The folder for the volumes that have no place in the project.
-const VOLUMES: &str = "./jaco-volumes";
+/// The folder for the single files that have no place in the project.
+const MOVED_FILES: &str = "./jaco-files/";
 
 /// The copy of one volume into the new folder.
 #[derive(Clone, Debug)]
@@ -192,19 +193,21 @@ pub fn exports(
         }
 
         let is_bind = bundle.binds.contains_key(key);
+        let is_file = is_bind
+            && bundle.files.iter().any(|(path, files)| {
+                is_same_path(path, key) && matches!(&files[..], [file] if file.path.is_empty())
+            });
+        let folder = if is_file { MOVED_FILES } else { MOVED_VOLUMES };
+
         for (number, row) in (1..).zip(&rows) {
             exports.push(PlannedExport {
                 row: (*row).clone(),
                 path: match number {
                     1 if is_bind && key.starts_with("./") => key.to_owned(),
-                    1 => format!("{VOLUMES}/{}", folder_name(key)),
-                    _ => format!("{VOLUMES}/{}.{number}", folder_name(key)),
+                    1 => format!("{folder}{}", folder_name(key)),
+                    _ => format!("{folder}{}.{number}", folder_name(key)),
                 },
-                is_file: is_bind
-                    && bundle.files.iter().any(|(path, files)| {
-                        is_same_path(path, key)
-                            && matches!(&files[..], [file] if file.path.is_empty())
-                    }),
+                is_file,
                 key: key.to_owned(),
                 owners: if rows.len() > 1 {
                     users(row)

@@ -59,6 +59,8 @@ pub enum WorkerJob {
     RemoveFiles(Vec<String>),
     /// Fills an empty volume from a [`tree_stream`], of which each file call returns the next part.
     Import,
+    /// Sets [`JobOutcome::stamp`]. Reads no file and no repository.
+    Stamp,
 }
 
 /// The contract with the helper that prints a folder for an import. Unlike Docker's archives, its
@@ -138,6 +140,9 @@ pub struct JobOutcome {
     pub reply: WorkerReply,
     /// The result of `Recheck`.
     pub is_changed: bool,
+    /// A hash of the names and the metadata of the volume's files, which every write changes.
+    #[serde(default)]
+    pub stamp: u64,
     /// The number of the repository's files that `Repair` found missing or damaged.
     pub damaged_files: u64,
     /// Sentences for the user about what was not copied exactly: files that kept changing while

@@ -36,6 +36,7 @@
 
 mod audit;
 mod backups;
+mod bind_watch;
 mod blobs;
 mod cert_demand;
 mod cert_records;
@@ -279,6 +280,7 @@ fn start_container_loops(
         booted_at: booted_at(node),
     };
     supervisor.spawn_loop(member, runtime);
+    supervisor.spawn_loop(member, bind_watch::BindWatchLoop::new(&node.volumes));
 
     let log = logs::LogLoop {
         archiver: Arc::clone(&node.archiver),

@@ -16,7 +16,7 @@ use jaco_core::node::containers::bind_copies::{
 use jaco_core::node::containers::bind_seed::{self, BindSeed};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::ContainerRequest;
-use jaco_core::ports::volume_copies::VolumeHelpers;
+use jaco_core::ports::volume_copies::{VolumeHelpers, VolumeWorker, WorkerMounts};
 use jaco_core::ports::volume_store::{VolumeEntries, VolumeStore};
 use jaco_core::ports::volume_worker::WorkerJob;
 use parking_lot::Mutex;
@@ -239,6 +239,27 @@ impl NodeBinds {
         })
     }
 
+    /// Starts a worker that can read the watched copies, and returns it with their names.
+    pub(crate) async fn start_watcher(
+        &self,
+    ) -> Result<(Box<dyn VolumeWorker>, BTreeSet<String>), RuntimeError> {
+        // Docker would create a copy again that is removed in the meantime.
+        let _turn = self.turn.lock().await;
+        let mounts = WorkerMounts {
+            volumes: self.record.read(BindCopies::watched),
+            ..WorkerMounts::default()
+        };
+
+        let worker = self.helpers.worker(&mounts).await?;
+        Ok((worker, mounts.volumes.into_keys().collect()))
+    }
+
+    /// Looks for writes to a copy at once, and reports them.
+    pub(crate) async fn check_now(&self, volume: &str) {
+        self.checks.lock().remove(volume);
+        self.sweep_with(|_| true).await;
+    }
+
     /// Returns true if [`Self::sweep`] has work, and is not running.
     pub(crate) fn is_sweep_due(&self) -> bool {
         let state = self.member.state();
@@ -312,7 +333,7 @@ impl NodeBinds {
         let has_writes =
             copy.phase == BindPhase::Unchanged && self.look_for_writes(files, copy).await?;
         if is_obsolete && !has_writes {
-            self.store.remove_volume(&copy.volume.engine_name).await?;
+            self.helpers.discard(&copy.volume.engine_name).await?;
             self.forget(&copy.volume.engine_name)?;
         }
         Ok(())

@@ -18,7 +18,7 @@ pub(crate) mod log_archiver;
 pub(crate) mod notifier;
 mod pauses;
 pub(crate) mod repositories;
-mod single_job;
+pub(crate) mod single_job;
 pub(crate) mod snapshot_store;
 pub(crate) mod store_files;
 #[cfg(test)]

@@ -3,7 +3,9 @@
 use async_trait::async_trait;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::ports::container_runtime::Archive;
-use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles, VolumeHelpers, WorkerMounts};
+use jaco_core::ports::volume_copies::{
+    FileCall, RepositoryFiles, VolumeHelpers, VolumeWorker, WorkerMounts,
+};
 use jaco_core::ports::volume_worker::{JobRequest, WorkerJob};
 use jaco_core::ports::{BackupStoreError, RuntimeError};
 use tokio::sync::Mutex;
@@ -33,6 +35,19 @@ pub(super) async fn run(
 
     outcome
         .map(drop)
+        .map_err(|failure| RuntimeError::Refused(failure.message))
+}
+
+/// Returns the stamp of a volume that `worker` has mounted.
+pub(crate) async fn stamp(
+    worker: &mut dyn VolumeWorker,
+    volume: &str,
+) -> Result<u64, RuntimeError> {
+    let request = JobRequest::new(NAME, volume, "", WorkerJob::Stamp);
+    let outcome = worker.perform(&request, &JobInput(None)).await;
+
+    outcome
+        .map(|outcome| outcome.stamp)
         .map_err(|failure| RuntimeError::Refused(failure.message))
 }
 

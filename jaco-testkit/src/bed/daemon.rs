@@ -48,7 +48,12 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// The names of the daemon's supervised loops.
+    /// Returns the names of the daemon's supervised loops.
+    pub fn loops() -> Vec<&'static str> {
+        [Self::LOOPS.as_slice(), &["bind_watch"]].concat()
+    }
+
+    /// The loops of version 0.2. The length is part of the type, so it cannot grow.
     pub const LOOPS: [&str; 31] = [
         "audit",
         "backups",

@@ -72,7 +72,7 @@ fn crashed_loop_restarts_the_daemon_and_nothing_else() {
     let names = samples.filter_map(|line| line.split('"').nth(1));
     let is_task = |name: &str| name.ends_with("_recovery") || name == "volume_check";
     let loops: BTreeSet<&str> = names.filter(|name| !is_task(name)).collect();
-    assert_eq!(loops, Daemon::LOOPS.into());
+    assert_eq!(loops, Daemon::loops().into_iter().collect());
 
     let project = Project::new("loops").unwrap();
     deploy_web(&bed, &project, 1);

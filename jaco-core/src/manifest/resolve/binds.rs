@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::manifest::bind_facts::MOVED_VOLUMES;
 use crate::manifest::blob_source::BindKind;
 use crate::manifest::findings::Findings;
 use crate::manifest::jaco::{self, BindChoice};
@@ -34,7 +35,9 @@ impl BindOverrides {
 
     pub(super) fn of(&self, path: &str) -> Option<BindKind> {
         self.used.borrow_mut().insert(path.to_owned());
-        self.by_path.get(path).map(|choice| choice.kind)
+
+        let chosen = self.by_path.get(path).map(|choice| choice.kind);
+        chosen.or(path.starts_with(MOVED_VOLUMES).then_some(BindKind::Data))
     }
 
     /// Records a notice for each override that matches no bind. This is not an error, since it may

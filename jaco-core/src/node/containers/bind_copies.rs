@@ -28,7 +28,11 @@ use crate::volumes::OwnedVolume;
 /// Maximum size of the archive of a copy without writes, such as a single file of 16 MiB.
 pub const MAX_COPY_BYTES: usize = 24 << 20;
 
-/// Most programs write soon or never, so the interval between checks grows with the copy's age.
+/// The interval at which a worker looks at the metadata of the copies. A change causes a check.
+pub const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The bounds for regular checks, which do not depend on that worker. Most programs write soon or
+/// never, so the interval grows with the copy's age.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -92,6 +96,15 @@ impl BindCopies {
     /// Returns the copies of all deployments.
     pub fn all(&self) -> &[BindCopy] {
         &self.copies
+    }
+
+    /// Returns the volumes that may get their first write, by name.
+    pub fn watched(&self) -> BTreeMap<String, VolumeSpec> {
+        self.copies
+            .iter()
+            .filter(|copy| copy.phase == BindPhase::Unchanged && !copy.users.is_empty())
+            .map(|copy| (copy.volume.engine_name.clone(), copy.volume.clone()))
+            .collect()
     }
 
     /// Returns the copy that is the data of a bind, by the name that the state has for it.
