@@ -16,6 +16,16 @@ const TEXT_FIELDS: &[&str] = &[
     "SetFileRequest.data",
 ];
 
+/// The messages that can gain fields.
+const OPEN_MESSAGES: &[&str] = &[
+    "PromoteRequest",
+    "ReleaseRollbackRequest",
+    "RollbackPlanRequest",
+    "ScaleServicesRequest",
+    "ServiceReplicas",
+    "UpdateImageRequest",
+];
+
 /// Reads the sections with JSON responses as (client, rpc, response type).
 macro_rules! calls {
     (
@@ -44,8 +54,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed={ROOT}");
     let paths = FILES.iter().map(|file| Path::new(ROOT).join(file));
     let mut descriptors = protox::compile(paths, [ROOT])?;
-    let mut builder = with_json_requests(tonic_prost_build::configure())
-        .message_attribute(".jaco.v1.PromoteRequest", "#[non_exhaustive]");
+    let mut builder = with_json_requests(tonic_prost_build::configure());
+    for message in OPEN_MESSAGES {
+        builder = builder.message_attribute(format!(".jaco.v1.{message}"), "#[non_exhaustive]");
+    }
+
     let public = descriptors
         .file
         .iter_mut()

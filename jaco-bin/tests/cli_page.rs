@@ -14,7 +14,7 @@ const GROUPS: [(&str, &str, &str); 8] = [
         "Deploying",
         "deploy move-out init validate \
          plan apply scale restart stop start maintenance rollout rollback \
-         delete preview source",
+         delete undelete preview source",
     ),
     (
         "inspecting",

@@ -197,10 +197,11 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
             yes,
             waiting,
         } => commands::revisions::delete(context, deployment, yes, waiting).await,
-        CliCommand::Rollback(args) if args.data => {
-            commands::rollout::rollback_data(context, args).await
-        }
-        CliCommand::Rollback(args) => commands::revisions::rollback(context, args).await,
+        CliCommand::Undelete {
+            deployment,
+            waiting,
+        } => commands::revisions::undelete(context, &deployment, waiting).await,
+        CliCommand::Rollback(args) => commands::rollback::run(context, args).await,
         CliCommand::Rollout(command) => commands::rollout::run(context, command).await,
         CliCommand::History(args) => commands::history::run(context, args).await,
         CliCommand::Scale {

@@ -58,6 +58,20 @@ calls! {
         /// Restores an older revision with the data that was saved when it was replaced.
         rollback_data = DeployClient::rollback_data(RollbackDataRequest)
             -> view::changes::AppliedRevision;
+        /// Returns to an earlier release. Scales, stops and secrets stay as they are.
+        rollback_release = ReleasesClient::rollback(ReleaseRollbackRequest)
+            -> view::changes::AppliedRevision;
+        /// Scales several services, all or none.
+        scale_services = ReleasesClient::scale(ScaleServicesRequest)
+            -> view::changes::AppliedRevision;
+        /// Applies the stored variables to the current release.
+        apply_variables = ReleasesClient::apply_variables(NameRequest)
+            -> view::changes::AppliedRevision;
+        /// Changes one image of the current release.
+        update_image = ReleasesClient::update_image(UpdateImageRequest)
+            -> view::changes::AppliedRevision;
+        /// Brings back a deployment that was deleted in the last week.
+        undelete = ReleasesClient::undelete(NameRequest) -> view::changes::AppliedRevision;
         /// Promotes the canaries of a deployment.
         promote_rollout = DeployClient::promote_rollout(NameRequest)
             -> view::changes::AppliedRevision;
@@ -144,6 +158,9 @@ calls! {
     }
     // Calls with a single JSON response that change nothing, and therefore need no write ID.
     reads {
+        /// Returns the target and the changes of a rollback.
+        plan_rollback = ReleasesClient::plan_rollback(RollbackPlanRequest)
+            -> view::rollback::RollbackPlan;
         /// Returns the cluster and its members.
         cluster_status = ClusterClient::status(ReadRequest) -> view::cluster::ClusterStatus;
         /// Lists the nodes with their resources and versions.

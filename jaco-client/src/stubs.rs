@@ -23,6 +23,7 @@ macro_rules! calls {
         use crate::transport::proto::v1::file_client::FileClient;
         use crate::transport::proto::v1::notify_client::NotifyClient;
         use crate::transport::proto::v1::preview_client::PreviewClient;
+        use crate::transport::proto::v1::releases_client::ReleasesClient;
         use crate::transport::proto::v1::source_client::SourceClient;
         use crate::transport::proto::v1::token_client::TokenClient;
         use crate::transport::proto::v1::volume_client::VolumeClient;

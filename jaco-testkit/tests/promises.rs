@@ -8,8 +8,8 @@ use jaco_testkit::sim::story::{self, Story};
 use crate::workspace_rules::{root, walk};
 
 /// The size of `known-failures.txt`. Lower these numbers with each fix, and never raise them.
-const KNOWN_FAILURES: usize = 23;
-const KNOWN_BREACHES: usize = 27;
+const KNOWN_FAILURES: usize = 4;
+const KNOWN_BREACHES: usize = 4;
 
 /// The calls that change nothing.
 const READING_CALLS: &str = "\
@@ -19,7 +19,7 @@ const READING_CALLS: &str = "\
     Deploy/OutdatedImages Deploy/Plan Deploy/PlanPush Deploy/Rollout Deploy/RunningImages \
     Deploy/Uploaded Exposure/Status File/List Logs/Stream Notify/List Preview/List Source/List \
     Token/List Token/Own Volume/List Volume/PreviewRestore Volume/Snapshots Volume/Status \
-    Watch/Status";
+    Releases/PlanRollback Watch/Status";
 
 /// The reasons why stories do not make the other calls.
 const EXCUSED_CALLS: &[(&str, &str)] = &[
@@ -50,6 +50,10 @@ const EXCUSED_CALLS: &[(&str, &str)] = &[
         "the project has no shared network, label of a node, uploaded file or archive of an image",
         "Cluster/CreateNetwork Cluster/RemoveNetwork Cluster/LabelNode Deploy/Send \
          Deploy/PushImage",
+    ),
+    (
+        "the oracle takes each release from a checkout; `team/undo.sh` makes these calls",
+        "Deploy/Rollback Releases/ApplyVariables Releases/UpdateImage Releases/Undelete",
     ),
     (
         "no story copies a path from one host to another",

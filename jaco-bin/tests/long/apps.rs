@@ -185,3 +185,9 @@ fn django_goes_from_a_branch_to_production() {
     team.run("django", "main");
     team.expire_preview_without_its_node("django");
 }
+
+#[test]
+#[ignore = "run by `make test-apps`"]
+fn django_is_undone_after_ten_failed_retries() {
+    Team::form(bed("djangoundo", 3)).run("django", "incident");
+}

@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154 # run.sh sets `tests`.
-# The Django stack from a pull request to production, by the guides for git and previews.
+# The Django stack from a pull request to production, by the guides for git and previews,
+# and through an incident.
 
 main() {
     write_project
@@ -106,3 +107,53 @@ expire() {
     eventually jaco apply jaco.yaml --no-wait
     await_no_preview
 }
+
+# A migration deletes rows and fails, eleven times, while clients write and an operator improvises.
+incident() {
+    local attempt before advice
+    write_project
+    set_store
+    export JACO_COMMIT=1111111
+    sed -i 's/^  web:$/&\n    secrets: [key]/' compose.override.yaml
+    echo 'secrets: {key: {external: true}}' >>compose.override.yaml
+    jaco env set shop PASSWORD=production-password
+    echo leaked | jaco secret set key -
+    jaco deploy
+
+    eventually prints stored upload
+    while sleep 0.2; do upload >/dev/null 2>&1 || true; done &
+    eventually prints ' t' sql shop 'SELECT count(*) >= 50 FROM gallery_upload'
+    before=$(rows)
+
+    cat >gallery/migrations/0002_change.py <<END
+from django.db import migrations
+
+class Migration(migrations.Migration):
+    atomic = False
+    dependencies = [("gallery", "0001_initial")]
+    operations = [migrations.RunSQL("DELETE FROM gallery_upload"), migrations.RunSQL("SELECT 1/0")]
+END
+    for attempt in {0..10}; do
+        JACO_COMMIT=2222222 expect 4 'division by zero' jaco deploy
+        case $attempt in
+            1 | 7) jaco restart shop/worker ;;
+            3) jaco restart shop/postgres --wait ;;
+            5) echo rotated | jaco secret set key - --wait ;;
+            *) jaco scale shop/worker=2 ;;
+        esac
+    done
+    [[ $(comm -12 <(echo "$before") <(rows)) == '' ]]
+
+    advice=$(jaco rollback shop --data 2>&1 || true)
+    [[ $advice =~ --to\ ([0-9]+) ]]
+    jaco rollback shop --data --to "${BASH_REMATCH[1]}"
+
+    [[ $(comm -23 <(echo "$before") <(rows)) == '' ]]
+    prints rotated jaco exec shop/web -- cat /run/secrets/key
+    eventually prints stored upload
+    echo "all $(wc -l <<<"$before") rows from before the migration are back"
+}
+
+upload() { get --form file=@nginx.conf https://shop.example.com/; }
+
+rows() { jaco exec shop/postgres -- psql -Atc 'SELECT id, file FROM gallery_upload' | sort; }

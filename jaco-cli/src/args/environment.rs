@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-use clap::{Arg, ArgMatches, Command, Subcommand};
+use clap::{Arg, ArgMatches, Args, Command, Subcommand};
+
+use super::waiting::WaitArgs;
 
 const ID: &str = "environment";
 
@@ -55,6 +57,15 @@ pub(crate) enum EnvCommand {
         /// Env file or JSON object with the variables, or - for standard input
         #[arg(long)]
         file: Option<PathBuf>,
+        #[command(flatten)]
+        then: ApplyVariablesArgs,
+    },
+    /// Apply the stored variables to the running release, without its files
+    Apply {
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
+        #[command(flatten)]
+        waiting: WaitArgs,
     },
     /// List the variables of a deployment
     List {
@@ -72,5 +83,17 @@ pub(crate) enum EnvCommand {
         /// Do not ask for confirmation on a terminal
         #[arg(short, long)]
         yes: bool,
+        #[command(flatten)]
+        then: ApplyVariablesArgs,
     },
+}
+
+#[derive(Clone, Copy, Debug, Args)]
+#[command(mut_group("WaitArgs", |group| group.requires("apply")))]
+pub(crate) struct ApplyVariablesArgs {
+    /// Then apply the stored variables to the running release
+    #[arg(long)]
+    pub(crate) apply: bool,
+    #[command(flatten)]
+    pub(crate) waiting: WaitArgs,
 }

@@ -164,7 +164,14 @@ pub(crate) enum CliCommand {
         #[command(flatten)]
         waiting: WaitArgs,
     },
-    /// Roll back to an earlier revision
+    /// Bring back a deployment that was deleted in the last week
+    Undelete {
+        /// Deployment name
+        deployment: String,
+        #[command(flatten)]
+        waiting: WaitArgs,
+    },
+    /// Roll back to an earlier release or revision
     Rollback(RollbackArgs),
     /// Show, promote or abort an update
     #[command(subcommand)]
@@ -302,6 +309,15 @@ pub(crate) enum ImageCommand {
     Outdated {
         /// Deployment name (default: all)
         deployment: Option<String>,
+    },
+    /// Update the image of a service, and of the others that share it, without the project's files
+    Update {
+        /// <deployment>/<service>, or <service> next to jaco.yaml
+        target: String,
+        /// New image, such as postgres:17.2 (default: the latest image of the current tag)
+        image: Option<String>,
+        #[command(flatten)]
+        waiting: WaitArgs,
     },
     /// Remove unused images now (only images that JACO pulled or pushed)
     Prune,

@@ -142,7 +142,7 @@ pub(super) fn print_changes(context: &Context, applied: &AppliedRevision) {
     print_notices(context, &applied.notices);
 }
 
-fn revision_line(applied: &AppliedRevision) -> String {
+pub(super) fn revision_line(applied: &AppliedRevision) -> String {
     if applied.changed {
         format!("Applied revision: {}\n", applied.revision)
     } else {

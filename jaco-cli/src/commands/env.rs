@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 
-use jaco_client::messages::{ChangeVariablesRequest, VariablesRequest};
+use jaco_client::messages::ChangeVariablesRequest;
 use jaco_core::cluster::variables::is_deployment_name;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::DeploymentName;
@@ -14,9 +14,14 @@ use jaco_core::manifest::decode_text;
 use jaco_core::manifest::variable_sources::parse_variables;
 use jaco_core::view::variables::VariableList;
 
+use super::apply::revision_line;
 use super::confirm::confirm;
+use super::inputs::stored_variables;
+use super::preview::named;
+use super::revisions::finish;
 use super::target::deployment_or_local;
-use crate::args::environment::EnvCommand;
+use crate::args::WaitArgs;
+use crate::args::environment::{ApplyVariablesArgs, EnvCommand};
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table};
 use crate::{Context, Failure, exit};
@@ -25,7 +30,11 @@ const STANDARD_INPUT: &str = "-";
 
 pub(crate) async fn run(context: &Context, command: EnvCommand) -> Result<(), Failure> {
     match command {
-        EnvCommand::Set { mut words, file } => {
+        EnvCommand::Set {
+            mut words,
+            file,
+            then,
+        } => {
             let deployment = take_deployment(context, &mut words)?;
             let values = values(&words, file.as_deref())?;
 
@@ -36,17 +45,25 @@ pub(crate) async fn run(context: &Context, command: EnvCommand) -> Result<(), Fa
                 set: values.into_iter().collect(),
                 remove: Vec::new(),
             };
-            change(context, request, summary).await
+            change(context, request, summary, then).await
         }
+        EnvCommand::Apply {
+            deployment,
+            waiting,
+        } => apply(context, &deployment_or_local(context, deployment)?, waiting).await,
         EnvCommand::List {
             deployment,
             show_secrets,
         } => {
             let deployment = deployment_or_local(context, deployment)?;
-            let list = fetch(context, &deployment, show_secrets).await?;
+            let list = stored_variables(context, &deployment, show_secrets).await?;
             context.printer.document(&list, render)
         }
-        EnvCommand::Remove { mut words, yes } => {
+        EnvCommand::Remove {
+            mut words,
+            yes,
+            then,
+        } => {
             let deployment = take_deployment(context, &mut words)?;
             let what = format!("{} from {deployment}", words.join(", "));
             if !words.is_empty() {
@@ -58,29 +75,16 @@ pub(crate) async fn run(context: &Context, command: EnvCommand) -> Result<(), Fa
                 remove: words,
                 ..ChangeVariablesRequest::default()
             };
-            change(context, request, format!("Removed {what}\n")).await
+            change(context, request, format!("Removed {what}\n"), then).await
         }
     }
-}
-
-pub(super) async fn fetch(
-    context: &Context,
-    deployment: &str,
-    show_secrets: bool,
-) -> Result<VariableList, Failure> {
-    let client = client(&context.global)?;
-    let request = VariablesRequest {
-        deployment: deployment.to_owned(),
-        show_secrets,
-    };
-
-    with_retries(|| client.variables(request.clone())).await
 }
 
 async fn change(
     context: &Context,
     request: ChangeVariablesRequest,
     summary: String,
+    then: ApplyVariablesArgs,
 ) -> Result<(), Failure> {
     let deployment = &request.deployment;
     if request.set.is_empty() && request.remove.is_empty() {
@@ -91,7 +95,18 @@ async fn change(
 
     let client = client(&context.global)?;
     let list = with_retries(|| client.change_variables(request.clone())).await?;
+    if then.apply {
+        context.printer.note(summary.trim_end());
+        return apply(context, deployment, then.waiting).await;
+    }
+
     context.printer.document(&list, |_| summary)?;
+    if !list.pending.is_empty() {
+        context.printer.note(&format!(
+            "The next apply uses this; `jaco env apply {deployment}` does so without the files."
+        ));
+        return Ok(());
+    }
 
     let parent = DeploymentName::new(deployment).parent();
     if !list.deployed {
@@ -111,6 +126,19 @@ async fn change(
         "The next {command} uses this, if `{key}` in jaco.yaml lists `cluster`."
     ));
     Ok(())
+}
+
+async fn apply(context: &Context, deployment: &str, waiting: WaitArgs) -> Result<(), Failure> {
+    let client = client(&context.global)?.with_own_writes();
+    let applied = with_retries(|| client.apply_variables(named(&deployment.into()))).await?;
+
+    if !applied.changed {
+        context.printer.note(
+            "notice: the running release has the stored value of each variable that it reads",
+        );
+    }
+    let line = revision_line(&applied);
+    finish(context, applied, waiting.by_default(), line).await
 }
 
 /// Removes and returns the first word if it can name a deployment, or else returns the folder's.
@@ -200,7 +228,15 @@ fn render(list: &VariableList) -> String {
         ]
     });
 
-    table(&["NAME", "VALUE"], rows)
+    let mut text = table(&["NAME", "VALUE"], rows);
+    if !list.pending.is_empty() {
+        let names = Vec::from_iter(list.pending.clone()).join(", ");
+        text += &format!(
+            "\nPending until `jaco env apply {}`: {names}\n",
+            list.deployment
+        );
+    }
+    text
 }
 
 fn invalid(message: impl Into<String>) -> Failure {

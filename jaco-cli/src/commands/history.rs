@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use jaco_client::{Client, messages};
 use jaco_core::view::changes::ChangeAction;
+use jaco_core::view::commits::CommitHistory;
 use jaco_core::view::revision_diff::{FileDiff, RevisionDiff};
 use serde_json::{Value, json};
 use similar::TextDiff;
@@ -60,15 +61,29 @@ async fn list(context: &Context, deployment: String) -> Result<(), Failure> {
                 row.at,
                 row.identity,
                 row.cause,
+                release(answer, row.revision),
                 commit.unwrap_or_default(),
                 images.collect::<Vec<_>>().join(", ")
             ]
         });
         table(
-            &["REVISION", "APPLIED", "BY", "CAUSE", "COMMIT", "IMAGES"],
+            &[
+                "REVISION", "APPLIED", "BY", "CAUSE", "RELEASE", "COMMIT", "IMAGES",
+            ],
             rows,
         )
     })
+}
+
+/// Returns the release of a revision, with its outcome in the row that has applied it.
+fn release(history: &CommitHistory, revision: u64) -> String {
+    match history.releases.get(&revision) {
+        None => String::new(),
+        Some(release) if *release != revision => release.to_string(),
+        Some(release) if history.served.contains(release) => format!("{release} (served)"),
+        Some(release) if history.failed.contains(release) => format!("{release} (failed)"),
+        Some(release) => format!("{release} (unproven)"),
+    }
 }
 
 fn render(diff: &RevisionDiff, show_secrets: bool) -> String {

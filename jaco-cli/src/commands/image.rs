@@ -1,12 +1,15 @@
-//! `jaco image`: lists, pushes and prunes images on the nodes, and finds outdated ones.
+//! `jaco image`: lists, pushes and prunes images on the nodes, and updates outdated ones.
 
 use jaco_client::messages;
 use jaco_core::images::short;
 use jaco_core::view::image::{ImageList, ImagePush, ImageRow, PushOutcome};
 use jaco_core::view::image_updates::TagList;
 
+use super::apply::revision_line;
 use super::push;
-use crate::args::ImageCommand;
+use super::revisions::finish;
+use super::target::CommandTarget;
+use crate::args::{ImageCommand, WaitArgs};
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table, upper};
 use crate::{Context, Failure};
@@ -15,6 +18,14 @@ pub(crate) async fn run(context: &Context, command: ImageCommand) -> Result<(), 
     if let ImageCommand::Push { image, to } = &command {
         let pushed = push::from_local(context, image, to).await?;
         return context.printer.document(&pushed, render_push);
+    }
+    if let ImageCommand::Update {
+        target,
+        image,
+        waiting,
+    } = command
+    {
+        return update(context, &target, image, waiting).await;
     }
 
     let client = client(&context.global)?;
@@ -40,6 +51,30 @@ pub(crate) async fn run(context: &Context, command: ImageCommand) -> Result<(), 
         _ if list.images.is_empty() => "Nothing to remove\n".to_owned(),
         _ => format!("Removed:\n{}", render(&list.images)),
     })
+}
+
+async fn update(
+    context: &Context,
+    target: &str,
+    image: Option<String>,
+    waiting: WaitArgs,
+) -> Result<(), Failure> {
+    let target = CommandTarget::resolve_exactly(context, Some(target)).await?;
+    let mut request = messages::UpdateImageRequest::default();
+    request.deployment = target.deployment;
+    request.service = target.service;
+    request.image = image.unwrap_or_default();
+
+    let client = client(&context.global)?;
+    let mut applied = with_retries(|| client.update_image(request.clone())).await?;
+    if !request.image.is_empty() {
+        applied
+            .notices
+            .push("change the image in the project too, or its next apply goes back".to_owned());
+    }
+
+    let line = revision_line(&applied);
+    finish(context, applied, waiting.by_default(), line).await
 }
 
 fn render_tags(list: &TagList) -> String {

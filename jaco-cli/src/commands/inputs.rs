@@ -10,8 +10,8 @@ use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::manifest::inputs::ProjectInputs;
 use jaco_core::manifest::{Builds, Bundle};
 use jaco_core::view::promotion::RunningImages;
+use jaco_core::view::variables::VariableList;
 
-use super::env;
 use super::target::find_deployment;
 use super::value_commands::{self, PermittedCommands};
 use crate::args::{ComposeFiles, InputArgs};
@@ -148,13 +148,13 @@ async fn fetch_variables(
     let mut without_values = async || {
         let current = find_deployment(context, deployment).await?;
         inputs.current_compose = Some(current.map(|detail| detail.compose).unwrap_or_default());
-        env::fetch(context, deployment, false).await
+        stored_variables(context, deployment, false).await
     };
 
     let list = if purpose == BundlePurpose::PlanWithoutSecrets {
         without_values().await?
     } else {
-        match env::fetch(context, deployment, true).await {
+        match stored_variables(context, deployment, true).await {
             Err(Failure::Error(error))
                 if error.code == ErrorCode::PermissionDenied && purpose == BundlePurpose::Plan =>
             {
@@ -186,4 +186,18 @@ async fn fetch_images(context: &Context, source: &str) -> Result<RunningImages, 
     );
     context.printer.note(&note);
     Ok(images)
+}
+
+pub(super) async fn stored_variables(
+    context: &Context,
+    deployment: &str,
+    show_secrets: bool,
+) -> Result<VariableList, Failure> {
+    let client = client(&context.global)?;
+    let request = messages::VariablesRequest {
+        deployment: deployment.to_owned(),
+        show_secrets,
+    };
+
+    with_retries(|| client.variables(request.clone())).await
 }

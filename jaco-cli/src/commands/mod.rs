@@ -47,6 +47,7 @@ mod push_progress;
 pub(crate) mod registry;
 mod rehearsal;
 pub(crate) mod revisions;
+pub(crate) mod rollback;
 pub(crate) mod rollout;
 pub(crate) mod rotate;
 #[cfg(target_os = "linux")]

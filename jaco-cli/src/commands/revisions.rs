@@ -1,4 +1,4 @@
-//! Commands that manage existing deployments: `delete`, `rollback`, `scale` and `restart`.
+//! Commands that manage existing deployments: `delete`, `undelete`, `scale` and `restart`.
 
 use jaco_client::{GetQuery, messages};
 use jaco_core::view::changes::AppliedRevision;
@@ -7,9 +7,10 @@ use jaco_core::view::volume::VolumeList;
 
 use super::apply::print_changes;
 use super::confirm::confirm;
+use super::preview::named;
 use super::target::{CommandTarget, deployment_or_local};
 use super::waiting::{conclude, for_deletion};
-use crate::args::{RollbackArgs, Scaling, WaitArgs};
+use crate::args::{Scaling, WaitArgs};
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure, go_output};
 
@@ -20,8 +21,8 @@ pub(crate) async fn delete(
     waiting: WaitArgs,
 ) -> Result<(), Failure> {
     let consequence = format!(
-        "This stops {deployment} and deletes its revisions, logs and unnamed volumes. Named \
-         volumes and the variables of `jaco env` are kept."
+        "This stops {deployment} and deletes its logs and unnamed volumes. Named volumes and the \
+         variables of `jaco env` are kept, and `jaco undelete` brings it back for a week."
     );
     confirm(context, &consequence, yes)?;
 
@@ -41,19 +42,17 @@ pub(crate) async fn delete(
     for_deletion(context, &deployment, waiting).await
 }
 
-pub(crate) async fn rollback(context: &Context, args: RollbackArgs) -> Result<(), Failure> {
-    let deployment = deployment_or_local(context, args.deployment)?;
+pub(crate) async fn undelete(
+    context: &Context,
+    deployment: &str,
+    waiting: WaitArgs,
+) -> Result<(), Failure> {
     let client = client(&context.global)?;
-    let request = messages::RollbackRequest {
-        deployment,
-        to: args.to,
-    };
-    let applied: AppliedRevision = with_retries(|| client.rollback(request.clone())).await?;
-    super::source::note_pause(context, &client, &request.deployment).await;
+    let applied = with_retries(|| client.undelete(named(&deployment.into()))).await?;
+    super::source::note_pause(context, &client, deployment).await;
 
-    let go = format!("Rolled back to revision: {}\n", applied.revision);
-    let line = go_output::either(revision(&applied), go);
-    finish(context, applied, args.waiting, line).await
+    let line = revision(&applied);
+    finish(context, applied, waiting.by_default(), line).await
 }
 
 pub(crate) async fn scale(
@@ -193,6 +192,6 @@ pub(super) async fn finish(
         .map(drop)
 }
 
-fn revision(applied: &AppliedRevision) -> String {
+pub(super) fn revision(applied: &AppliedRevision) -> String {
     format!("Applied revision: {}\n", applied.revision)
 }

@@ -1,9 +1,10 @@
-//! `jaco stop` and `jaco start`: scale services to zero and back, with one revision each.
+//! `jaco stop` and `jaco start`: scale services to zero and back, all or none.
 
 use jaco_client::{GetQuery, messages};
-use jaco_core::error::{Error, ErrorCode};
+use jaco_core::error::ErrorCode;
 use jaco_core::id::ServiceName;
 use jaco_core::view::changes::AppliedRevision;
+use jaco_core::view::commits::CommitHistory;
 use jaco_core::view::deployment::{DeploymentDetail, History};
 use jaco_core::view::status::Status;
 use jaco_core::view::stopping;
@@ -79,22 +80,15 @@ pub(crate) async fn start(
     let target = CommandTarget::resolve_exactly(context, target).await?;
     let (deployment, status) = read(context, &target).await?;
 
-    let client = client(&context.global)?;
-    let request = messages::NameRequest {
-        name: target.deployment.clone(),
-        consistent: true,
-    };
-    let history: History = with_retries(|| client.history(request.clone()))
-        .await?
-        .history;
+    let history = history(context, &target.deployment).await?;
 
-    // Read all counts first, because each new revision can displace an old one.
     let mut changes = Vec::new();
     for service in stopping::services_to_start(&deployment, &status, service_of(&target).as_ref()) {
-        let replicas = match replicas_before_stop(context, &history, service).await? {
-            Some(replicas) => replicas,
-            None => declared_replicas(context, &deployment, service),
+        let before = match &history.stopped {
+            Some(stopped) => stopped.get(service).copied(),
+            None => replicas_before_stop(context, &history.history, service).await?,
         };
+        let replicas = before.unwrap_or_else(|| declared_replicas(context, &deployment, service));
         if replicas > 0 {
             changes.push((service.clone(), replicas));
         }
@@ -219,8 +213,47 @@ fn declared_replicas(
     replicas
 }
 
-/// Scales each service. A service that cannot be scaled, such as a global one, does not hold up the
-/// others, but fails the command.
+async fn history(context: &Context, name: &str) -> Result<CommitHistory, Failure> {
+    let client = client(&context.global)?;
+    let request = messages::NameRequest {
+        name: name.to_owned(),
+        consistent: true,
+    };
+
+    with_retries(|| client.history(request.clone())).await
+}
+
+/// Scales services in one step, or singly if a node runs version 0.2. Returns the last revision.
+async fn scale_all(
+    context: &Context,
+    name: &str,
+    sizes: &[(ServiceName, u32)],
+) -> Result<u64, Failure> {
+    if history(context, name).await?.stopped.is_none() {
+        let mut revision = 0;
+        for (service, replicas) in sizes {
+            revision = scale_service(context, name, service, *replicas)
+                .await?
+                .revision;
+        }
+        return Ok(revision);
+    }
+
+    let mut request = messages::ScaleServicesRequest::default();
+    name.clone_into(&mut request.deployment);
+    for (service, replicas) in sizes {
+        let mut size = messages::ServiceReplicas::default();
+        size.service = service.to_string();
+        size.replicas = *replicas;
+        request.services.push(size);
+    }
+
+    let client = client(&context.global)?;
+    Ok(with_retries(|| client.scale_services(request.clone()))
+        .await?
+        .revision)
+}
+
 async fn scale(
     context: &Context,
     target: &CommandTarget,
@@ -229,19 +262,11 @@ async fn scale(
     if_unchanged: &str,
 ) -> Result<(), Failure> {
     let deployment = target.deployment.clone();
+    let last = scale_all(context, &deployment, &changes).await?;
+    let first = (last + 1).saturating_sub(changes.len() as u64);
+
     let mut services = Vec::new();
-    let mut refusals = Vec::new();
-
-    for (service, replicas) in changes {
-        let applied = match scale_service(context, &deployment, &service, replicas).await {
-            Ok(applied) => applied,
-            Err(Failure::Error(error)) if error.code == ErrorCode::ValidationFailed => {
-                refusals.push(error.message);
-                continue;
-            }
-            Err(failure) => return Err(failure),
-        };
-
+    for (revision, (service, replicas)) in (first..).zip(changes) {
         context.printer.note(&match replicas {
             0 => format!("Stopping {deployment}/{service}"),
             _ => format!("Starting {deployment}/{service} (replicas: {replicas})"),
@@ -249,15 +274,8 @@ async fn scale(
         services.push(ScaledService {
             service,
             replicas,
-            revision: applied.revision,
+            revision,
         });
-    }
-
-    if !refusals.is_empty() {
-        if !services.is_empty() {
-            refusals.push("the other services were scaled".to_owned());
-        }
-        return Err(Error::new(ErrorCode::ValidationFailed, refusals.join("; ")).into());
     }
 
     let scaled = ScaledServices {

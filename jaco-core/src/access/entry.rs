@@ -66,6 +66,8 @@ impl<'a> Operation<'a> {
             Self::SteerUpdate(deployment, _)
             | Self::SteerSource(deployment, _)
             | Self::RestartInPlace(deployment, _)
+            | Self::ScaleTogether(deployment, _)
+            | Self::Undelete(deployment)
             | Self::ForgetHostData(deployment, _) => {
                 EntryRequirement::Role(Role::Deploy, Some(deployment))
             }
@@ -179,11 +181,6 @@ impl EntryCaller {
             is_named: true,
             trace: None,
         }
-    }
-
-    /// Returns true if the caller is the scheduler.
-    pub(crate) fn is_scheduler(&self) -> bool {
-        self.identity == Identity::system()
     }
 
     /// Returns the grants to record in a revision. Entries without an author record none.

@@ -30,9 +30,6 @@ pub use RESET_FAILURES_AFTER as FORGIVEN_AFTER;
 /// Number of revisions kept for `jaco history` and `jaco rollback`.
 pub const KEPT_REVISIONS: usize = 10;
 
-/// Number of applied revisions that are kept however many scales and restarts follow them.
-const KEPT_APPLIES: usize = 5;
-
 /// The treatment of requests while a deployment is under maintenance.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Maintenance {
@@ -48,7 +45,7 @@ pub struct Deployment {
     pub name: DeploymentName,
     /// The number of the revision that should run.
     pub current: u64,
-    /// The newest [`KEPT_REVISIONS`] revisions, plus the latest applies and any revision that a
+    /// The newest [`KEPT_REVISIONS`] revisions, plus the latest releases and any revision that a
     /// replica still runs.
     pub revisions: OrdMap<u64, Arc<Revision>>,
     /// Set by `jaco delete`. The record is removed after the last replica.
@@ -56,8 +53,8 @@ pub struct Deployment {
     /// The last replica number used by each service. Replicas of a global service have no number,
     /// so this holds the highest generation of its removed replicas. Never decreases.
     pub counters: BTreeMap<ServiceName, u64>,
-    /// The last healthy revision: the newest whose replicas all ran. A failed rollout returns to
-    /// it.
+    /// The last healthy revision: the newest whose replicas all ran, or whose rollouts completed. A
+    /// failed rollout returns to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ran_whole: Option<u64>,
     /// The latest rollout of each service whose spec changed.
@@ -126,6 +123,8 @@ pub(crate) enum RevisionCause<'a> {
     ImageUpdate,
     /// This revision was restored.
     Rollback(u64),
+    /// A deleted deployment came back with this revision.
+    Undelete(u64),
     Scale {
         service: &'a str,
         replicas: u32,
@@ -146,7 +145,7 @@ impl RevisionCause<'_> {
     /// Returns the kind of the revision's audit event.
     pub(crate) fn event(self) -> EventKind {
         match self {
-            Self::Apply | Self::Other(_) => EventType::Apply.into(),
+            Self::Apply | Self::Undelete(_) | Self::Other(_) => EventType::Apply.into(),
             Self::ImageUpdate => EventKind::ImageUpdate,
             Self::Rollback(_) => EventType::Rollback.into(),
             Self::Scale { .. } => EventKind::Scale,
@@ -228,31 +227,6 @@ impl Deployment {
             .find(|number| *number < self.current)
     }
 
-    /// Returns true if `revision` was rolled back automatically.
-    pub fn has_failed(&self, revision: u64) -> bool {
-        let next = self.revisions.get(&(revision + 1));
-        next.is_some_and(|next| next.identity == Identity::system() && next.is_rollback())
-    }
-
-    /// Returns the newest revisions that were made from files and have not failed, newest first.
-    pub(super) fn kept_applies(&self) -> impl Iterator<Item = &Arc<Revision>> {
-        let revisions = self.revisions.values().rev();
-
-        revisions
-            .filter(|revision| {
-                revision.cause() == RevisionCause::Apply && !self.has_failed(revision.number)
-            })
-            .take(KEPT_APPLIES)
-    }
-
-    /// Returns true if a service is scaled to zero, although its files ask for replicas.
-    pub(crate) fn is_stopped(&self, service: &ServiceName) -> bool {
-        let replicas = |spec: &DeploymentSpec| Some(spec.services.get(service)?.replicas);
-        let declared = || replicas(&self.kept_applies().next()?.spec);
-
-        replicas(self.spec()) == Some(0) && declared().is_some_and(|count| count > 0)
-    }
-
     /// Returns true if the current revision is a rollback.
     pub fn is_rolled_back(&self) -> bool {
         self.revision().is_rollback()
@@ -309,7 +283,7 @@ impl Revision {
         )
     }
 
-    fn is_rollback(&self) -> bool {
+    pub(super) fn is_rollback(&self) -> bool {
         matches!(self.cause(), RevisionCause::Rollback(_))
     }
 

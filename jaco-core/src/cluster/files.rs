@@ -132,6 +132,51 @@ pub fn bind(
     Ok(Arc::new(bound))
 }
 
+/// Binds the newest version of each secret that still exists. Configs keep their versions.
+pub(crate) fn bind_secrets(
+    files: &ClusterFiles,
+    spec: &Arc<DeploymentSpec>,
+) -> Arc<DeploymentSpec> {
+    let trees = spec
+        .services
+        .values()
+        .flat_map(|service| file_trees(&service.container));
+    let mounted = trees.flat_map(|tree| {
+        tree.files
+            .iter()
+            .filter_map(|file| Some((tree.kind, file.shared.as_deref()?, &file.content)))
+    });
+    let logins = spec.routes.iter().flat_map(|route| &route.rules.basic_auth);
+    let logins = logins.map(|auth| (FileKind::Secret, auth.secret.as_str(), &auth.content));
+
+    let mut chosen = files.clone();
+    for (kind, name, hash) in mounted.chain(logins) {
+        let key = key(kind, name);
+        if kind == FileKind::Secret && files.contains_key(&key) {
+            continue;
+        }
+
+        let own = FileVersion {
+            version: 0,
+            hash: hash.clone(),
+            size: spec.contents.get(hash).map_or(0, Content::size),
+            at: Timestamp::default(),
+            by: Identity::system(),
+        };
+        let name = name.to_owned();
+        chosen.insert(
+            key,
+            ClusterFile {
+                kind,
+                name,
+                versions: vec![own],
+            },
+        );
+    }
+
+    bind(&chosen, spec).unwrap_or_else(|_| Arc::clone(spec))
+}
+
 fn file_trees(container: &ContainerSpec) -> impl Iterator<Item = &FileTree> {
     let mounts = container.mounts.iter();
     mounts.filter_map(|mount| match &mount.source {

@@ -16,7 +16,8 @@
 //! are recorded. An update outlasts a scale or restart, and a stop outlasts an automatic rollback.
 //! Logouts, expiries and refused calls are audited, a token can revoke its sessions and links, an
 //! abort records its author, and an outage is notified beyond a receiver's burst. The nodes of host
-//! data are recorded, and replicas with data pass their identity on.
+//! data are recorded, and replicas with data pass their identity on. Each revision records its
+//! release, each step the time at which it passed, and a deleted deployment is kept for a week.
 
 use super::state::{ClusterState, STATE_FORMAT};
 use crate::id::NodeName;

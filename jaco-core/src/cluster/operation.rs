@@ -86,6 +86,10 @@ pub(crate) enum Operation<'a> {
     ForgetHostData(&'a DeploymentName, String),
     /// Stops and starts the existing containers of a service, or of all.
     RestartInPlace(&'a DeploymentName, Option<ServiceName>),
+    /// Scales several services in this order, or none of them.
+    ScaleTogether(&'a DeploymentName, Vec<(ServiceName, u32)>),
+    /// Brings a deleted deployment back.
+    Undelete(&'a DeploymentName),
     /// Adds a refused call to the audit log.
     RecordRefusal(RefusedCall),
 }

@@ -38,6 +38,9 @@ pub(crate) struct UpdateRecord {
     /// The services whose canary gets more errors than their old version.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) doubted: BTreeSet<ServiceName>,
+    /// The services whose next step may begin while earlier ones are monitored or drain.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) overlapping: BTreeSet<ServiceName>,
     /// The caller whose `jaco rollout abort` has caused this rollback.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) aborted_by: Option<Identity>,
@@ -86,6 +89,12 @@ pub(crate) struct HookRun {
     /// The time for which its container ran.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) millis: Option<u64>,
+    /// The time at which it last passed. Copies of the data from before then lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) passed_at: Option<Timestamp>,
+    /// True if it must run although its version has served, because its data was replaced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_outstanding: bool,
 }
 
 /// A stage that has not passed. A failure sorts first.
@@ -299,16 +308,6 @@ impl Deployment {
         (data.failure.is_some() && !data.overwritten.is_empty()).then_some(data)
     }
 
-    /// Returns the complete snapshots whose revisions are still kept, newest first.
-    pub(crate) fn undo_points(&self) -> impl Iterator<Item = DataStage> {
-        let revisions = self.revisions.values().rev();
-
-        revisions
-            .filter_map(|revision| revision.update().data)
-            .filter(|data| !data.is_restore && data.open_stage().is_none())
-            .filter(|data| self.revisions.contains_key(&data.base))
-    }
-
     /// Returns the containers of `pre_start`, of any revision, that may be running.
     pub(crate) fn running_steps(&self) -> impl Iterator<Item = &Arc<Replica>> {
         self.one_offs
@@ -391,6 +390,14 @@ impl Deployment {
             .routes
             .iter()
             .any(|route| route.service == *name)
+    }
+
+    /// Returns true for a replica of the old version that predates a secret of its revision.
+    pub(crate) fn has_old_secret(&self, replica: &Replica) -> bool {
+        self.ran_whole == Some(replica.revision)
+            && self
+                .service_of(replica)
+                .is_some_and(|service| service.spec_hash != replica.spec_hash)
     }
 
     /// Returns true if a replica has the spec that the current revision asks for.

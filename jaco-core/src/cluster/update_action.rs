@@ -15,6 +15,8 @@ pub enum UpdateAction {
     RollBackData(u64, RollbackRisks),
     /// Promotes only if this revision is the current one.
     PromoteRevision(u64),
+    /// Returns to the release of revision `to`, if `from` is still current. Keeps scales and stops.
+    RollBackRelease { from: u64, to: u64 },
 }
 
 /// The safeguards that a rollback with data does without.

@@ -11,9 +11,10 @@ use super::payload::{DecodeError, Payload, UnknownFields, decode, payloads};
 use crate::error::Error;
 use crate::id::ServiceName;
 use crate::images::reference::Digest;
-use crate::manifest::annotations::SourceCommit;
+use crate::manifest::annotations::{ReleaseEdit, SourceCommit};
 use crate::manifest::bind_facts::{ComposeOrigin, LastingBinds, OwnersByBind};
 use crate::manifest::bundle::Bundle;
+use crate::manifest::variable_uses::VariableUses;
 
 /// The start of every reserved key.
 const RESERVED_PREFIX: &str = "jaco=";
@@ -22,6 +23,8 @@ const COMMIT: &str = "jaco=commit";
 const PROMOTED_IMAGES: &str = "jaco=promoted-images";
 const SECRET_VALUES: &str = "jaco=secret-values";
 const PLACEHOLDERS: &str = "jaco=placeholders";
+pub(super) const EDIT: &str = "jaco=edit";
+const VARIABLE_USES: &str = "jaco=variable-uses";
 const REOPEN: &str = "jaco=reopen";
 const BIND_OWNERS: &str = "jaco=bind-owners";
 const LASTING_BINDS: &str = "jaco=lasting-binds";
@@ -34,6 +37,8 @@ payloads! {
     SourceCommit, (0, 2), "the commit of the apply";
     PromotedDigests, (0, 2), "the list of promoted images";
     Vec<String>, (0, 2), "the list of values to redact";
+    ReleaseEdit, (0, 3), "the kind of the change";
+    VariableUses, (0, 3), "the list of used variables";
     bool, (0, 2), "a flag of the apply";
     OwnersByBind, (0, 3), "the list of owners in binds";
     LastingBinds, (0, 3), "the list of binds";
@@ -50,6 +55,8 @@ pub(super) fn check(key: &str, json: &str) -> Result<(), DecodeError> {
         BIND_OWNERS => check_as::<OwnersByBind>(json),
         LASTING_BINDS => check_as::<LastingBinds>(json),
         COMPOSE_ORIGIN => check_as::<ComposeOrigin>(json),
+        EDIT => check_as::<ReleaseEdit>(json),
+        VARIABLE_USES => check_as::<VariableUses>(json),
         PLACEHOLDERS | REOPEN => check_as::<bool>(json),
         _ if key.starts_with(RESERVED_PREFIX) => Err(DecodeError("an entry of the bundle")),
         _ => Ok(()),
@@ -172,6 +179,40 @@ impl Bundle {
 
     pub(crate) fn compose_origin(&self) -> Option<ComposeOrigin> {
         self.annotation(COMPOSE_ORIGIN).ok()?
+    }
+
+    pub(crate) fn set_edit(&mut self, edit: ReleaseEdit) {
+        self.annotate(EDIT, &edit);
+    }
+
+    pub(crate) fn edit(&self) -> Option<ReleaseEdit> {
+        self.annotation(EDIT).ok()?
+    }
+
+    pub(crate) fn set_variable_uses(&mut self, uses: Option<&VariableUses>) {
+        match uses {
+            Some(uses) => self.annotate(VARIABLE_USES, uses),
+            None => drop(self.variables.remove(VARIABLE_USES)),
+        }
+    }
+
+    pub(crate) fn variable_uses(&self) -> Option<VariableUses> {
+        self.annotation(VARIABLE_USES).ok()?
+    }
+
+    /// Returns the hash of each variable that is the source of a secret or config.
+    pub(crate) fn mounted_variables(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.variables
+            .iter()
+            .filter(|(name, _)| !name.starts_with(RESERVED_PREFIX))
+    }
+
+    /// Returns true if the bundles differ only in their facts.
+    pub(crate) fn has_same_files(&self, other: &Self) -> bool {
+        self.jaco == other.jaco
+            && self.compose == other.compose
+            && self.files == other.files
+            && self.mounted_variables().eq(other.mounted_variables())
     }
 
     pub(super) fn annotate(&mut self, key: &str, value: &impl Payload) {

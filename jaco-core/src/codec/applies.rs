@@ -2,7 +2,7 @@
 
 use super::annotations::{self, check_as};
 use super::payload::{DecodeError, Payload, UnknownFields, payloads};
-use super::revisions::{TAGS_KEY, UPDATE_KEY};
+use super::revisions::{RELEASE_KEY, TAGS_KEY, UPDATE_KEY};
 use crate::cluster::image_updates::TagRecords;
 use crate::cluster::previews::PreviewOpening;
 use crate::cluster::sources::SourceApply;
@@ -38,7 +38,7 @@ impl Bundle {
     /// Removes the entries that only the cluster writes from a client's bundle, and checks the
     /// others.
     pub(crate) fn admit(&mut self) -> Result<(), DecodeError> {
-        for key in [OPENING_KEY, SOURCE_KEY, UPDATE_KEY, TAGS_KEY] {
+        for key in [OPENING_KEY, SOURCE_KEY, UPDATE_KEY, TAGS_KEY, RELEASE_KEY] {
             self.variables.remove(key);
         }
 
@@ -49,8 +49,19 @@ impl Bundle {
 
     /// Reduces a stored bundle to what a client could send, so that it can be applied again.
     pub(crate) fn remove_records(&mut self) {
+        self.variables.remove(annotations::EDIT);
         self.variables
             .retain(|key, json| annotations::check(key, json).is_ok());
+    }
+
+    /// Replaces a stored bundle by one with the same spec, and keeps its records.
+    pub(crate) fn take_files_of(&mut self, other: &Self) {
+        let mut old = std::mem::replace(self, other.clone());
+
+        for key in [UPDATE_KEY, TAGS_KEY, RELEASE_KEY, annotations::EDIT] {
+            self.variables.remove(key);
+            self.variables.extend(old.variables.remove_entry(key));
+        }
     }
 
     pub(crate) fn set_preview_opening(&mut self, opening: &PreviewOpening) {

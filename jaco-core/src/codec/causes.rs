@@ -25,6 +25,7 @@ impl<'a> RevisionCause<'a> {
             ("restart", "") => Self::Restart(None),
             ("restart", service) => Self::Restart(Some(service)),
             ("rollback", target) => Self::Rollback(target.strip_prefix("to ")?.parse().ok()?),
+            ("undelete", target) => Self::Undelete(target.strip_prefix("to ")?.parse().ok()?),
             ("scale", change) => {
                 let (service, replicas) = change.rsplit_once('=')?;
                 let replicas = replicas.parse().ok()?;
@@ -57,6 +58,7 @@ impl fmt::Display for RevisionCause<'_> {
             Self::Restart(None) => f.write_str("restart"),
             Self::Restart(Some(service)) => write!(f, "restart {service}"),
             Self::Rollback(to) => write!(f, "rollback to {to}"),
+            Self::Undelete(to) => write!(f, "undelete to {to}"),
             Self::Scale { service, replicas } => write!(f, "scale {service}={replicas}"),
             Self::NewFile {
                 kind,

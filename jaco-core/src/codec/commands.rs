@@ -69,6 +69,8 @@ enum OperationEnvelope {
     RecordRefusal(RefusedCall),
     ForgetHostData(String),
     RestartInPlace(Option<ServiceName>),
+    ScaleTogether(Vec<(ServiceName, u32)>),
+    Undelete,
 }
 
 payloads! {
@@ -103,10 +105,15 @@ impl<'a> Operation<'a> {
     pub(crate) fn since(&self) -> Option<Version> {
         match self {
             Self::Basic(_) => None,
-            Self::SteerUpdate(_, UpdateAction::PromoteRevision(_)) => Some(UpdateAction::SINCE),
+            Self::SteerUpdate(
+                _,
+                UpdateAction::PromoteRevision(_) | UpdateAction::RollBackRelease { .. },
+            ) => Some(UpdateAction::SINCE),
             Self::DoubtCanaries { .. }
             | Self::RecordRefusal(_)
             | Self::ForgetHostData(..)
+            | Self::ScaleTogether(..)
+            | Self::Undelete(_)
             | Self::RestartInPlace(..) => Some(OperationEnvelope::SINCE),
             Self::FollowTags(..) => Some(TagCommand::SINCE),
             Self::ReportFinding {
@@ -192,6 +199,10 @@ impl<'a> Operation<'a> {
             Self::RestartInPlace(deployment, service) => {
                 OperationEnvelope::RestartInPlace(service).about(deployment)
             }
+            Self::ScaleTogether(deployment, sizes) => {
+                OperationEnvelope::ScaleTogether(sizes).about(deployment)
+            }
+            Self::Undelete(deployment) => OperationEnvelope::Undelete.about(deployment),
             Self::RecordRefusal(call) => OperationEnvelope::RecordRefusal(call).about_cluster(),
             Self::KeepHistory(is_on) => OperationEnvelope::KeepHistory(is_on).about_cluster(),
         }
@@ -325,6 +336,8 @@ impl OperationEnvelope {
             Self::LogOut { cookie_hash } => Operation::LogOut { cookie_hash },
             Self::ForgetHostData(path) => Operation::ForgetHostData(deployment, path),
             Self::RestartInPlace(service) => Operation::RestartInPlace(deployment, service),
+            Self::ScaleTogether(sizes) => Operation::ScaleTogether(deployment, sizes),
+            Self::Undelete => Operation::Undelete(deployment),
             Self::RecordRefusal(call) => Operation::RecordRefusal(call),
             Self::KeepHistory(is_on) => Operation::KeepHistory(is_on),
         }

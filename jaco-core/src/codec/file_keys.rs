@@ -35,8 +35,8 @@ impl<'a> FileKey<'a> {
     /// Returns the deployment whose tokens see this record.
     pub(crate) fn record_owner(self) -> Option<DeploymentName> {
         match self {
-            Self::Record { name, .. } => Some(name.into()),
-            Self::Shared(_) | Self::Variables(_) => None,
+            Self::Record { name, .. } | Self::Variables(name) => Some(name.into()),
+            Self::Shared(_) => None,
         }
     }
 }

@@ -6,6 +6,7 @@
 use super::file_keys::FileKey;
 use super::payload::{DecodeError, Payload, UnknownFields, decode, encode, payloads};
 use crate::cluster::console_logins::ConsoleLogin;
+use crate::cluster::deleted::{DeletedHistory, DeletionRecord};
 use crate::cluster::exposure::ApiExposure;
 use crate::cluster::files::{ClusterFile, FileVersion};
 use crate::cluster::host_data::HostDataRecord;
@@ -53,6 +54,8 @@ macro_rules! records {
 }
 
 records! {
+    Deletion: DeletionRecord = "deletion";
+    DeletedHistory: DeletedHistory = "deleted_history";
     Exposure: ApiExposure = "exposure";
     History: HistorySetting = "history";
     HostData: HostDataRecord = "host_data";
@@ -64,6 +67,8 @@ records! {
 
 payloads! {
     ApiExposure, (0, 2), "the record of the exposed API";
+    DeletionRecord, (0, 3), "the record of the deletion";
+    DeletedHistory, (0, 3), "the history of the deleted deployment";
     HistorySetting, (0, 2), "the setting for the history of usage";
     HostDataRecord, (0, 3), "the record of host paths and external volumes";
     LineageRecord, (0, 3), "the record of host names";
@@ -126,7 +131,12 @@ impl ClusterState {
     pub(crate) fn unreadable_records(
         &self,
     ) -> impl Iterator<Item = (RecordKind, &str, DecodeError)> {
-        RecordKind::ALL.iter().flat_map(|&kind| {
+        // A history is large, and only `jaco undelete` depends on it.
+        let kinds = RecordKind::ALL
+            .iter()
+            .filter(|kind| **kind != RecordKind::DeletedHistory);
+
+        kinds.flat_map(|&kind| {
             self.entries(kind)
                 .filter_map(move |(name, entry)| Some((kind, name, kind.check(entry).err()?)))
         })

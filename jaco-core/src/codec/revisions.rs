@@ -5,13 +5,16 @@ use std::sync::Arc;
 use super::payload::{DecodeError, Payload, UnknownFields, encode, payloads};
 use crate::cluster::deployment::{Deployment, Revision};
 use crate::cluster::image_updates::TagRecords;
+use crate::cluster::releases::ReleaseRecord;
 use crate::cluster::update::UpdateRecord;
 use crate::manifest::Bundle;
 
 pub(super) const UPDATE_KEY: &str = "jaco=update";
+pub(super) const RELEASE_KEY: &str = "jaco=release";
 pub(super) const TAGS_KEY: &str = "jaco=tags";
 
 payloads! {
+    ReleaseRecord, (0, 3), "the record of the release";
     UpdateRecord, (0, 3), "the record of the update";
     TagRecords, (0, 2), "the record of watched tags";
 }
@@ -23,10 +26,16 @@ impl Revision {
             .unwrap_or_else(|_| UpdateRecord::held(self))
     }
 
+    /// Returns the record of the release. Revisions have one from format 3 on.
+    pub(crate) fn stored_release(&self) -> Option<ReleaseRecord> {
+        self.bundle.annotation(RELEASE_KEY).ok()?
+    }
+
     /// Checks that this version can read all records of the revision.
     pub(crate) fn check_records(&self) -> Result<(), DecodeError> {
         self.read::<UpdateRecord>(UPDATE_KEY)?;
         self.read::<TagRecords>(TAGS_KEY)?;
+        self.read::<ReleaseRecord>(RELEASE_KEY)?;
         self.spec.check_extras(UnknownFields::Ignore)
     }
 
@@ -45,6 +54,14 @@ impl Deployment {
     /// Changes the stages of a revision.
     pub(crate) fn change_update(&mut self, number: u64, change: impl FnOnce(&mut UpdateRecord)) {
         self.change_record(number, UPDATE_KEY, change);
+    }
+
+    /// Changes the record of a revision's release, and stores it if it was only derived.
+    pub(crate) fn change_release(&mut self, number: u64, change: impl FnOnce(&mut ReleaseRecord)) {
+        let mut record = self.release_of(number);
+
+        change(&mut record);
+        self.change_record(number, RELEASE_KEY, |stored| *stored = record);
     }
 
     /// Returns the checks of the watched tags. An unreadable record has none.

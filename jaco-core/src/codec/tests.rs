@@ -67,6 +67,9 @@ fn for_each_operation(check: impl FnMut(Operation<'_>)) {
         Operation::KeepHistory(true),
         Operation::ForgetHostData(deployment, text()),
         Operation::RestartInPlace(deployment, None),
+        Operation::ScaleTogether(deployment, vec![("web".into(), 0)]),
+        Operation::Undelete(deployment),
+        Operation::SteerUpdate(deployment, UpdateAction::RollBackRelease { from: 2, to: 1 }),
         Operation::RecordRefusal(RefusedCall {
             token: "ci".into(),
             call: text(),

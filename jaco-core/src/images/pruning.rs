@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::LocalImage;
+use crate::cluster::deleted::DeletionRecord;
 use crate::cluster::state::ClusterState;
 use crate::engine::Disk;
 use crate::id::NodeName;
@@ -114,7 +115,9 @@ impl Record {
 /// Returns the images to keep on a node: all images in kept revisions of deployments that run
 /// there, and those of other deployments that cannot be pulled again.
 pub fn wanted(state: &ClusterState, node: &NodeName) -> BTreeSet<String> {
-    let mut wanted = BTreeSet::new();
+    let deletions = state.records::<DeletionRecord>().into_iter();
+    let mut wanted = BTreeSet::from_iter(deletions.flat_map(|(_, record)| record.images));
+
     for deployment in state.deployments.values() {
         let mut replicas = deployment.replicas.values();
         let is_here = replicas.any(|replica| replica.node == *node);

@@ -16,6 +16,7 @@ use super::reference::Digest;
 use crate::cluster::command::Command;
 use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::files::bind;
+use crate::cluster::holds::AutomaticChange;
 use crate::cluster::image_updates::{TagCommand, TagRecord, TagRecords, TagStep, UsedTag};
 use crate::cluster::operation::Operation;
 use crate::cluster::rollout::Rollout;
@@ -192,11 +193,11 @@ pub(crate) fn service_obstacle(
 ) -> Option<String> {
     let spec = deployment.spec();
 
-    spec.services_with_image(image).find_map(|(name, _)| {
-        if deployment.is_stopped(name) {
-            return Some(format!("{name} is stopped"));
-        }
+    if let Some(hold) = deployment.hold_on(AutomaticChange::Update) {
+        return Some(hold.to_string());
+    }
 
+    spec.services_with_image(image).find_map(|(name, _)| {
         let path = uncopied_path(state, spec, name)?;
         Some(format!(
             "no snapshot can include {path} of {name}, which is neither a named volume nor \
@@ -209,9 +210,7 @@ fn deployment_obstacle(state: &ClusterState, deployment: &Deployment) -> Option<
     let volumes = volume_copies::rows(state, deployment);
     let spec = deployment.spec();
 
-    if deployment.maintenance.is_some() {
-        Some("the deployment is under maintenance")
-    } else if !change::is_complete(state, deployment) {
+    if !change::is_complete(state, deployment) {
         Some("the deployment has not converged")
     } else if volumes.iter().any(|row| row.transfer.is_some()) {
         Some("a volume is being moved or restored")

@@ -7,6 +7,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::short_id;
 
+/// The input that an apply changes, if it keeps the scales and stops of the running release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ReleaseEdit {
+    Variables,
+    /// An image has another name or digest.
+    Image,
+    /// A git source has new files.
+    Commit,
+}
+
 /// The commit that the files of a revision came from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]

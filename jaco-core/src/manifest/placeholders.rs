@@ -111,7 +111,7 @@ fn opaque_from(path: &[&str], text: &str) -> usize {
     }
 }
 
-fn is_opaque(path: &[&str]) -> bool {
+pub(super) fn is_opaque(path: &[&str]) -> bool {
     const OF_SERVICES: [&str; 5] = ["environment", "labels", "command", "entrypoint", "build"];
     const HOOKS: [&str; 3] = ["pre_start", "post_start", "pre_stop"];
 

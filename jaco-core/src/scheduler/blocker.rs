@@ -1,7 +1,7 @@
 //! The reasons for which the planner holds a service back.
 
 use crate::cluster::update::OpenStage;
-use crate::id::ServiceName;
+use crate::id::{ReplicaId, ServiceName};
 
 /// The reason why the planner takes a service no further.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,6 +14,8 @@ pub(crate) enum Blocker<'a> {
     LostNode,
     /// The rollout of this service goes first.
     Turn(&'a ServiceName),
+    /// This migration is running, and must end first.
+    Migration(&'a ReplicaId),
     /// A snapshot or a hook has not passed.
     Stage(OpenStage),
     /// The condition on this service in `depends_on` is not met.

@@ -1,6 +1,7 @@
 //! The in-progress plan for one deployment: its inputs and the steps so far.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::placement::{Occupancy, PlacementRequest};
 use crate::cluster::command::Step;
@@ -16,6 +17,8 @@ pub(super) struct DeploymentPlan<'a, 'p> {
     pub(super) deployment: &'a Deployment,
     pub(super) now: Timestamp,
     pub(super) occupancy: &'p mut Occupancy,
+    /// The running migration that uses each service.
+    pub(super) migrations: BTreeMap<&'a ServiceName, &'a Arc<Replica>>,
     /// The remaining free addresses of each network, computed on first use.
     addresses: BTreeMap<&'a NetworkName, usize>,
     pub(super) steps: &'p mut Vec<Step>,
@@ -34,9 +37,17 @@ impl<'a, 'p> DeploymentPlan<'a, 'p> {
             deployment,
             now,
             occupancy,
+            migrations: deployment.held_by_migrations(state),
             addresses: BTreeMap::new(),
             steps,
         }
+    }
+
+    /// Returns true while a volume is being moved or restored, which would interrupt a migration.
+    pub(super) fn has_transfer(&self) -> bool {
+        let mut transfers = self.state.volume_copies.transfers.values();
+
+        transfers.any(|transfer| transfer.deployment == self.deployment.name)
     }
 
     /// Returns the request to place `count` replicas of a service.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::deployment_plan::DeploymentPlan;
 use super::placement::{place, place_at};
-use super::waiting::{Dependencies, has_moving_dependency};
+use super::waiting::{Dependencies, moving_dependency};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::one_off::{HookKind, OneOff};
 use crate::cluster::update::{HookRun, UpdateRecord};
@@ -15,7 +15,7 @@ use crate::manifest::spec::{ServiceKind, ServiceSpec};
 pub(super) fn plan(plan: &mut DeploymentPlan<'_, '_>) {
     let deployment = plan.deployment;
     let record = deployment.update();
-    if record.open_data_stage().is_some() {
+    if record.open_data_stage().is_some() || plan.has_transfer() {
         return;
     }
 
@@ -46,12 +46,18 @@ fn is_ready(deployment: &Deployment, record: &UpdateRecord, run: &HookRun) -> bo
     let service = &services[&run.service];
     if run.outcome.is_some()
         || !Dependencies::of(deployment, service).are_met()
-        || has_moving_dependency(deployment, &run.service)
+        || moving_dependency(deployment, &run.service).is_some_and(|other| {
+            run.kind == HookKind::PreStart
+                || deployment.spec().needed_by(&run.service).contains(other)
+        })
     {
         return false;
     }
 
     match run.kind {
+        HookKind::PreStart if run.is_outstanding && !has_its_data(deployment, &run.service) => {
+            false
+        }
         // Services that share an anchor have the same migration, which must not race with itself.
         HookKind::PreStart => deployment.running_steps().all(|step| {
             let other = record
@@ -73,6 +79,23 @@ fn is_ready(deployment: &Deployment, record: &UpdateRecord, run: &HookRun) -> bo
                 && awaited_by_verify(deployment, &run.service).is_none()
         }
     }
+}
+
+/// Returns true if the services with the data of a step are serving. `depends_on` does not wait for
+/// a stopped service.
+fn has_its_data(deployment: &Deployment, owner: &ServiceName) -> bool {
+    let spec = deployment.spec();
+
+    spec.used_by_migration(owner)
+        .into_iter()
+        .filter(|name| {
+            spec.services[*name].is_stateful() && deployment.declared_replicas(name) > Some(0)
+        })
+        .all(|name| {
+            deployment
+                .replicas_of(name)
+                .any(|replica| replica.is_serving() || replica.has_completed())
+        })
 }
 
 /// Returns a changed service that is not in place yet, if `name` has no rollout of its own. Its

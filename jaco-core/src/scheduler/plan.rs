@@ -60,7 +60,8 @@ pub(super) fn plan_deployment<'a>(
     }
     plan.occupancy.select_deployment(state, deployment);
     let spec = deployment.spec();
-    let is_prepared = deployment.update().is_prepared();
+    let is_prepared =
+        deployment.update().is_prepared() && deployment.running_migrations(state).is_empty();
     let mut by_service: BTreeMap<&ServiceName, Vec<&Arc<Replica>>> = BTreeMap::new();
     for replica in deployment.replicas.values() {
         match successor(deployment, replica) {

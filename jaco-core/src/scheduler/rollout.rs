@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::order::has_unnamed_volume;
-use super::waiting::{Dependencies, has_moving_dependency};
+use super::waiting::{Dependencies, moving_dependency};
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Cause, Deployment, Replacement, Replica, ReplicaState};
+use crate::cluster::holds::AutomaticChange;
 use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::update::OpenStage;
 use crate::id::ServiceName;
@@ -71,7 +72,7 @@ impl<'a> Update<'a> {
             record.open_data_stage().is_none()
                 && !record.is_unreadable()
                 && deployment.spec().stops_for_pre_start(spec)
-                && !has_moving_dependency(deployment, name)
+                && moving_dependency(deployment, name).is_none()
                 && deployment.running_steps().next().is_none()
         };
 
@@ -268,16 +269,32 @@ impl<'a> Update<'a> {
     /// If the version is monitored as a whole, a replica that has passed a health check may do so
     /// at once, and any other as soon as the version has proven itself.
     pub(super) fn stable_at(&self, replica: &Replica) -> Timestamp {
-        let is_checked = matches!(
-            self.spec.container.healthcheck,
-            Some(Healthcheck::Test { .. })
-        );
         match self.proven_at {
             _ if !self.is_moving() => replica.seen_at,
             _ if self.monitors_each_replica() => replica.seen_at + self.config().monitor,
-            Some(proven_at) if !is_checked => replica.seen_at.max(proven_at),
+            Some(proven_at) if !self.is_checked() => replica.seen_at.max(proven_at),
             _ => replica.seen_at,
         }
+    }
+
+    fn is_checked(&self) -> bool {
+        matches!(
+            self.spec.container.healthcheck,
+            Some(Healthcheck::Test { .. })
+        )
+    }
+
+    /// Returns true if the next step may begin while earlier ones wait for `monitor` or drain.
+    pub(super) fn overlaps_steps(&self) -> bool {
+        self.is_moving()
+            && !self.is_checked()
+            && !self.monitors_each_replica()
+            && self.deployment.update().overlapping.contains(self.name)
+    }
+
+    /// Returns true if a replica lacks at most the end of `monitor` to be stable.
+    pub(super) fn is_listening(&self, replica: &Replica) -> bool {
+        replica.is_serving() && !self.has_silent_ports(replica) || self.is_stable(replica)
     }
 
     /// Returns true if every step waits for `monitor`, instead of the rollout as a whole: if a
@@ -429,6 +446,10 @@ impl<'a> Update<'a> {
             && !rollout.is_rollback
             && !rollout.restarts;
 
+        if goes_back && deployment.hold_on(AutomaticChange::Rollback).is_some() {
+            cause.message += "; `jaco rollout abort` returns to the release that was rolled back";
+            return self.set_status(deployment, RolloutStatus::Paused, Some(cause));
+        }
         if goes_back && deployment.revisions.contains_key(&rollout.from) {
             return Some(Step::RollBack {
                 deployment: deployment.name.clone(),

@@ -58,14 +58,17 @@ impl Dependencies {
     }
 }
 
-/// Returns true while a service that `name` needs is being replaced. A hook has only one attempt,
-/// and must not lose its database halfway.
-pub(super) fn has_moving_dependency(deployment: &Deployment, name: &ServiceName) -> bool {
+/// Returns a service that `name` needs, and that is being replaced. A migration has only one
+/// attempt, and must not lose its database halfway.
+pub(super) fn moving_dependency<'a>(
+    deployment: &'a Deployment,
+    name: &ServiceName,
+) -> Option<&'a ServiceName> {
     let spec = deployment.spec();
-    let group = |name| spec.services.get(name)?.extras().group;
+    let group = |name: &ServiceName| spec.services.get(name)?.extras().group;
 
     // A member of the same group may be waiting for its turn after this service.
-    spec.needed_by(name).into_iter().any(|other| {
+    spec.used_by_migration(name).into_iter().find(|&other| {
         deployment.is_rolling_out(other)
             && deployment.canary_share(other).is_none()
             && (group(other).is_none() || group(other) != group(name))

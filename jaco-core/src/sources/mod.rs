@@ -67,6 +67,7 @@ impl PollTimes {
             .into_iter()
             .map(|(name, record)| (DeploymentName::new(name), record))
             .filter(|(name, record)| !is_busy(name) && self.is_due(name, record, now))
+            .filter(|(name, record)| record.hold(state, name).is_none())
             .min_by_key(|(name, _)| self.began.get(name).map(|start| start.at))?;
 
         let variables = variables::stored(&state.files, &deployment).map(|blob| blob.hash.clone());

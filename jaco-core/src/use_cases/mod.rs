@@ -6,6 +6,8 @@ pub mod exposure;
 pub mod host_data;
 mod offload;
 pub mod rehearsal;
+pub mod releases;
+mod revisions;
 pub mod sources;
 pub mod variables;
 
@@ -38,6 +40,7 @@ use crate::view::receipt::RunStarted;
 use crate::view::revision_diff::{self, RevisionDiff, RevisionRange};
 use crate::volumes::{bind_layout, undo};
 use offload::SameThread;
+use revisions::commit_revision;
 
 pub use offload::Offload;
 
@@ -220,6 +223,11 @@ pub trait UseCases: StateCalls + DeploymentCalls {
                 applied
                     .notices
                     .extend(view::rollout::mixed_data(deployment));
+                if applied.changed {
+                    applied
+                        .notices
+                        .extend(view::rollout::finishing_jobs(deployment));
+                }
             }
         }
         Ok(applied)
@@ -425,26 +433,4 @@ fn with_values(
                        \"deploy\" to see why";
         Error::new(ErrorCode::ValidationFailed, message).with("field", "variables")
     })
-}
-
-/// Commits a command that creates a revision, and returns its changes.
-async fn commit_revision(
-    control_plane: &(impl StateCalls + DeploymentCalls + ?Sized),
-    caller: &Caller,
-    deployment: &DeploymentName,
-    command: Command,
-) -> Result<AppliedRevision, Error> {
-    let before = control_plane.state(false).await?;
-    let old = before
-        .deployments
-        .get(deployment)
-        .map(|it| Arc::clone(it.spec()));
-    let outcome = control_plane.write(caller, command).await?;
-    // The leader has applied the command, but this node may lag behind.
-    let after = control_plane
-        .state(true)
-        .await
-        .map_err(Error::after_change)?;
-    let changes = view::changes(old.as_deref(), after.deployment(deployment)?.spec());
-    AppliedRevision::new(outcome, changes, Vec::new())
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::deployment::{self, History};
 use crate::cluster::ClusterState;
+use crate::cluster::apply::previous_release;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::update::HookRun;
 use crate::error::Error;
@@ -34,6 +35,19 @@ pub struct CommitHistory {
     pub with_host_access: BTreeSet<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hooks: Vec<HookRow>,
+    /// The release of each revision: the number of the revision that applied its files.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub releases: BTreeMap<u64, u64>,
+    /// The releases that have served.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub served: BTreeSet<u64>,
+    /// The revision that `jaco rollback --previous` returns to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<u64>,
+    /// The number of replicas that each stopped service had. Absent until all nodes can stop and
+    /// start services together.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<BTreeMap<ServiceName, u32>>,
 }
 
 /// A step of `pre_start`, or a `verify`.
@@ -58,7 +72,22 @@ pub struct HookRow {
 ///
 /// `deployment_not_found`.
 pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<CommitHistory, Error> {
-    let deployment = state.deployment(name)?;
+    let deployment = state.deployment(name).map_err(|mut error| {
+        if state.deleted(name).is_ok() {
+            error.message +=
+                &format!("; it was deleted, and `jaco undelete {name}` brings it back");
+        }
+        error
+    })?;
+
+    let services = &deployment.spec().services;
+    let mut sizes = deployment.release().sizes;
+    sizes.retain(|name, _| {
+        services
+            .get(name)
+            .is_some_and(|service| service.replicas == 0)
+    });
+
     let mut answer = CommitHistory {
         history: deployment::history(state, name)?,
         commits: BTreeMap::new(),
@@ -66,6 +95,19 @@ pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<CommitHist
         unfinished: BTreeSet::new(),
         with_host_access: BTreeSet::new(),
         hooks: hooks(deployment),
+        releases: deployment
+            .releases()
+            .into_iter()
+            .map(|(number, record)| (number, record.release))
+            .collect(),
+        served: deployment.served_releases().into_keys().collect(),
+        previous: previous_release(state, name).ok(),
+        stopped: state.supports_format_3().then(|| {
+            sizes
+                .into_iter()
+                .map(|(name, size)| (name, size.before))
+                .collect()
+        }),
     };
 
     for (&number, revision) in &deployment.revisions {

@@ -145,8 +145,8 @@ pub(super) fn problems(
         if let Some(detail) = outdated(state, deployment, &tag, &records) {
             let problem = format!("the registry has another image for {image} of {name}{detail}");
             let advice = format!(
-                "see `jaco image outdated {name}`; `jaco apply --pull` deploys every moved tag \
-                 now, even those that wait or were rolled back"
+                "see `jaco image outdated {name}`; `jaco image update {name}/<service>` deploys \
+                 one image"
             );
             problems.push((topic(IncidentKind::ImageOutdated), problem, advice));
         }

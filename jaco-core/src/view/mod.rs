@@ -38,6 +38,7 @@ pub mod receiver;
 pub mod registry;
 pub mod replica;
 pub mod revision_diff;
+pub mod rollback;
 pub mod rollout;
 pub mod route;
 mod route_rules;

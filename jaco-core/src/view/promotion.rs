@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::verdict::change;
 use crate::cluster::ClusterState;
+use crate::cluster::releases::ReleaseEntry;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::images::digests::step_images;
@@ -39,7 +40,7 @@ pub fn running_images(state: &ClusterState, name: &DeploymentName) -> Result<Run
     let deployment = state.deployment(name)?;
     let revision = deployment.current;
 
-    if deployment.has_failed(revision - 1) {
+    if deployment.release().entry == ReleaseEntry::Reverted {
         return Err(refused(format!(
             "the last update of \"{name}\" was rolled back; deploy a working version there first"
         )));

@@ -111,13 +111,14 @@ pub fn report(state: &ClusterState, name: &DeploymentName) -> Result<RolloutRepo
         })
     });
 
+    let default = undo::target(deployment, None).ok();
     Ok(RolloutReport {
         deployment: name.clone(),
         revision: deployment.current,
         services: services.collect(),
         saved_data: deployment
             .undo_points()
-            .map(|data| saved_data(deployment, &data))
+            .map(|point| saved_data(deployment, &point.data, default.as_ref()))
             .collect(),
         partial_restore: deployment.partial_restore().map(|data| data.refusal(name)),
         steps: steps(deployment),
@@ -140,6 +141,20 @@ pub fn unstoppable_steps(state: &ClusterState, deployment: &Deployment) -> Vec<S
         .collect()
 }
 
+/// Returns a notice for each migration job that an abort lets finish.
+pub(crate) fn finishing_jobs(deployment: &Deployment) -> impl Iterator<Item = String> {
+    deployment
+        .replicas
+        .values()
+        .filter(|job| deployment.is_migrating(job))
+        .map(|job| {
+            format!(
+                "{} is left to finish; another `jaco rollout abort` stops it",
+                job.id
+            )
+        })
+}
+
 /// Returns the warning for an abort that accepts half-restored data.
 pub(crate) fn mixed_data(deployment: &Deployment) -> Option<String> {
     let replaced = Vec::from_iter(deployment.partial_restore()?.overwritten).join(", ");
@@ -149,7 +164,7 @@ pub(crate) fn mixed_data(deployment: &Deployment) -> Option<String> {
     ))
 }
 
-fn saved_data(deployment: &Deployment, data: &DataStage) -> SavedData {
+fn saved_data(deployment: &Deployment, data: &DataStage, default: Option<&DataStage>) -> SavedData {
     let mut saved = SavedData {
         revision: data.base,
         at: data
@@ -160,7 +175,7 @@ fn saved_data(deployment: &Deployment, data: &DataStage) -> SavedData {
             .unwrap_or_default(),
         snapshots: BTreeMap::new(),
         unsaved_volumes: Vec::new(),
-        is_default: undo::target(deployment, None).is_ok_and(|target| target == *data),
+        is_default: default == Some(data),
     };
 
     for (key, volume) in &deployment.revisions[&data.base].spec.volumes {

@@ -6,7 +6,7 @@ use crate::cluster::ClusterState;
 use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::Topic;
 use crate::cluster::sources::{SourceDrift, SourceFailure, SourceRecord};
-use crate::id::Identity;
+use crate::id::{DeploymentName, Identity};
 
 /// The subject of a source's entry in the details of a deployment's status.
 pub(crate) const LABEL: &str = "git source";
@@ -16,7 +16,11 @@ const IMAGE_TOLERANCE: Duration = Duration::from_secs(30 * 60);
 const DRIFT_TOLERANCE: Duration = Duration::from_secs(86_400);
 
 /// Returns the reasons why a deployment does not follow its branch, if there are any.
-pub(super) fn describe(record: &SourceRecord) -> Option<String> {
+pub(super) fn describe(
+    state: &ClusterState,
+    name: &DeploymentName,
+    record: &SourceRecord,
+) -> Option<String> {
     let failure = record
         .failure
         .iter()
@@ -26,6 +30,11 @@ pub(super) fn describe(record: &SourceRecord) -> Option<String> {
         .then(|| "paused until `jaco source resume`".to_owned());
     let parts: Vec<String> = failure
         .chain(paused)
+        .chain(
+            record
+                .hold(state, name)
+                .map(|hold| format!("commits wait, because {hold}")),
+        )
         .chain(record.drift.iter().map(drift))
         .collect();
 

@@ -52,6 +52,7 @@ pub enum SourceState {
     Applied,
     /// The deployment was rolled back, scaled or applied by hand.
     Differs,
+    /// An operator has paused the source, or has stopped a service or begun maintenance.
     Paused,
     /// The branch could not be read, or its files were rejected.
     Failing,
@@ -78,10 +79,13 @@ fn row(state: &ClusterState, deployment: DeploymentName, record: SourceRecord) -
 
     let mut row = SourceRow {
         change: verdict.as_ref().map(|verdict| verdict.change),
-        deployment,
-        state: source_state(&record),
+        state: match record.hold(state, &deployment) {
+            Some(_) => SourceState::Paused,
+            None => source_state(&record),
+        },
         is_paused: record.is_paused,
-        detail: describe(&record),
+        detail: describe(state, &deployment, &record),
+        deployment,
         url: record.source.url,
         branch: record.source.branch,
         path: record.source.path,

@@ -1,7 +1,7 @@
 //! The decisions of `jaco stop` and `jaco start`, which scale services to zero and back.
 //!
-//! No record marks a service as stopped. The count to return to is in the revision that precedes
-//! the scale to zero.
+//! A daemon of version 0.2 does not record the count to return to. It is then taken from the
+//! revision that precedes the scale to zero.
 
 use std::collections::BTreeSet;
 

@@ -22,6 +22,7 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
 
     for (kind, name, error) in state.unreadable_records() {
         let (owner, command) = match kind {
+            RecordKind::Deletion | RecordKind::DeletedHistory => (name, "delete"),
             RecordKind::Exposure => ("cluster", "api expose"),
             RecordKind::History => ("cluster", "cluster history on"),
             RecordKind::HostData => (name, "volume forget"),

@@ -1,12 +1,14 @@
 //! The view of a deployment's variables.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::ClusterState;
+use crate::cluster::deployment::Revision;
+use crate::cluster::variables::stored;
 use crate::id::DeploymentName;
 use crate::manifest::placeholders::placeholder;
 
@@ -18,6 +20,9 @@ pub struct VariableList {
     /// False before the first apply, and after `jaco delete`.
     pub deployed: bool,
     pub variables: Vec<VariableRow>,
+    /// The variables that were set or removed, while the current release uses another value.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub pending: BTreeSet<String>,
 }
 
 /// A variable of a deployment.
@@ -45,6 +50,10 @@ impl VariableList {
         values: BTreeMap<String, String>,
         show_secrets: bool,
     ) -> Self {
+        let running = state.deployments.get(deployment);
+        let uses = running.and_then(|running| running.revision().bundle.variable_uses());
+        let pending = uses.map(|uses| uses.pending(&values)).unwrap_or_default();
+
         let rows = values.into_iter().map(|(name, value)| VariableRow {
             name,
             value: (show_secrets || value.is_empty()).then_some(value),
@@ -57,6 +66,7 @@ impl VariableList {
             deployment: deployment.clone(),
             deployed: state.deployments.contains_key(&owner),
             variables: rows.collect(),
+            pending,
         }
     }
 
@@ -69,4 +79,15 @@ impl VariableList {
 
         values.collect()
     }
+}
+
+/// Returns true if the stored variables are not those that a revision was applied with.
+pub(super) fn differ_from(state: &ClusterState, revision: &Revision) -> bool {
+    let hash = stored(&state.files, &revision.spec.name).map(|blob| &blob.hash);
+
+    revision.spec.name.is_ordinary()
+        && revision
+            .bundle
+            .variable_uses()
+            .is_some_and(|uses| uses.basis.as_ref() != hash)
 }

@@ -442,6 +442,11 @@ fn backup(
     let due: Vec<_> = backed_up(state, group)
         .filter(|(_, policy, record)| is_backup_due(deployment, policy, *record, now))
         .collect();
+    // No version may work with the data from the middle of a migration.
+    if !due.is_empty() && !deployment.running_migrations(state).is_empty() {
+        return None;
+    }
+
     let keys: BTreeSet<&str> = due.iter().map(|(key, ..)| *key).collect();
     let mut volumes = group.owned();
     volumes.retain(|key, _| keys.contains(key.as_str()));

@@ -6,6 +6,7 @@ use super::snapshots::Retention;
 use super::store::StoreSettings;
 use super::transfers::{plan_restore, refused};
 use crate::cluster::deployment::Deployment;
+use crate::cluster::retention::UndoPoint;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::DataStage;
 use crate::cluster::update_action::RollbackRisks;
@@ -20,33 +21,33 @@ use crate::error::{Error, ErrorCode};
 /// `no_previous_revision`, with the revisions to choose from.
 pub(crate) fn target(deployment: &Deployment, wanted: Option<u64>) -> Result<DataStage, Error> {
     let name = &deployment.name;
-    let is_chosen = |data: &DataStage| match wanted {
-        Some(wanted) => data.base == wanted,
-        None => deployment
-            .revisions
-            .get(&data.revision)
-            .is_some_and(|revision| revision.is_update()),
+    let saved = Vec::from_iter(
+        deployment
+            .undo_points()
+            .map(|point| point.data.base.to_string()),
+    );
+    let choices = match wanted {
+        Some(wanted) => Vec::from_iter(
+            deployment
+                .undo_points()
+                .find(|point| point.data.base == wanted),
+        ),
+        None => latest_attempts(deployment),
     };
-    let saved = Vec::from_iter(deployment.undo_points().map(|data| data.base.to_string()));
-    let mut chosen = deployment.undo_points().filter(is_chosen);
 
-    let message = match (chosen.next(), chosen.next()) {
-        (Some(newest), Some(earlier))
-            if wanted.is_none() && may_have_damaged(deployment, &earlier, &newest) =>
-        {
-            format!(
-                "revision {} failed, and may have changed the data before the newest snapshot; \
-                 pass `--to {}` for the data from before that failure, or `--to {}` for the \
-                 newest; `jaco rollout status {name}` lists all",
-                earlier.revision, earlier.base, newest.base
-            )
-        }
-        (Some(newest), _) => return Ok(newest),
-        (None, _) if saved.is_empty() => format!(
+    let message = match &choices[..] {
+        [only] => return Ok(only.data.clone()),
+        [newest, .., first] => format!(
+            "revision {} failed, and may have changed the data before the newest snapshot; pass \
+             `--to {}` for the data from before that failure, or `--to {}` for the newest; `jaco \
+             rollout status {name}` lists all",
+            first.data.revision, first.data.base, newest.data.base
+        ),
+        [] if saved.is_empty() => format!(
             "no update of {name} has saved its data, as `backup.on_update` does; `jaco volume \
              snapshots {name}` lists the other backups"
         ),
-        (None, _) => format!(
+        [] => format!(
             "pass --to with a revision whose data is saved: {}",
             saved.join(", ")
         ),
@@ -54,16 +55,38 @@ pub(crate) fn target(deployment: &Deployment, wanted: Option<u64>) -> Result<Dat
     Err(Error::new(ErrorCode::NoPreviousRevision, message))
 }
 
-/// Returns true if the update after `earlier` failed, and its data was not restored before `later`.
-fn may_have_damaged(deployment: &Deployment, earlier: &DataStage, later: &DataStage) -> bool {
-    let between = deployment.revisions.range(earlier.revision..later.revision);
+/// Returns the snapshots from before the latest update and before the failed attempts that led up
+/// to it, newest first. Each belongs to a release that has served.
+pub(crate) fn latest_attempts(deployment: &Deployment) -> Vec<UndoPoint> {
+    let records = deployment.releases();
+    let served = deployment.served_releases();
+    let restores = deployment.restores();
+    let has_served = |number: u64| served.contains_key(&records[&number].release);
 
-    between.fold(false, |is_damaged, (number, revision)| {
-        let record = revision.update();
-        let is_restore = record.data.as_ref().is_some_and(|data| data.is_restore);
+    let mut attempts: Vec<UndoPoint> = Vec::new();
+    for point in deployment.undo_points() {
+        let hooks = deployment.revisions[&point.stored_in].update().hooks;
+        let has_failed = !has_served(point.stored_in)
+            || hooks.iter().any(|run| matches!(run.outcome, Some(Err(_))));
 
-        is_damaged && !is_restore || deployment.has_failed(*number) || !record.is_prepared()
-    })
+        // The step of an operation changes no schema, unless it fails.
+        if records[&point.stored_in].release == records[&point.data.base].release && !has_failed {
+            continue;
+        }
+        if let Some(later) = attempts.last()
+            && (!has_failed
+                || restores
+                    .range(point.stored_in..later.stored_in)
+                    .next()
+                    .is_some())
+        {
+            break;
+        }
+        attempts.push(point);
+    }
+
+    attempts.retain(|point| has_served(point.data.base));
+    attempts
 }
 
 /// Returns the transfers that restore the data of a revision.
@@ -148,7 +171,11 @@ pub fn expired(
         expired.extend(backups::expired(retention, settings, &scheduled, new));
     }
 
-    for data in deployment.undo_points().chain(record.data) {
+    for data in deployment
+        .undo_points()
+        .map(|point| point.data)
+        .chain(record.data)
+    {
         expired.retain(|id| data.snapshots.values().all(|snapshot| snapshot.id != *id));
     }
     expired

@@ -125,7 +125,7 @@ fn new_version_changes_only_its_users() {
 }
 
 #[test]
-fn rollback_keeps_newest_value_unless_it_failed() {
+fn rollback_keeps_newest_secret_even_if_it_fails() {
     let mut cluster = with_files();
     cluster.deploy(spec()).unwrap();
     cluster.settle();
@@ -160,7 +160,7 @@ fn rollback_keeps_newest_value_unless_it_failed() {
     }
     assert_eq!(
         secret(&cluster),
-        sha256_hex(b"two"),
+        sha256_hex(b"wrong"),
         "{:?}",
         shop(&cluster).rollouts
     );

@@ -14,6 +14,7 @@ mod pipelines;
 mod precheck;
 mod recorded_logs;
 mod recover_props;
+mod releases;
 mod shared_networks;
 mod state_formats;
 mod traffic_props;

@@ -152,13 +152,13 @@ fn hold_outlasts_a_hook_and_a_scale_until_an_abort() {
     assert_eq!(findings(&cluster), 1);
 
     act(&mut cluster, UpdateAction::Abort).unwrap();
-    assert_eq!(serving(&cluster, "web"), ["app:1"]);
+    assert_eq!(serving(&cluster, "web"), ["app:1"; 2]);
     assert_eq!(findings(&cluster), 0);
 }
 
 #[test]
 fn held_deployment_heals_and_the_same_files_free_it() {
-    for key in ["jaco=update", "jaco=tags"] {
+    for key in ["jaco=update", "jaco=tags", "jaco=release"] {
         let mut cluster = deployed("", COMPOSE);
         overwrite(&mut cluster, key, "junk");
 
@@ -167,11 +167,11 @@ fn held_deployment_heals_and_the_same_files_free_it() {
         run(&mut cluster);
         assert_eq!(serving(&cluster, "web"), ["app:1"; 2]);
         assert!(!shop::nodes(&cluster, &["web"]).contains(&lost));
-        assert_eq!((findings(&cluster), cluster.state.format), (1, 2));
+        assert_eq!(findings(&cluster), 1);
 
         update(&mut cluster, "", COMPOSE, 1);
         assert_eq!(outcome(&cluster), WaitOutcome::Steady);
-        assert_eq!((findings(&cluster), cluster.state.format), (0, 3));
+        assert_eq!(findings(&cluster), 0);
     }
 }
 

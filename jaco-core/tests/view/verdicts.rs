@@ -349,7 +349,7 @@ fn restored_cluster_waits_for_a_volume_without_backup() {
 
 #[test]
 fn update_is_still_rolled_back_after_a_scale_or_restart() {
-    for command in [shop::scale("web", 2), shop::restart("web")] {
+    for (command, size) in [(shop::scale("web", 2), 2), (shop::restart("web"), 1)] {
         let mut cluster = deployed("", WEB);
         shop::apply(&mut cluster, "", &WEB.replace("TAG", "2")).unwrap();
         cluster.schedule();
@@ -359,7 +359,7 @@ fn update_is_still_rolled_back_after_a_scale_or_restart() {
         let new = shop::replicas(&cluster, "web").pop().unwrap();
         shop::observe(&mut cluster, &new, Failed);
         run(&mut cluster);
-        assert_eq!(serving(&cluster, "web"), ["app:1"]);
+        assert_eq!(serving(&cluster, "web"), vec!["app:1"; size]);
     }
 }
 

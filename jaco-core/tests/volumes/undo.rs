@@ -3,7 +3,11 @@
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::{RollbackRisks, UpdateAction};
-use jaco_core::cluster::volume_copies::{CopyEvent, CopyKind, CopyStep};
+use jaco_core::cluster::volume_copies::{
+    CopyEvent, CopyKind, CopyStep, Transfer, TransferKind, TransferStage,
+};
+use jaco_core::time::Timestamp;
+use jaco_core::view::rollback::{RollbackScope, plan};
 use jaco_core::view::rollout;
 use jaco_core::view::status::WaitOutcome;
 use jaco_core::volumes::restores::RestoreOptions;
@@ -13,7 +17,7 @@ use jaco_core::volumes::tasks::{self, CopyWork};
 use jaco_core::volumes::undo::expired;
 use jaco_testkit::builders::Cluster;
 
-use crate::support::copies::{VOLUME, report, set_store, snapshot, transfer};
+use crate::support::copies::{VOLUME, complete, report, set_store, snapshot, transfer};
 use crate::support::shop;
 use crate::support::updates::{
     act, deployed, details, end_hook, hooks, outcome, run, serving, update,
@@ -298,4 +302,81 @@ fn rollback_can_do_without_a_writable_store() {
     let (_, transfer) = transfer(&cluster).unwrap();
     let options = RestoreOptions::of(&transfer, transfer.volumes.values().next().unwrap());
     assert!(options.skips_save && !options.overwrites);
+}
+
+fn default_undo(cluster: &Cluster) -> Result<u64, String> {
+    let planned = plan(&cluster.state, &"shop".into(), None, RollbackScope::Data);
+
+    planned.map(|plan| plan.to).map_err(|error| error.message)
+}
+
+#[test]
+fn first_snapshot_outlasts_any_number_of_retries() {
+    let mut cluster = deployed(SETTINGS, COMPOSE);
+    for attempt in 0..25 {
+        update(&mut cluster, SETTINGS, COMPOSE, 2);
+        back_up(&mut cluster, &format!("attempt-{attempt}"), u64::MAX);
+        end_hook(&mut cluster, Failed);
+    }
+
+    assert!(cluster.state.deployments["shop"].revisions.len() < 20);
+    assert!(
+        default_undo(&cluster)
+            .unwrap_err()
+            .contains("`--to 1` for the data from before")
+    );
+    act(&mut cluster, undo(1)).unwrap();
+    assert_eq!(transfer(&cluster).unwrap().1.snapshots[VOLUME], "attempt-0");
+}
+
+#[test]
+fn undo_starts_a_service_that_was_stopped_for_the_update() {
+    let mut cluster = deployed(SETTINGS, COMPOSE);
+    cluster.must(shop::scale("web", 0));
+    run(&mut cluster);
+    update(&mut cluster, SETTINGS, COMPOSE, 2);
+    back_up(&mut cluster, "update", u64::MAX);
+    end_hook(&mut cluster, Completed);
+
+    let to = default_undo(&cluster).unwrap();
+    act(&mut cluster, undo(to)).unwrap();
+    complete(&mut cluster);
+    run(&mut cluster);
+    assert_eq!(serving(&cluster, "web"), ["app:1"]);
+}
+
+fn restore_data_of(cluster: &mut Cluster, at: Timestamp) {
+    let node = shop::only(cluster, "db").node;
+    let restore = Transfer {
+        deployment: "shop".into(),
+        kind: TransferKind::Restore,
+        volumes: cluster.state.deployments["shop"].spec().volumes.clone(),
+        from: Some(node.clone()),
+        to: node,
+        stage: TransferStage::Stopping,
+        snapshots: [(VOLUME.to_owned(), "nightly".to_owned())].into(),
+        data_at: Some(at),
+        failure: None,
+    };
+
+    cluster.must(Command::VolumeCopies(CopyStep::Begin {
+        deployment: "shop".into(),
+        transfers: vec![restore],
+    }));
+    for _ in 0..2 {
+        end_stage(cluster, None);
+    }
+}
+
+#[test]
+fn restore_repeats_only_the_steps_that_its_data_lacks() {
+    let mut cluster = migrated();
+    let now = cluster.now;
+    restore_data_of(&mut cluster, now);
+    assert_eq!(outcome(&cluster), WaitOutcome::Steady);
+
+    restore_data_of(&mut cluster, Timestamp::default());
+    assert!(serving(&cluster, "web").is_empty());
+    end_hook(&mut cluster, Completed);
+    assert_eq!(serving(&cluster, "web"), ["app:2"]);
 }

@@ -18,6 +18,7 @@ mod notify;
 mod permits;
 mod previews;
 mod refusals;
+mod releases;
 mod sources;
 mod streams;
 mod tokens;
@@ -51,6 +52,7 @@ use crate::transport::proto::v1::imports_server::ImportsServer;
 use crate::transport::proto::v1::logs_server::LogsServer;
 use crate::transport::proto::v1::notify_server::NotifyServer;
 use crate::transport::proto::v1::preview_server::PreviewServer;
+use crate::transport::proto::v1::releases_server::ReleasesServer;
 use crate::transport::proto::v1::source_server::SourceServer;
 use crate::transport::proto::v1::token_server::TokenServer;
 use crate::transport::proto::v1::volume_server::VolumeServer;
@@ -110,6 +112,7 @@ pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
         .add_service(PreviewServer::new(api.clone()))
         .add_service(CanaryServer::new(api.clone()))
         .add_service(ContainersServer::new(api.clone()))
+        .add_service(ReleasesServer::new(api.clone()))
         .add_service(ImportsServer::new(api.clone()))
         .add_service(HostDataServer::new(api.clone()))
         .add_service(SourceServer::new(api.clone()))

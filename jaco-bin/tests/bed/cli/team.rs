@@ -45,3 +45,8 @@ fn data_and_host_names_are_never_replaced_silently() {
 fn writes_to_binds_last_and_edits_arrive() {
     Team::form(bed("bindwrites", 2)).run("binds", "main");
 }
+
+#[test]
+fn release_changes_and_returns_without_its_files() {
+    Team::form(bed("releases", 1)).run("undo", "main");
+}

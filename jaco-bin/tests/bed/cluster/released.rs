@@ -207,3 +207,83 @@ fn released_copies_restore_and_promote() {
     );
     host.jaco_text(&["volume", "snapshot", "shop"]).unwrap();
 }
+
+#[test]
+#[ignore = "needs the binaries of a release: make test-compat"]
+fn released_canary_keeps_its_history_and_is_undone() {
+    if is_first_release() {
+        return;
+    }
+    let bed = builder("oldcanary", 3)
+        .binaries(&released_binaries())
+        .build()
+        .unwrap();
+    bed.form_cluster().unwrap();
+    let host = bed.host(1);
+    let old = |line: &str| host.jaco_text(&Vec::from_iter(line.split(' '))).unwrap();
+    let new = |line: &str| {
+        let output = host
+            .run(Command::new(binaries().join("jaco")).args(line.split(' ')))
+            .unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+
+    let project = Project::new("oldcanary").unwrap();
+    let settings = "deployment: shop
+routes: [{domain: shop.test, service: web, port: 80, tls: off}]
+backup: {schedule: '0 0 1 1 *', on_update: true}
+services: [{name: web, rollout: {canary: 10}}]";
+    project.write("jaco.yaml", settings).unwrap();
+    let deploy = |release: u32| {
+        let compose = format!(
+            "volumes: {{db: {{}}}}
+services:
+  web: {{image: '{web}', stop_signal: SIGKILL, environment: [RELEASE={release}]}}
+  db:
+    image: '{sleep}'
+    stop_signal: SIGKILL
+    volumes: ['db:/db']
+    pre_start: [{{command: [sh, -c, 'echo {release} >/db/schema']}}]",
+            web = bed.image("web:1"),
+            sleep = bed.image("sleep:1"),
+        );
+        project.write("compose.yaml", &compose).unwrap();
+        old(&format!("apply {} --wait", project.path("jaco.yaml")));
+    };
+
+    old(&format!(
+        "volume store {}",
+        host.directory().join("backups").display()
+    ));
+    deploy(1);
+    deploy(2);
+    old("rollout promote shop");
+    old("scale shop/web=2");
+    deploy(3);
+    let history = host.jaco_json(&["history", "shop"]).unwrap();
+
+    for upgraded in bed.hosts() {
+        upgraded.stop_daemon().unwrap();
+        upgraded
+            .daemon()
+            .replace_program(Some(&binaries().join("jacod")));
+        upgraded.start_daemon().unwrap();
+    }
+    let kept = poll_ok(SOON, "all nodes report their new version", || {
+        let mut jaco = Command::new(binaries().join("jaco"));
+        let output = host.run(jaco.args(["history", "shop", "--consistent", "-o", "json"]))?;
+        let kept: Value = serde_json::from_slice(&output.stdout)?;
+        ensure!(kept["stopped"].is_object());
+        Ok(kept)
+    });
+    assert_contains(&kept.unwrap(), &history, "history");
+    assert!(new("rollout status shop").contains("canary"));
+
+    new("rollback shop --data");
+    assert_eq!(new("exec shop/db -- cat /db/schema"), "2\n");
+    assert!(new("exec shop/web -- env").contains("RELEASE=2"));
+
+    new("rollback shop --previous");
+    assert!(new("exec shop/web -- env").contains("RELEASE=1"));
+}

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::page::{self, BrowserBody};
 use crate::Failure;
 use crate::commands::preview::named;
+use crate::commands::rollback;
 use crate::connection::with_retries;
 use crate::printer::sorted;
 
@@ -31,6 +32,15 @@ enum ConsoleAction {
     Rollback {
         deployment: String,
         to: u64,
+    },
+    /// Returns to the release of `to`, as planned at revision `from`.
+    RollbackRelease {
+        deployment: String,
+        from: u64,
+        to: u64,
+    },
+    ApplyVariables {
+        deployment: DeploymentName,
     },
     Promote(ShownRollout),
     Abort(ShownRollout),
@@ -116,6 +126,14 @@ pub(super) async fn act(client: &Client, body: impl BrowserBody) -> Result<Value
                 to: Some(to),
             };
             sorted(&with_retries(|| client.rollback(request.clone())).await?)
+        }
+        ConsoleAction::RollbackRelease {
+            deployment,
+            from,
+            to,
+        } => sorted(&rollback::to_release(&client, &deployment, from, to).await?),
+        ConsoleAction::ApplyVariables { deployment } => {
+            sorted(&with_retries(|| client.apply_variables(named(&deployment))).await?)
         }
         ConsoleAction::Promote(shown) => {
             let request = shown.request(&client).await?;

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use super::page::{self, BrowserBody, PageBody};
 use super::{actions, logs};
 use crate::Failure;
-use crate::commands::history;
 use crate::commands::target::since_argument;
+use crate::commands::{history, rollback};
 use crate::connection::poll;
 use crate::printer::sorted;
 
@@ -66,6 +66,15 @@ async fn read(client: &Client, what: &[&str]) -> Result<Value, Failure> {
         ["rollout", deployment] => sorted(&poll(|| client.rollout(named(deployment))).await?),
         ["changes", deployment, revision] if let Ok(revision) = revision.parse() => {
             history::redacted_changes(client, deployment, revision).await
+        }
+        ["rollback", deployment, to, scope] if let Ok(to) = to.parse() => {
+            let mut request = messages::RollbackPlanRequest::default();
+            deployment.clone_into(&mut request.deployment);
+            request.to = Some(to);
+            request.release = scope == "release";
+
+            let plan = poll(|| client.plan_rollback(request.clone())).await?;
+            Ok(json!({"from": plan.from, "lines": rollback::lines(&plan)}))
         }
         ["volumes"] => sorted(&poll(|| client.volumes(now)).await?),
         ["copies", deployment] => {

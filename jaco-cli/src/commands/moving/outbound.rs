@@ -80,7 +80,7 @@ pub(crate) async fn run(context: &Context, args: &MoveOutArgs) -> Result<(), Fai
     let folder = &args.folder;
     let cannot_write = |error| exit::file("write", folder, &error);
     let consequence = format!(
-        "This stops {name}, copies its data to {}, and then deletes it with its revisions and \
+        "This stops {name}, copies its data to {}, and then deletes it with its \
          logs. Its named volumes also stay in the cluster.",
         folder.display()
     );

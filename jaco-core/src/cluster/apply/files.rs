@@ -7,7 +7,7 @@ use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::RevisionCause;
 use crate::cluster::event_kind::EventKind;
-use crate::cluster::files::{ClusterFile, FileVersion, KEPT_VERSIONS, key, kind_name, used};
+use crate::cluster::files::{ClusterFile, FileVersion, KEPT_VERSIONS, bind, key, kind_name, used};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::DeploymentName;
@@ -56,9 +56,27 @@ pub(super) fn set(
     };
     let mut file = state.files.get(&key).cloned().unwrap_or_else(new);
     let newest = file.newest();
-    if newest.is_some_and(|newest| newest.hash == hash) {
+    if let Some(&FileVersion { version, .. }) = newest.filter(|newest| newest.hash == hash) {
+        // A rollback may have left a deployment on an older version.
+        for deployment in users(state, kind, name) {
+            let spec = state.deployment(&deployment)?.spec();
+            let is_behind = !spec.contents.contains_key(hash) && bind(&state.files, spec).is_ok();
+            if is_behind && state.enter_format_3() {
+                deploy::renew(
+                    state,
+                    caller,
+                    &deployment,
+                    RevisionCause::NewFile {
+                        kind,
+                        name,
+                        version,
+                    },
+                )?;
+            }
+        }
         return Ok(Outcome::Done);
     }
+
     check_limits(state, &key, size)?;
     let version = newest.map_or(1, |newest| newest.version + 1);
     file.versions.push(FileVersion {

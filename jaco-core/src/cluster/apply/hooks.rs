@@ -31,6 +31,13 @@ pub(super) fn begin(deployment: &mut Deployment, earlier: &[HookRun]) -> Vec<Hoo
             .map(|hook| (HookKind::Verify, 0, hook));
 
         for (kind, step, hook) in steps.chain(verify) {
+            let is_outstanding = earlier.iter().any(|run| {
+                run.service == *name
+                    && run.kind == kind
+                    && run.step == step
+                    && run.is_outstanding
+                    && !run.has_passed()
+            });
             let run = HookRun {
                 service: name.clone(),
                 kind,
@@ -39,6 +46,8 @@ pub(super) fn begin(deployment: &mut Deployment, earlier: &[HookRun]) -> Vec<Hoo
                 number: deployment.last_one_off + 1,
                 outcome: None,
                 millis: None,
+                passed_at: None,
+                is_outstanding,
             };
 
             if let Some(known) = known_run(deployment, earlier, &run) {
@@ -67,6 +76,12 @@ fn known_run(deployment: &Deployment, earlier: &[HookRun], new: &HookRun) -> Opt
     let passed = HookRun {
         number: 0,
         outcome: Some(Ok(())),
+        passed_at: earlier
+            .iter()
+            .filter(|run| run.service == new.service && run.kind == new.kind)
+            .filter_map(|run| run.passed_at)
+            .max(),
+        is_outstanding: false,
         ..new.clone()
     };
 
@@ -78,6 +93,8 @@ fn known_run(deployment: &Deployment, earlier: &[HookRun], new: &HookRun) -> Opt
             && (is_rollback || run.spec_hash == new.spec_hash)
     });
     let is_unnecessary = match new.kind {
+        HookKind::PreStart if new.is_outstanding => false,
+        HookKind::PreStart if !is_rollback && deployment.is_overtaken(&new.service) => true,
         HookKind::PreStart => deployment
             .replicas_of(&new.service)
             .any(|replica| replica.is_serving() && replica.spec_hash == new.spec_hash),
@@ -89,6 +106,8 @@ fn known_run(deployment: &Deployment, earlier: &[HookRun], new: &HookRun) -> Opt
 
     let same = same?;
     let is_kept = match same.open_stage(deployment)? {
+        // It has not had a container since its data was replaced.
+        _ if same.is_outstanding && same.number == 0 => false,
         OpenStage::Awaited(_) => deployment.one_offs[&same.key()].is_placed,
         OpenStage::Failed(_) => {
             !is_rollback && deployment.revision().cause() != RevisionCause::Apply
@@ -147,6 +166,8 @@ pub(super) fn record_outcome(
     let times = replica.observed.started_at.zip(replica.observed.since);
     let millis = times.map(|(start, end)| end.0.saturating_sub(start.0));
 
+    let passed_at = (outcome.is_ok() && state.enter_format_3()).then_some(now);
+
     for number in Vec::from_iter(deployment.revisions.keys().copied()) {
         deployment.change_update(number, |record| {
             if let Some(run) = record
@@ -156,6 +177,7 @@ pub(super) fn record_outcome(
             {
                 run.outcome.get_or_insert_with(|| outcome.clone());
                 run.millis = run.millis.or(millis);
+                run.passed_at = run.passed_at.or(passed_at);
             }
         });
     }

@@ -54,6 +54,7 @@ pub(super) fn run(
                 &current.bundle,
                 &spec,
                 current.granted,
+                None,
             )
         }
     }

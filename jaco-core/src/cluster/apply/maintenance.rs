@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::deploy::live;
 use super::events::record;
+use super::source_drift;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::Maintenance;
@@ -31,6 +32,10 @@ pub(super) fn set(
         Arc::make_mut(&mut deployment).maintenance = maintenance.cloned();
         state.deployments.insert(name.clone(), deployment);
         let on = maintenance.is_some();
+        if on {
+            source_drift::cancel_poll(state, name);
+        }
+
         let kind = EventType::Maintenance;
         record(state, identity, kind, &[("deployment", name), ("on", &on)]);
     }

@@ -42,6 +42,7 @@ mod console_logins;
 mod copy_findings;
 mod copy_records;
 mod crashes;
+mod deleted;
 mod deploy;
 mod events;
 mod failed_runs;
@@ -61,7 +62,11 @@ mod one_offs;
 mod previews;
 mod records;
 mod registries;
+mod releases;
+mod replaced_data;
 mod retries;
+mod reverts;
+mod rollbacks;
 mod rollouts;
 mod schedule;
 mod settings;
@@ -95,11 +100,13 @@ use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
 
 pub use super::volume_users::{external_users, volume_users};
-pub use deploy::{admits, rollback_target, service_not_found};
+pub use deploy::{admits, service_not_found};
 pub(crate) use files::users as file_users;
 pub(crate) use membership::replace_all as replace_members;
 pub(crate) use networks::users as network_users;
 pub(crate) use previews::end_all as end_previews;
+pub use rollbacks::rollback_target;
+pub(crate) use rollbacks::{earlier_revision, previous_release};
 pub(crate) use sources::pause_all as pause_sources;
 pub use tokens::check_join;
 pub(crate) use tokens::revoke_all as revoke_all_tokens;
@@ -254,6 +261,10 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, operation: Operation<'_>)
             retries::keep_containers(state, name);
             Ok(outcome)
         }
+        Operation::ScaleTogether(name, sizes) => {
+            deploy::scale_together(state, caller, name, &sizes)
+        }
+        Operation::Undelete(name) => rollbacks::undelete(state, caller, name),
         Operation::RecordRefusal(call) => tokens::record_refusal(state, &call),
         Operation::KeepHistory(is_on) => settings::keep_history(state, by, is_on),
     }
@@ -327,6 +338,7 @@ fn run_basic(state: &mut ClusterState, caller: &EntryCaller, command: &Command) 
             replicas,
             traffic,
         } => {
+            deleted::expire(state);
             usage::serve(state, node, traffic)?;
             usage::report(state, node, *used, *interval, replicas)
         }
@@ -400,6 +412,7 @@ fn run_basic(state: &mut ClusterState, caller: &EntryCaller, command: &Command) 
         Command::VolumeCopies(step) => volume_copies::step(state, identity, step),
         Command::VolumeHeld { id, is_held } => {
             let held = volumes::hold(state, id, *is_held);
+            replaced_data::after_hold(state, id, *is_held);
             volume_copies::after_replacement(state, id);
             held
         }
@@ -435,7 +448,9 @@ fn run_basic(state: &mut ClusterState, caller: &EntryCaller, command: &Command) 
             Ok(Outcome::Done)
         }
         Command::Delete { deployment } => deploy::delete(state, identity, deployment),
-        Command::Rollback { deployment, to } => deploy::rollback(state, caller, deployment, *to),
+        Command::Rollback { deployment, to } => {
+            rollbacks::to_revision(state, caller, deployment, *to)
+        }
         Command::Scale {
             deployment,
             service,
@@ -525,9 +540,8 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
         if hooks::record_outcome(state, changed, &replica) {
             updates::fail_late_stages(state, changed);
         }
-        if changed.is_rolled_back() {
-            rollouts::settle_jobs(changed);
-        }
+        rollouts::settle_jobs(changed);
+        releases::record_upgrade(state, changed, &replica);
         state
             .deployments
             .insert(seen.deployment.clone(), deployment);

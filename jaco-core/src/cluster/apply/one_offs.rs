@@ -38,9 +38,26 @@ pub(super) fn begin(
         );
         return Err(Error::new(ErrorCode::ValidationFailed, message));
     }
+
+    // The new version may not fit the data yet, or may never be promoted.
+    let is_held = deployment.canary_share(service).is_some()
+        || deployment
+            .update()
+            .before_start(&deployment, service)
+            .is_some();
+    let revision = match deployment.previous_version(service) {
+        Some((_, serving))
+            if is_held && deployment.is_rolling_out(service) && state.enter_format_3() =>
+        {
+            may_run(state, &serving.spec, service, &caller.rights)?;
+            serving.number
+        }
+        _ => deployment.current,
+    };
+
     let changed = Arc::make_mut(&mut deployment);
     changed.ground = state.index;
-    let replica = add(changed, service, wanted, Some(attendant.clone()))?;
+    let replica = add(changed, revision, service, wanted, Some(attendant.clone()))?;
     Ok(store_run(state, caller, deployment, replica))
 }
 
@@ -189,16 +206,23 @@ fn add_run(
         Concurrency::Forbid | Concurrency::Allow => {}
     }
     end_all(deployment, |it| lost.contains(&it.replica));
-    add(deployment, service, &OneOffRequest::default(), None)
+    add(
+        deployment,
+        deployment.current,
+        service,
+        &OneOffRequest::default(),
+        None,
+    )
 }
 
 fn add(
     deployment: &mut Deployment,
+    revision: u64,
     service: &ServiceName,
     wanted: &OneOffRequest,
     attendant: Option<NodeName>,
 ) -> Result<ReplicaId, Error> {
-    let Some(spec) = deployment.spec().services.get(service) else {
+    let Some(spec) = deployment.revisions[&revision].spec.services.get(service) else {
         return Err(service_not_found(deployment.spec(), service));
     };
     let mut spec = wanted.spec(spec);
@@ -209,7 +233,7 @@ fn add(
     let one_off = OneOff {
         number,
         replica: replica.clone(),
-        revision: deployment.current,
+        revision,
         spec,
         terminal: wanted.terminal,
         attendant,

@@ -6,7 +6,7 @@ use super::events::record;
 use super::{addresses, host_data, lineage, volumes};
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::deployment::{Deployment, KEPT_REVISIONS, Replica};
+use crate::cluster::deployment::{Deployment, KEPT_REVISIONS, Phase, Replica};
 use crate::cluster::node::Node;
 use crate::cluster::rollout::Rollout;
 use crate::cluster::state::ClusterState;
@@ -57,6 +57,22 @@ pub(super) fn change_replica(
     if let Some(replica) = deployment.replicas.get_mut(id) {
         change(Arc::make_mut(replica));
     }
+}
+
+/// Stops a replica, and drains it first if it serves.
+pub(super) fn retire_replica(state: &mut ClusterState, replica: &Replica) {
+    let phase = if replica.is_serving() {
+        Phase::Draining {
+            index: state.index,
+            since: state.clock,
+        }
+    } else {
+        Phase::Stopping
+    };
+
+    change_replica(state, &replica.deployment, &replica.id, |replica| {
+        replica.phase = phase;
+    });
 }
 
 /// Removes a replica's record and releases its addresses and any subnet that is now unused.
@@ -117,7 +133,7 @@ pub(super) fn release_unused_subnets(state: &mut ClusterState, name: &Deployment
     }
 }
 
-/// Drops old revisions, except those that are in use, the last healthy one and the latest applies.
+/// Drops old revisions, except those that are in use, the last healthy one and the latest releases.
 pub(super) fn prune_revisions(state: &mut ClusterState, name: &DeploymentName) {
     let Some(deployment) = state.deployments.get(name) else {
         return;
@@ -136,16 +152,14 @@ pub(super) fn prune_revisions(state: &mut ClusterState, name: &DeploymentName) {
             || deployment.rollouts.values().any(rolled_from)
             || deployment.ran_whole == Some(*number)
     };
-    let is_kept_apply = |number: &u64| {
-        let mut applies = deployment.kept_applies();
-        state.has_format_2() && applies.any(|revision| revision.number == *number)
-    };
+    let lasting = deployment.lasting_revisions();
+    let is_lasting = |number: &u64| state.has_format_2() && lasting.contains(number);
     let dropped: Vec<u64> = deployment
         .revisions
         .keys()
         .take(surplus)
         .copied()
-        .filter(|number| !in_use(number) && !is_kept_apply(number))
+        .filter(|number| !in_use(number) && !is_lasting(number))
         .collect();
     let mut deployment = Arc::clone(deployment);
     for number in dropped {

@@ -238,6 +238,10 @@ pub(super) fn settle_jobs(deployment: &mut Deployment) {
     let (spec, current) = (Arc::clone(deployment.spec()), deployment.current);
     let jobs = spec.services.iter();
     for (name, job) in jobs.filter(|(_, service)| service.kind == ServiceKind::Job) {
+        if !deployment.skips_job(name) {
+            continue;
+        }
+
         let active = deployment.replicas_of(name);
         let active = active.filter(|replica| replica.phase == Phase::Active);
         let (settled, other): (Vec<_>, Vec<_>) = active

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::events::record;
 use super::records::{change_replica, forget_replica, release_unused_subnets, update_node};
-use super::{addresses, deploy, lineage, one_offs, previews, rollouts, usage, volumes};
+use super::{addresses, deleted, lineage, one_offs, previews, reverts, rollouts, usage, volumes};
 use crate::cluster::addresses::AddressKeeper;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome, Step};
@@ -96,7 +96,7 @@ fn run(state: &mut ClusterState, step: &Step) {
             service,
             started_at,
             cause,
-        } => deploy::revert_failed_rollout(state, deployment, service, *started_at, cause),
+        } => reverts::run(state, deployment, service, *started_at, cause),
         Step::Stop {
             deployment,
             replica,
@@ -275,8 +275,10 @@ fn next_id(
 
 fn finish(state: &mut ClusterState, name: &DeploymentName) {
     let done = |deployment: &Arc<Deployment>| deployment.deleting && deployment.replicas.is_empty();
-    if state.deployments.get(name).is_some_and(done) {
-        state.deployments.remove(name);
+    if state.deployments.get(name).is_some_and(done)
+        && let Some(deployment) = state.deployments.remove(name)
+    {
+        deleted::keep(state, Arc::unwrap_or_clone(deployment));
         release_unused_subnets(state, name);
         volumes::forget_unnamed(state, name);
         if name.is_preview() {

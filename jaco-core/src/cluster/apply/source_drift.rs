@@ -12,10 +12,7 @@ pub(super) fn after_revision(state: &mut ClusterState, deployment: &Deployment) 
         return;
     };
     let revision = deployment.revision();
-    let from_git = record
-        .applied
-        .as_ref()
-        .and_then(|(_, number)| deployment.revisions.get(number));
+    let applied = record.applied.as_ref().map(|(_, number)| *number);
 
     // A sync that still waits for its server must not undo this rollback later.
     if deployment.is_rolled_back() && record.is_forced {
@@ -23,7 +20,7 @@ pub(super) fn after_revision(state: &mut ClusterState, deployment: &Deployment) 
         record.step = state.index;
     }
 
-    if from_git.is_some_and(|from_git| from_git.spec == revision.spec) {
+    if applied.is_some_and(|applied| has_files_of(deployment, applied)) {
         record.drift = None;
     } else if departs_from_files(revision.cause()) {
         record.drift.get_or_insert(SourceDrift {
@@ -35,8 +32,35 @@ pub(super) fn after_revision(state: &mut ClusterState, deployment: &Deployment) 
 
     state.store_record(name, &record);
 
+    if matches!(revision.cause(), RevisionCause::Scale { replicas: 0, .. }) {
+        cancel_poll(state, &deployment.name);
+    }
     if deployment.is_rolled_back() && revision.identity != Identity::system() {
         after_manual_rollback(state, &deployment.name);
+    }
+}
+
+/// Returns true if the current revision has the files and the sizes of an applied one. A moved tag
+/// or a new variable does not count.
+fn has_files_of(deployment: &Deployment, applied: u64) -> bool {
+    let kept = deployment.revisions.get(&applied);
+    let files = kept.map_or(applied, |_| deployment.release_of(applied).files);
+
+    kept.is_some_and(|kept| kept.spec == *deployment.spec())
+        || deployment
+            .revision()
+            .stored_release()
+            .is_some_and(|record| record.files == files && record.sizes.is_empty())
+}
+
+/// Rejects the outcome of a poll or a sync that began before a stop or maintenance.
+pub(super) fn cancel_poll(state: &mut ClusterState, name: &DeploymentName) {
+    if let Some(mut record) = state.record::<SourceRecord>(name.as_str())
+        && state.enter_format_3()
+    {
+        record.is_forced = false;
+        record.step = state.index;
+        state.store_record(name.as_str(), &record);
     }
 }
 
@@ -45,6 +69,7 @@ fn departs_from_files(cause: RevisionCause<'_>) -> bool {
         RevisionCause::Apply | RevisionCause::Scale { .. } | RevisionCause::Rollback(_) => true,
         RevisionCause::ImageUpdate
         | RevisionCause::Restart(_)
+        | RevisionCause::Undelete(_)
         | RevisionCause::NewFile { .. }
         | RevisionCause::Other(_) => false,
     }

@@ -3,7 +3,7 @@
 use std::mem::discriminant;
 use std::sync::Arc;
 
-use super::{deploy, events};
+use super::{deploy, events, releases};
 use crate::access::Rights;
 use crate::access::entry::EntryCaller;
 use crate::cluster::command::{Applied, Outcome};
@@ -15,6 +15,7 @@ use crate::cluster::token::OperatorToken;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity};
 use crate::manifest::Bundle;
+use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::spec::DeploymentSpec;
 
 const MAX_SOURCES: usize = 256;
@@ -92,6 +93,9 @@ pub(super) fn steer(
         SourceAction::Pause | SourceAction::Resume => {
             record.is_paused = action == SourceAction::Pause;
             record.is_forced = false;
+            if !record.is_paused {
+                releases::hold_updates(state, name, false);
+            }
         }
         SourceAction::Remove => {
             state.tokens.remove(Identity::of_source(name).as_str());
@@ -173,14 +177,19 @@ pub(super) fn apply(
         .ok_or_else(|| Error::internal("the apply of a source names no poll"))?;
     let before = advance(state, name, step)?;
     let commit = bundle.commit().map(|commit| commit.id);
+    if !before.is_forced && before.commit.is_some() && state.enter_format_3() {
+        bundle.set_edit(ReleaseEdit::Commit);
+    }
 
+    let keeps_sizes = bundle.edit().is_some();
     let outcome = deploy::apply(state, caller, &Arc::new(bundle), spec)?;
+    let is_scaled = keeps_sizes && !state.deployment(name)?.release().sizes.is_empty();
     let record = SourceRecord {
         is_forced: false,
         commit,
         applied: Some((fingerprint, state.deployment(name)?.current)),
         failure: None,
-        drift: None,
+        drift: before.drift.filter(|_| is_scaled),
         notices,
         ..before
     };

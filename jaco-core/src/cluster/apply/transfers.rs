@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use super::copy_records::{URGENT_BACKOFF, change, failure, holds, outdated};
 use super::events::record;
-use super::records::{change_replica, forget_replica};
-use super::{update_data, volumes};
+use super::records::{change_replica, forget_replica, retire_replica};
+use super::{replaced_data, update_data, volumes};
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::{Phase, Replica};
 use crate::cluster::lost_volumes::is_missing;
@@ -307,7 +307,6 @@ fn mounting(state: &ClusterState, name: &DeploymentName, names: &[&str]) -> Vec<
 
 /// Stops the containers. The scheduler replaces them with replicas that wait for the volumes.
 fn stop_users(state: &mut ClusterState, transfer: &Transfer) {
-    let (index, since) = (state.index, state.clock);
     let mut stopping = users(state, transfer);
     let mut undone = update_data::undone_replicas(state, transfer);
     undone.retain(|replica| !stopping.contains(replica));
@@ -315,16 +314,10 @@ fn stop_users(state: &mut ClusterState, transfer: &Transfer) {
 
     for user in stopping {
         if user.phase == Phase::Active && !user.has_completed() && !user.has_ended() {
-            change_replica(state, &user.deployment, &user.id, |replica| {
-                replica.phase = if replica.is_serving() {
-                    Phase::Draining { index, since }
-                } else {
-                    Phase::Stopping
-                };
-            });
+            retire_replica(state, &user);
         }
     }
-    state.ground = index;
+    state.ground = state.index;
 }
 
 fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
@@ -382,6 +375,7 @@ fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
     }
     state.volume_copies.transfers.remove(&id);
     state.ground = state.index;
+    replaced_data::after_transfer(state, transfer);
     update_data::after_transfer(state, transfer);
     audit(state, &Identity::system(), transfer, "completed");
 }

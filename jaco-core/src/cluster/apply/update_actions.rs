@@ -3,18 +3,21 @@
 use std::sync::Arc;
 
 use super::events::record;
-use super::{deploy, rollouts, source_drift, transfers, update_data, updates};
+use super::{
+    deploy, releases, reverts, rollbacks, rollouts, source_drift, transfers, update_data, updates,
+};
 use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::deployment::{Cause, Deployment};
+use crate::cluster::deployment::{Cause, Deployment, Phase, ReplicaState};
+use crate::cluster::releases::RollbackScope;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::DataStage;
 use crate::cluster::update_action::{RollbackRisks, UpdateAction};
 use crate::cluster::volume_copies::Transfer;
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, Identity};
+use crate::id::{DeploymentName, Identity, ServiceName};
 use crate::volumes::undo;
 
 pub(super) fn run(
@@ -28,13 +31,12 @@ pub(super) fn run(
     match action {
         UpdateAction::Promote => promote(state, &caller.identity, &deployment)?,
         UpdateAction::PromoteRevision(expected) => {
-            if expected != deployment.current || !state.enter_format_3() {
-                return Err(refused(format!(
-                    "{name} is at revision {}, not {expected}; see `jaco history {name}`",
-                    deployment.current
-                )));
-            }
+            require_current(state, &deployment, expected)?;
             promote(state, &caller.identity, &deployment)?;
+        }
+        UpdateAction::RollBackRelease { from, to } => {
+            require_current(state, &deployment, from)?;
+            rollbacks::run(state, caller, name, to, RollbackScope::Release)?;
         }
         UpdateAction::Abort => abort(state, &caller.identity, &deployment)?,
         UpdateAction::RollBackData(to, risks) => roll_back(state, caller, &deployment, to, risks)?,
@@ -46,6 +48,21 @@ pub(super) fn run(
         revision,
         changed: revision != deployment.current || action != UpdateAction::Abort,
     })
+}
+
+fn require_current(
+    state: &mut ClusterState,
+    deployment: &Deployment,
+    expected: u64,
+) -> Result<(), Error> {
+    let Deployment { name, current, .. } = deployment;
+    if expected == *current && state.enter_format_3() {
+        return Ok(());
+    }
+
+    Err(refused(format!(
+        "{name} is at revision {current}, not {expected}; see `jaco history {name}`"
+    )))
 }
 
 fn refused(message: String) -> Error {
@@ -98,9 +115,30 @@ fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Re
             open.push((rollout.restarts, service.clone(), rollout.started_at));
         }
     }
+
+    // The first abort lets a job finish, as a rollback does. A job has no rollout, so an update of
+    // nothing else gets one to fail.
+    if open.is_empty()
+        && changed
+            .replicas
+            .values()
+            .any(|job| changed.is_migrating(job))
+        && state.enter_format_3()
+    {
+        match updated_job(&changed) {
+            Some((job, from)) => {
+                changed
+                    .rollouts
+                    .insert(job.clone(), rollouts::new(from, state.clock));
+                open.push((false, job, state.clock));
+            }
+            None => stop_jobs(&mut changed),
+        }
+    }
     if open.is_empty() && changed == *deployment {
         return Err(refused(format!(
-            "no update of {name} is in progress; `jaco rollback {name}` undoes the last one"
+            "no update of {name} is in progress; `jaco rollback {name} --previous` undoes the \
+             last one"
         )));
     }
 
@@ -117,18 +155,15 @@ fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Re
     open.sort();
     for (_, service, started_at) in open {
         if state.deployment(name)?.current == deployment.current {
-            deploy::revert_failed_rollout(
-                state,
-                name,
-                &service,
-                started_at,
-                &Cause::plain(&reason),
-            );
+            reverts::run(state, name, &service, started_at, &Cause::plain(&reason));
         }
     }
 
     if state.deployment(name)?.current != deployment.current {
         source_drift::after_manual_rollback(state, name);
+        if state.deployment(name)?.release().files != deployment.release().files {
+            releases::hold_updates(state, name, true);
+        }
 
         if state.enter_format_3()
             && let Some(reverted) = state.deployments.get_mut(name).map(Arc::make_mut)
@@ -159,6 +194,40 @@ fn fail_stages(deployment: &mut Deployment, reason: &str) {
     }
 }
 
+/// Returns a running migration job that an update has changed, with the revision to return to.
+fn updated_job(deployment: &Deployment) -> Option<(ServiceName, u64)> {
+    deployment
+        .replicas
+        .values()
+        .filter(|job| deployment.is_migrating(job) && !deployment.skips_job(&job.service))
+        .find_map(|job| {
+            Some((
+                job.service.clone(),
+                deployment.previous_version(&job.service)?.1.number,
+            ))
+        })
+}
+
+/// Stops the migration jobs that still run.
+fn stop_jobs(deployment: &mut Deployment) {
+    let mut jobs = Vec::from_iter(deployment.replicas.values().cloned());
+    jobs.retain(|job| deployment.is_migrating(job));
+
+    for job in &jobs {
+        let is_skipped = deployment.skips_job(&job.service) && !deployment.is_up_to_date(job);
+        let stopped = Arc::make_mut(&mut deployment.replicas[&job.id]);
+
+        // Without a record of the job, the scheduler would run its old version.
+        if is_skipped {
+            stopped.observed.state = ReplicaState::Failed;
+        } else {
+            stopped.phase = Phase::Stopping;
+        }
+    }
+
+    rollouts::settle_jobs(deployment);
+}
+
 /// Returns the partial restore, which then no longer blocks other revisions.
 fn take_partial_restore(deployment: &mut Deployment) -> Option<DataStage> {
     let partial = deployment.partial_restore()?;
@@ -184,7 +253,7 @@ fn roll_back(
     let mut released = deployment.clone();
     let earlier = take_partial_restore(&mut released).unwrap_or_default();
     state.deployments.insert(name.clone(), Arc::new(released));
-    deploy::rollback(state, caller, name, Some(to))?;
+    rollbacks::run(state, caller, name, to, RollbackScope::Data)?;
 
     let mut changed = Deployment::clone(state.deployment(name)?);
     let mut held = update_data::changed_services(changed.spec(), deployment.spec());

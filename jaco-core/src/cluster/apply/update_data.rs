@@ -55,28 +55,67 @@ pub(super) fn begin(
     let is_midway = !is_replacement && !previous.recorded_update().has_passed();
     let mut pending = saved_volumes(state, spec);
     pending.retain(|volume| !awaits_first_container(state, previous, volume));
-    let is_risky =
-        has_new_step || !deployment.is_rolled_back() && may_convert_data(spec, &base.spec);
+    let is_risky = has_new_step
+        || !deployment.is_rollback_on_newer_data() && may_convert_data(spec, &base.spec);
     if pending.is_empty() || is_midway || !is_risky {
         return Ok(None);
     }
 
+    Ok(Some(DataStage {
+        base: base.number,
+        held: changed_services(spec, &base.spec),
+        ..request(state, deployment, pending)
+    }))
+}
+
+/// Returns the data stage of a first revision whose volumes have outlived a deletion.
+pub(super) fn begin_after_deletion(
+    state: &mut ClusterState,
+    deployment: &Deployment,
+    hooks: &[HookRun],
+) -> Option<DataStage> {
+    let spec = deployment.spec();
+    let base = deployment
+        .previous()
+        .filter(|_| deployment.has_ever_served());
+
+    let mut pending = saved_volumes(state, spec);
+    pending.retain(|volume| {
+        let record = state.volume_copies.record(&spec.name, volume);
+
+        (base.is_some() || record.is_some_and(|record| record.backup.is_some()))
+            && record.is_none_or(|record| record.lost_with.is_none())
+            && state.volume_copies.transfer(&spec.name, volume).is_none()
+    });
+    let is_risky = hooks.iter().any(|run| run.kind == HookKind::PreStart)
+        || base.is_none_or(|base| may_convert_data(spec, &deployment.revisions[&base].spec));
+
+    (is_risky && deployment.revision().is_update() && !pending.is_empty()).then(|| DataStage {
+        base: base.unwrap_or_default(),
+        held: spec.services.keys().cloned().collect(),
+        ..request(state, deployment, pending)
+    })
+}
+
+fn request(
+    state: &mut ClusterState,
+    deployment: &Deployment,
+    pending: BTreeSet<String>,
+) -> DataStage {
     let index = state.index;
     for volume in &pending {
-        change(state, &spec.name, volume, |record| {
+        change(state, &deployment.name, volume, |record| {
             record.requested = Some(index);
             record.failures.remove(&CopyKind::Backup);
         });
     }
 
-    Ok(Some(DataStage {
-        base: base.number,
+    DataStage {
         revision: deployment.current,
         index,
         pending,
-        held: changed_services(spec, &base.spec),
         ..DataStage::default()
-    }))
+    }
 }
 
 pub(super) fn changed_services(
@@ -107,7 +146,7 @@ fn may_convert_data(new: &DeploymentSpec, old: &DeploymentSpec) -> bool {
 }
 
 /// Returns the Docker names of the existing volumes that `on_update` covers.
-fn saved_volumes(state: &ClusterState, spec: &DeploymentSpec) -> BTreeSet<String> {
+pub(super) fn saved_volumes(state: &ClusterState, spec: &DeploymentSpec) -> BTreeSet<String> {
     spec.services
         .values()
         .filter(|service| service.extras().backup_on_update)
@@ -243,8 +282,25 @@ fn forget_later_versions(deployment: &mut Deployment, base: u64) {
         rollout.from = 0;
     }
 
-    let later = deployment.revisions.range(base + 1..deployment.current);
+    let restored = deployment
+        .revision()
+        .stored_release()
+        .map(|_| deployment.release_of(base));
+    let later = deployment.revisions.range(base + 1..);
     for number in Vec::from_iter(later.map(|(number, _)| *number)) {
+        if let Some(restored) = &restored {
+            let is_later = deployment.release_of(number).release > restored.release;
+            deployment.change_release(number, |record| {
+                record.lacks_jobs = is_later;
+                record.overtaken.clone_from(&restored.overtaken);
+            });
+            if !is_later {
+                continue;
+            }
+        } else if number == deployment.current {
+            continue;
+        }
+
         deployment.change_update(number, |record| {
             for run in &mut record.hooks {
                 run.outcome = Some(Err("`jaco rollback --data` has undone it".to_owned()));
@@ -268,7 +324,7 @@ pub(super) fn undone_replicas(state: &ClusterState, transfer: &Transfer) -> Vec<
 }
 
 /// Returns the stage that a transfer is part of.
-fn restore_of(state: &ClusterState, transfer: &Transfer) -> Option<DataStage> {
+pub(super) fn restore_of(state: &ClusterState, transfer: &Transfer) -> Option<DataStage> {
     let data = state.deployments.get(&transfer.deployment)?.update().data?;
     let is_awaited = transfer.names().any(|name| data.pending.contains(name));
 
@@ -289,7 +345,8 @@ fn advance(state: &mut ClusterState, name: &DeploymentName, change: impl FnOnce(
     deployment.ground = state.index;
     deployment.change_update(deployment.current, |record| {
         let ids = &mut record.snapshot_ids;
-        for snapshot in data.snapshots.values() {
+        // Without a revision to belong to, a snapshot counts as a scheduled one.
+        for snapshot in data.snapshots.values().filter(|_| data.base > 0) {
             let id = format!("{:.12}", snapshot.id);
             if !ids.contains(&id) {
                 ids.push(id);

@@ -32,7 +32,7 @@ pub(super) fn begin(
         && state.enter_format_3();
     let has_own_files = matches!(
         deployment.revision().cause(),
-        RevisionCause::Apply | RevisionCause::Rollback(_)
+        RevisionCause::Apply | RevisionCause::Rollback(_) | RevisionCause::Undelete(_)
     );
     if is_held && !has_own_files {
         // The revision has inherited the unreadable record, and is held like the previous one.
@@ -69,6 +69,18 @@ pub(super) fn begin(
         record.canaries = canaries(deployment, previous, &before);
         record.data = update_data::begin(state, deployment, previous, &record.hooks)?;
         add_rollouts(state, deployment, &record);
+    } else if state.supports_format_3() {
+        record.data = update_data::begin_after_deletion(state, deployment, &record.hooks);
+    }
+
+    if deployment.revision().is_update()
+        && !deployment.rollouts.is_empty()
+        && state.enter_format_3()
+    {
+        record.overlapping = deployment.revision().bundle.unpaced_services();
+        record
+            .overlapping
+            .retain(|name| deployment.is_rolling_out(name));
     }
 
     if is_held {

@@ -155,10 +155,8 @@ pub(super) fn check_writers(
         written_binds::of_service(state.volumes.get(&spec.name), deployment, (name, service))
             .iter()
             .any(|bind| bind.is_copy && !bind.is_shared);
-    let files = deployment.kept_applies().next();
-    let declared = files.and_then(|revision| revision.spec.services.get(name));
     if replicas <= service.replicas.max(1)
-        || declared.is_some_and(|declared| declared.replicas > 1)
+        || deployment.declared_replicas(name) > Some(1)
         || !writes_data(spec, service) && !writes_copy
     {
         return Ok(());

@@ -192,7 +192,9 @@ pub fn check_inputs(
 pub fn may_publish_ports(command: &Command) -> bool {
     match Operation::of(command) {
         Operation::Basic(Command::Apply { spec, .. }) => port_count(spec) > 0,
-        Operation::Basic(Command::Rollback { .. }) | Operation::SteerUpdate(..) => true,
+        Operation::Basic(Command::Rollback { .. })
+        | Operation::SteerUpdate(..)
+        | Operation::Undelete(_) => true,
         _ => false,
     }
 }

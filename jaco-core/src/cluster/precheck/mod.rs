@@ -8,6 +8,7 @@ mod deployments;
 mod domains;
 mod host;
 mod images;
+mod migrations;
 mod reach;
 mod reserved;
 mod variables;
@@ -85,7 +86,8 @@ fn check_operation(
             reserved::check(name, operation)?;
             check_readable(state, name, operation)?;
             check_arguments(state, caller, operation)?;
-            return reach::check(state, caller, name, operation);
+            reach::check(state, caller, name, operation)?;
+            return migrations::check(state, name, operation);
         }
     }
 
@@ -100,7 +102,10 @@ fn check_arguments(
 ) -> Result<(), Error> {
     match operation {
         Operation::Basic(command) => deployments::check(state, &caller.rights, command),
-        Operation::SteerUpdate(deployment, UpdateAction::RollBackData(to, _)) => {
+        Operation::SteerUpdate(
+            deployment,
+            UpdateAction::RollBackData(to, _) | UpdateAction::RollBackRelease { to, .. },
+        ) => {
             let rollback = Command::Rollback {
                 deployment: (*deployment).clone(),
                 to: Some(*to),
@@ -111,6 +116,21 @@ fn check_arguments(
             let restart = Command::restart(deployment, service.clone())?;
             deployments::check(state, &caller.rights, &restart)
         }
+        Operation::ScaleTogether(deployment, sizes) => {
+            sizes.iter().try_for_each(|(service, replicas)| {
+                let scale = Command::Scale {
+                    deployment: (*deployment).clone(),
+                    service: service.clone(),
+                    replicas: *replicas,
+                };
+                check_operation(state, caller, &Operation::Basic(&scale))
+            })
+        }
+        Operation::Undelete(name) if caller.rights.has(Role::Deploy, Some(name)) => check_revision(
+            state,
+            &state.deleted(name)?.revision_to_undelete().spec,
+            &caller.rights,
+        ),
         Operation::SetVariables { basis, .. } => {
             variables::check_change(state, &caller.rights, &basis.deployment)
         }
@@ -140,6 +160,7 @@ fn check_arguments(
         | Operation::LogOut { .. }
         | Operation::RecordRefusal(_)
         | Operation::ForgetHostData(..)
+        | Operation::Undelete(_)
         | Operation::KeepHistory(_) => Ok(()),
     }
 }

@@ -27,6 +27,7 @@ fn refusal_for_preview(operation: &Operation<'_>) -> Option<&'static str> {
         Operation::Basic(Command::Scale { replicas: 2.., .. }) => {
             Some("is a preview, with one replica of each service")
         }
+        Operation::Undelete(_) => Some("is a preview; run `jaco preview up` again"),
         // A download could return the data before it is scrubbed.
         Operation::Basic(Command::Volume { .. } | Command::VolumeCopies(_)) => Some(
             "is a preview, whose volumes cannot be copied or replaced; `jaco preview up --reset` \

@@ -41,17 +41,27 @@ impl Filler<'_> {
             Value::Scalar(_) if !self.variables.are_known() => node.value = Value::Unknown,
             Value::Scalar(scalar) => match self.scalar(&scalar.text, node.at, path) {
                 // An interpolated value is always text, so `~` does not become a null.
-                Some(text) => *scalar = Scalar::quoted(text),
+                Some(text) => {
+                    let written = std::mem::replace(scalar, Scalar::quoted(text));
+                    self.variables.record_use(&written.text, false, node, path);
+                }
                 None => node.value = Value::Unknown,
             },
             Value::Sequence(items) => {
                 for (index, item) in items.iter_mut().enumerate() {
                     let name = item.as_text().filter(|_| is_environment(path));
+                    let bare = name
+                        .filter(|name| !name.contains(['=', '$']))
+                        .map(|name| format!("{name}=${{{name}}}"));
+
                     match name.and_then(|name| Some((name, self.value(name, item.at)?))) {
                         Some((name, own)) => {
                             *item = YamlNode::text(format!("{name}={own}"), item.at);
                         }
                         None => self.node(item, &Path::Index(path, index)),
+                    }
+                    if let Some(template) = bare {
+                        self.variables.record_use(&template, true, item, path);
                     }
                 }
             }
@@ -61,6 +71,10 @@ impl Filler<'_> {
                     match name.and_then(|name| self.value(name, value.at)) {
                         Some(own) => *value = YamlNode::text(own, value.at),
                         None => self.node(value, &Path::Key(path, key)),
+                    }
+                    if let Some(name) = name {
+                        self.variables
+                            .record_use(&format!("${{{name}}}"), true, value, path);
                     }
                 }
             }

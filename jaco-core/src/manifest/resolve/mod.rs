@@ -25,6 +25,7 @@ mod reserved_labels;
 mod secret_commands;
 mod stdin;
 mod supplied;
+mod use_log;
 mod variables;
 
 use super::assemble::assemble;
@@ -511,6 +512,12 @@ fn resolve_parts(
     bundle.set_secret_values(&secrets.iter().map(String::as_str).collect());
     if inputs.is_some_and(|inputs| inputs.current_compose.is_some()) {
         bundle.mark_placeholders();
+    } else if let Some(values) = inputs.and_then(|inputs| inputs.cluster.as_ref()) {
+        let mounted: Vec<String> = bundle
+            .mounted_variables()
+            .map(|(name, _)| name.clone())
+            .collect();
+        bundle.set_variable_uses(variables.uses_in(&compose, &mounted, values).as_ref());
     }
 
     Some((spec, Some((bundle, Document::new(compose, documents.off)))))

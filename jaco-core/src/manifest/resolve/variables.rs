@@ -7,12 +7,14 @@ use std::rc::Rc;
 use super::env_text::EnvText;
 use super::recording::RecordingFiles;
 use super::supplied::SuppliedKey;
+use super::use_log::UseLog;
 use crate::manifest::findings::Findings;
 use crate::manifest::interpolate::interpolate;
 use crate::manifest::project_files::ProjectFiles;
 use crate::manifest::read::{Located, Path, View};
 use crate::manifest::redact::is_distinctive;
 use crate::manifest::variable_sources::{self, MAX_VARIABLES, VariableSource, VariablesError};
+use crate::manifest::variable_uses::{FallbackValue, StoredValues, ValueTemplate, VariableUses};
 use crate::manifest::yaml::{At, YamlNode, write_json};
 use crate::manifest::{decode_text, dotenv, paths};
 
@@ -35,6 +37,10 @@ pub(super) struct FileVariables {
     secret_values: Rc<Vec<String>>,
     /// The values that were interpolated, from any source. All files share this set.
     used_values: Rc<RefCell<BTreeSet<String>>>,
+    /// The layer with the variables of the cluster.
+    stored: Option<Rc<dotenv::Variables>>,
+    /// The places that depend on that layer. All files share this log.
+    uses: Rc<RefCell<UseLog>>,
     are_unknown: bool,
 }
 
@@ -97,7 +103,11 @@ impl FileVariables {
                 let secrets = values.iter().flat_map(dotenv::Variables::values);
                 Rc::make_mut(&mut variables.secret_values).extend(secrets.cloned());
             }
+            let is_stored = matches!(source, VariableSource::Cluster) && values.is_some();
             variables.override_with(values);
+            if is_stored && !is_preview {
+                variables.stored = variables.layers.first().cloned();
+            }
         }
 
         variables
@@ -113,6 +123,10 @@ impl FileVariables {
 
     /// Looks up a variable for an env file. If a source was not read, any variable may be set.
     pub(super) fn get_or_assume(&self, name: &str) -> Option<&str> {
+        if self.stored.is_some() {
+            self.uses.borrow_mut().need_files.insert(name.to_owned());
+        }
+
         self.get_and_record(name)
             .or(self.are_unknown.then_some("unknown"))
     }
@@ -127,6 +141,68 @@ impl FileVariables {
             used.insert(value.to_owned());
         }
         Some(value)
+    }
+
+    /// Records that `node` is the result of a template, if the cluster is a source.
+    pub(super) fn record_use(&self, text: &str, is_bare: bool, node: &YamlNode, path: &Path<'_>) {
+        let Some(stored) = &self.stored else {
+            return;
+        };
+        let result = node.as_text().filter(|_| !node.is_null());
+
+        let names = RefCell::new(BTreeSet::new());
+        drop(interpolate(text, |name| {
+            names.borrow_mut().insert(name.to_owned());
+            self.get(name)
+        }));
+
+        let fallbacks = names.into_inner().into_iter().map(|name| {
+            let mut others = self
+                .layers
+                .iter()
+                .filter(|layer| !Rc::ptr_eq(layer, stored));
+            let fallback = match others.find_map(|layer| layer.get(&name)) {
+                None => FallbackValue::Unset,
+                Some(value) if result.is_some_and(|result| result.contains(value)) => {
+                    FallbackValue::Known(value.clone())
+                }
+                Some(_) => FallbackValue::Withheld,
+            };
+            (name, fallback)
+        });
+
+        let template = ValueTemplate {
+            path: keys_of(path),
+            text: text.to_owned(),
+            is_bare,
+            fallbacks: fallbacks.collect(),
+        };
+        if !template.fallbacks.is_empty() {
+            self.uses
+                .borrow_mut()
+                .add(node.at, template, result.map(str::to_owned));
+        }
+    }
+
+    /// Returns the uses of the cluster's variables in the merged document.
+    pub(super) fn uses_in(
+        &self,
+        document: &YamlNode,
+        mounted: &[String],
+        values: &StoredValues,
+    ) -> Option<VariableUses> {
+        let stored = self.stored.as_ref()?;
+        let is_overridden = |name: &str| {
+            let mut later = self
+                .layers
+                .iter()
+                .take_while(|layer| !Rc::ptr_eq(layer, stored));
+            later.any(|layer| layer.contains_key(name))
+        };
+
+        let mut log = self.uses.take();
+        log.need_files.extend([PROFILES, FILES].map(str::to_owned));
+        Some(log.finish(document, mounted, values, is_overridden))
     }
 
     /// Returns the values to redact from a JSON document.
@@ -239,4 +315,16 @@ pub(super) fn listed_sources(jaco: &YamlNode, findings: &Findings) -> Vec<Locate
 fn read_quietly(files: &dyn ProjectFiles, path: &str) -> Option<dotenv::Variables> {
     let text = decode_text(files.read(path).ok()?).ok()?;
     dotenv::parse(&text, &dotenv::Variables::new()).ok()
+}
+
+fn keys_of(path: &Path<'_>) -> Vec<String> {
+    let (parent, key) = match path {
+        Path::Root => return Vec::new(),
+        Path::Key(parent, key) => (parent, (*key).to_owned()),
+        Path::Index(parent, index) => (parent, index.to_string()),
+    };
+
+    let mut keys = keys_of(parent);
+    keys.push(key);
+    keys
 }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::cluster::ClusterState;
+use crate::cluster::deleted::DeletionRecord;
 use crate::cluster::files::ClusterFile;
 use crate::id::{DeploymentName, MemberId};
 use crate::time::Timestamp;
@@ -55,7 +56,9 @@ pub fn named(state: &ClusterState) -> BTreeSet<String> {
     let of_revisions = names.flat_map(|name| named_by(state, name));
     let newest = state.files.values().filter_map(ClusterFile::newest);
     let of_cluster = newest.map(|version| version.hash.clone());
-    of_revisions.chain(of_cluster).collect()
+    let deletions = state.records::<DeletionRecord>().into_iter();
+    let of_deleted = deletions.flat_map(|(_, record)| record.blobs);
+    of_revisions.chain(of_cluster).chain(of_deleted).collect()
 }
 
 /// Returns the blobs to fetch and delete so that the node's store matches the state.

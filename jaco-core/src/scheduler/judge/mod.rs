@@ -243,7 +243,18 @@ impl Trial {
                 });
         }
 
+        // No response counts during the restart of a database, so the final watch follows it.
         let phase = UpdatePhase::of(state, deployment);
+        let is_restarting = deployment
+            .rollouts
+            .values()
+            .any(|rollout| rollout.restarts && rollout.is_moving());
+        if is_restarting && phase == UpdatePhase::Unsettled {
+            self.watched_since
+                .values_mut()
+                .for_each(|since| *since = now);
+        }
+
         for (service, comparisons) in &mut self.services {
             let sum = sums.remove(service).unwrap_or_default();
             comparisons.side_by_side.add(&sum, now);

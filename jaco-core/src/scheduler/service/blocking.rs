@@ -31,6 +31,9 @@ pub(super) fn of_update<'a>(
     plan: &DeploymentPlan<'a, '_>,
 ) -> Option<Blocker<'a>> {
     let update = &view.update;
+    if let Some(migration) = view.migration.filter(|_| !view.is_done()) {
+        return Some(Blocker::Migration(&migration.id));
+    }
     if let Some(other) = view.awaited_service {
         return Some(Blocker::Turn(other));
     }

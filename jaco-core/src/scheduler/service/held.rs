@@ -9,8 +9,8 @@ use crate::manifest::spec::Placement;
 use crate::scheduler::deployment_plan::DeploymentPlan;
 use crate::scheduler::placement::place;
 
-/// Returns the replicas to retire: surplus ones, and those of superseded versions that were still
-/// on trial. Returns `None` if the service is not held.
+/// Returns the replicas to retire: surplus ones, those with an old secret, and those of superseded
+/// versions that were still on trial. Returns `None` if the service is not held.
 pub(super) fn outgoing<'a>(
     view: &ServiceView<'a>,
     deployment: &Deployment,
@@ -28,6 +28,16 @@ pub(super) fn outgoing<'a>(
 
     let is_served = old.iter().filter(|replica| replica.is_serving()).count() >= view.wanted;
     outgoing.retain(|replica| is_served || !replica.is_serving());
+
+    let (stale, old): (Vec<_>, Vec<_>) = old
+        .into_iter()
+        .partition(|replica| deployment.has_old_secret(replica));
+    let renewed = old.iter().filter(|replica| replica.is_serving()).count();
+    outgoing.extend(
+        stale
+            .iter()
+            .take((stale.len() + renewed).saturating_sub(view.wanted)),
+    );
     outgoing.extend(&old[..old.len().saturating_sub(view.wanted)]);
     Some(outgoing)
 }
@@ -57,7 +67,8 @@ pub(super) fn heal<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
     let on_trial = deployment.replicas_on_trial();
     let old = view
         .all_active()
-        .filter(|replica| view.update.replaces(replica) && !on_trial.contains(&replica.id));
+        .filter(|replica| view.update.replaces(replica) && !on_trial.contains(&replica.id))
+        .filter(|replica| !deployment.has_old_secret(replica));
     let missing = wanted
         .saturating_sub(old.count())
         .min(plan.addressable(spec));

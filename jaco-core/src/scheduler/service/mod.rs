@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::blocker::Blocker;
 use super::deployment_plan::{DeploymentPlan, MAX_STEPS, is_gone};
 use super::placement::{place, place_at};
+use super::waiting::moving_dependency;
 use super::{barrier, canary, relocate, restart};
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Replica, ReplicaState};
@@ -41,13 +42,25 @@ pub(super) fn plan<'a>(
             return blocking::of_update(view, plan);
         }
     }
+    if view.current.is_empty()
+        && view.migration.is_none()
+        && view.wanted > 0
+        && plan.deployment.spec().is_migration_job(view.name)
+    {
+        let moving = moving_dependency(plan.deployment, view.name);
+        if moving.is_some() || plan.has_transfer() {
+            return moving.cloned().map(Blocker::Dependency);
+        }
+    }
+
     let (waiting, stranded) = drop_lost_replicas(view, plan);
     let have = view.active() + waiting;
-    let outgoing = if view.wanted == 0 && has_stopping_dependents(view, plan) {
+    let mut outgoing = if view.wanted == 0 && has_stopping_dependents(view, plan) {
         Vec::new()
     } else {
         held::outgoing(view, plan.deployment).unwrap_or_else(|| view.outgoing(have))
     };
+    outgoing.retain(|replica| view.migration.is_none() || !replica.is_started());
     for replica in &outgoing {
         plan.retire(replica);
     }

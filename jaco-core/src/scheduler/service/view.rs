@@ -19,6 +19,9 @@ use crate::scheduler::rollout::Update;
 use crate::scheduler::turns::awaited_service;
 use crate::scheduler::{converged, ties};
 
+/// Maximum number of steps that overlap, which bounds the additional containers of a rollout.
+const OVERLAPPING_STEPS: usize = 3;
+
 /// The replicas of one service, classified for planning.
 pub(in crate::scheduler) struct ServiceView<'a> {
     state: &'a ClusterState,
@@ -28,6 +31,8 @@ pub(in crate::scheduler) struct ServiceView<'a> {
     pub(super) update: Update<'a>,
     /// The service whose rollout goes first.
     pub(super) awaited_service: Option<&'a ServiceName>,
+    /// The running migration that uses the service, or that is an older version of this job.
+    pub(super) migration: Option<&'a Arc<Replica>>,
     /// True if the replicas have data on their nodes.
     pub(super) keeps_data: bool,
     /// The node on which a bind of the service was written, if replicas elsewhere must move there.
@@ -65,14 +70,24 @@ impl<'a> ServiceView<'a> {
         // A service that is down has nothing to lose, and another member may be waiting for it.
         let awaited_service = awaited_service(plan.state, plan.deployment, name, plan.now)
             .filter(|_| replicas.iter().any(|replica| replica.is_serving()));
+        let is_superseded = |job: &&Arc<Replica>| {
+            !plan.deployment.is_up_to_date(job) && plan.deployment.is_migrating(job)
+        };
+        let migration = plan
+            .migrations
+            .get(name)
+            .copied()
+            .filter(|_| replicas.iter().any(|replica| replica.is_started()))
+            .or_else(|| replicas.iter().copied().find(is_superseded));
         let update = Update::of(plan.deployment, name, spec, plan.now)
-            .awaiting_turn(awaited_service.is_some());
+            .awaiting_turn(awaited_service.is_some() || migration.is_some());
         let mut view = Self {
             state: plan.state,
             name,
             spec,
             update: update.with_data(keeps_data || is_unknown),
             awaited_service,
+            migration,
             keeps_data,
             bind_home: bind_home::destination(plan.state, plan.deployment, (name, spec)),
             wanted: converged::wanted(plan.state, spec),
@@ -240,8 +255,18 @@ impl<'a> ServiceView<'a> {
         }
 
         let parallelism = self.update.parallelism(self.wanted);
-        let most = self.wanted + parallelism;
-        let unstable = self.current.len() - self.stable();
+        let (steps, started) = if self.update.overlaps_steps() {
+            let listening = self
+                .current
+                .iter()
+                .filter(|replica| self.update.is_listening(replica));
+            (OVERLAPPING_STEPS, listening.count())
+        } else {
+            (1, self.stable())
+        };
+
+        let most = self.wanted + steps * parallelism;
+        let unstable = self.current.len() - started;
         most.saturating_sub(have + self.leaving.len())
             .min(self.wanted.saturating_sub(self.current.len()))
             .min(parallelism.saturating_sub(unstable))
@@ -426,12 +451,14 @@ impl<'a> ServiceView<'a> {
     }
 }
 
-/// Returns true for a job that is still running when its deployment is rolled back. Interrupting a
-/// migration would leave the data half changed.
+/// Returns true for a running migration, and for any job that a rollback would replace. An
+/// interruption would leave the data half changed.
 fn is_allowed_to_finish(deployment: &Deployment, spec: &ServiceSpec, replica: &Replica) -> bool {
     let runs = matches!(
         replica.state(),
         ReplicaState::Starting | ReplicaState::Running
     );
-    spec.kind == ServiceKind::Job && runs && deployment.is_rolled_back()
+    spec.kind == ServiceKind::Job
+        && runs
+        && (deployment.skips_job(&replica.service) || deployment.is_migrating(replica))
 }

@@ -10,7 +10,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::runs_behind_slow_engine;
 use crate::cluster::update::OpenStage;
 use crate::codec::messages::{AWAITS_TURN, UNTIL_PROMOTED};
-use crate::id::{NodeName, ServiceName};
+use crate::id::{NodeName, ReplicaId, ServiceName};
 use crate::scheduler::blocker::Blocker;
 use crate::scheduler::{canary, explain};
 use crate::view::replica;
@@ -31,6 +31,7 @@ pub(super) fn conditions(
             Blocker::Stage(_) | Blocker::Canary(_) if is_held => continue,
             Blocker::Stage(open) => stage(state, deployment, open),
             Blocker::Canary(share) => canary(deployment, name, *share),
+            Blocker::Migration(id) => (ConditionKind::AwaitsStage, awaits_migration(id)),
             Blocker::NoNode => no_node(state, deployment, name),
             Blocker::LostNode => lost_node(state, deployment, name),
             Blocker::Turn(other) => turn(deployment, other),
@@ -71,8 +72,15 @@ fn of_all_services(state: &ClusterState, deployment: &Deployment) -> Option<Depl
         ));
     }
 
-    let (kind, message) = stage(state, deployment, &deployment.update().open_data_stage()?);
+    let (kind, mut message) = stage(state, deployment, &deployment.update().open_data_stage()?);
+    if let Some(migration) = deployment.running_migrations(state).first() {
+        message += &format!(", which is {}", awaits_migration(&migration.id));
+    }
     Some(DeploymentCondition::new(kind, "volumes", message))
+}
+
+fn awaits_migration(id: &ReplicaId) -> String {
+    format!("waiting for the migration {id}; `jaco rollout abort` gives that up")
 }
 
 fn stage(state: &ClusterState, deployment: &Deployment, stage: &OpenStage) -> Description {
@@ -133,6 +141,9 @@ fn canary(deployment: &Deployment, name: &ServiceName, share: u8) -> Description
     } else if deployment.update().doubted.contains(name) {
         let message = format!("{serves}, and fails more requests than the old version");
         (ConditionKind::CanaryInDoubt, message)
+    } else if old.iter().any(|replica| deployment.has_old_secret(replica)) {
+        let message = format!("{serves}, and old replicas still have an outdated secret");
+        (ConditionKind::AwaitsReplicas, message)
     } else if old.into_iter().any(is_starting) {
         (
             ConditionKind::AwaitsReplicas,

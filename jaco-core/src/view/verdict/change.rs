@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::model::{ChangeEffect, ChangeState, ConditionKind, DeploymentCondition, Severity};
 use super::{blockers, replicas, rollouts};
 use crate::cluster::deployment::{Deployment, Phase, RevisionCause};
+use crate::cluster::releases::ReleaseEntry;
 use crate::cluster::state::ClusterState;
 use crate::scheduler::plan::outlook;
 use crate::time::Timestamp;
@@ -90,9 +91,19 @@ pub(super) fn included_revisions(deployment: &Deployment) -> Vec<u64> {
     let mut later = vec![deployment.revision().cause()];
     let mut included = Vec::new();
 
-    // A pruned revision may have overridden all before it.
+    // A pruned revision may have overridden all before it, but no operation ends its release.
     let earlier = (1..deployment.current).rev();
-    for revision in earlier.map_while(|number| deployment.revisions.get(&number)) {
+    let mut kept = Vec::from_iter(earlier.map_while(|number| deployment.revisions.get(&number)));
+    let record = deployment.release();
+    if record.entry == ReleaseEntry::Applied
+        && kept
+            .last()
+            .is_some_and(|oldest| oldest.number > record.release)
+    {
+        kept.extend(deployment.revisions.get(&record.release));
+    }
+
+    for revision in kept {
         let cause = revision.cause();
         if !later.iter().any(|later| overrides(*later, cause)) {
             included.push(revision.number);

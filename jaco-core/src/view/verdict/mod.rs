@@ -32,7 +32,7 @@ mod replicas;
 mod rollouts;
 mod serving;
 
-use super::{image_updates, source_problems};
+use super::{image_updates, source_problems, variables};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::sources::SourceRecord;
 use crate::cluster::state::ClusterState;
@@ -72,7 +72,7 @@ pub fn verdict(state: &ClusterState, deployment: &Deployment) -> Verdict {
     }
 }
 
-/// Returns the conditions of watched tags and of the git source.
+/// Returns the conditions of watched tags, stored variables and the git source.
 fn of_automation(state: &ClusterState, deployment: &Deployment) -> Vec<DeploymentCondition> {
     let mut conditions = Vec::new();
     for (topic, problem, advice) in image_updates::problems(state, deployment) {
@@ -82,9 +82,21 @@ fn of_automation(state: &ClusterState, deployment: &Deployment) -> Vec<Deploymen
         ));
     }
 
+    if variables::differ_from(state, deployment.revision()) {
+        let message = format!(
+            "changed since this release; `jaco env apply {}` applies them",
+            deployment.name
+        );
+        conditions.push(DeploymentCondition::new(
+            ConditionKind::VariablesPending,
+            "variables",
+            message,
+        ));
+    }
+
     // A source can fail before its deployment exists, so `doctor` reports it by itself.
     if let Some(record) = state.record::<SourceRecord>(deployment.name.as_str())
-        && let Some(message) = source_problems::describe(&record)
+        && let Some(message) = source_problems::describe(state, &deployment.name, &record)
     {
         let mut condition =
             DeploymentCondition::new(ConditionKind::Source, source_problems::LABEL, message);

@@ -211,6 +211,8 @@ pub enum ConditionKind {
     Maintenance,
     /// The deployment does not follow its git branch.
     Source,
+    /// The variables of `jaco env` differ from those that the release was applied with.
+    VariablesPending,
     /// The daemon runs a different version, and reports no kind that this one has.
     #[serde(other)]
     Unknown,
@@ -256,7 +258,7 @@ impl ConditionKind {
             | Self::AwaitsReplicas
             | Self::AwaitsDependency
             | Self::AwaitsTurn => (Severity::Progress, ChangeEffect::Delays),
-            Self::Stopped | Self::Maintenance | Self::Source => {
+            Self::Stopped | Self::Maintenance | Self::Source | Self::VariablesPending => {
                 (Severity::Note, ChangeEffect::None)
             }
         }

@@ -5,6 +5,7 @@ use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::rollout::RolloutStatus;
 use crate::codec::messages::{PAUSED, ROLLED_BACK};
+use crate::volumes::undo;
 
 /// Returns a condition for each paused rollout, and one for a rollback. The first has the incident.
 pub(super) fn failures(deployment: &Deployment) -> Vec<DeploymentCondition> {
@@ -74,14 +75,16 @@ pub(super) fn retry_advice(deployment: &Deployment) -> String {
     if reverted.cause() == RevisionCause::ImageUpdate {
         advice += " with --pull, since all images of that update are skipped";
     }
-    if deployment
-        .undo_points()
-        .any(|data| data.revision == reverted.number)
+
+    let attempts = undo::latest_attempts(deployment);
+    if let (Some(newest), Some(first)) = (attempts.first(), attempts.last())
+        && deployment.release_of(newest.stored_in).release
+            == deployment.release_of(reverted.number).release
     {
         advice += &format!(
-            "; if the old version does not work with the data, `jaco rollback {} --data` restores \
-             the snapshot from before the update",
-            deployment.name
+            "; if the old version does not work with the data, `jaco rollback {} --data --to {}` \
+             restores the snapshot of {}, from before the first failure",
+            deployment.name, first.data.base, first.at
         );
     }
     advice

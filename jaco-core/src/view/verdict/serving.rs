@@ -138,7 +138,7 @@ fn failing_routes(state: &ClusterState, deployment: &Deployment) -> Vec<Deployme
             DeploymentKind::Api => "check `journalctl --unit jaco` on the nodes".to_owned(),
             _ => format!(
                 "see `jaco status {name}` and `jaco logs {name}/{} --tail 50`; if an update \
-                 caused it, run `jaco rollback {name}`",
+                 caused it, run `jaco rollback {name} --previous`",
                 failing.route.service
             ),
         };

@@ -233,8 +233,17 @@ impl Copier {
         };
 
         let done = self.while_wanted(task, test).await;
-        let discarded = self.discard_scratch(&scratch.engine_name).await;
-        done.and(discarded)
+
+        // The snapshot is not at fault, and the next start of the daemon removes the volume.
+        if self.discard_scratch(&scratch.engine_name).await.is_err() {
+            let volume = &scratch.engine_name;
+            tracing::warn!(
+                subsystem = "runtime",
+                volume,
+                "failed to remove scratch volume"
+            );
+        }
+        done
     }
 
     /// Removes a scratch volume, which a cancelled task may still be creating.

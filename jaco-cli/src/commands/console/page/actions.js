@@ -45,14 +45,32 @@ export function scale(deployment, { service, wanted, data_per_replica: isSplit }
   });
 }
 
-export function rollback(deployment, revision) {
+/// Shows the plan of a rollback. `scope` is `release`, or `revision` to restore its sizes too.
+export async function rollback(deployment, to, scope) {
+  const plan = await fetch(`api/rollback/${deployment}/${to}/${scope}`)
+    .then((response) => response.json())
+    .catch(() => ({}));
+  // A daemon of version 0.2 has no plan, and no releases.
+  const action = plan.lines && scope === "release" ? "rollback_release" : "rollback";
+
   ask({
-    title: `Roll ${deployment} back to revision ${revision}?`,
-    text: "It is rolled out again as a new revision. Data in volumes is not changed. "
-      + "A git source is paused.",
+    title: `Roll ${deployment} back to revision ${to}?`,
+    text: "Data in volumes is not changed. Commits and image updates wait until you resume them.",
+    lines: plan.lines,
     verb: "Roll back",
-    change: () => ({ action: "rollback", deployment, to: revision }),
+    change: () => ({ action, deployment, from: plan.from, to }),
     done: `Rolling back ${deployment}`,
+  });
+}
+
+export function applyVariables({ deployment, pending }) {
+  ask({
+    title: `Apply the variables of ${deployment}?`,
+    text: `The running release gets the stored values of ${pending.join(", ")}. `
+      + "Its files and images stay.",
+    verb: "Apply",
+    change: () => ({ action: "apply_variables", deployment }),
+    done: `Applying the variables of ${deployment}`,
   });
 }
 
@@ -147,7 +165,7 @@ function ask(next) {
 }
 
 function draw() {
-  const { title, text, verb, fields = [], error, isSent } = question;
+  const { title, text, verb, lines = [], fields = [], error, isSent } = question;
   const confirm = () => act(question);
   const onkeydown = (event) => {
     if (event.key === "Enter" && !event.repeat && event.target.tagName === "INPUT") {
@@ -160,6 +178,7 @@ function draw() {
   render(dialog, [
     h("h2", { id: "question-title" }, title),
     h("p", null, prose(text)),
+    lines.map((line) => h("div", null, prose(line))),
     fields.map(([label, tag, properties]) =>
       h("p", null, h("label", null, label, h(tag, { ...common, ...properties })))),
     error && h("p", { class: "refusal", role: "alert" },

@@ -35,6 +35,8 @@ export function deployment(name) {
         h("a", { class: "button", href: `#/logs/${name}` }, "Logs"),
         may("deploy") && [
           button("Restart all", () => actions.restart(name, "")), updateButtons(detail.data),
+          history?.previous && button("Previous release",
+            () => actions.rollback(name, history.previous, "release")),
         ])),
     h("div", { key: "why", class: "reasons" }, reasons(status, name),
       failed && h("a", { href: `#/revision/${name}/${failed}` },
@@ -66,13 +68,18 @@ function updateButtons({ name, status }) {
 }
 
 function variables(deployment) {
-  const rows = want(`variables/${deployment}`, 10).data?.variables;
+  const list = want(`variables/${deployment}`, 10).data;
+  const rows = list?.variables;
   const mayChange = may("deploy");
-  const add = mayChange && button("Add variable", () => actions.setVariable(deployment));
+  const tools = mayChange && [
+    list?.pending && button("Apply", () => actions.applyVariables(list)),
+    button("Add variable", () => actions.setVariable(deployment)),
+  ];
 
-  return rows && section("Variables", add, table("Variables", [
+  return rows && section("Variables", tools, table("Variables", [
     ["Name", (row) => row.name, "name"],
     ["Value", (row) => h("span", { class: "muted" }, row.value === "" ? "empty" : "hidden")],
+    ["State", (row) => (list.pending?.includes(row.name) ? "pending" : "–")],
     ["", (row) => mayChange && [
       button("Change", () => actions.setVariable(deployment, row.name)),
       button("Remove", () => actions.removeVariable(deployment, row.name)),

@@ -17,6 +17,7 @@ export function revisions(history) {
 
   return table("Revisions", [
     ["Revision", (row) => [link(row), h("div", null, outcome(history, row))], "name"],
+    ["Release", (row) => String(release(history, row))],
     ["Applied", (row) => ago(row.at)],
     ["By", (row) => `${row.identity}, ${row.cause}`],
     ["Commit", (row) => commit(history, row)],
@@ -84,9 +85,15 @@ function outcome(history, row) {
 
 function rollbackButton(history, row) {
   const isTarget = !row.current && !hasFailed(history, row) && !isUnfinished(history, row);
+  const isOperation = release(history, row) === release(history, history.revisions[0]);
+  const scope = isOperation ? "revision" : "release";
 
   return isTarget && may("deploy")
-    && button("Roll back", () => actions.rollback(history.deployment, row.revision));
+    && button("Roll back", () => actions.rollback(history.deployment, row.revision, scope));
+}
+
+function release(history, row) {
+  return history.releases?.[row.revision] ?? "–";
 }
 
 function commit(history, row) {

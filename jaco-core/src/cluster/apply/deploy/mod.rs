@@ -4,32 +4,34 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use rules::{check, may_use_files};
 
 use super::events::record;
 use super::records::{prune_revisions, release_unused_subnets};
-use super::{addresses, certs, retries, rollouts, updates};
+use super::{
+    addresses, certs, deleted, releases, replaced_data, retries, rollouts, update_data, updates,
+};
 use crate::access::Rights;
 use crate::access::entry::EntryCaller;
 use crate::cluster::addresses::Scope;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::deployment::{Cause, Deployment, Replica, Revision, RevisionCause};
+use crate::cluster::deployment::{Deployment, Replica, Revision, RevisionCause};
 use crate::cluster::expected_revision;
 use crate::cluster::files::bind;
-use crate::cluster::rollout::RolloutStatus;
+use crate::cluster::one_off::{OneOffRequest, RunKind};
+use crate::cluster::releases::{ResizedSpec, ServiceSizes};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, ServiceName};
 use crate::manifest::Bundle;
+use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::host_access::Granted;
 use crate::manifest::spec::{DeploymentSpec, Placement, ServiceKind};
-use crate::time::Timestamp;
 
 mod claims;
 mod rules;
 
-pub(super) use rules::{may_exec, may_run};
+pub(super) use rules::{check, may_exec, may_run, may_use_files};
 
 /// Checks whether the cluster would accept this deployment now, from a caller with these rights.
 /// Changes nothing.
@@ -52,7 +54,19 @@ pub(super) fn apply(
     let bundle = &expected_revision::check(state, &spec.name, bundle)?;
     check(state, spec, caller)?;
     may_use_files(state, caller, spec)?;
-    let spec = &bind(&state.files, spec)?;
+
+    let mut resized = ResizedSpec::new(&bind(&state.files, spec)?);
+    let mut granted = caller.granted();
+    if let Some(edit) = bundle.edit()
+        && state.enter_format_3()
+        && let Ok(running) = live(state, &spec.name)
+    {
+        resized = resized.with_sizes_of(running, |own, size| own.replicas == size.declared);
+        if edit != ReleaseEdit::Commit {
+            granted = granted.and(running.revision().granted);
+        }
+    }
+    let spec = &resized.spec;
 
     // The same files must create a revision if that replaces an unreadable record.
     let ends_hold = live(state, &spec.name)
@@ -70,7 +84,8 @@ pub(super) fn apply(
             || retries_failures && retries::has_failures(deployment);
         deployment.spec() == spec && !deployment.deleting && !wants_retry && !ends_hold
     };
-    if let Some(existing) = existing.filter(is_unchanged) {
+    if let Some(existing) = existing.filter(is_unchanged).cloned() {
+        releases::confirm(state, &spec.name, bundle);
         return Ok(Outcome::Revision {
             deployment: spec.name.clone(),
             revision: existing.current,
@@ -79,8 +94,22 @@ pub(super) fn apply(
     }
 
     audit_privileged(state, &caller.identity, spec);
-    let cause = RevisionCause::Apply;
-    let applied = create_revision(state, caller, cause, bundle, spec, caller.granted())?;
+
+    // The snapshot of the kept volumes belongs to a revision from before the deletion.
+    if !update_data::saved_volumes(state, spec).is_empty() {
+        deleted::revive(state, &spec.name);
+    }
+
+    let sizes = Some(resized.sizes.clone());
+    let applied = create_revision(
+        state,
+        caller,
+        RevisionCause::Apply,
+        bundle,
+        spec,
+        granted,
+        sizes,
+    )?;
 
     if retries_failures {
         retries::restart_failed(state, &spec.name);
@@ -89,161 +118,17 @@ pub(super) fn apply(
 }
 
 /// Records an audit event if the deployment has privileged services.
-fn audit_privileged(state: &mut ClusterState, identity: &Identity, spec: &DeploymentSpec) {
+pub(super) fn audit_privileged(
+    state: &mut ClusterState,
+    identity: &Identity,
+    spec: &DeploymentSpec,
+) {
     if let Some(service) = spec.privileged_services().first() {
         let kind = EventType::PrivilegedWorkloadAdmitted;
         let payload: &[(&str, &dyn std::fmt::Display)] =
             &[("deployment", &spec.name), ("service", service)];
         record(state, identity, kind, payload);
     }
-}
-
-/// Returns the default target of a rollback: the newest earlier revision that differs from the
-/// current one, was not rolled back automatically, and would not repeat a `jaco stop`.
-///
-/// The target is chosen before the command is written, so the log entry means the same in every
-/// version.
-///
-/// # Errors
-///
-/// `deployment_not_found`, `no_previous_revision`.
-pub fn rollback_target(state: &ClusterState, name: &DeploymentName) -> Result<u64, Error> {
-    let deployment = live(state, name)?;
-    let changes = |spec| bind(&state.files, spec).map_or(true, |bound| bound != *deployment.spec());
-    let mut before = deployment.revisions.range(..deployment.current).rev();
-    let found = before.find(|(number, revision)| {
-        !deployment.has_failed(**number)
-            && revision.was_accepted()
-            && !repeats_stop(deployment, revision)
-            && changes(&revision.spec)
-    });
-
-    let message = || format!("deployment \"{name}\" has no previous revision that worked");
-    found
-        .map(|(number, _)| *number)
-        .ok_or_else(|| no_previous_revision(deployment, message()))
-}
-
-/// Returns true for a revision between the stop of a service and its start, and for the earlier
-/// steps of a stop of several services.
-fn repeats_stop(deployment: &Deployment, revision: &Revision) -> bool {
-    let is_stop =
-        |revision: &Revision| matches!(revision.cause(), RevisionCause::Scale { replicas: 0, .. });
-    if is_stop(revision) && is_stop(deployment.revision()) {
-        return true;
-    }
-
-    let runs_now = |name: &ServiceName| {
-        let service = deployment.spec().services.get(name);
-        service.is_some_and(|service| service.replicas > 0)
-    };
-    let mut services = revision.spec.services.iter();
-
-    revision.cause() != RevisionCause::Apply
-        && services.any(|(name, service)| service.replicas == 0 && runs_now(name))
-}
-
-fn no_previous_revision(deployment: &Deployment, message: String) -> Error {
-    let kept: Vec<String> = deployment.revisions.keys().map(u64::to_string).collect();
-    Error::new(ErrorCode::NoPreviousRevision, message).with("revisions", kept.join(", "))
-}
-
-pub(super) fn rollback(
-    state: &mut ClusterState,
-    caller: &EntryCaller,
-    name: &DeploymentName,
-    to: Option<u64>,
-) -> Applied {
-    let deployment = live(state, name)?;
-    let number = to.or_else(|| deployment.previous());
-    let revision = number.and_then(|number| deployment.revisions.get(&number));
-    let Some(revision) = revision.filter(|revision| revision.number != deployment.current) else {
-        let message = match to {
-            Some(to) => format!("deployment \"{name}\" has no earlier revision {to}"),
-            None => format!("deployment \"{name}\" has no previous revision"),
-        };
-        return Err(no_previous_revision(deployment, message));
-    };
-    let (bundle, spec) = (Arc::clone(&revision.bundle), Arc::clone(&revision.spec));
-    let revision_granted = revision.granted;
-    let cause = RevisionCause::Rollback(revision.number);
-    // The cluster may have changed since that revision: hosts removed, ports and domains taken.
-    check(state, &spec, caller)?;
-    // An automatic rollback restores the old secret versions too, since a new one may have caused
-    // the failure. A manual rollback wants the old manifests, but not an outdated password.
-    let (spec, granted) = if caller.is_scheduler() {
-        (keep_stops(state, spec), revision_granted)
-    } else {
-        may_use_files(state, caller, &spec)?;
-        let granted = inherited_grant(state, caller, revision_granted);
-        (bind(&state.files, &spec)?, granted)
-    };
-    if caller.is_named {
-        audit_privileged(state, &caller.identity, &spec);
-    }
-    let applied = create_revision(state, caller, cause, &bundle, &spec, granted)?;
-    if let Some(deployment) = state.deployments.get_mut(name) {
-        rollouts::settle_jobs(Arc::make_mut(deployment));
-    }
-    Ok(applied)
-}
-
-/// Returns the spec of an automatic rollback, in which the services that are stopped stay so.
-fn keep_stops(state: &mut ClusterState, mut spec: Arc<DeploymentSpec>) -> Arc<DeploymentSpec> {
-    let deployment = Arc::clone(&state.deployments[&spec.name]);
-
-    for name in deployment.spec().services.keys() {
-        let would_start = spec
-            .services
-            .get(name)
-            .is_some_and(|service| service.replicas > 0);
-        if would_start
-            && deployment.is_stopped(name)
-            && state.enter_format_3()
-            && let Some(service) = Arc::make_mut(&mut spec).services.get_mut(name)
-        {
-            service.replicas = 0;
-        }
-    }
-    spec
-}
-
-/// Rolls all services back to the last healthy revision. If the cluster no longer accepts that
-/// revision, pauses the rollout instead.
-pub(super) fn revert_failed_rollout(
-    state: &mut ClusterState,
-    name: &DeploymentName,
-    service: &ServiceName,
-    started_at: Timestamp,
-    cause: &Cause,
-) {
-    let Some(rollout) = rollouts::moving(state, name, service, started_at) else {
-        return;
-    };
-    let from = rollout.from;
-    let scheduler = EntryCaller::scheduler();
-    let mut tried = state.clone();
-    if let Some(failed) = rollouts::moving(&mut tried, name, service, started_at) {
-        failed.cause = Some(cause.clone());
-    }
-    let done = rollback(&mut tried, &scheduler, name, Some(from));
-    if let (Ok(_), Some(deployment)) = (done, tried.deployments.get_mut(name)) {
-        let rollouts = Arc::make_mut(deployment).rollouts.values_mut();
-        for rollout in rollouts.filter(|rollout| rollout.is_moving()) {
-            rollout.is_rollback = true;
-            rollout.cause = Some(cause.clone());
-        }
-        *state = tried;
-        return;
-    }
-    rollouts::end(
-        state,
-        name,
-        service,
-        started_at,
-        RolloutStatus::Paused,
-        Some(cause),
-    );
 }
 
 pub(super) fn scale(
@@ -285,12 +170,36 @@ pub(super) fn scale(
     };
     let (bundle, spec) = (&revision.bundle, Arc::new(spec));
     let granted = inherited_grant(state, caller, revision.granted);
-    create_revision(state, caller, cause, bundle, &spec, granted)
+    create_revision(state, caller, cause, bundle, &spec, granted, None)
+}
+
+/// Scales several services, with one revision each. If one is refused, the entry has no effect.
+pub(super) fn scale_together(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    name: &DeploymentName,
+    sizes: &[(ServiceName, u32)],
+) -> Applied {
+    let before = live(state, name)?.current;
+    for (service, replicas) in sizes {
+        scale(state, caller, name, service, *replicas)?;
+    }
+
+    let revision = live(state, name)?.current;
+    Ok(Outcome::Revision {
+        deployment: name.clone(),
+        revision,
+        changed: revision != before,
+    })
 }
 
 /// Returns the rights of a revision that is derived from another. Its caller has not written the
 /// manifests, so they must not gain that caller's rights.
-fn inherited_grant(state: &ClusterState, caller: &EntryCaller, original: Granted) -> Granted {
+pub(super) fn inherited_grant(
+    state: &ClusterState,
+    caller: &EntryCaller,
+    original: Granted,
+) -> Granted {
     if state.has_format_2() {
         caller.granted().and(original)
     } else {
@@ -330,7 +239,7 @@ pub(super) fn restart(
     let cause = RevisionCause::Restart(service.map(ServiceName::as_str));
     let bundle = &revision.bundle;
     // A restart reuses the same spec and grants, so it requires only the right to deploy.
-    let applied = create_revision(state, caller, cause, bundle, spec, revision.granted)?;
+    let applied = create_revision(state, caller, cause, bundle, spec, revision.granted, None)?;
 
     let now = state.clock;
     if let Some(deployment) = state.deployments.get_mut(name) {
@@ -364,6 +273,7 @@ pub(super) fn renew(
         &revision.bundle,
         &spec,
         revision.granted,
+        None,
     )
 }
 
@@ -374,6 +284,11 @@ pub(super) fn delete(
 ) -> Applied {
     let mut deployment = Arc::clone(live(state, name)?);
     let changed = Arc::make_mut(&mut deployment);
+    if name.is_ordinary() && state.enter_format_3() {
+        rollouts::record_healthy_revision(changed, None);
+        releases::conclude(changed);
+    }
+
     changed.deleting = true;
     changed.ground = state.index;
     let superseded = rollouts::abort(changed);
@@ -406,7 +321,7 @@ pub fn service_not_found(spec: &DeploymentSpec, service: &ServiceName) -> Error 
     Error::new(ErrorCode::ServiceNotFound, message).with("services", declared.join(", "))
 }
 
-/// Creates a revision and sets it as current.
+/// Creates a revision and sets it as current. Without `sizes`, they follow from its cause.
 pub(super) fn create_revision(
     state: &mut ClusterState,
     caller: &EntryCaller,
@@ -414,6 +329,7 @@ pub(super) fn create_revision(
     bundle: &Arc<Bundle>,
     spec: &Arc<DeploymentSpec>,
     granted: Granted,
+    sizes: Option<ServiceSizes>,
 ) -> Applied {
     let (name, identity) = (&spec.name, &caller.identity);
     let previous = live(state, name).ok().cloned();
@@ -440,9 +356,14 @@ pub(super) fn create_revision(
         Arc::clone,
     );
     let changed = Arc::make_mut(&mut deployment);
+    let has_releases = state.enter_format_3();
     if changed.current > 0 {
         rollouts::record_healthy_revision(changed, None);
+        if has_releases {
+            releases::conclude(changed);
+        }
     }
+
     let number = changed.current + 1;
     changed.current = number;
     changed.deleting = false;
@@ -459,6 +380,10 @@ pub(super) fn create_revision(
     };
     changed.reschedule(spec, state.clock);
     changed.revisions.insert(number, Arc::new(revision));
+    if has_releases {
+        releases::begin(state, changed, sizes);
+        renew_waiting_runs(changed);
+    }
     adopt_unchanged_replicas(changed);
     let mut superseded = rollouts::begin(changed, state.clock);
     if state.has_format_2() && !changed.is_rolled_back() {
@@ -477,6 +402,11 @@ pub(super) fn create_revision(
         updates::begin(state, name, previous.as_deref())?;
     }
     prune_revisions(state, name);
+    rollouts::settle_jobs(Arc::make_mut(&mut state.deployments[name]));
+    if has_releases {
+        replaced_data::after_revision(state, name, previous.as_deref());
+    }
+
     for network in spec.networks.keys() {
         let scope = Scope::new(name, network);
         if addresses::ensure_subnet(state, &scope)? {
@@ -520,6 +450,24 @@ fn adopt_unchanged_replicas(deployment: &mut Deployment) {
             changed.restarts.consecutive = 0;
             changed.fled_from = None;
             deployment.replicas.insert(replica.id.clone(), replica);
+        }
+    }
+}
+
+/// Gives the scheduled runs that still wait the current version. Theirs may have been rejected.
+fn renew_waiting_runs(deployment: &mut Deployment) {
+    let spec = Arc::clone(deployment.spec());
+
+    for (key, mut run) in deployment.one_offs.clone() {
+        if !run.is_placed
+            && matches!(run.kind(&key), RunKind::Scheduled)
+            && let Some(service) = spec.services.get(&key.base())
+        {
+            let renewed = Arc::make_mut(&mut run);
+            renewed.revision = deployment.current;
+            renewed.spec = OneOffRequest::default().spec(service);
+            renewed.spec.container.stdin_open = false;
+            deployment.one_offs.insert(key, run);
         }
     }
 }

@@ -259,7 +259,7 @@ pub(super) fn check_bind_kinds(old: &Deployment, new: &Bundle) -> Result<(), Err
 /// # Errors
 ///
 /// `permission_denied`.
-pub(super) fn may_use_files(
+pub(in crate::cluster::apply) fn may_use_files(
     state: &ClusterState,
     caller: &EntryCaller,
     spec: &DeploymentSpec,

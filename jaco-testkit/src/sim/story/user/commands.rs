@@ -12,7 +12,7 @@ use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::variables::VariableChange;
 use jaco_core::id::ServiceName;
 use jaco_core::manifest::spec::FileKind;
-use jaco_core::use_cases::{UseCases, sources, variables};
+use jaco_core::use_cases::{UseCases, releases, sources, variables};
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::status::status;
 use jaco_core::volumes::transfers;
@@ -116,15 +116,13 @@ impl UserSession<'_> {
     }
 
     async fn rollback(&self) -> StepResult<AppliedRevision> {
-        self.call(|api, caller| async move { api.rollback(&caller, &shop(), None).await })
-            .await
+        self.call(|api, caller| async move {
+            releases::roll_back(&*api, &caller, &shop(), None, None).await
+        })
+        .await
     }
 
-    pub(super) async fn scale(
-        &self,
-        service: ServiceName,
-        count: u32,
-    ) -> StepResult<AppliedRevision> {
+    async fn scale(&self, service: ServiceName, count: u32) -> StepResult<AppliedRevision> {
         self.call(
             move |api, caller| async move { api.scale(&caller, &shop(), service, count).await },
         )

@@ -1,0 +1,97 @@
+//! The `Releases` service, which changes a deployment without its files.
+
+use jaco_client::transport::convert::{JsonReply, answer};
+use jaco_core::use_cases::releases;
+use jaco_core::view::changes::AppliedRevision;
+use jaco_core::view::rollback::{self, RollbackPlan, RollbackScope};
+use tonic::{Request, async_trait};
+
+use super::{Api, refuse};
+use crate::transport::proto::v1 as proto;
+use crate::transport::proto::v1::releases_server::Releases;
+
+#[async_trait]
+impl Releases for Api {
+    async fn plan_rollback(
+        &self,
+        request: Request<proto::RollbackPlanRequest>,
+    ) -> JsonReply<RollbackPlan> {
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, true).await?;
+        let scope = if request.data {
+            RollbackScope::Data
+        } else if request.release {
+            RollbackScope::Release
+        } else {
+            RollbackScope::Revision
+        };
+
+        let plan = rollback::plan(&state, &request.deployment.into(), request.to, scope);
+        answer(&plan.map_err(refuse)?)
+    }
+
+    async fn rollback(
+        &self,
+        request: Request<proto::ReleaseRollbackRequest>,
+    ) -> JsonReply<AppliedRevision> {
+        let (caller, request) = self.authenticated(request)?;
+        let name = request.deployment.into();
+
+        let applied = releases::roll_back(
+            &*self.control_plane,
+            &caller,
+            &name,
+            request.if_revision,
+            request.to,
+        );
+        answer(&applied.await.map_err(refuse)?)
+    }
+
+    async fn scale(
+        &self,
+        request: Request<proto::ScaleServicesRequest>,
+    ) -> JsonReply<AppliedRevision> {
+        let (caller, request) = self.authenticated(request)?;
+        let name = request.deployment.into();
+        let sizes = request
+            .services
+            .into_iter()
+            .map(|size| (size.service.into(), size.replicas))
+            .collect();
+
+        let applied = releases::scale_together(&*self.control_plane, &caller, &name, sizes);
+        answer(&applied.await.map_err(refuse)?)
+    }
+
+    async fn apply_variables(
+        &self,
+        request: Request<proto::NameRequest>,
+    ) -> JsonReply<AppliedRevision> {
+        let (caller, request) = self.authenticated(request)?;
+        let name = request.name.into();
+
+        let applied = releases::apply_variables(&*self.control_plane, &caller, &name);
+        answer(&applied.await.map_err(refuse)?)
+    }
+
+    async fn update_image(
+        &self,
+        request: Request<proto::UpdateImageRequest>,
+    ) -> JsonReply<AppliedRevision> {
+        let (caller, request) = self.authenticated(request)?;
+        let name = request.deployment.into();
+        let service = request.service.into();
+        let image = Some(request.image.as_str()).filter(|image| !image.is_empty());
+
+        let applied = releases::update_image(&*self.control_plane, &caller, &name, &service, image);
+        answer(&applied.await.map_err(refuse)?)
+    }
+
+    async fn undelete(&self, request: Request<proto::NameRequest>) -> JsonReply<AppliedRevision> {
+        let (caller, request) = self.authenticated(request)?;
+        let name = request.name.into();
+
+        let applied = releases::undelete(&*self.control_plane, &caller, &name);
+        answer(&applied.await.map_err(refuse)?)
+    }
+}

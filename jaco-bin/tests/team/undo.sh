@@ -1,0 +1,70 @@
+# shellcheck shell=bash
+# shellcheck disable=SC2016 # Compose and the containers expand these variables.
+# One input changes without the files, goes back, and outlasts a deletion.
+
+inside() { jaco exec shop/web -- sh -c "$1"; }
+
+write_project() {
+    printf 'HOST=db\nKEY=local\n' >.env
+    echo 'DERIVED=${IN_FILE:-}' >web.env
+    echo kept >settings
+    printf 'deployment: shop\nenvironment: [.env, cluster]\n' >jaco.yaml
+    cat >compose.yaml <<'END'
+x-quick: &quick
+  stop_signal: SIGKILL
+  healthcheck: {test: 'true', interval: 1s}
+  deploy: {update_config: {monitor: 1s}}
+secrets: {token: {environment: TOKEN}}
+services:
+  web:
+    <<: *quick
+    image: REGISTRY/web:1
+    env_file: web.env
+    environment: [KEY, LATER, 'URL=db://${KEY}@${HOST}/$$x', 'LEVEL=${LEVEL:-info}']
+    secrets: [token]
+    volumes: ['./settings:/settings:ro']
+  worker:
+    <<: *quick
+    image: REGISTRY/sleep:1
+    environment: [KEY, LATER]
+    labels: {level: '${LEVEL:-info}'}
+END
+    sed -i "s|REGISTRY|$REGISTRY|" compose.yaml
+}
+
+main() {
+    write_project
+    jaco env set shop KEY=first TOKEN=first
+    jaco apply jaco.yaml --wait
+
+    jaco env set shop 'KEY=a $b "c"' TOKEN=second LATER=set
+    prints 'Pending.*KEY, LATER, TOKEN' jaco env list shop
+    prints 'jaco env apply shop' jaco status shop
+    (cd / && prints '"converged": true' jaco env set shop LEVEL=debug --apply -o json)
+    prints 'db://a .b "c"@db/.x debug set.second' \
+        inside 'echo $URL $LEVEL $LATER; cat /run/secrets/token'
+    omits variables jaco status shop
+    prints unchanged jaco apply jaco.yaml
+
+    jaco env remove shop LATER LEVEL --apply
+    prints unchanged jaco apply jaco.yaml
+    fails "IN_FILE.*needs the project's files" jaco env set shop IN_FILE=x --apply
+    jaco env remove shop IN_FILE
+
+    cd /
+    jaco stop shop/worker
+    jaco image update shop/web "$REGISTRY/web:2"
+    omits shop-worker docker ps
+    jaco restart shop/web --wait
+    jaco scale shop/web=2 --wait
+    prints 'the release stays the same' jaco rollback shop --wait
+    prints 'web:2.* -> .*web:1.*worker stays stopped' jaco rollback shop --previous
+    prints '5 .served.' jaco history shop
+
+    jaco delete shop --wait
+    fails 'jaco undelete shop' jaco history shop
+    jaco undelete shop
+    prints 'kept.second' inside 'cat /settings /run/secrets/token'
+    omits shop-worker docker ps
+    fails exists jaco undelete shop
+}

@@ -1,0 +1,202 @@
+//! `jaco rollback`: shows its target and its changes, and then returns to it.
+
+use jaco_client::{Client, messages};
+use jaco_core::error::ErrorCode;
+use jaco_core::view::changes::AppliedRevision;
+use jaco_core::view::rollback::RollbackPlan;
+use jaco_core::view::rollout::SavedData;
+
+use super::apply::describe;
+use super::confirm::{confirm, is_asking};
+use super::revisions::revision;
+use super::target::deployment_or_local;
+use super::volume_copies::{age, await_transfers};
+use super::waiting::conclude;
+use crate::args::RollbackArgs;
+use crate::connection::{client, with_retries};
+use crate::{Context, Failure, go_output};
+
+pub(crate) async fn run(context: &Context, mut args: RollbackArgs) -> Result<(), Failure> {
+    let deployment = deployment_or_local(context, args.deployment.take())?;
+    let client = client(&context.global)?;
+
+    let mut query = messages::RollbackPlanRequest::default();
+    query.deployment.clone_from(&deployment);
+    query.to = args.to;
+    query.data = args.data;
+    query.release = args.previous || args.to.is_none() && is_asking(args.yes);
+
+    let plan = match with_retries(|| client.plan_rollback(query.clone())).await {
+        Ok(plan) if args.dry_run => {
+            return context
+                .printer
+                .document(&plan, |plan| lines(plan).join("\n") + "\n");
+        }
+        Ok(plan) => Some(plan),
+        // A daemon of version 0.2 lacks this call.
+        Err(Failure::Error(error))
+            if error.code == ErrorCode::ValidationFailed && !args.previous && !args.dry_run =>
+        {
+            None
+        }
+        Err(failure) => return Err(failure),
+    };
+    for line in plan.iter().flat_map(lines) {
+        context.printer.note(&line);
+    }
+
+    args.to = plan.as_ref().map(|plan| plan.to).or(args.to);
+    if args.data {
+        return with_data(context, deployment, &args).await;
+    }
+    confirm(context, "The data in volumes stays as it is.", args.yes)?;
+
+    let mut applied = match &plan {
+        Some(plan) if query.release => to_release(&client, &deployment, plan.from, plan.to).await?,
+        _ => {
+            let request = messages::RollbackRequest {
+                deployment: deployment.clone(),
+                to: args.to,
+            };
+            with_retries(|| client.rollback(request.clone())).await?
+        }
+    };
+    super::source::note_pause(context, &client, &deployment).await;
+
+    let go = format!("Rolled back to revision: {}\n", applied.revision);
+    let line = go_output::either(revision(&applied), go);
+    let waiting = if args.previous {
+        args.waiting.by_default()
+    } else {
+        args.waiting
+    };
+    conclude(context, &mut applied, waiting, line)
+        .await
+        .map(drop)
+}
+
+/// Returns to the release of revision `to`, unless another revision has followed `from`.
+pub(super) async fn to_release(
+    client: &Client,
+    deployment: &str,
+    from: u64,
+    to: u64,
+) -> Result<AppliedRevision, Failure> {
+    let mut request = messages::ReleaseRollbackRequest::default();
+    deployment.clone_into(&mut request.deployment);
+    request.to = Some(to);
+    request.if_revision = Some(from);
+
+    with_retries(|| client.rollback_release(request.clone())).await
+}
+
+pub(super) fn lines(plan: &RollbackPlan) -> Vec<String> {
+    let commit = plan
+        .commit
+        .as_ref()
+        .map(|commit| format!(", commit {commit}"));
+    let mut lines = vec![format!(
+        "{} goes from release {} to release {} (revision {}, applied {} ago{})",
+        plan.deployment,
+        plan.from_release,
+        plan.to_release,
+        plan.to,
+        age(plan.applied_at),
+        commit.unwrap_or_default()
+    )];
+
+    lines.extend(plan.changes.iter().map(describe));
+    for swap in &plan.images {
+        lines.push(format!("  {}: {} -> {}", swap.service, swap.from, swap.to));
+    }
+    lines.extend(
+        plan.notices
+            .iter()
+            .map(|notice| format!("notice: {notice}")),
+    );
+    lines
+}
+
+async fn with_data(
+    context: &Context,
+    deployment: String,
+    args: &RollbackArgs,
+) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let query = messages::NameRequest {
+        name: deployment.clone(),
+        consistent: true,
+    };
+    let report = with_retries(|| client.rollout(query.clone())).await?;
+
+    // Without such data, the request fails with the reason.
+    let saved = report
+        .saved_data
+        .iter()
+        .find(|saved| args.to.map_or(saved.is_default, |to| to == saved.revision));
+    if let Some(saved) = saved {
+        context
+            .printer
+            .note(&loss(&deployment, saved, args.risks.no_save));
+        confirm(
+            context,
+            "Its services stop while the data is replaced.",
+            args.yes,
+        )?;
+    }
+
+    let request = messages::RollbackDataRequest {
+        deployment,
+        to: saved.map(|saved| saved.revision).or(args.to),
+        no_save: args.risks.no_save,
+        overwrite: args.risks.overwrite,
+    };
+    let mut applied = with_retries(|| client.rollback_data(request.clone())).await?;
+    super::source::note_pause(context, &client, &request.deployment).await;
+
+    let line = format!("Applied revision: {}\n", applied.revision);
+    if args.waiting.is_declined() {
+        return conclude(context, &mut applied, args.waiting, line)
+            .await
+            .map(drop);
+    }
+
+    context
+        .printer
+        .note("The restore continues if you interrupt this command; `jaco volume cancel` ends it.");
+    if let Err(failure) = await_transfers(context, &request.deployment).await {
+        // The error is that of one volume, and others may have been restored.
+        let report = with_retries(|| client.rollout(query.clone())).await?;
+        return Err(report.partial_restore.map_or(failure, Failure::from));
+    }
+
+    // The data stays restored even if the revision does not converge.
+    context.printer.note("Restored the data.");
+    conclude(context, &mut applied, args.waiting.by_default(), line)
+        .await
+        .map(drop)
+}
+
+fn loss(deployment: &str, saved: &SavedData, no_save: bool) -> String {
+    let fate = if no_save {
+        "not saved"
+    } else {
+        "saved as a snapshot first"
+    };
+    let volumes = Vec::from_iter(saved.snapshots.keys().map(String::as_str)).join(", ");
+    let mut text = format!(
+        "{deployment} returns to revision {}. The writes of the last {} (since {}) are removed \
+         from: {volumes}. The current data is {fate}.",
+        saved.revision,
+        age(saved.at),
+        saved.at
+    );
+    if !saved.unsaved_volumes.is_empty() {
+        text += &format!(
+            " These have no snapshot and stay as they are: {}.",
+            saved.unsaved_volumes.join(", ")
+        );
+    }
+
+    text
+}

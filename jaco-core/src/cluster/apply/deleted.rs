@@ -1,0 +1,86 @@
+//! Keeps the revisions of a deleted deployment for a week.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use crate::cluster::deleted::{DeletedHistory, DeletionRecord};
+use crate::cluster::deployment::Deployment;
+use crate::cluster::state::ClusterState;
+use crate::codec::records::RecordKind;
+use crate::id::DeploymentName;
+use crate::images::reference::Digest;
+
+/// Maximum number of deleted deployments that are kept. The oldest goes first.
+const MAX_DELETED: usize = 64;
+
+/// Stores a deployment whose last container is gone.
+pub(super) fn keep(state: &mut ClusterState, mut deployment: Deployment) {
+    if !deployment.name.is_ordinary() || !state.enter_format_3() {
+        return;
+    }
+
+    let mut lasting = deployment.lasting_revisions();
+    lasting.extend([deployment.current, deployment.revision_to_undelete().number]);
+    deployment.revisions = deployment
+        .revisions
+        .into_iter()
+        .filter(|(number, _)| lasting.contains(number))
+        .collect();
+    deployment.rollouts.clear();
+    deployment.one_offs.clear();
+    deployment.scheduled.clear();
+    deployment.failed_runs.clear();
+
+    let specs = || deployment.revisions.values().map(|revision| &revision.spec);
+    let record = DeletionRecord {
+        at: state.clock,
+        blobs: specs()
+            .flat_map(|spec| &spec.contents)
+            .filter(|(_, content)| content.bytes().is_none())
+            .map(|(hash, _)| hash.clone())
+            .collect(),
+        images: specs()
+            .flat_map(|spec| spec.services.values())
+            .filter(|service| matches!(service.container.digest, Some(Digest::Loaded(_))))
+            .map(|service| service.container.reference())
+            .collect(),
+    };
+
+    let name = deployment.name.clone();
+    state.remove_unreadable_records(RecordKind::Deletion);
+    state.store_record(name.as_str(), &record);
+    state.store_record(name.as_str(), &DeletedHistory(Arc::new(deployment)));
+    expire(state);
+}
+
+pub(super) fn expire(state: &mut ClusterState) {
+    let mut records = state.records::<DeletionRecord>();
+    records.sort_by_key(|(_, record)| Reverse(record.at));
+
+    for (rank, (name, record)) in records.iter().enumerate() {
+        if rank >= MAX_DELETED || record.has_expired(state.clock) {
+            forget(state, name);
+        }
+    }
+}
+
+/// Puts the history of a deleted deployment back, for the revision that the caller creates next.
+pub(super) fn revive(state: &mut ClusterState, name: &DeploymentName) {
+    if state.deployments.contains_key(name) {
+        return;
+    }
+
+    if let Ok(mut deployment) = state.deleted(name) {
+        let revived = Arc::make_mut(&mut deployment);
+        revived.ran_whole = None;
+        revived.maintenance = None;
+
+        state.deployments.insert(name.clone(), deployment);
+        forget(state, name.as_str());
+    }
+}
+
+fn forget(state: &mut ClusterState, name: &str) {
+    state.remove_record::<DeletionRecord>(name);
+    state.remove_record::<DeletedHistory>(name);
+}

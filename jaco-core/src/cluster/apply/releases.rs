@@ -1,0 +1,132 @@
+//! Keeps the [record of each revision's release](crate::cluster::releases).
+
+use std::sync::Arc;
+
+use crate::cluster::deployment::{Deployment, Replica, RevisionCause};
+use crate::cluster::files::bind_secrets;
+use crate::cluster::kept_data::keeps_data;
+use crate::cluster::releases::{ReleaseEntry, ReleaseOutcome, ServiceSizes};
+use crate::cluster::rollout::RolloutStatus;
+use crate::cluster::state::ClusterState;
+use crate::id::DeploymentName;
+use crate::manifest::Bundle;
+
+/// Records whether the current revision has served, before another takes its place.
+pub(super) fn conclude(deployment: &mut Deployment) {
+    let current = deployment.current;
+    for (number, record) in deployment.releases() {
+        deployment.change_release(number, |stored| *stored = record);
+    }
+
+    // A service that was down before an update must not take the others further back.
+    let has_arrived = deployment
+        .rollouts
+        .values()
+        .any(|rollout| rollout.status == RolloutStatus::Completed)
+        || deployment.ran_whole.is_some() && !deployment.is_between_releases();
+    if has_arrived && deployment.is_settled() && !deployment.deleting {
+        deployment.ran_whole = Some(current);
+    }
+
+    let is_healthy = deployment.ran_whole == Some(current);
+    let has_served = deployment.is_serving_release();
+    deployment.change_release(current, |record| {
+        if has_served {
+            record.outcome = ReleaseOutcome::Served;
+            record.lacks_jobs = false;
+        }
+        if is_healthy {
+            record.upgraded.clear();
+        }
+    });
+}
+
+/// Records the release of a new revision. Without `sizes`, they follow from its cause.
+pub(super) fn begin(
+    state: &ClusterState,
+    deployment: &mut Deployment,
+    sizes: Option<ServiceSizes>,
+) {
+    let revision = Arc::clone(deployment.revision());
+    let mut earlier = deployment.releases();
+    earlier.remove(&revision.number);
+
+    let mut record = deployment.next_release(&earlier, &revision);
+    record.sizes = sizes.unwrap_or(record.sizes);
+    deployment.change_release(revision.number, |stored| stored.clone_from(&record));
+
+    match revision.cause() {
+        RevisionCause::Rollback(to) if record.entry == ReleaseEntry::Reverted => {
+            for (number, _) in earlier
+                .range(to + 1..)
+                .filter(|(_, failed)| !failed.has_served())
+            {
+                deployment
+                    .change_release(*number, |failed| failed.outcome = ReleaseOutcome::Failed);
+            }
+        }
+        // The old version can serve for days next to a canary, and needs the new secret too.
+        RevisionCause::NewFile { .. } if deployment.is_between_releases() => {
+            let healthy = deployment.ran_whole.unwrap_or_default();
+            if let Some(healthy) = deployment.revisions.get_mut(&healthy).map(Arc::make_mut) {
+                healthy.spec = bind_secrets(&state.files, &healthy.spec);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Records that a service with data serves on a new image, which may have converted its files.
+pub(super) fn record_upgrade(
+    state: &mut ClusterState,
+    deployment: &mut Deployment,
+    replica: &Replica,
+) {
+    let name = &replica.service;
+    let (Some((old, _)), Some(new)) = (
+        deployment.previous_version(name),
+        deployment.service_of(replica),
+    ) else {
+        return;
+    };
+    let image = new.container.reference();
+
+    if replica.is_serving()
+        && image != old.container.reference()
+        && keeps_data(state, &deployment.name, name, new)
+        && deployment.release().entry == ReleaseEntry::Applied
+        && state.enter_format_3()
+    {
+        deployment.change_release(deployment.current, |record| {
+            record.upgraded.insert(name.clone(), image);
+        });
+    }
+}
+
+/// Sets whether an operator's rollback holds automatic updates back.
+pub(super) fn hold_updates(state: &mut ClusterState, name: &DeploymentName, holds: bool) {
+    if state
+        .deployments
+        .get(name)
+        .is_some_and(|deployment| deployment.release().holds_updates != holds)
+        && state.enter_format_3()
+    {
+        let deployment = Arc::make_mut(&mut state.deployments[name]);
+        deployment.change_release(deployment.current, |record| record.holds_updates = holds);
+    }
+}
+
+/// Records an apply that changes nothing: the stored variables are then those that run.
+pub(super) fn confirm(state: &mut ClusterState, name: &DeploymentName, bundle: &Bundle) {
+    if bundle.edit().is_none() {
+        hold_updates(state, name, false);
+    }
+
+    let uses = bundle.variable_uses();
+    let running = &state.deployments[name].revision().bundle;
+    if running.variable_uses() != uses && state.enter_format_3() {
+        let deployment = Arc::make_mut(&mut state.deployments[name]);
+        let revision = Arc::make_mut(&mut deployment.revisions[&deployment.current]);
+        Arc::make_mut(&mut revision.bundle).take_files_of(bundle);
+    }
+}

@@ -1,0 +1,253 @@
+//! Runs the migrations again that a volume has lost to a restore, a promotion or a removal.
+//!
+//! Each migration has the time at which it passed, and each copy of a volume the time of its data.
+//! A copy has had exactly the migrations that passed before it. Data of unknown age has had none.
+//!
+//! For example, a step passes at 12:00, and the backup of 03:00 is restored. The service stops, the
+//! step runs again, and the service starts. The backup of the next night needs no step.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::records::retire_replica;
+use super::{hooks, retries, update_data};
+use crate::cluster::deployment::Deployment;
+use crate::cluster::one_off::HookKind;
+use crate::cluster::restore_options::RestoreOptions;
+use crate::cluster::state::ClusterState;
+use crate::cluster::volume_copies::{Transfer, TransferKind};
+use crate::cluster::volumes::{VolumeId, of_service};
+use crate::id::{DeploymentName, ServiceName};
+use crate::manifest::spec::{DeploymentSpec, ServiceKind};
+use crate::time::Timestamp;
+
+/// Volumes whose contents have changed, by their Docker names.
+struct ReplacedVolumes<'a> {
+    names: BTreeSet<&'a str>,
+    /// The time of the new data, if it is from this deployment's own past.
+    data_at: Option<Timestamp>,
+}
+
+impl ReplacedVolumes<'_> {
+    fn lack(&self, spec: &DeploymentSpec, owner: &ServiceName, passed_at: Timestamp) -> bool {
+        self.data_at <= Some(passed_at)
+            && spec
+                .used_by_migration(owner)
+                .into_iter()
+                .chain([owner])
+                .filter_map(|name| spec.services.get(name))
+                .flat_map(|service| of_service(spec, service))
+                .any(|volume| self.names.contains(volume))
+    }
+}
+
+/// Handles a restore or a promotion. The services that need a lost migration stop until it has run.
+pub(super) fn after_transfer(state: &mut ClusterState, transfer: &Transfer) {
+    let name = &transfer.deployment;
+    let is_undo = update_data::restore_of(state, transfer).is_some();
+    let Some(deployment) = state
+        .deployments
+        .get(name)
+        .filter(|_| transfer.kind != TransferKind::Move && !is_undo)
+        .cloned()
+    else {
+        return;
+    };
+
+    let replaced = ReplacedVolumes {
+        names: transfer.names().collect(),
+        data_at: data_time(&deployment, transfer),
+    };
+    let waiting = migrate_again(state, name, &replaced);
+    for replica in deployment.replicas.values() {
+        if waiting.contains(&replica.service)
+            && replica.is_started()
+            && deployment.is_up_to_date(replica)
+        {
+            retire_replica(state, replica);
+        }
+    }
+}
+
+fn data_time(deployment: &Deployment, transfer: &Transfer) -> Option<Timestamp> {
+    let is_own = transfer.volumes.values().all(|volume| {
+        transfer.snapshots.contains_key(&volume.engine_name)
+            && RestoreOptions::of(transfer, volume).source.is_none()
+    });
+
+    // Such a snapshot is only seconds older than its step, and has its time from another clock.
+    let update = deployment.undo_points().find(|point| {
+        let mut snapshots = point.data.snapshots.iter();
+        snapshots.any(|(volume, snapshot)| transfer.snapshots.get(volume) == Some(&snapshot.id))
+    });
+    update
+        .map(|point| point.at)
+        .or(transfer.data_at)
+        .filter(|_| is_own)
+}
+
+/// Handles a volume that an operator has removed, or filled from an archive.
+pub(super) fn after_hold(state: &mut ClusterState, id: &VolumeId, is_held: bool) {
+    if is_held || state.holders(&id.deployment, &id.volume).next().is_none() {
+        let names = [id.volume.as_str()].into();
+        migrate_again(
+            state,
+            &id.deployment,
+            &ReplacedVolumes {
+                names,
+                data_at: None,
+            },
+        );
+    }
+}
+
+/// Handles the volumes that a new revision creates, or switches to.
+pub(super) fn after_revision(
+    state: &mut ClusterState,
+    name: &DeploymentName,
+    previous: Option<&Deployment>,
+) {
+    let revision = Arc::clone(state.deployments[name].revision());
+    let volumes = revision
+        .spec
+        .volumes
+        .values()
+        .map(|volume| volume.engine_name.as_str());
+
+    let names: BTreeSet<&str> = volumes
+        .filter(|volume| {
+            let is_empty = state.holders(name, volume).next().is_none();
+            previous.map_or(is_empty, |previous| {
+                let mut before = previous.spec().volumes.values();
+                before.all(|old| old.engine_name != *volume) && (is_empty || revision.is_update())
+            })
+        })
+        .collect();
+    if !names.is_empty() {
+        migrate_again(
+            state,
+            name,
+            &ReplacedVolumes {
+                names,
+                data_at: None,
+            },
+        );
+    }
+}
+
+/// Starts the lost migrations of the current revision. Returns the services that need them.
+fn migrate_again(
+    state: &mut ClusterState,
+    name: &DeploymentName,
+    replaced: &ReplacedVolumes<'_>,
+) -> BTreeSet<ServiceName> {
+    let found = state
+        .deployments
+        .get(name)
+        .filter(|found| !found.deleting && found.revision().check_records().is_ok());
+    let Some(mut deployment) = found.map(|found| Deployment::clone(found)) else {
+        return BTreeSet::new();
+    };
+    let spec = Arc::clone(deployment.spec());
+    let current = deployment.current;
+
+    let release = deployment.release().release;
+    for (number, record) in deployment.releases() {
+        if record.release > release {
+            forget_steps(&mut deployment, number, replaced);
+            if replaced.data_at <= Some(deployment.revision().at) {
+                deployment.change_release(number, |record| record.lacks_jobs = true);
+            }
+        }
+    }
+
+    let owners = forget_steps(&mut deployment, current, replaced);
+    let jobs: BTreeSet<ServiceName> = deployment
+        .replicas
+        .values()
+        .filter(|job| {
+            job.has_completed()
+                && spec.is_migration_job(&job.service)
+                && deployment.is_up_to_date(job)
+        })
+        .filter(|job| replaced.lack(&spec, &job.service, job.seen_at))
+        .map(|job| job.service.clone())
+        .collect();
+    if jobs.is_empty() && deployment == *state.deployments[name] || !state.enter_format_3() {
+        return BTreeSet::new();
+    }
+
+    let followers = followers(&spec, &owners);
+    deployment.change_release(current, |record| {
+        record
+            .overtaken
+            .retain(|service| !owners.contains(service) && !jobs.contains(service));
+    });
+    if !owners.is_empty() {
+        let earlier = deployment.update().hooks;
+        let runs = hooks::begin(&mut deployment, &earlier);
+        deployment.change_update(current, |record| {
+            record.hooks = runs;
+            record.followers.extend(followers.iter().cloned());
+        });
+    }
+    deployment.ground = state.index;
+    state.deployments.insert(name.clone(), Arc::new(deployment));
+
+    let mut waiting = &owners | &followers;
+    for job in &jobs {
+        retries::rerun_job(state, name, job);
+        let dependents = spec
+            .services
+            .iter()
+            .filter(|(_, service)| service.depends_on.contains_key(job));
+        waiting.extend(dependents.map(|(name, _)| name.clone()));
+    }
+    waiting.retain(|service| spec.services[service].kind == ServiceKind::Service);
+    waiting
+}
+
+/// Marks the steps of a revision that the new data lacks, and returns their services.
+fn forget_steps(
+    deployment: &mut Deployment,
+    number: u64,
+    replaced: &ReplacedVolumes<'_>,
+) -> BTreeSet<ServiceName> {
+    let revision = Arc::clone(&deployment.revisions[&number]);
+    let mut owners = BTreeSet::new();
+
+    deployment.change_update(number, |record| {
+        // Earlier versions stored no time for each step.
+        let latest = record.passed_at.max(revision.at);
+
+        for run in record
+            .hooks
+            .iter_mut()
+            .filter(|run| run.kind == HookKind::PreStart && run.has_passed())
+        {
+            if replaced.lack(
+                &revision.spec,
+                &run.service,
+                run.passed_at.unwrap_or(latest),
+            ) {
+                run.outcome = Some(Err("its data was replaced".to_owned()));
+                run.number = 0;
+                run.is_outstanding = true;
+                owners.insert(run.service.clone());
+            }
+        }
+    });
+    owners
+}
+
+/// Returns the services with the image of one of `owners`, unless a step needs them.
+fn followers(spec: &DeploymentSpec, owners: &BTreeSet<ServiceName>) -> BTreeSet<ServiceName> {
+    let needed = BTreeSet::from_iter(owners.iter().flat_map(|owner| spec.needed_by(owner)));
+
+    owners
+        .iter()
+        .flat_map(|owner| spec.services_with_image(&spec.services[owner].container.image))
+        .filter(|(name, service)| !needed.contains(name) && service.extras().group.is_none())
+        .map(|(name, _)| name.clone())
+        .collect()
+}

@@ -1,0 +1,178 @@
+//! Returns a deployment to its last healthy release after a rollout has failed or was aborted.
+//!
+//! Only the release goes back. Scales, stops and secrets stay as they are, and so does the image of
+//! a database that has run on it.
+
+use std::sync::Arc;
+
+use super::deploy::{check, create_revision};
+use super::rollouts;
+use crate::access::entry::EntryCaller;
+use crate::cluster::deployment::{Cause, Deployment, Revision, RevisionCause};
+use crate::cluster::files::bind_secrets;
+use crate::cluster::releases::ResizedSpec;
+use crate::cluster::rollout::RolloutStatus;
+use crate::cluster::state::ClusterState;
+use crate::id::{DeploymentName, ServiceName};
+use crate::manifest::Bundle;
+use crate::manifest::spec::ServiceSpec;
+use crate::time::Timestamp;
+
+/// The revision that takes the place of a failed one.
+struct RevertTarget {
+    bundle: Arc<Bundle>,
+    resized: ResizedSpec,
+}
+
+/// Reverts all services. Pauses the rollout instead if there is nothing safe to return to.
+pub(super) fn run(
+    state: &mut ClusterState,
+    name: &DeploymentName,
+    service: &ServiceName,
+    started_at: Timestamp,
+    cause: &Cause,
+) {
+    let Some(from) = rollouts::moving(state, name, service, started_at).map(|rollout| rollout.from)
+    else {
+        return;
+    };
+    let deployment = Arc::clone(&state.deployments[name]);
+    let mut cause = cause.clone();
+
+    if let Some(healthy) = deployment
+        .revisions
+        .get(&from)
+        .filter(|_| from != deployment.current)
+        && let Some(target) = target(state, &deployment, healthy, &mut cause)
+    {
+        let mut tried = state.clone();
+        if let Some(failed) = rollouts::moving(&mut tried, name, service, started_at) {
+            failed.cause = Some(cause.clone());
+        }
+        if restore(&mut tried, healthy, target, &cause).is_some() {
+            *state = tried;
+            return;
+        }
+    }
+
+    rollouts::end(
+        state,
+        name,
+        service,
+        started_at,
+        RolloutStatus::Paused,
+        Some(&cause),
+    );
+}
+
+fn restore(
+    state: &mut ClusterState,
+    healthy: &Revision,
+    target: RevertTarget,
+    cause: &Cause,
+) -> Option<()> {
+    let scheduler = EntryCaller::scheduler();
+    let ResizedSpec { spec, sizes } = target.resized;
+    let rollback = RevisionCause::Rollback(healthy.number);
+
+    check(state, &spec, &scheduler).ok()?;
+    create_revision(
+        state,
+        &scheduler,
+        rollback,
+        &target.bundle,
+        &spec,
+        healthy.granted,
+        Some(sizes),
+    )
+    .ok()?;
+
+    let rollouts = Arc::make_mut(state.deployments.get_mut(&spec.name)?)
+        .rollouts
+        .values_mut();
+    for rollout in rollouts.filter(|rollout| rollout.is_moving()) {
+        rollout.is_rollback = true;
+        rollout.cause = Some(cause.clone());
+    }
+    Some(())
+}
+
+/// Returns the revision to create, and adds to `cause` what does not go back.
+fn target(
+    state: &mut ClusterState,
+    deployment: &Deployment,
+    healthy: &Revision,
+    cause: &mut Cause,
+) -> Option<RevertTarget> {
+    let mut bundle = Arc::clone(&healthy.bundle);
+    let mut resized = ResizedSpec::of(deployment, healthy);
+    if !state.enter_format_3() {
+        return Some(RevertTarget { bundle, resized });
+    }
+
+    // Within one release, a service without a recorded size was scaled back to that of its files.
+    let is_operation = !deployment.is_between_releases();
+    resized = resized
+        .reset(|_| is_operation)
+        .with_sizes_of(deployment, |_, _| true);
+    resized.spec = bind_secrets(&state.files, &resized.spec);
+
+    let has_data_stage = deployment.update().open_data_stage().is_some();
+    if is_operation && resized.spec == *deployment.spec() && !has_data_stage {
+        cause.message += "; the release has not changed, and secrets are never rolled back";
+        return None;
+    }
+
+    let mut keeps_image = false;
+    for (name, image) in deployment.release().upgraded {
+        let services = &mut Arc::make_mut(&mut resized.spec).services;
+        let (Some(old), Some(new)) = (
+            services.get_mut(&name),
+            deployment.spec().services.get(&name),
+        ) else {
+            continue;
+        };
+        if old.container.reference() == image || !is_database(deployment, &name, new) {
+            continue;
+        }
+
+        cause.message += &format!(
+            "; {name} keeps its new image, which may have converted its data: see `jaco rollback \
+             {} --to {} --dry-run`",
+            deployment.name, healthy.number
+        );
+        if new.container.reference() != image || !take_image(old, new) {
+            return None;
+        }
+        Arc::make_mut(&mut bundle).set_image(&name, &new.container.image);
+        keeps_image = true;
+    }
+
+    let is_pointless = keeps_image && resized.spec == *deployment.spec();
+    (!is_pointless).then_some(RevertTarget { bundle, resized })
+}
+
+/// Returns true for a service whose data has a format of its own, unlike a folder of uploads.
+fn is_database(deployment: &Deployment, name: &ServiceName, service: &ServiceSpec) -> bool {
+    let spec = deployment.spec();
+    let is_backend = !deployment.is_routed(name)
+        && spec
+            .services
+            .values()
+            .any(|other| other.depends_on.contains_key(name));
+    let stands_alone = service.depends_on.is_empty()
+        && spec.services_with_image(&service.container.image).count() == 1;
+
+    service.container.is_database()
+        || stands_alone && (is_backend || !deployment.has_open_rollout(name))
+}
+
+/// Gives `old` the image of `new`. Returns false if their containers still differ.
+fn take_image(old: &mut ServiceSpec, new: &ServiceSpec) -> bool {
+    old.container.image.clone_from(&new.container.image);
+    old.container.digest.clone_from(&new.container.digest);
+    old.spec_hash.clone_from(&new.spec_hash);
+    old.manifest_hash.clone_from(&new.manifest_hash);
+
+    old.container == new.container && old.networks == new.networks
+}

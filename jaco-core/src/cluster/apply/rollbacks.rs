@@ -1,0 +1,178 @@
+//! Returns a deployment to an earlier revision or release at an operator's request.
+
+use std::sync::Arc;
+
+use super::deleted;
+use super::deploy::{
+    audit_privileged, check, create_revision, inherited_grant, live, may_use_files,
+};
+use crate::access::entry::EntryCaller;
+use crate::cluster::command::Applied;
+use crate::cluster::deployment::{Deployment, Revision, RevisionCause};
+use crate::cluster::files::bind;
+use crate::cluster::releases::{ResizedSpec, RollbackScope};
+use crate::cluster::state::ClusterState;
+use crate::error::{Error, ErrorCode};
+use crate::id::{DeploymentName, ServiceName};
+
+/// Returns the newest revision of the release that served before the current one.
+pub(crate) fn previous_release(state: &ClusterState, name: &DeploymentName) -> Result<u64, Error> {
+    let deployment = live(state, name)?;
+    let record = deployment.release();
+
+    let previous = record
+        .predecessor
+        .and_then(|release| deployment.served_releases().remove(&release));
+
+    previous.ok_or_else(|| {
+        let message = format!(
+            "no kept release of \"{name}\" served before release {}; --to selects any revision of \
+             `jaco history {name}`",
+            record.release
+        );
+        no_previous_revision(deployment, message)
+    })
+}
+
+/// Returns the default target of a rollback: the newest earlier revision that differs from the
+/// current one, was not rolled back automatically, and would not repeat a `jaco stop`.
+///
+/// The target is chosen before the command is written, so the log entry means the same in every
+/// version.
+///
+/// # Errors
+///
+/// `deployment_not_found`, `no_previous_revision`.
+pub fn rollback_target(state: &ClusterState, name: &DeploymentName) -> Result<u64, Error> {
+    let deployment = live(state, name)?;
+    let changes = |spec| bind(&state.files, spec).map_or(true, |bound| bound != *deployment.spec());
+    let mut before = deployment.revisions.range(..deployment.current).rev();
+    let found = before.find(|(number, revision)| {
+        !deployment.has_failed(**number)
+            && revision.was_accepted()
+            && !repeats_stop(deployment, revision)
+            && changes(&revision.spec)
+    });
+
+    let message = || format!("deployment \"{name}\" has no previous revision that worked");
+    found
+        .map(|(number, _)| *number)
+        .ok_or_else(|| no_previous_revision(deployment, message()))
+}
+
+/// Returns true for a revision between the stop of a service and its start, and for the earlier
+/// steps of a stop of several services.
+fn repeats_stop(deployment: &Deployment, revision: &Revision) -> bool {
+    let is_stop =
+        |revision: &Revision| matches!(revision.cause(), RevisionCause::Scale { replicas: 0, .. });
+    if is_stop(revision) && is_stop(deployment.revision()) {
+        return true;
+    }
+
+    let runs_now = |name: &ServiceName| {
+        let service = deployment.spec().services.get(name);
+        service.is_some_and(|service| service.replicas > 0)
+    };
+    let mut services = revision.spec.services.iter();
+
+    revision.cause() != RevisionCause::Apply
+        && services.any(|(name, service)| service.replicas == 0 && runs_now(name))
+}
+
+fn no_previous_revision(deployment: &Deployment, message: String) -> Error {
+    let kept: Vec<String> = deployment.revisions.keys().map(u64::to_string).collect();
+    Error::new(ErrorCode::NoPreviousRevision, message).with("revisions", kept.join(", "))
+}
+
+pub(super) fn to_revision(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    name: &DeploymentName,
+    to: Option<u64>,
+) -> Applied {
+    let deployment = live(state, name)?;
+    let Some(to) = to.or_else(|| deployment.previous()) else {
+        let message = format!("deployment \"{name}\" has no previous revision");
+        return Err(no_previous_revision(deployment, message));
+    };
+
+    run(state, caller, name, to, RollbackScope::Revision)
+}
+
+pub(super) fn run(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    name: &DeploymentName,
+    to: u64,
+    scope: RollbackScope,
+) -> Applied {
+    let deployment = Arc::clone(live(state, name)?);
+    let target = earlier_revision(&deployment, to)?;
+    let resized = scope.resize(state, &deployment, target);
+
+    restore(state, caller, target, resized, RevisionCause::Rollback(to))
+}
+
+pub(crate) fn earlier_revision(
+    deployment: &Deployment,
+    number: u64,
+) -> Result<&Arc<Revision>, Error> {
+    deployment
+        .revisions
+        .get(&number)
+        .filter(|_| number != deployment.current)
+        .ok_or_else(|| {
+            let message = format!(
+                "deployment \"{}\" has no earlier revision {number}",
+                deployment.name
+            );
+            no_previous_revision(deployment, message)
+        })
+}
+
+pub(super) fn undelete(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    name: &DeploymentName,
+) -> Applied {
+    let deployment = state.deleted(name)?;
+    let target = deployment.revision_to_undelete();
+    let resized = RollbackScope::Release.resize(state, &deployment, target);
+
+    restore(
+        state,
+        caller,
+        target,
+        resized,
+        RevisionCause::Undelete(target.number),
+    )
+}
+
+fn restore(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    target: &Revision,
+    resized: ResizedSpec,
+    cause: RevisionCause<'_>,
+) -> Applied {
+    // The cluster may have changed since that revision: hosts removed, ports and domains taken.
+    check(state, &resized.spec, caller)?;
+    may_use_files(state, caller, &resized.spec)?;
+
+    let spec = bind(&state.files, &resized.spec)?;
+    let granted = inherited_grant(state, caller, target.granted);
+    if caller.is_named {
+        audit_privileged(state, &caller.identity, &spec);
+    }
+
+    deleted::revive(state, &spec.name);
+    create_revision(
+        state,
+        caller,
+        cause,
+        &target.bundle,
+        &spec,
+        granted,
+        Some(resized.sizes),
+    )
+}

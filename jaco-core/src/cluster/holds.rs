@@ -1,0 +1,72 @@
+//! The one gate for automatic changes: the decisions of an operator that each of them respects.
+
+use std::fmt;
+
+use super::deployment::Deployment;
+use super::releases::ReleaseEntry;
+use super::sources::SourceRecord;
+use super::state::ClusterState;
+use crate::id::{DeploymentName, ServiceName};
+
+/// A change that no operator has asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AutomaticChange {
+    /// A commit, or an image whose tag has moved.
+    Update,
+    /// The return from a failed rollout. It keeps stops and maintenance, so it need not wait.
+    Rollback,
+}
+
+/// The decision that holds an automatic change back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum OperatorHold {
+    Maintenance,
+    Stop(ServiceName),
+    Rollback,
+}
+
+impl Deployment {
+    pub(crate) fn hold_on(&self, change: AutomaticChange) -> Option<OperatorHold> {
+        let record = self.release();
+
+        if change == AutomaticChange::Rollback {
+            // A restore that has failed without a change is a refused command, not a decision.
+            let stands = record.entry == ReleaseEntry::RolledBack
+                && self.is_between_releases()
+                && self.update().open_data_stage().is_none();
+            return stands.then_some(OperatorHold::Rollback);
+        }
+
+        let stopped = record.sizes.into_keys().find(|name| self.is_stopped(name));
+        if self.maintenance.is_some() {
+            Some(OperatorHold::Maintenance)
+        } else {
+            stopped
+                .map(OperatorHold::Stop)
+                .or(record.holds_updates.then_some(OperatorHold::Rollback))
+        }
+    }
+}
+
+impl SourceRecord {
+    /// Returns the hold on new commits, unless an operator has asked for a sync. A rollback pauses
+    /// the source instead.
+    pub(crate) fn hold(&self, state: &ClusterState, name: &DeploymentName) -> Option<OperatorHold> {
+        state
+            .deployments
+            .get(name)
+            .filter(|deployment| !deployment.deleting && !self.is_forced)?
+            .hold_on(AutomaticChange::Update)
+            .filter(|hold| *hold != OperatorHold::Rollback)
+    }
+}
+
+impl fmt::Display for OperatorHold {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Maintenance => f.write_str("the deployment is under maintenance"),
+            Self::Stop(service) => write!(f, "{service} is stopped"),
+            Self::Rollback => f.write_str("the deployment was rolled back, and not applied since"),
+        }
+    }
+}

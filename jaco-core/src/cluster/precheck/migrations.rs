@@ -1,0 +1,93 @@
+//! Rejects the commands that would interrupt a migration. Rollouts and snapshots wait instead.
+
+use crate::cluster::command::Command;
+use crate::cluster::deployment::Deployment;
+use crate::cluster::one_off::HookKind;
+use crate::cluster::operation::Operation;
+use crate::cluster::state::ClusterState;
+use crate::cluster::update_action::UpdateAction;
+use crate::cluster::volume_copies::{CopyStep, TransferKind};
+use crate::error::Error;
+use crate::id::{DeploymentName, ReplicaId, ServiceName};
+
+pub(super) fn check(
+    state: &ClusterState,
+    name: &DeploymentName,
+    operation: &Operation<'_>,
+) -> Result<(), Error> {
+    let Some(deployment) = state.deployments.get(name).filter(|found| !found.deleting) else {
+        return Ok(());
+    };
+    let any = || Some(deployment.running_migrations(state).first()?.id.clone());
+    let using = |service: &ServiceName| {
+        Some(
+            deployment
+                .held_by_migrations(state)
+                .get(service)?
+                .id
+                .clone(),
+        )
+    };
+
+    let disturbed = match operation {
+        Operation::Basic(Command::Scale {
+            service,
+            replicas: 0,
+            ..
+        }) => using(service).or_else(|| stopped_with(deployment, service)),
+        Operation::Basic(Command::Restart { service, .. })
+        | Operation::RestartInPlace(_, service) => match service {
+            Some(service) => using(service),
+            None => deployment.spec().services.keys().find_map(using),
+        },
+        // The data on a lost node is out of the migration's reach already.
+        Operation::Basic(Command::VolumeCopies(CopyStep::Begin { transfers, .. }))
+            if transfers
+                .iter()
+                .any(|transfer| transfer.kind == TransferKind::Move || transfer.is_in_place()) =>
+        {
+            any()
+        }
+        Operation::Basic(Command::Delete { .. })
+            if name.is_ordinary()
+                && state.volumes.contains_key(name)
+                && deployment.has_ever_served() =>
+        {
+            any()
+        }
+        Operation::SteerUpdate(_, UpdateAction::RollBackData(..)) => any(),
+        _ => None,
+    };
+
+    disturbed.map_or(Ok(()), |migration| {
+        let message = format!(
+            "this would interrupt the migration {migration}; wait for it, or stop it with `jaco \
+             rollout abort {name}`"
+        );
+        Err(Error::invalid("deployment", message))
+    })
+}
+
+/// Returns a running job of this service, or a step of an update that needs the service to begin.
+fn stopped_with(deployment: &Deployment, service: &ServiceName) -> Option<ReplicaId> {
+    if let Some(job) = deployment
+        .replicas_of(service)
+        .find(|replica| deployment.is_migrating(replica))
+    {
+        return Some(job.id.clone());
+    }
+
+    deployment.update().hooks.iter().find_map(|run| {
+        let step = deployment.one_offs.get(&run.key())?;
+        let is_needed = run.service == *service
+            || deployment
+                .spec()
+                .used_by_migration(&run.service)
+                .contains(service);
+        let is_due = run.kind == HookKind::PreStart
+            && !step.is_placed
+            && deployment.is_rolling_out(&run.service);
+
+        (is_needed && is_due).then(|| step.replica.clone())
+    })
+}

@@ -1,0 +1,492 @@
+//! Separates releases from operations. See `docs/adr/0051-releases-and-operations.md`.
+//!
+//! A release is files, variables and images. It has the number of the revision that applied it.
+//! Scales, stops, restarts and new secrets are operations: each makes a revision of the same
+//! release.
+//!
+//! Invariant (`tests/cluster/releases.rs`): a predecessor has served, so following predecessors
+//! never leads to a release that failed or that an operator has left.
+//!
+//! | revision | cause | release | predecessor |
+//! |---|---|---|---|
+//! | 1 | apply | 1 | none |
+//! | 2 | apply | 2 | 1 |
+//! | 3 | scale | 2 | 1 |
+//! | 4 | apply, which fails | 4 | 2 |
+//! | 5 | rollback to 3 | 2 | 1 |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::deployment::{Deployment, Revision, RevisionCause};
+use super::state::ClusterState;
+use crate::id::{Identity, ServiceName, SpecHash};
+use crate::manifest::annotations::ReleaseEdit;
+use crate::manifest::spec::{DeploymentSpec, Placement, ServiceKind, ServiceSpec};
+
+/// The services that an operator has scaled or stopped.
+pub(crate) type ServiceSizes = BTreeMap<ServiceName, ServiceSize>;
+
+/// The relation of one revision to the releases of its deployment.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ReleaseRecord {
+    pub(crate) release: u64,
+    /// The first release with these files. New variables and moved tags keep it.
+    pub(crate) files: u64,
+    /// The release that served before this one.
+    pub(crate) predecessor: Option<u64>,
+    pub(crate) entry: ReleaseEntry,
+    /// The outcome of the release, as of the time at which this revision was replaced.
+    pub(crate) outcome: ReleaseOutcome,
+    pub(crate) sizes: ServiceSizes,
+    /// The services whose migrations must not run, because the data has had later ones.
+    pub(crate) overtaken: BTreeSet<ServiceName>,
+    /// True if the data lacks the jobs of this release, so that a rollback to it runs them.
+    pub(crate) lacks_jobs: bool,
+    /// The image that each service with data has run on since the last healthy revision.
+    pub(crate) upgraded: BTreeMap<ServiceName, String>,
+    /// True from an operator's return to other files until the next apply.
+    pub(crate) holds_updates: bool,
+}
+
+/// The way in which a release became the current one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ReleaseEntry {
+    #[default]
+    Applied,
+    /// An update has failed, or was aborted.
+    Reverted,
+    /// An operator has run `jaco rollback`.
+    RolledBack,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ReleaseOutcome {
+    #[default]
+    Unproven,
+    Served,
+    Failed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ServiceSize {
+    /// The number of replicas in the files.
+    pub(crate) declared: u32,
+    /// The number before the latest scale, to which `jaco start` returns.
+    pub(crate) before: u32,
+}
+
+/// The spec of a release with operations laid over it.
+pub(crate) struct ResizedSpec {
+    pub(crate) spec: Arc<DeploymentSpec>,
+    pub(crate) sizes: ServiceSizes,
+}
+
+/// The part of an earlier revision that a rollback restores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RollbackScope {
+    /// All of it, with the scales and stops that it had.
+    Revision,
+    /// Its release. The current scales and stops stay.
+    Release,
+    /// Its release and its data. Scales stay, and stopped services start.
+    Data,
+}
+
+impl RollbackScope {
+    pub(crate) fn resize(
+        self,
+        state: &ClusterState,
+        deployment: &Deployment,
+        target: &Revision,
+    ) -> ResizedSpec {
+        let as_it_ran = ResizedSpec::of(deployment, target);
+
+        match self {
+            _ if !state.supports_format_3() => as_it_ran,
+            Self::Release => as_it_ran
+                .reset(|_| true)
+                .with_sizes_of(deployment, |_, _| true),
+            Self::Data => as_it_ran
+                .with_sizes_of(deployment, |_, _| true)
+                .reset(|service| service.replicas == 0),
+            Self::Revision => as_it_ran,
+        }
+    }
+}
+
+impl ReleaseRecord {
+    pub(crate) fn has_served(&self) -> bool {
+        self.outcome == ReleaseOutcome::Served
+    }
+
+    fn last_served(&self) -> Option<u64> {
+        self.has_served()
+            .then_some(self.release)
+            .or(self.predecessor)
+    }
+
+    fn after_update(&self, old: &Revision, new: &Revision) -> Self {
+        let edit = match new.cause() {
+            RevisionCause::ImageUpdate => Some(ReleaseEdit::Image),
+            _ => new.bundle.edit(),
+        };
+        let has_same_files = old.bundle.has_same_files(&new.bundle);
+        let is_same = has_same_files && changed_versions(&old.spec, &new.spec).next().is_none();
+
+        let mut record = Self {
+            entry: ReleaseEntry::Applied,
+            holds_updates: self.holds_updates && edit == Some(ReleaseEdit::Variables),
+            ..self.clone()
+        };
+        if edit.is_none() {
+            record.sizes.clear();
+        }
+        if is_same {
+            return record;
+        }
+
+        record.release = new.number;
+        record.predecessor = self.last_served();
+        record.outcome = ReleaseOutcome::Unproven;
+        record.lacks_jobs = false;
+        if !has_same_files && edit != Some(ReleaseEdit::Variables) {
+            record.files = new.number;
+        }
+        if edit != Some(ReleaseEdit::Variables) {
+            for name in changed_versions(&old.spec, &new.spec) {
+                record.overtaken.remove(name);
+            }
+        }
+        record
+    }
+
+    fn after_return(&self, target: &Self, old: &Revision, new: &Revision) -> Self {
+        let is_automatic = new.identity == Identity::system();
+        let is_forward = target.release > self.release;
+        let mut record = target.clone();
+
+        record.entry = match new.cause() {
+            RevisionCause::Undelete(_) => ReleaseEntry::Applied,
+            _ if is_automatic => ReleaseEntry::Reverted,
+            _ => ReleaseEntry::RolledBack,
+        };
+        if is_automatic {
+            record.upgraded.clone_from(&self.upgraded);
+        } else {
+            record.upgraded.clear();
+            record.holds_updates = self.holds_updates || target.files != self.files;
+        }
+        if !target.has_served() {
+            record.outcome = ReleaseOutcome::Unproven;
+        }
+
+        if is_forward && !is_automatic {
+            record.predecessor = self.last_served();
+            record.lacks_jobs |= !target.has_served();
+        }
+        if record.lacks_jobs {
+            record.overtaken.clear();
+            return record;
+        }
+
+        let migrates = |name: &&ServiceName| {
+            let service = &new.spec.services[*name];
+            service.kind == ServiceKind::Job || !service.extras().pre_start.is_empty()
+        };
+        let changed = changed_versions(&old.spec, &new.spec).filter(migrates);
+        record
+            .overtaken
+            .extend(changed.chain(&self.overtaken).cloned());
+        record
+    }
+
+    fn after_operation(&self, old: &Revision, new: &Revision) -> Self {
+        let mut record = self.clone();
+
+        for (name, service) in &new.spec.services {
+            if let Some(before) = old.spec.services.get(name) {
+                resize(&mut record.sizes, name, before.replicas, service.replicas);
+            }
+        }
+        record
+    }
+}
+
+fn resize(sizes: &mut ServiceSizes, name: &ServiceName, before: u32, after: u32) {
+    let declared = sizes.get(name).map_or(before, |size| size.declared);
+
+    // A service with 0 in its files must also be able to start again.
+    if after == declared && after > 0 {
+        sizes.remove(name);
+    } else if after != before {
+        sizes.insert(name.clone(), ServiceSize { declared, before });
+    }
+}
+
+/// Returns the services of `new` that differ from `old` in more than the cluster's secrets.
+fn changed_versions<'a>(
+    old: &DeploymentSpec,
+    new: &'a DeploymentSpec,
+) -> impl Iterator<Item = &'a ServiceName> {
+    fn version(service: &ServiceSpec) -> &SpecHash {
+        service.manifest_hash.as_ref().unwrap_or(&service.spec_hash)
+    }
+
+    new.services
+        .iter()
+        .filter(|(name, service)| old.services.get(*name).map(version) != Some(version(service)))
+        .map(|(name, _)| name)
+}
+
+impl ResizedSpec {
+    /// Wraps a spec that has the sizes of its files.
+    pub(crate) fn new(spec: &Arc<DeploymentSpec>) -> Self {
+        Self {
+            spec: Arc::clone(spec),
+            sizes: ServiceSizes::new(),
+        }
+    }
+
+    /// Returns a kept revision as it ran.
+    pub(crate) fn of(deployment: &Deployment, revision: &Revision) -> Self {
+        Self {
+            spec: Arc::clone(&revision.spec),
+            sizes: deployment.release_of(revision.number).sizes,
+        }
+    }
+
+    /// Returns the services that `is_chosen` accepts to the sizes of their files.
+    pub(crate) fn reset(mut self, is_chosen: impl Fn(&ServiceSpec) -> bool) -> Self {
+        for (name, service) in &mut Arc::make_mut(&mut self.spec).services {
+            if is_chosen(service)
+                && let Some(size) = self.sizes.remove(name)
+            {
+                service.replicas = size.declared;
+            }
+        }
+        self
+    }
+
+    /// Adds the current scales and stops that `is_kept` accepts, where this spec allows them.
+    pub(crate) fn with_sizes_of(
+        mut self,
+        deployment: &Deployment,
+        is_kept: impl Fn(&ServiceSpec, ServiceSize) -> bool,
+    ) -> Self {
+        for (name, size) in deployment.release().sizes {
+            let services = &mut Arc::make_mut(&mut self.spec).services;
+            let (Some(own), Some(running)) = (
+                services.get_mut(&name),
+                deployment.spec().services.get(&name),
+            ) else {
+                continue;
+            };
+
+            // The scale was checked for the volumes of the running version only.
+            let adds_writers = running.replicas > own.replicas.max(1)
+                && own.is_stateful()
+                && !(running.is_stateful() && own.volume_keys().eq(running.volume_keys()));
+            let is_scalable = own.placement != Placement::Global && own.schedule.is_none();
+
+            if is_scalable && !adds_writers && is_kept(own, size) {
+                let declared = self
+                    .sizes
+                    .get(&name)
+                    .map_or(own.replicas, |size| size.declared);
+                own.replicas = running.replicas;
+                self.sizes.insert(name, ServiceSize { declared, ..size });
+            }
+        }
+        self
+    }
+}
+
+impl Deployment {
+    /// Returns the record of the current revision.
+    pub(crate) fn release(&self) -> ReleaseRecord {
+        self.release_of(self.current)
+    }
+
+    pub(crate) fn release_of(&self, number: u64) -> ReleaseRecord {
+        self.revisions
+            .get(&number)
+            .and_then(|revision| revision.stored_release())
+            .or_else(|| self.releases().remove(&number))
+            .unwrap_or_default()
+    }
+
+    /// Returns the record of each kept revision. Those of earlier versions have none stored, so
+    /// it is derived from their causes.
+    pub(crate) fn releases(&self) -> BTreeMap<u64, ReleaseRecord> {
+        let mut records = BTreeMap::new();
+
+        for (&number, revision) in &self.revisions {
+            let record = revision.stored_release().unwrap_or_else(|| {
+                let mut record = self.next_release(&records, revision);
+                if !record.has_served() {
+                    record.outcome = self.presumed_outcome(revision);
+                }
+                record
+            });
+            records.insert(number, record);
+        }
+        records
+    }
+
+    /// Returns the record of a revision, given those of all earlier ones.
+    pub(super) fn next_release(
+        &self,
+        earlier: &BTreeMap<u64, ReleaseRecord>,
+        new: &Revision,
+    ) -> ReleaseRecord {
+        use RevisionCause::{NewFile, Restart, Rollback, Scale, Undelete};
+
+        let Some((number, last)) = earlier.last_key_value() else {
+            return ReleaseRecord {
+                release: new.number,
+                files: new.number,
+                ..ReleaseRecord::default()
+            };
+        };
+        let old = &self.revisions[number];
+
+        match new.cause() {
+            Rollback(to) | Undelete(to)
+                if let Some((_, target)) = earlier.range(..=to).next_back() =>
+            {
+                last.after_return(target, old, new)
+            }
+            Scale { .. } | Restart(_) | NewFile { .. } => last.after_operation(old, new),
+            _ => last.after_update(old, new),
+        }
+    }
+
+    fn presumed_outcome(&self, revision: &Revision) -> ReleaseOutcome {
+        let number = revision.number;
+        let is_reverted = self.revisions.range(number + 1..).any(|(_, later)| {
+            later.identity == Identity::system()
+                && matches!(later.cause(), RevisionCause::Rollback(to) if to < number)
+        });
+
+        if is_reverted {
+            ReleaseOutcome::Failed
+        } else if revision.was_accepted() && Some(number) <= self.ran_whole {
+            ReleaseOutcome::Served
+        } else {
+            ReleaseOutcome::Unproven
+        }
+    }
+
+    /// Returns the newest revision of each release that has served, by release.
+    pub(crate) fn served_releases(&self) -> BTreeMap<u64, u64> {
+        let mut records = self.releases();
+        records.retain(|number, record| {
+            record.has_served() || *number == self.current && self.is_serving_release()
+        });
+
+        // A revision whose hooks have passed goes before a later one whose hooks have not.
+        let mut served = Vec::from_iter(records);
+        served.sort_by_key(|(number, _)| self.revisions[number].was_accepted());
+        served
+            .into_iter()
+            .map(|(number, record)| (record.release, number))
+            .collect()
+    }
+
+    /// Returns true if the current revision has passed its stages and rollouts, and runs.
+    pub(super) fn is_serving_release(&self) -> bool {
+        let routes = &self.spec().routes;
+        let is_up = |name| {
+            self.replicas_of(name)
+                .any(|replica| replica.is_serving() && self.is_up_to_date(replica))
+        };
+
+        if self.ran_whole == Some(self.current) {
+            // A stopped service counts as healthy, whatever its image would do.
+            let mut services = self.spec().services.keys();
+            return !routes.iter().any(|route| self.is_stopped(&route.service))
+                && !services.all(|name| self.is_stopped(name));
+        }
+        self.is_settled() && !routes.is_empty() && routes.iter().all(|route| is_up(&route.service))
+    }
+
+    /// Returns true if the current revision has no stage or rollout left, and no migration job.
+    pub(super) fn is_settled(&self) -> bool {
+        let spec = self.spec();
+        let has_completed = |name| {
+            self.replicas_of(name)
+                .any(|job| job.has_completed() && self.is_up_to_date(job))
+        };
+
+        self.revision().was_accepted()
+            && !self.rollouts.keys().any(|name| self.has_open_rollout(name))
+            && spec
+                .services
+                .keys()
+                .filter(|name| spec.is_migration_job(name))
+                .all(has_completed)
+    }
+
+    /// Returns the number of replicas that the files of the current release ask for.
+    pub(crate) fn declared_replicas(&self, name: &ServiceName) -> Option<u32> {
+        let running = self.spec().services.get(name)?.replicas;
+
+        Some(
+            self.release()
+                .sizes
+                .get(name)
+                .map_or(running, |size| size.declared),
+        )
+    }
+
+    /// Returns true if a service is scaled to zero, although its files ask for replicas.
+    pub(crate) fn is_stopped(&self, name: &ServiceName) -> bool {
+        let service = self.spec().services.get(name);
+
+        service.is_some_and(|service| service.replicas == 0 && service.schedule.is_none())
+            && self.declared_replicas(name) > Some(0)
+    }
+
+    /// Returns true if a job counts as completed when another version of it has ended.
+    pub(crate) fn skips_job(&self, name: &ServiceName) -> bool {
+        self.is_overtaken(name) || self.is_rollback_on_newer_data()
+    }
+
+    pub(super) fn is_rollback_on_newer_data(&self) -> bool {
+        self.is_rolled_back()
+            && !self
+                .revision()
+                .stored_release()
+                .is_some_and(|record| record.lacks_jobs)
+    }
+
+    /// Returns true if the data has had a later migration of this service.
+    pub(super) fn is_overtaken(&self, name: &ServiceName) -> bool {
+        self.revision()
+            .stored_release()
+            .is_some_and(|record| record.overtaken.contains(name))
+    }
+
+    /// Returns true if the current release is not the last healthy one.
+    pub(super) fn is_between_releases(&self) -> bool {
+        self.ran_whole
+            .is_some_and(|healthy| self.release_of(healthy).release != self.release().release)
+    }
+
+    /// Returns true if `revision` was rolled back automatically.
+    pub fn has_failed(&self, revision: u64) -> bool {
+        let next = self.revisions.get(&(revision + 1));
+        let record = || self.revisions.get(&revision)?.stored_release();
+
+        next.is_some_and(|next| next.identity == Identity::system() && next.is_rollback())
+            || revision < self.current
+                && record().is_some_and(|record| record.outcome == ReleaseOutcome::Failed)
+    }
+}

@@ -1,0 +1,89 @@
+//! Finds the migrations that are running, and the services that they hold.
+//!
+//! A migration is a step of `pre_start`, or a job whose completion another service awaits.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::deployment::{Deployment, Replica};
+use super::state::ClusterState;
+use crate::id::ServiceName;
+use crate::manifest::spec::{Condition, DeploymentSpec, ServiceKind};
+
+impl DeploymentSpec {
+    pub(crate) fn is_migration_job(&self, name: &ServiceName) -> bool {
+        self.services
+            .get(name)
+            .is_some_and(|job| job.kind == ServiceKind::Job)
+            && self
+                .services
+                .values()
+                .filter_map(|service| service.depends_on.get(name))
+                .any(|dependency| dependency.condition == Condition::ServiceCompletedSuccessfully)
+    }
+
+    /// Returns the services that the migration of `owner` may use. Without `depends_on`, these are
+    /// all that have data and do not wait for it.
+    pub(crate) fn used_by_migration(&self, owner: &ServiceName) -> BTreeSet<&ServiceName> {
+        let declared = self.needed_by(owner);
+        let image = self
+            .services
+            .get(owner)
+            .map(|service| &service.container.image);
+
+        let used = self.services.iter().filter(|(name, service)| {
+            let is_presumed = declared.is_empty()
+                && service.is_stateful()
+                && Some(&service.container.image) != image
+                && service.extras().pre_start.is_empty()
+                && !self.needed_by(name).contains(owner);
+
+            service.kind == ServiceKind::Service && (is_presumed || declared.contains(name))
+        });
+        used.map(|(name, _)| name).collect()
+    }
+}
+
+impl Deployment {
+    /// Returns the running migrations of all revisions. One on a lost node holds nothing, since the
+    /// recovery may need its volumes.
+    pub(crate) fn running_migrations<'a>(&'a self, state: &ClusterState) -> Vec<&'a Arc<Replica>> {
+        let jobs = self
+            .replicas
+            .values()
+            .filter(|replica| self.is_migrating(replica));
+
+        self.running_steps()
+            .chain(jobs)
+            .filter(|replica| !state.is_lost(&replica.node))
+            .collect()
+    }
+
+    /// Returns true for a migration job that runs. Before any release has served, it may be waiting
+    /// for a mistyped host, and the correction must be able to replace it.
+    pub(crate) fn is_migrating(&self, replica: &Replica) -> bool {
+        replica.is_started()
+            && self.spec_of(replica).is_migration_job(&replica.service)
+            && self.has_ever_served()
+    }
+
+    pub(crate) fn has_ever_served(&self) -> bool {
+        self.ran_whole.is_some() || !self.served_releases().is_empty()
+    }
+
+    /// Returns the services whose containers must keep running, each with its migration.
+    pub(crate) fn held_by_migrations<'a>(
+        &'a self,
+        state: &ClusterState,
+    ) -> BTreeMap<&'a ServiceName, &'a Arc<Replica>> {
+        let mut held = BTreeMap::new();
+
+        for migration in self.running_migrations(state) {
+            let used = self
+                .spec_of(migration)
+                .used_by_migration(&migration.service.base());
+            held.extend(used.into_iter().map(|name| (name, migration)));
+        }
+        held
+    }
+}

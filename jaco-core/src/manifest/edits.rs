@@ -1,0 +1,162 @@
+//! Reads and changes the compose document of a resolved bundle, without its files.
+
+use std::collections::BTreeSet;
+
+use super::blob::Content;
+use super::bounds::MAX_EXPANDED;
+use super::bundle::Bundle;
+use super::findings::Findings;
+use super::placeholders::is_opaque;
+use super::variable_uses::{StoredValues, ValueTemplate, needs_files};
+use super::yaml::{self, Value, YamlNode};
+use crate::error::Error;
+use crate::hash::sha256_hex;
+use crate::id::ServiceName;
+use crate::images::reference::Reference;
+
+impl Bundle {
+    pub(crate) fn set_image(&mut self, service: &ServiceName, image: &str) {
+        let path = ["services", service.as_str(), "image"].map(str::to_owned);
+
+        if let Some(mut document) = self.document()
+            && let Some(node) = find(&mut document, &path)
+        {
+            *node = YamlNode::text(image, node.at);
+            self.set_document(&document);
+        }
+    }
+
+    /// Interpolates new values. Returns the contents of the secrets and configs that they change.
+    pub(crate) fn set_stored_variables(
+        &mut self,
+        values: &StoredValues,
+    ) -> Result<Vec<String>, Error> {
+        let (Some(mut uses), Some(mut document)) = (self.variable_uses(), self.document()) else {
+            let message = "this release has no record of its variables; list `cluster` under \
+                           `environment` in jaco.yaml, and apply the files once";
+            return Err(Error::invalid("variables", message));
+        };
+        let pending = uses.pending(values);
+        if let Some(name) = pending.intersection(&uses.need_files).next() {
+            return Err(needs_files(name));
+        }
+
+        let mut bytes = 0;
+        for template in &uses.templates {
+            let Some(name) = template
+                .fallbacks
+                .keys()
+                .find(|name| pending.contains(*name))
+            else {
+                continue;
+            };
+            let text = uses.evaluate(template, values)?;
+
+            bytes += text.as_ref().map_or(0, String::len);
+            if bytes > MAX_EXPANDED {
+                let message = format!("the files expand to more than {MAX_EXPANDED} bytes");
+                return Err(Error::invalid("variables", message));
+            }
+            replace(&mut document, template, text).ok_or_else(|| needs_files(name))?;
+        }
+        self.set_document(&document);
+
+        let mut blobs = Vec::new();
+        for name in &pending {
+            if let Some(hash) = self.variables.get_mut(name) {
+                let value = values.get(name).ok_or_else(|| needs_files(name))?;
+                *hash = sha256_hex(value.as_bytes());
+                self.contents
+                    .insert(hash.clone(), Content::detached(value.len() as u64));
+                blobs.push(value.clone());
+            }
+        }
+
+        let known = self.secret_values();
+        let added = pending.iter().filter_map(|name| values.get(name));
+        self.set_secret_values(&known.iter().chain(added).map(String::as_str).collect());
+
+        uses.set_values(values);
+        self.set_variable_uses(Some(&uses));
+        Ok(blobs)
+    }
+
+    /// Returns the services that leave the pace of their rollouts to JACO. A spec cannot show this,
+    /// since it has the defaults filled in.
+    pub(crate) fn unpaced_services(&self) -> BTreeSet<ServiceName> {
+        let document = self.document();
+        let sets = |service: &YamlNode, key| {
+            Some(
+                service
+                    .get("deploy")?
+                    .get("update_config")?
+                    .get(key)
+                    .is_some(),
+            )
+        };
+
+        document
+            .iter()
+            .flat_map(|document| document.section("services"))
+            .filter(|entry| {
+                ["delay", "order", "parallelism"]
+                    .into_iter()
+                    .all(|key| sets(&entry.value, key) != Some(true))
+            })
+            .map(|entry| ServiceName::new(&entry.key))
+            .collect()
+    }
+
+    fn document(&self) -> Option<YamlNode> {
+        let findings = Findings::default();
+
+        yaml::parse(&self.compose, findings.open(""), &findings)
+    }
+
+    fn set_document(&mut self, document: &YamlNode) {
+        self.compose.clear();
+        yaml::write_json(document, &mut self.compose);
+    }
+}
+
+fn replace(document: &mut YamlNode, template: &ValueTemplate, text: Option<String>) -> Option<()> {
+    let node = find(document, &template.path)?;
+    if !is_harmless(&template.path, node.as_text(), text.as_deref()) {
+        return None;
+    }
+
+    let bare_name = template
+        .text
+        .split_once('=')
+        .map(|(name, _)| name.to_owned());
+
+    *node = match text.or(bare_name) {
+        Some(text) => YamlNode::text(text, node.at),
+        None => YamlNode::null(node.at),
+    };
+    Some(())
+}
+
+/// Returns true for a change that needs no rights. The template comes from an earlier caller, who
+/// may have had fewer than the caller who applies it unseen.
+fn is_harmless(path: &[String], old: Option<&str>, new: Option<&str>) -> bool {
+    let path = Vec::from_iter(path.iter().map(String::as_str));
+    let repository = |image: Option<&str>| Some(Reference::parse(image?).repository.to_string());
+
+    match path[..] {
+        ["services", _, "image"] => repository(old) == repository(new),
+        ["services", _, "cpus" | "hostname" | "mem_limit" | "scale"]
+        | ["services", _, "deploy", "replicas"]
+        | ["services", _, "deploy", "resources", "limits", _] => true,
+        _ => is_opaque(&path),
+    }
+}
+
+fn find<'a>(document: &'a mut YamlNode, path: &[String]) -> Option<&'a mut YamlNode> {
+    path.iter()
+        .try_fold(document, |node, key| match &mut node.value {
+            Value::Sequence(items) => items.get_mut(key.parse::<usize>().ok()?),
+            Value::Mapping(mapping) => mapping.get_mut(key),
+            Value::Scalar(_) | Value::Unknown => None,
+        })
+}

@@ -1,0 +1,166 @@
+//! Follows interpolated values from their files into the merged document, by their positions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::manifest::variable_uses::{StoredValues, ValueTemplate, VariableUses};
+use crate::manifest::yaml::{At, Value, YamlNode};
+
+/// The keys that the client acts on itself.
+const CLIENT_KEYS: [&str; 9] = [
+    "build",
+    "env_file",
+    "extends",
+    "file",
+    "include",
+    "label_file",
+    "profiles",
+    "volumes",
+    "x-command",
+];
+
+#[derive(Default)]
+pub(super) struct UseLog {
+    /// The values at each line and column, of which an anchor or several files can have many.
+    filled: BTreeMap<(u32, u32), Vec<FilledValue>>,
+    /// The variables that were read outside the compose files.
+    pub(super) need_files: BTreeSet<String>,
+}
+
+struct FilledValue {
+    at: At,
+    template: ValueTemplate,
+    /// `None` for a key without a value.
+    result: Option<String>,
+    is_found: bool,
+}
+
+impl UseLog {
+    /// Records a value. The template's path is that in its own file.
+    pub(super) fn add(&mut self, at: At, template: ValueTemplate, result: Option<String>) {
+        if template
+            .path
+            .iter()
+            .any(|key| CLIENT_KEYS.contains(&key.as_str()))
+        {
+            self.need_files.extend(template.fallbacks.into_keys());
+            return;
+        }
+
+        let known = self
+            .filled
+            .entry((at.span.line, at.span.column))
+            .or_default();
+        if !known.iter().any(|value| {
+            value.at == at && value.template.text == template.text && value.result == result
+        }) {
+            known.push(FilledValue {
+                at,
+                template,
+                result,
+                is_found: false,
+            });
+        }
+    }
+
+    /// Returns the uses in the merged document. `mounted` are the sources of secrets and configs.
+    pub(super) fn finish(
+        mut self,
+        document: &YamlNode,
+        mounted: &[String],
+        values: &StoredValues,
+        is_overridden: impl Fn(&str) -> bool,
+    ) -> VariableUses {
+        let mut uses = VariableUses::default();
+        self.locate(document, &mut Vec::new(), &mut uses.templates);
+
+        // A missing value was overridden or is inactive, but may also have been rewritten.
+        for value in self
+            .filled
+            .into_values()
+            .flatten()
+            .filter(|value| !value.is_found)
+        {
+            let is_harmless = match &value.template.path[..] {
+                [_, _, key, ..] if key == "environment" => true,
+                [section, name, ..] => document
+                    .get(section)
+                    .and_then(|all| all.get(name))
+                    .is_none(),
+                _ => true,
+            };
+            if !is_harmless {
+                self.need_files.extend(value.template.fallbacks.into_keys());
+            }
+        }
+
+        let in_templates = uses
+            .templates
+            .iter()
+            .flat_map(|template| template.fallbacks.keys());
+        uses.read = in_templates
+            .chain(&self.need_files)
+            .chain(mounted)
+            .filter(|name| !is_overridden(name))
+            .map(|name| (name.clone(), None))
+            .collect();
+        uses.need_files = self.need_files;
+        uses.set_values(values);
+        uses
+    }
+
+    fn locate(&mut self, node: &YamlNode, path: &mut Vec<String>, found: &mut Vec<ValueTemplate>) {
+        let children: Vec<(String, &YamlNode)> = match &node.value {
+            Value::Sequence(items) => (0..)
+                .map(|index: usize| index.to_string())
+                .zip(items)
+                .collect(),
+            Value::Mapping(mapping) => mapping
+                .entries
+                .iter()
+                .map(|entry| (entry.key.clone(), &entry.value))
+                .collect(),
+            Value::Scalar(_) | Value::Unknown => return found.extend(self.template_of(node, path)),
+        };
+
+        for (key, child) in children {
+            path.push(key);
+            self.locate(child, path, found);
+            path.pop();
+        }
+    }
+
+    fn template_of(&mut self, node: &YamlNode, path: &[String]) -> Option<ValueTemplate> {
+        let known = self
+            .filled
+            .get_mut(&(node.at.span.line, node.at.span.column))?;
+        let text = node.as_text().filter(|_| !node.is_null());
+
+        // A merge turns the item `NAME=value` into a key and its value.
+        let prefix = format!("{}=", path.last()?);
+        let mut rewritten = Vec::new();
+
+        for value in known.iter_mut().filter(|value| value.at == node.at) {
+            let result = value.result.as_deref();
+            let written = match value.template.text.strip_prefix(&prefix) {
+                _ if result == text => &value.template.text,
+                Some(rest) if result.and_then(|result| result.strip_prefix(&prefix)) == text => {
+                    rest
+                }
+                _ => {
+                    rewritten.extend(value.template.fallbacks.keys().cloned());
+                    continue;
+                }
+            };
+
+            value.is_found = true;
+            return Some(ValueTemplate {
+                path: path.to_vec(),
+                text: written.to_owned(),
+                ..value.template.clone()
+            });
+        }
+
+        self.need_files.extend(rewritten);
+        None
+    }
+}

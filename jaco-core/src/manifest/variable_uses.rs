@@ -1,0 +1,116 @@
+//! The places in a resolved compose document that depend on the variables of the cluster.
+//! With them, a release can get new values without its files.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::interpolate::interpolate;
+use crate::error::Error;
+use crate::hash::sha256_hex;
+
+pub(super) type StoredValues = BTreeMap<String, String>;
+
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct VariableUses {
+    /// The hash of all stored variables, as the cluster's state has it.
+    pub(crate) basis: Option<String>,
+    /// The variables that the files read and that no later source overrides, each with the hash of
+    /// its stored value.
+    pub(super) read: BTreeMap<String, Option<String>>,
+    /// Those that also go into a build, an env file or a path.
+    pub(super) need_files: BTreeSet<String>,
+    pub(super) templates: Vec<ValueTemplate>,
+}
+
+/// A value as it was written.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ValueTemplate {
+    /// The keys and positions that lead to it.
+    pub(super) path: Vec<String>,
+    pub(super) text: String,
+    /// True for a bare name in `environment`, which has no value while its variable is unset.
+    pub(super) is_bare: bool,
+    /// The value that each of its variables has without the cluster.
+    pub(super) fallbacks: BTreeMap<String, FallbackValue>,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum FallbackValue {
+    Unset,
+    Known(String),
+    /// The value is not in the document, so it has stayed on the client.
+    Withheld,
+}
+
+impl VariableUses {
+    /// Returns the variables whose stored value is not the one in the document.
+    pub(crate) fn pending(&self, values: &StoredValues) -> BTreeSet<String> {
+        self.read
+            .iter()
+            .filter(|(name, used)| hash_of(values, name) != **used)
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
+    /// Records that the document has these values.
+    pub(super) fn set_values(&mut self, values: &StoredValues) {
+        let blob = serde_json::to_vec(values)
+            .ok()
+            .filter(|_| !values.is_empty());
+
+        self.basis = blob.map(|blob| sha256_hex(&blob));
+        for (name, hash) in &mut self.read {
+            *hash = hash_of(values, name);
+        }
+    }
+
+    /// Returns the text of a template, or `None` for a bare name without a value.
+    pub(super) fn evaluate(
+        &self,
+        template: &ValueTemplate,
+        values: &StoredValues,
+    ) -> Result<Option<String>, Error> {
+        let unknown = Cell::new(None);
+        let filled = interpolate(&template.text, |name| {
+            let stored = values.get(name).filter(|_| self.read.contains_key(name));
+
+            match (stored, template.fallbacks.get(name)) {
+                (Some(value), Some(_)) | (None, Some(FallbackValue::Known(value))) => {
+                    Some(value.as_str())
+                }
+                (None, Some(FallbackValue::Unset)) => None,
+                _ => {
+                    unknown.set(Some(name.to_owned()));
+                    None
+                }
+            }
+        });
+        if let Some(name) = unknown.take() {
+            return Err(needs_files(&name));
+        }
+
+        let filled = filled.map_err(|fault| {
+            Error::invalid(
+                "variables",
+                format!("{}: {}", template.path.join("."), fault.error),
+            )
+        })?;
+        Ok((!template.is_bare || filled.unset.is_empty()).then_some(filled.text))
+    }
+}
+
+fn hash_of(values: &StoredValues, name: &str) -> Option<String> {
+    values.get(name).map(|value| sha256_hex(value.as_bytes()))
+}
+
+pub(super) fn needs_files(name: &str) -> Error {
+    let message = format!(
+        "{name} is also part of a build, an env file or a setting such as a mount, so it needs the \
+         project's files; run `jaco deploy` or `jaco source sync`"
+    );
+
+    Error::invalid("variables", message)
+}

@@ -1,0 +1,273 @@
+//! Changes the running release without its files, and brings a deleted one back.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::revisions::commit_revision;
+use super::variables;
+use crate::access::{Caller, Role};
+use crate::cluster::apply::{previous_release, service_not_found};
+use crate::cluster::deployment::Deployment;
+use crate::cluster::operation::Operation;
+use crate::cluster::update_action::UpdateAction;
+use crate::cluster::volumes::of_service;
+use crate::cluster::{ClusterState, Command, expected_revision};
+use crate::error::{Error, ErrorCode};
+use crate::id::{DeploymentName, ServiceName};
+use crate::images::Digest;
+use crate::manifest::annotations::ReleaseEdit;
+use crate::manifest::{Bundle, parse};
+use crate::ports::ControlPlane;
+use crate::ports::control_plane::DeployOptions;
+use crate::view::changes::{AppliedRevision, changes};
+
+/// Returns to the release of revision `to`, or else to the previous release that served.
+///
+/// # Errors
+///
+/// `no_previous_revision`, or `validation_failed` if `from` is no longer the current revision.
+pub async fn roll_back(
+    plane: &dyn ControlPlane,
+    caller: &Caller,
+    name: &DeploymentName,
+    from: Option<u64>,
+    to: Option<u64>,
+) -> Result<AppliedRevision, Error> {
+    let state = plane.state(true).await?;
+    caller.require(&state, Role::Deploy, Some(name))?;
+
+    let current = state.deployment(name)?.current;
+    let from = from.unwrap_or(current);
+    let to = to.map_or_else(|| previous_release(&state, name), Ok)?;
+
+    // In the middle of an upgrade, the revision returns with the sizes that it had.
+    let command = if state.supports_format_3() {
+        UpdateAction::RollBackRelease { from, to }.command(name)
+    } else {
+        expected_revision::compare(name, current, from)?;
+        Command::Rollback {
+            deployment: name.clone(),
+            to: Some(to),
+        }
+    };
+    commit_revision(plane, caller, name, command).await
+}
+
+/// Scales several services in this order, all or none. Each gets its own revision.
+///
+/// # Errors
+///
+/// The error of the first scale that is refused.
+pub async fn scale_together(
+    plane: &dyn ControlPlane,
+    caller: &Caller,
+    name: &DeploymentName,
+    sizes: Vec<(ServiceName, u32)>,
+) -> Result<AppliedRevision, Error> {
+    let state = plane.state(false).await?;
+    caller.require(&state, Role::Deploy, Some(name))?;
+    if sizes.len() > state.deployment(name)?.spec().services.len() {
+        return Err(Error::invalid(
+            "services",
+            format!("name each service of {name} at most once"),
+        ));
+    }
+
+    commit_revision(
+        plane,
+        caller,
+        name,
+        Operation::ScaleTogether(name, sizes).into_command(),
+    )
+    .await
+}
+
+/// Brings back a deployment that was deleted in the last week.
+///
+/// # Errors
+///
+/// `deployment_not_found`, or the error that an apply of its files would have.
+pub async fn undelete(
+    plane: &dyn ControlPlane,
+    caller: &Caller,
+    name: &DeploymentName,
+) -> Result<AppliedRevision, Error> {
+    let before = plane.state(true).await?;
+    let mut applied = commit_revision(
+        plane,
+        caller,
+        name,
+        Operation::Undelete(name).into_command(),
+    )
+    .await?;
+
+    if let Ok(deleted) = before.deleted(name) {
+        let spec = &deleted.revision_to_undelete().spec;
+        let volumes = spec
+            .services
+            .values()
+            .flat_map(|service| of_service(spec, service));
+
+        for volume in volumes.filter(|volume| before.holders(name, volume).next().is_none()) {
+            applied
+                .notices
+                .push(format!("{volume} no longer exists, and starts empty"));
+        }
+    }
+    Ok(applied)
+}
+
+/// Applies the stored variables to the current release.
+///
+/// # Errors
+///
+/// `validation_failed` if a changed variable needs the project's files, or makes them invalid.
+pub async fn apply_variables(
+    plane: &dyn ControlPlane,
+    caller: &Caller,
+    name: &DeploymentName,
+) -> Result<AppliedRevision, Error> {
+    let state = plane.state(true).await?;
+    let mut edit = EditedRelease::of(&state, caller, name, ReleaseEdit::Variables)?;
+
+    let values = variables::read(plane, &state, name).await?;
+    for blob in edit.bundle.set_stored_variables(&values)? {
+        plane.send(caller, blob.into_bytes()).await?;
+    }
+    edit.commit(plane, caller).await
+}
+
+/// Gives a service, and the others with its image, `image` or else the latest image of its tag.
+///
+/// # Errors
+///
+/// `service_not_found`, or `image_pull_failed` if the registry does not have the image.
+pub async fn update_image(
+    plane: &dyn ControlPlane,
+    caller: &Caller,
+    name: &DeploymentName,
+    service: &ServiceName,
+    image: Option<&str>,
+) -> Result<AppliedRevision, Error> {
+    let state = plane.state(true).await?;
+    let mut edit = EditedRelease::of(&state, caller, name, ReleaseEdit::Image)?;
+    let spec = Arc::clone(edit.running.spec());
+    let old = &spec
+        .services
+        .get(service)
+        .ok_or_else(|| service_not_found(&spec, service))?
+        .container;
+
+    let latest = match image {
+        Some(image) if image != old.image => None,
+        _ => Some(latest_digest(plane, &old.image).await?),
+    };
+    for (user, _) in spec.services_with_image(&old.image) {
+        edit.bundle.set_image(user, image.unwrap_or(&old.image));
+        edit.digests
+            .extend(latest.clone().map(|digest| (user.clone(), digest)));
+    }
+    edit.commit(plane, caller).await
+}
+
+async fn latest_digest(plane: &dyn ControlPlane, image: &str) -> Result<Digest, Error> {
+    if image.contains('@') {
+        return Err(Error::invalid(
+            "image",
+            format!("{image} cannot move; name the new image"),
+        ));
+    }
+
+    let mut digests = plane.registry_digests([image.to_owned()].into()).await?;
+    let digest = digests
+        .remove(image)
+        .ok_or_else(|| Error::internal("no registry was queried"))?;
+    digest.map(Digest::Index).map_err(|reason| {
+        let message = format!("cannot pull \"{image}\", so nothing was changed: {reason}");
+        Error::new(ErrorCode::ImagePullFailed, message).with("field", "image")
+    })
+}
+
+/// A copy of the current release that is about to be applied.
+struct EditedRelease {
+    running: Arc<Deployment>,
+    bundle: Bundle,
+    /// The digest for each service that keeps the name of its image.
+    digests: BTreeMap<ServiceName, Digest>,
+}
+
+impl EditedRelease {
+    fn of(
+        state: &ClusterState,
+        caller: &Caller,
+        name: &DeploymentName,
+        edit: ReleaseEdit,
+    ) -> Result<Self, Error> {
+        caller.require(state, Role::Deploy, Some(name))?;
+        let running = Arc::clone(state.deployment(name)?);
+        let rules = [
+            (
+                name.is_ordinary(),
+                "a preview changes only with `jaco preview up`",
+            ),
+            (
+                state.supports_format_3(),
+                "all nodes must run version 0.3 or later; see `jaco node list`",
+            ),
+        ];
+        Error::unless_all_hold("deployment", &rules)?;
+
+        let mut bundle = Bundle::clone(&running.revision().bundle);
+        bundle.remove_records();
+        bundle.set_edit(edit);
+        bundle.expect_revision(running.current);
+
+        let services = running.spec().services.iter();
+        let digests = services
+            .filter_map(|(name, service)| Some((name.clone(), service.container.digest.clone()?)));
+        Ok(Self {
+            digests: digests.collect(),
+            running,
+            bundle,
+        })
+    }
+
+    async fn commit(
+        mut self,
+        plane: &dyn ControlPlane,
+        caller: &Caller,
+    ) -> Result<AppliedRevision, Error> {
+        let name = &self.running.name;
+        let old = self.running.spec();
+
+        for (service, new) in &parse(&self.bundle)?.services {
+            let Some(before) = old.services.get(service).map(|before| &before.container) else {
+                continue;
+            };
+            if before.image != new.container.image {
+                self.digests.remove(service);
+            } else if before.digest.as_ref() == self.digests.get(service) {
+                continue;
+            }
+
+            // The others with its image would start without its migration.
+            if self.running.is_stopped(service) && !new.extras().pre_start.is_empty() {
+                let message =
+                    format!("{service} is stopped; run `jaco start {name}/{service}` first");
+                return Err(Error::invalid("service", message));
+            }
+        }
+        self.bundle.set_promoted_images(&self.digests);
+
+        let options = DeployOptions {
+            dry_run: false,
+            pull: false,
+        };
+        let mut applied = plane.deploy(caller, self.bundle, options).await?;
+
+        // The apply has compared the sizes of the files, and the scales have stayed.
+        let after = plane.state(true).await.map_err(Error::after_change)?;
+        applied.changes = changes(Some(old), after.deployment(name)?.spec());
+        Ok(applied)
+    }
+}

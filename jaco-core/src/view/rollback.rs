@@ -1,0 +1,144 @@
+//! The target and the effects of a rollback, which are shown before it begins.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::changes::{Change, changes};
+use super::variables;
+use crate::cluster::ClusterState;
+use crate::cluster::apply::{earlier_revision, previous_release, rollback_target};
+use crate::cluster::deployment::{Deployment, Revision};
+use crate::cluster::files::bind;
+use crate::cluster::kept_data::keeps_data;
+use crate::error::Error;
+use crate::id::{DeploymentName, ServiceName};
+use crate::images::PinnedImage;
+use crate::manifest::annotations::SourceCommit;
+use crate::previews::parent_notices;
+use crate::time::Timestamp;
+use crate::volumes::undo;
+
+pub use crate::cluster::releases::RollbackScope;
+
+/// The output of `jaco rollback --dry-run`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RollbackPlan {
+    pub deployment: DeploymentName,
+    /// The revision that is current.
+    pub from: u64,
+    /// The revision to restore.
+    pub to: u64,
+    pub from_release: u64,
+    pub to_release: u64,
+    /// The time at which the restored release was applied.
+    pub applied_at: Timestamp,
+    pub commit: Option<SourceCommit>,
+    pub changes: Vec<Change>,
+    pub images: Vec<ImageSwap>,
+    pub notices: Vec<String>,
+}
+
+/// A service that gets another image.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct ImageSwap {
+    pub service: ServiceName,
+    pub from: PinnedImage,
+    pub to: PinnedImage,
+}
+
+/// Describes a rollback to revision `to`, or else to the default target of `scope`.
+///
+/// # Errors
+///
+/// `deployment_not_found`, or `no_previous_revision` with the revisions to choose from.
+pub fn plan(
+    state: &ClusterState,
+    name: &DeploymentName,
+    to: Option<u64>,
+    scope: RollbackScope,
+) -> Result<RollbackPlan, Error> {
+    let deployment = state.deployment(name)?;
+    let to = match (scope, to) {
+        (RollbackScope::Data, _) => undo::target(deployment, to)?.base,
+        (_, Some(to)) => to,
+        (RollbackScope::Release, None) => previous_release(state, name)?,
+        (RollbackScope::Revision, None) => rollback_target(state, name)?,
+    };
+    let target = earlier_revision(deployment, to)?;
+    let spec = scope.resize(state, deployment, target).spec;
+    let spec = bind(&state.files, &spec).unwrap_or(spec);
+
+    let to_release = deployment.release_of(to).release;
+    let mut plan = RollbackPlan {
+        deployment: name.clone(),
+        from: deployment.current,
+        to,
+        from_release: deployment.release().release,
+        to_release,
+        applied_at: deployment.revisions.get(&to_release).unwrap_or(target).at,
+        commit: target.bundle.commit(),
+        changes: changes(Some(deployment.spec()), &spec),
+        images: Vec::new(),
+        notices: Vec::from_iter(choice_notice(deployment, target, scope)),
+    };
+
+    for (service, restored) in &spec.services {
+        let Some(running) = deployment.spec().services.get(service) else {
+            continue;
+        };
+        if restored.replicas == 0 && deployment.is_stopped(service) {
+            plan.notices
+                .push(format!("{service} stays stopped until `jaco start {name}`"));
+        }
+        if running.container.pinned() == restored.container.pinned() {
+            continue;
+        }
+
+        plan.images.push(ImageSwap {
+            service: service.clone(),
+            from: running.container.pinned(),
+            to: restored.container.pinned(),
+        });
+        if scope != RollbackScope::Data && keeps_data(state, name, service, running) {
+            plan.notices.push(format!(
+                "{service} keeps its data, which the restored image may be unable to read"
+            ));
+        }
+    }
+
+    if variables::differ_from(state, target) {
+        plan.notices.push(format!(
+            "that release has older variables; `jaco env apply {name}` gives it the stored ones"
+        ));
+    }
+    plan.notices.extend(parent_notices(state, &spec));
+    Ok(plan)
+}
+
+/// Returns a warning if the target is not the release that served before the current one.
+fn choice_notice(
+    deployment: &Deployment,
+    target: &Revision,
+    scope: RollbackScope,
+) -> Option<String> {
+    let current = deployment.release();
+    let release = deployment.release_of(target.number).release;
+    let advice = "`jaco rollback --previous` returns to the one before";
+
+    if release == current.release {
+        (scope != RollbackScope::Data).then(|| format!("the release stays the same; {advice}"))
+    } else if !deployment.served_releases().contains_key(&release) {
+        Some(format!("release {release} has never served"))
+    } else if release > current.release {
+        Some(format!(
+            "release {release} is newer than the current one; {advice}"
+        ))
+    } else {
+        let skipped = current.predecessor.filter(|previous| *previous > release)?;
+        Some(format!(
+            "this goes further back than release {skipped}, which served last"
+        ))
+    }
+}

@@ -1,0 +1,277 @@
+//! Operations lie over a release, and a running migration holds what it needs.
+
+use std::time::Duration;
+
+use jaco_core::access::Caller;
+use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
+use jaco_core::cluster::one_off::OneOffRequest;
+use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::cluster::{Command, precheck};
+use jaco_core::hash::sha256_hex;
+use jaco_core::manifest::spec::FileKind;
+use jaco_core::view::commits::history;
+use jaco_core::view::promotion::running_images;
+use jaco_core::view::rollback::{RollbackPlan, RollbackScope, plan};
+use jaco_core::view::status::WaitOutcome;
+use jaco_core::view::verdict::verdict;
+use jaco_testkit::builders::Cluster;
+
+use crate::support::shop;
+use crate::support::updates::{
+    act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
+};
+
+const WEB: &str = "services: {web: {image: 'app:TAG'}}";
+const SHOP: &str = "
+services:
+  web: {image: 'app:TAG', depends_on: [db], pre_start: [{command: migrate}]}
+  db: {image: 'db:1', volumes: ['db:/db']}
+  side: {image: 'side:1', restart: 'no'}
+volumes: {db: {}}
+";
+const WITH_JOB: &str = "
+services:
+  web: {image: 'app:TAG', depends_on: {migrate: {condition: service_completed_successfully}}}
+  migrate: {image: 'app:TAG', restart: 'no'}
+";
+
+fn planned(cluster: &Cluster, scope: RollbackScope) -> Option<RollbackPlan> {
+    plan(&cluster.state, &"shop".into(), None, scope).ok()
+}
+
+fn begin_going_back(cluster: &mut Cluster) {
+    let RollbackPlan { from, to, .. } = planned(cluster, RollbackScope::Release).unwrap();
+
+    cluster.must(UpdateAction::RollBackRelease { from, to }.command(&"shop".into()));
+}
+
+fn go_back(cluster: &mut Cluster) {
+    begin_going_back(cluster);
+    run(cluster);
+}
+
+fn fail_newest(cluster: &mut Cluster, service: &str) {
+    cluster.schedule();
+    let newest = shop::replicas(cluster, service)
+        .into_iter()
+        .max_by_key(|replica| replica.number);
+
+    shop::observe(cluster, &newest.unwrap(), Failed);
+    cluster.schedule();
+}
+
+fn set_secret(cluster: &mut Cluster, value: &str) {
+    cluster.must(Command::FileSet {
+        kind: FileKind::Secret,
+        name: "key".to_owned(),
+        hash: sha256_hex(value.as_bytes()),
+        size: value.len() as u64,
+    });
+}
+
+#[test]
+fn previous_steps_back_through_the_releases_that_served() {
+    let mut cluster = deployed("", WEB);
+    update(&mut cluster, "", WEB, 2);
+    update(&mut cluster, "", WEB, 3);
+    go_back(&mut cluster);
+    shop::apply(&mut cluster, "", &WEB.replace("TAG", "4")).unwrap();
+    update(&mut cluster, "", WEB, 5);
+
+    for size in [3, 2].repeat(8) {
+        cluster.must(shop::scale("web", size));
+        run(&mut cluster);
+    }
+    let plain = planned(&cluster, RollbackScope::Revision).unwrap();
+    assert!(plain.notices[0].starts_with("the release stays the same"));
+
+    for image in ["app:2", "app:1"] {
+        go_back(&mut cluster);
+        assert_eq!(serving(&cluster, "web"), [image; 2]);
+    }
+    assert_eq!(planned(&cluster, RollbackScope::Release), None);
+}
+
+#[test]
+fn failed_rollback_pauses_until_an_abort() {
+    let mut cluster = deployed("", WEB);
+    update(&mut cluster, "", WEB, 2);
+
+    begin_going_back(&mut cluster);
+    fail_newest(&mut cluster, "web");
+    assert!(details(&cluster).contains("paused"));
+    assert_eq!(cluster.state.deployments["shop"].current, 3);
+
+    act(&mut cluster, UpdateAction::Abort).unwrap();
+    assert_eq!(serving(&cluster, "web"), ["app:2"]);
+}
+
+#[test]
+fn broken_side_service_does_not_take_a_release_further_back() {
+    let mut cluster = deployed("", SHOP);
+    update(&mut cluster, "", SHOP, 2);
+    fail_newest(&mut cluster, "side");
+    end_hook(&mut cluster, Completed);
+
+    update(&mut cluster, "", SHOP, 3);
+    end_hook(&mut cluster, Failed);
+    assert_eq!(serving(&cluster, "web"), ["app:2"]);
+}
+
+#[test]
+fn database_keeps_the_image_that_it_has_run_on() {
+    let mut cluster = deployed("", SHOP);
+    let upgraded = SHOP.replace("db:1", "db:2");
+    update(&mut cluster, "", &upgraded, 2);
+    let db = shop::only(&cluster, "db").id;
+
+    end_hook(&mut cluster, Failed);
+    assert_eq!(serving(&cluster, "web"), ["app:1"]);
+    assert_eq!(serving(&cluster, "db"), ["db:2"]);
+    assert!(details(&cluster).contains("db keeps its new image"));
+
+    update(&mut cluster, "", &upgraded, 1);
+    assert_eq!(shop::only(&cluster, "db").id, db);
+}
+
+#[test]
+fn restart_does_not_hide_a_rollback_from_promotion() {
+    let mut cluster = deployed("", SHOP);
+    update(&mut cluster, "", SHOP, 2);
+    end_hook(&mut cluster, Failed);
+
+    cluster.must(shop::restart("web"));
+    run(&mut cluster);
+    let error = running_images(&cluster.state, &"shop".into()).unwrap_err();
+    assert!(error.message.contains("was rolled back"));
+}
+
+#[test]
+fn wait_for_a_release_outlasts_any_number_of_scales() {
+    let mut cluster = deployed("", SHOP);
+    update(&mut cluster, "", SHOP, 2);
+    for size in [3, 2].repeat(8) {
+        cluster.must(shop::scale("side", size));
+    }
+    assert!(
+        verdict(&cluster.state, &cluster.state.deployments["shop"])
+            .includes
+            .contains(&2)
+    );
+
+    end_hook(&mut cluster, Failed);
+    let history = history(&cluster.state, &"shop".into()).unwrap();
+    assert_eq!(history.served, [1].into());
+    assert_eq!(serving(&cluster, "side").len(), 2);
+}
+
+#[test]
+fn secret_runs_no_migration_of_a_restored_release() {
+    let compose = SHOP.replace("depends_on", "secrets: [key], depends_on")
+        + "secrets: {key: {external: true}}";
+    let mut cluster = Cluster::of(3);
+    set_secret(&mut cluster, "leaked");
+    for tag in [1, 2] {
+        update(&mut cluster, "", &compose, tag);
+        end_hook(&mut cluster, Completed);
+    }
+    go_back(&mut cluster);
+    let old = shop::only(&cluster, "web").id;
+
+    set_secret(&mut cluster, "new");
+    run(&mut cluster);
+    assert_ne!(shop::only(&cluster, "web").id, old);
+    assert_eq!(outcome(&cluster), WaitOutcome::Steady);
+}
+
+#[test]
+fn running_step_holds_its_database() {
+    let mut cluster = deployed("", SHOP);
+    update(&mut cluster, "", &SHOP.replace("db:1", "db:2"), 2);
+
+    let root = Caller::local("n1".into(), 0, "root".to_owned());
+    let delete = Command::Delete {
+        deployment: "shop".into(),
+    };
+    for command in [shop::scale("db", 0), shop::restart("db"), delete] {
+        let error = precheck::check(&cluster.state, &root, &command).unwrap_err();
+        assert!(error.message.contains("jaco rollout abort shop"));
+    }
+    precheck::check(&cluster.state, &root, &shop::scale("side", 0)).unwrap();
+
+    go_back(&mut cluster);
+    assert_eq!(serving(&cluster, "db"), ["db:2"]);
+    assert!(details(&cluster).contains("waiting for the migration"));
+
+    end_hook(&mut cluster, Completed);
+    assert_eq!(serving(&cluster, "db"), ["db:1"]);
+}
+
+#[test]
+fn migration_job_is_stopped_only_by_a_second_abort() {
+    let mut cluster = Cluster::of(3);
+    update(&mut cluster, "", WITH_JOB, 1);
+    let job = shop::only(&cluster, "migrate");
+    shop::observe(&mut cluster, &job, Completed);
+    run(&mut cluster);
+
+    update(&mut cluster, "", WITH_JOB, 2);
+    update(&mut cluster, "", WITH_JOB, 3);
+    act(&mut cluster, UpdateAction::Abort).unwrap();
+    assert_eq!(serving(&cluster, "migrate"), ["app:2"]);
+
+    act(&mut cluster, UpdateAction::Abort).unwrap();
+    assert!(shop::only(&cluster, "migrate").has_completed());
+    assert_eq!(serving(&cluster, "web"), ["app:1"]);
+}
+
+#[test]
+fn one_off_has_the_version_that_serves() {
+    let mut cluster = deployed("", SHOP);
+    update(&mut cluster, "", SHOP, 2);
+
+    cluster.must(Command::OneOff {
+        deployment: "shop".into(),
+        service: "web".into(),
+        wanted: OneOffRequest::default(),
+        attendant: "n1".into(),
+    });
+    run(&mut cluster);
+    let revisions = Vec::from_iter(hooks(&cluster).iter().map(|replica| replica.revision));
+    assert!(revisions.contains(&1));
+}
+
+#[test]
+fn deleted_deployment_is_kept_for_a_week() {
+    let mut cluster = deployed("", WEB);
+    cluster.must(Command::Delete {
+        deployment: "shop".into(),
+    });
+    for _ in 0..3 {
+        cluster.now = cluster.now + Duration::from_secs(30);
+        cluster.settle();
+    }
+
+    for (days, is_kept) in [(6, true), (1, false)] {
+        cluster.now = cluster.now + Duration::from_secs(days * 86_400);
+        cluster.must(Command::BackupBegun);
+        let error = history(&cluster.state, &"shop".into()).unwrap_err();
+        assert_eq!(error.message.contains("jaco undelete"), is_kept);
+    }
+}
+
+#[test]
+fn steps_overlap_while_all_old_replicas_stay() {
+    let compose = "services: {web: {image: 'app:TAG', scale: 5}}";
+    let mut cluster = deployed("", compose);
+    shop::apply(&mut cluster, "", &compose.replace("TAG", "2")).unwrap();
+
+    for _ in 0..4 {
+        cluster.schedule();
+        run_nodes(&mut cluster);
+    }
+    assert_eq!(
+        serving(&cluster, "web"),
+        [vec!["app:1"; 5], vec!["app:2"; 3]].concat()
+    );
+}
