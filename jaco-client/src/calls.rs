@@ -65,7 +65,7 @@ calls! {
         scale_services = ReleasesClient::scale(ScaleServicesRequest)
             -> view::changes::AppliedRevision;
         /// Applies the stored variables to the current release.
-        apply_variables = ReleasesClient::apply_variables(NameRequest)
+        apply_variables = ReleasesClient::apply_variables(ChangeVariablesRequest)
             -> view::changes::AppliedRevision;
         /// Changes one image of the current release.
         update_image = ReleasesClient::update_image(UpdateImageRequest)

@@ -7,8 +7,9 @@ inside() { jaco exec shop/web -- sh -c "$1"; }
 write_project() {
     printf 'HOST=db\nKEY=local\n' >.env
     echo 'DERIVED=${IN_FILE:-}' >web.env
+    echo FIXED=1 >last.env
     echo kept >settings
-    printf 'deployment: shop\nenvironment: [.env, cluster]\n' >jaco.yaml
+    printf 'deployment: shop\nenvironment: [.env, cluster, last.env]\n' >jaco.yaml
     cat >compose.yaml <<'END'
 x-quick: &quick
   stop_signal: SIGKILL
@@ -18,7 +19,8 @@ secrets: {token: {environment: TOKEN}}
 services:
   web:
     <<: *quick
-    image: REGISTRY/web:1
+    image: REGISTRY/web:${TAG:-1}
+    pre_start: [{image: REGISTRY/web:1, command: "true"}]
     env_file: web.env
     environment: [KEY, LATER, 'URL=db://${KEY}@${HOST}/$$x', 'LEVEL=${LEVEL:-info}']
     secrets: [token]
@@ -26,10 +28,10 @@ services:
   worker:
     <<: *quick
     image: REGISTRY/sleep:1
-    environment: [KEY, LATER]
+    environment: [KEY, LATER, FIXED]
     labels: {level: '${LEVEL:-info}'}
 END
-    sed -i "s|REGISTRY|$REGISTRY|" compose.yaml
+    sed -i "s|REGISTRY|$REGISTRY|g" compose.yaml
 }
 
 main() {
@@ -43,17 +45,21 @@ main() {
     (cd / && prints '"converged": true' jaco env set shop LEVEL=debug --apply -o json)
     prints 'db://a .b "c"@db/.x debug set.second' \
         inside 'echo $URL $LEVEL $LATER; cat /run/secrets/token'
+    prints 'secret /run/secrets/token of web goes back' jaco rollback --previous --dry-run
     omits variables jaco status shop
     prints unchanged jaco apply jaco.yaml
 
     jaco env remove shop LATER LEVEL --apply
     prints unchanged jaco apply jaco.yaml
     fails "IN_FILE.*needs the project's files" jaco env set shop IN_FILE=x --apply
-    jaco env remove shop IN_FILE
+    omits IN_FILE jaco env list shop
+    fails 'overrides FIXED' jaco env set shop FIXED=x --apply
+    fails 'TAG selects another image' jaco env set shop TAG=2 --apply
 
     cd /
     jaco stop shop/worker
     jaco image update shop/web "$REGISTRY/web:2"
+    omits web:1 jaco get deployment shop
     omits shop-worker docker ps
     jaco restart shop/web --wait
     jaco scale shop/web=2 --wait
@@ -63,6 +69,13 @@ main() {
 
     jaco delete shop --wait
     fails 'jaco undelete shop' jaco history shop
+
+    # A failed apply in between does not replace the history.
+    sed -i 's/command: "true"/command: "false"/' ~/shop/compose.yaml
+    expect 4 pre_start jaco apply ~/shop/jaco.yaml --wait
+    fails 'jaco delete shop --wait' jaco undelete shop
+    jaco delete shop --wait
+
     jaco undelete shop
     prints 'kept.second' inside 'cat /settings /run/secrets/token'
     omits shop-worker docker ps

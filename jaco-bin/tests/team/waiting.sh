@@ -25,7 +25,8 @@ main() {
     add "{secrets: {key: {external: true}}, services: {web: {secrets: [key],
         entrypoint: [sh, -c, 'grep good /run/secrets/key && exec httpd -f']}}}"
     jaco apply jaco.yaml --wait
-    printf bad | expect 4 'shop: web: rolled back' jaco secret set key --wait
+    printf bad | expect 4 'shop: web: rollout paused' jaco secret set key --wait
+    printf good | jaco secret set key --wait
 
     jaco stop --wait
     omits shop-web docker ps

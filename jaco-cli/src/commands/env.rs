@@ -17,7 +17,6 @@ use jaco_core::view::variables::VariableList;
 use super::apply::revision_line;
 use super::confirm::confirm;
 use super::inputs::stored_variables;
-use super::preview::named;
 use super::revisions::finish;
 use super::target::deployment_or_local;
 use crate::args::WaitArgs;
@@ -50,7 +49,13 @@ pub(crate) async fn run(context: &Context, command: EnvCommand) -> Result<(), Fa
         EnvCommand::Apply {
             deployment,
             waiting,
-        } => apply(context, &deployment_or_local(context, deployment)?, waiting).await,
+        } => {
+            let request = ChangeVariablesRequest {
+                deployment: deployment_or_local(context, deployment)?,
+                ..ChangeVariablesRequest::default()
+            };
+            apply(context, &request, waiting).await
+        }
         EnvCommand::List {
             deployment,
             show_secrets,
@@ -93,13 +98,12 @@ async fn change(
         )));
     }
 
-    let client = client(&context.global)?;
-    let list = with_retries(|| client.change_variables(request.clone())).await?;
     if then.apply {
-        context.printer.note(summary.trim_end());
-        return apply(context, deployment, then.waiting).await;
+        return apply(context, &request, then.waiting).await;
     }
 
+    let client = client(&context.global)?;
+    let list = with_retries(|| client.change_variables(request.clone())).await?;
     context.printer.document(&list, |_| summary)?;
     if !list.pending.is_empty() {
         context.printer.note(&format!(
@@ -128,15 +132,14 @@ async fn change(
     Ok(())
 }
 
-async fn apply(context: &Context, deployment: &str, waiting: WaitArgs) -> Result<(), Failure> {
-    let client = client(&context.global)?.with_own_writes();
-    let applied = with_retries(|| client.apply_variables(named(&deployment.into()))).await?;
+async fn apply(
+    context: &Context,
+    request: &ChangeVariablesRequest,
+    waiting: WaitArgs,
+) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let applied = with_retries(|| client.apply_variables(request.clone())).await?;
 
-    if !applied.changed {
-        context.printer.note(
-            "notice: the running release has the stored value of each variable that it reads",
-        );
-    }
     let line = revision_line(&applied);
     finish(context, applied, waiting.by_default(), line).await
 }

@@ -60,7 +60,10 @@ async fn list(context: &Context, deployment: String) -> Result<(), Failure> {
                 format!("{}{current}", row.revision),
                 row.at,
                 row.identity,
-                row.cause,
+                match answer.inputs.get(&row.revision) {
+                    Some(input) => format!("{} ({input})", row.cause),
+                    None => row.cause.clone(),
+                },
                 release(answer, row.revision),
                 commit.unwrap_or_default(),
                 images.collect::<Vec<_>>().join(", ")

@@ -8,6 +8,7 @@ use jaco_core::view::rollout::SavedData;
 
 use super::apply::describe;
 use super::confirm::{confirm, is_asking};
+use super::preview::named;
 use super::revisions::revision;
 use super::target::deployment_or_local;
 use super::volume_copies::{age, await_transfers};
@@ -27,7 +28,15 @@ pub(crate) async fn run(context: &Context, mut args: RollbackArgs) -> Result<(),
     query.release = args.previous || args.to.is_none() && is_asking(args.yes);
 
     let plan = match with_retries(|| client.plan_rollback(query.clone())).await {
-        Ok(plan) if args.dry_run => {
+        Ok(mut plan) if args.dry_run => {
+            let report = with_retries(|| client.rollout(named(&plan.deployment))).await?;
+            let saved = report
+                .saved_data
+                .iter()
+                .find(|saved| args.data && saved.revision == plan.to);
+            plan.notices
+                .extend(saved.map(|saved| loss(&deployment, saved, args.risks.no_save)));
+
             return context
                 .printer
                 .document(&plan, |plan| lines(plan).join("\n") + "\n");

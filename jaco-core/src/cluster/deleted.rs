@@ -21,6 +21,8 @@ pub(crate) struct DeletionRecord {
     pub(crate) blobs: BTreeSet<String>,
     /// The images that no registry has.
     pub(crate) images: BTreeSet<String>,
+    /// The volumes that were removed with the deployment.
+    pub(crate) unnamed_volumes: BTreeSet<String>,
 }
 
 /// The deployment with its lasting revisions.
@@ -36,22 +38,27 @@ impl DeletionRecord {
 impl ClusterState {
     /// Returns a deployment that is being deleted, or was in the last week.
     pub(crate) fn deleted(&self, name: &DeploymentName) -> Result<Arc<Deployment>, Error> {
-        match self.deployments.get(name) {
-            Some(deployment) if deployment.deleting => Ok(Arc::clone(deployment)),
-            Some(_) => Err(Error::invalid(
-                "deployment",
-                format!("{name} exists; see `jaco history {name}`"),
-            )),
-            None => self
-                .record::<DeletionRecord>(name.as_str())
-                .filter(|record| !record.has_expired(self.clock))
-                .and_then(|_| Some(self.record::<DeletedHistory>(name.as_str())?.0))
-                .ok_or_else(|| {
-                    let message =
-                        format!("no deployment \"{name:.80}\" was deleted in the last week");
-                    Error::new(ErrorCode::DeploymentNotFound, message)
-                }),
-        }
+        let record = self
+            .record::<DeletionRecord>(name.as_str())
+            .filter(|record| !record.has_expired(self.clock));
+
+        let advice = match self.deployments.get(name) {
+            Some(new) if record.is_some() && !new.has_ever_served() => {
+                format!("run `jaco delete {name} --wait` first, which keeps the earlier releases")
+            }
+            Some(deployment) if deployment.deleting => return Ok(Arc::clone(deployment)),
+            Some(_) => format!("see `jaco history {name}`"),
+            None => {
+                let message = format!("no deployment \"{name:.80}\" was deleted in the last week");
+                return record
+                    .and_then(|_| Some(self.record::<DeletedHistory>(name.as_str())?.0))
+                    .ok_or_else(|| Error::new(ErrorCode::DeploymentNotFound, message));
+            }
+        };
+        Err(Error::invalid(
+            "deployment",
+            format!("{name} exists; {advice}"),
+        ))
     }
 }
 

@@ -46,6 +46,7 @@ pub(crate) mod previews;
 pub mod recover;
 pub(crate) mod releases;
 mod replica;
+pub(crate) mod resizing;
 pub(crate) mod restore_options;
 pub(crate) mod retention;
 pub mod rollout;

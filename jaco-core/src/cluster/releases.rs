@@ -16,15 +16,13 @@
 //! | 5 | rollback to 3 | 2 | 1 |
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::deployment::{Deployment, Revision, RevisionCause};
-use super::state::ClusterState;
 use crate::id::{Identity, ServiceName, SpecHash};
 use crate::manifest::annotations::ReleaseEdit;
-use crate::manifest::spec::{DeploymentSpec, Placement, ServiceKind, ServiceSpec};
+use crate::manifest::spec::{DeploymentSpec, ServiceKind, ServiceSpec};
 
 /// The services that an operator has scaled or stopped.
 pub(crate) type ServiceSizes = BTreeMap<ServiceName, ServiceSize>;
@@ -38,6 +36,8 @@ pub(crate) struct ReleaseRecord {
     pub(crate) files: u64,
     /// The release that served before this one.
     pub(crate) predecessor: Option<u64>,
+    /// The same, without the releases that differ from this one only in variables.
+    pub(crate) earlier_code: Option<u64>,
     pub(crate) entry: ReleaseEntry,
     /// The outcome of the release, as of the time at which this revision was replaced.
     pub(crate) outcome: ReleaseOutcome,
@@ -81,49 +81,14 @@ pub(crate) struct ServiceSize {
     pub(crate) before: u32,
 }
 
-/// The spec of a release with operations laid over it.
-pub(crate) struct ResizedSpec {
-    pub(crate) spec: Arc<DeploymentSpec>,
-    pub(crate) sizes: ServiceSizes,
-}
-
-/// The part of an earlier revision that a rollback restores.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum RollbackScope {
-    /// All of it, with the scales and stops that it had.
-    Revision,
-    /// Its release. The current scales and stops stay.
-    Release,
-    /// Its release and its data. Scales stay, and stopped services start.
-    Data,
-}
-
-impl RollbackScope {
-    pub(crate) fn resize(
-        self,
-        state: &ClusterState,
-        deployment: &Deployment,
-        target: &Revision,
-    ) -> ResizedSpec {
-        let as_it_ran = ResizedSpec::of(deployment, target);
-
-        match self {
-            _ if !state.supports_format_3() => as_it_ran,
-            Self::Release => as_it_ran
-                .reset(|_| true)
-                .with_sizes_of(deployment, |_, _| true),
-            Self::Data => as_it_ran
-                .with_sizes_of(deployment, |_, _| true)
-                .reset(|service| service.replicas == 0),
-            Self::Revision => as_it_ran,
-        }
-    }
-}
-
 impl ReleaseRecord {
     pub(crate) fn has_served(&self) -> bool {
         self.outcome == ReleaseOutcome::Served
+    }
+
+    /// Returns true if only variables have changed since the predecessor.
+    pub(crate) fn has_same_code(&self) -> bool {
+        self.earlier_code != self.predecessor
     }
 
     fn last_served(&self) -> Option<u64> {
@@ -133,10 +98,7 @@ impl ReleaseRecord {
     }
 
     fn after_update(&self, old: &Revision, new: &Revision) -> Self {
-        let edit = match new.cause() {
-            RevisionCause::ImageUpdate => Some(ReleaseEdit::Image),
-            _ => new.bundle.edit(),
-        };
+        let edit = new.edit();
         let has_same_files = old.bundle.has_same_files(&new.bundle);
         let is_same = has_same_files && changed_versions(&old.spec, &new.spec).next().is_none();
 
@@ -160,6 +122,7 @@ impl ReleaseRecord {
             record.files = new.number;
         }
         if edit != Some(ReleaseEdit::Variables) {
+            record.earlier_code = record.predecessor;
             for name in changed_versions(&old.spec, &new.spec) {
                 record.overtaken.remove(name);
             }
@@ -189,6 +152,7 @@ impl ReleaseRecord {
 
         if is_forward && !is_automatic {
             record.predecessor = self.last_served();
+            record.earlier_code = record.predecessor;
             record.lacks_jobs |= !target.has_served();
         }
         if record.lacks_jobs {
@@ -219,7 +183,7 @@ impl ReleaseRecord {
     }
 }
 
-fn resize(sizes: &mut ServiceSizes, name: &ServiceName, before: u32, after: u32) {
+pub(super) fn resize(sizes: &mut ServiceSizes, name: &ServiceName, before: u32, after: u32) {
     let declared = sizes.get(name).map_or(before, |size| size.declared);
 
     // A service with 0 in its files must also be able to start again.
@@ -245,66 +209,14 @@ fn changed_versions<'a>(
         .map(|(name, _)| name)
 }
 
-impl ResizedSpec {
-    /// Wraps a spec that has the sizes of its files.
-    pub(crate) fn new(spec: &Arc<DeploymentSpec>) -> Self {
-        Self {
-            spec: Arc::clone(spec),
-            sizes: ServiceSizes::new(),
+impl Revision {
+    /// Returns the input that this revision has changed, if it is only one.
+    pub(crate) fn edit(&self) -> Option<ReleaseEdit> {
+        match self.cause() {
+            RevisionCause::ImageUpdate => Some(ReleaseEdit::Image),
+            RevisionCause::Apply => self.bundle.edit(),
+            _ => None,
         }
-    }
-
-    /// Returns a kept revision as it ran.
-    pub(crate) fn of(deployment: &Deployment, revision: &Revision) -> Self {
-        Self {
-            spec: Arc::clone(&revision.spec),
-            sizes: deployment.release_of(revision.number).sizes,
-        }
-    }
-
-    /// Returns the services that `is_chosen` accepts to the sizes of their files.
-    pub(crate) fn reset(mut self, is_chosen: impl Fn(&ServiceSpec) -> bool) -> Self {
-        for (name, service) in &mut Arc::make_mut(&mut self.spec).services {
-            if is_chosen(service)
-                && let Some(size) = self.sizes.remove(name)
-            {
-                service.replicas = size.declared;
-            }
-        }
-        self
-    }
-
-    /// Adds the current scales and stops that `is_kept` accepts, where this spec allows them.
-    pub(crate) fn with_sizes_of(
-        mut self,
-        deployment: &Deployment,
-        is_kept: impl Fn(&ServiceSpec, ServiceSize) -> bool,
-    ) -> Self {
-        for (name, size) in deployment.release().sizes {
-            let services = &mut Arc::make_mut(&mut self.spec).services;
-            let (Some(own), Some(running)) = (
-                services.get_mut(&name),
-                deployment.spec().services.get(&name),
-            ) else {
-                continue;
-            };
-
-            // The scale was checked for the volumes of the running version only.
-            let adds_writers = running.replicas > own.replicas.max(1)
-                && own.is_stateful()
-                && !(running.is_stateful() && own.volume_keys().eq(running.volume_keys()));
-            let is_scalable = own.placement != Placement::Global && own.schedule.is_none();
-
-            if is_scalable && !adds_writers && is_kept(own, size) {
-                let declared = self
-                    .sizes
-                    .get(&name)
-                    .map_or(own.replicas, |size| size.declared);
-                own.replicas = running.replicas;
-                self.sizes.insert(name, ServiceSize { declared, ..size });
-            }
-        }
-        self
     }
 }
 
@@ -410,9 +322,8 @@ impl Deployment {
 
         if self.ran_whole == Some(self.current) {
             // A stopped service counts as healthy, whatever its image would do.
-            let mut services = self.spec().services.keys();
             return !routes.iter().any(|route| self.is_stopped(&route.service))
-                && !services.all(|name| self.is_stopped(name));
+                && !self.is_all_stopped();
         }
         self.is_settled() && !routes.is_empty() && routes.iter().all(|route| is_up(&route.service))
     }
@@ -452,6 +363,15 @@ impl Deployment {
 
         service.is_some_and(|service| service.replicas == 0 && service.schedule.is_none())
             && self.declared_replicas(name) > Some(0)
+    }
+
+    pub(super) fn is_all_stopped(&self) -> bool {
+        let services = &self.spec().services;
+
+        services.keys().any(|name| self.is_stopped(name))
+            && services
+                .values()
+                .all(|service| service.replicas == 0 || service.kind == ServiceKind::Job)
     }
 
     /// Returns true if a job counts as completed when another version of it has ended.

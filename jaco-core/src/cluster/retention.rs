@@ -30,8 +30,12 @@ impl Deployment {
         let ancestors = successors(current.predecessor, |release| {
             records[served.get(release)?].predecessor
         });
+        let versions = successors(current.earlier_code, |release| {
+            records[served.get(release)?].earlier_code
+        });
         let releases: BTreeSet<u64> = ancestors
             .take(KEPT_RELEASES - 1)
+            .chain(versions.take(KEPT_RELEASES - 1))
             .chain(served.keys().rev().take(KEPT_RELEASES).copied())
             .chain([current.release])
             .collect();

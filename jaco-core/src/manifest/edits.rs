@@ -12,7 +12,6 @@ use super::yaml::{self, Value, YamlNode};
 use crate::error::Error;
 use crate::hash::sha256_hex;
 use crate::id::ServiceName;
-use crate::images::reference::Reference;
 
 impl Bundle {
     pub(crate) fn set_image(&mut self, service: &ServiceName, image: &str) {
@@ -24,6 +23,33 @@ impl Bundle {
             *node = YamlNode::text(image, node.at);
             self.set_document(&document);
         }
+    }
+
+    /// Replaces an image in all services and steps of `pre_start`.
+    pub(crate) fn replace_image(&mut self, old: &str, new: &str) {
+        let Some(mut document) = self.document() else {
+            return;
+        };
+        let replace = |owner: &mut YamlNode| {
+            if let Some(image) = owner
+                .get_mut("image")
+                .filter(|image| image.as_text() == Some(old))
+            {
+                *image = YamlNode::text(new, image.at);
+            }
+        };
+
+        for service in document.section_mut("services") {
+            replace(&mut service.value);
+            if let Some(Value::Sequence(steps)) = service
+                .value
+                .get_mut("pre_start")
+                .map(|steps| &mut steps.value)
+            {
+                steps.iter_mut().for_each(replace);
+            }
+        }
+        self.set_document(&document);
     }
 
     /// Interpolates new values. Returns the contents of the secrets and configs that they change.
@@ -57,7 +83,7 @@ impl Bundle {
                 let message = format!("the files expand to more than {MAX_EXPANDED} bytes");
                 return Err(Error::invalid("variables", message));
             }
-            replace(&mut document, template, text).ok_or_else(|| needs_files(name))?;
+            replace(&mut document, template, text).ok_or_else(|| refusal(name, template))?;
         }
         self.set_document(&document);
 
@@ -119,9 +145,22 @@ impl Bundle {
     }
 }
 
+fn refusal(name: &str, template: &ValueTemplate) -> Error {
+    if template.path.last().is_none_or(|key| key != "image") {
+        return needs_files(name);
+    }
+
+    // That image may have just been rolled back.
+    let message = format!(
+        "the stored {name} selects another image than the running one; set it to the running \
+         value, or change the image first with `jaco image update`"
+    );
+    Error::invalid("variables", message)
+}
+
 fn replace(document: &mut YamlNode, template: &ValueTemplate, text: Option<String>) -> Option<()> {
     let node = find(document, &template.path)?;
-    if !is_harmless(&template.path, node.as_text(), text.as_deref()) {
+    if !is_harmless(&template.path) && node.as_text() != text.as_deref() {
         return None;
     }
 
@@ -139,12 +178,10 @@ fn replace(document: &mut YamlNode, template: &ValueTemplate, text: Option<Strin
 
 /// Returns true for a change that needs no rights. The template comes from an earlier caller, who
 /// may have had fewer than the caller who applies it unseen.
-fn is_harmless(path: &[String], old: Option<&str>, new: Option<&str>) -> bool {
+fn is_harmless(path: &[String]) -> bool {
     let path = Vec::from_iter(path.iter().map(String::as_str));
-    let repository = |image: Option<&str>| Some(Reference::parse(image?).repository.to_string());
 
     match path[..] {
-        ["services", _, "image"] => repository(old) == repository(new),
         ["services", _, "cpus" | "hostname" | "mem_limit" | "scale"]
         | ["services", _, "deploy", "replicas"]
         | ["services", _, "deploy", "resources", "limits", _] => true,

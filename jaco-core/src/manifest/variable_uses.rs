@@ -18,7 +18,9 @@ pub(crate) struct VariableUses {
     pub(crate) basis: Option<String>,
     /// The variables that the files read and that no later source overrides, each with the hash of
     /// its stored value.
-    pub(super) read: BTreeMap<String, Option<String>>,
+    pub(crate) read: BTreeMap<String, Option<String>>,
+    /// Those that a later source overrides.
+    pub(crate) overridden: BTreeSet<String>,
     /// Those that also go into a build, an env file or a path.
     pub(super) need_files: BTreeSet<String>,
     pub(super) templates: Vec<ValueTemplate>,

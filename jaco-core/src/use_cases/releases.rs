@@ -1,15 +1,17 @@
 //! Changes the running release without its files, and brings a deleted one back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::revisions::commit_revision;
 use super::variables;
 use crate::access::{Caller, Role};
 use crate::cluster::apply::{previous_release, service_not_found};
+use crate::cluster::deleted::DeletionRecord;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::operation::Operation;
 use crate::cluster::update_action::UpdateAction;
+use crate::cluster::variables::VariableChange;
 use crate::cluster::volumes::of_service;
 use crate::cluster::{ClusterState, Command, expected_revision};
 use crate::error::{Error, ErrorCode};
@@ -108,7 +110,23 @@ pub async fn undelete(
             .values()
             .flat_map(|service| of_service(spec, service));
 
-        for volume in volumes.filter(|volume| before.holders(name, volume).next().is_none()) {
+        let mut lost: BTreeSet<String> = volumes
+            .filter(|volume| before.holders(name, volume).next().is_none())
+            .map(str::to_owned)
+            .collect();
+        lost.extend(
+            before
+                .record::<DeletionRecord>(name.as_str())
+                .into_iter()
+                .flat_map(|record| record.unnamed_volumes),
+        );
+
+        if deleted.maintenance.is_some() {
+            applied
+                .notices
+                .push(format!("{name} stays under maintenance"));
+        }
+        for volume in lost {
             applied
                 .notices
                 .push(format!("{volume} no longer exists, and starts empty"));
@@ -117,7 +135,8 @@ pub async fn undelete(
     Ok(applied)
 }
 
-/// Applies the stored variables to the current release.
+/// Stores a change of variables, which may be empty, and applies all of them to the current
+/// release. If they cannot be applied, the change is not stored.
 ///
 /// # Errors
 ///
@@ -126,15 +145,93 @@ pub async fn apply_variables(
     plane: &dyn ControlPlane,
     caller: &Caller,
     name: &DeploymentName,
+    change: &VariableChange,
 ) -> Result<AppliedRevision, Error> {
     let state = plane.state(true).await?;
     let mut edit = EditedRelease::of(&state, caller, name, ReleaseEdit::Variables)?;
 
-    let values = variables::read(plane, &state, name).await?;
+    let mut values = variables::read(plane, &state, name).await?;
+    let has_change =
+        change.set.len() + change.remove.len() > 0 && !variables::is_committed(&state, caller);
+    if has_change {
+        change.apply_to(&mut values)?;
+    }
+
+    let notices = check_reach(&edit.running, &values, change)?;
     for blob in edit.bundle.set_stored_variables(&values)? {
         plane.send(caller, blob.into_bytes()).await?;
     }
-    edit.commit(plane, caller).await
+
+    if has_change {
+        // The caller's write ID belongs to the apply.
+        let unnumbered = Caller {
+            write_id: None,
+            ..caller.clone()
+        };
+        edit.deploy(plane, &unnumbered, true).await?;
+        variables::change(plane, &unnumbered, name, change).await?;
+    }
+
+    let mut applied = edit.commit(plane, caller).await?;
+    applied.notices.extend(notices);
+    Ok(applied)
+}
+
+/// Checks that new values would reach the containers that serve. Returns notices.
+fn check_reach(
+    running: &Deployment,
+    values: &BTreeMap<String, String>,
+    change: &VariableChange,
+) -> Result<Vec<String>, Error> {
+    let spec = running.spec();
+    if spec
+        .services
+        .keys()
+        .any(|service| running.canary_share(service).is_some())
+    {
+        let message = "only the canary would get the new values; run `jaco rollout promote` or \
+                       `jaco rollout abort` first";
+        return Err(Error::invalid("variables", message));
+    }
+
+    let uses = running
+        .revision()
+        .bundle
+        .variable_uses()
+        .unwrap_or_default();
+    let mut notices = Vec::new();
+    for name in values.keys().filter(|name| !uses.read.contains_key(*name)) {
+        let overridden = format!("a source after `cluster` in `environment` overrides {name}");
+
+        match (
+            uses.overridden.contains(name),
+            change.set.contains_key(name),
+        ) {
+            (true, true) => return Err(Error::invalid("variables", overridden)),
+            (true, false) => notices.push(overridden),
+            (false, true) => notices.push(format!("this release does not read {name}")),
+            (false, false) => {}
+        }
+    }
+
+    let pending = uses.pending(values);
+    for name in pending.iter().filter(|name| !values.contains_key(*name)) {
+        notices.push(format!(
+            "{name} is still in use, and is now empty or has its default"
+        ));
+    }
+    for service in running
+        .release()
+        .overtaken
+        .iter()
+        .filter(|_| !pending.is_empty())
+    {
+        notices.push(format!(
+            "the migration or pre_start of {service} is skipped, because the data may have had a \
+             later one; if the new values need it, run its command with `jaco run`"
+        ));
+    }
+    Ok(notices)
 }
 
 /// Gives a service, and the others with its image, `image` or else the latest image of its tag.
@@ -158,14 +255,13 @@ pub async fn update_image(
         .ok_or_else(|| service_not_found(&spec, service))?
         .container;
 
-    let latest = match image {
-        Some(image) if image != old.image => None,
-        _ => Some(latest_digest(plane, &old.image).await?),
-    };
-    for (user, _) in spec.services_with_image(&old.image) {
-        edit.bundle.set_image(user, image.unwrap_or(&old.image));
+    if let Some(image) = image.filter(|image| *image != old.image) {
+        edit.bundle.replace_image(&old.image, image);
+    } else {
+        let latest = latest_digest(plane, &old.image).await?;
+        let users = spec.services_with_image(&old.image);
         edit.digests
-            .extend(latest.clone().map(|digest| (user.clone(), digest)));
+            .extend(users.map(|(user, _)| (user.clone(), latest.clone())));
     }
     edit.commit(plane, caller).await
 }
@@ -237,6 +333,23 @@ impl EditedRelease {
         plane: &dyn ControlPlane,
         caller: &Caller,
     ) -> Result<AppliedRevision, Error> {
+        let mut applied = self.deploy(plane, caller, false).await?;
+
+        // The apply has compared the sizes of the files, and the scales have stayed.
+        let after = plane.state(true).await.map_err(Error::after_change)?;
+        applied.changes = changes(
+            Some(self.running.spec()),
+            after.deployment(&self.running.name)?.spec(),
+        );
+        Ok(applied)
+    }
+
+    async fn deploy(
+        &mut self,
+        plane: &dyn ControlPlane,
+        caller: &Caller,
+        dry_run: bool,
+    ) -> Result<AppliedRevision, Error> {
         let name = &self.running.name;
         let old = self.running.spec();
 
@@ -260,14 +373,9 @@ impl EditedRelease {
         self.bundle.set_promoted_images(&self.digests);
 
         let options = DeployOptions {
-            dry_run: false,
+            dry_run,
             pull: false,
         };
-        let mut applied = plane.deploy(caller, self.bundle, options).await?;
-
-        // The apply has compared the sizes of the files, and the scales have stayed.
-        let after = plane.state(true).await.map_err(Error::after_change)?;
-        applied.changes = changes(Some(old), after.deployment(name)?.spec());
-        Ok(applied)
+        plane.deploy(caller, self.bundle.clone(), options).await
     }
 }

@@ -91,7 +91,7 @@ async fn try_change(
     Ok(VariableList::new(&state, deployment, values, false))
 }
 
-fn is_committed(state: &ClusterState, caller: &Caller) -> bool {
+pub(super) fn is_committed(state: &ClusterState, caller: &Caller) -> bool {
     let write = caller.once(Command::version_probe());
 
     matches!(write, Command::Once { id, .. } if state.written.contains_key(&id))

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::deployment::{self, History};
 use crate::cluster::ClusterState;
 use crate::cluster::apply::previous_release;
-use crate::cluster::deployment::Deployment;
+use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::update::HookRun;
 use crate::error::Error;
 use crate::id::{DeploymentName, ReplicaId, ServiceName};
-use crate::manifest::annotations::SourceCommit;
+use crate::manifest::annotations::{ReleaseEdit, SourceCommit};
 use crate::manifest::output::host_access;
 
 /// The output of `jaco history`.
@@ -38,6 +38,9 @@ pub struct CommitHistory {
     /// The release of each revision: the number of the revision that applied its files.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub releases: BTreeMap<u64, u64>,
+    /// The only input that an apply has changed, by revision: `variables` or `image`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub inputs: BTreeMap<u64, String>,
     /// The releases that have served.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub served: BTreeSet<u64>,
@@ -91,6 +94,7 @@ pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<CommitHist
     let mut answer = CommitHistory {
         history: deployment::history(state, name)?,
         commits: BTreeMap::new(),
+        inputs: BTreeMap::new(),
         failed: BTreeSet::new(),
         unfinished: BTreeSet::new(),
         with_host_access: BTreeSet::new(),
@@ -116,6 +120,18 @@ pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<CommitHist
         if !host_access(&revision.spec).is_empty() {
             answer.with_host_access.insert(number);
         }
+
+        let input = match revision
+            .edit()
+            .filter(|_| revision.cause() == RevisionCause::Apply)
+        {
+            Some(ReleaseEdit::Variables) => Some("variables"),
+            Some(ReleaseEdit::Image) => Some("image"),
+            Some(ReleaseEdit::Commit) | None => None,
+        };
+        answer
+            .inputs
+            .extend(input.map(|input| (number, input.to_owned())));
 
         if deployment.has_failed(number) {
             answer.failed.insert(number);

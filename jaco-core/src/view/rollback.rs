@@ -1,5 +1,7 @@
 //! The target and the effects of a rollback, which are shown before it begins.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -14,11 +16,12 @@ use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 use crate::images::PinnedImage;
 use crate::manifest::annotations::SourceCommit;
+use crate::manifest::spec::{DeploymentSpec, FileKind, MountSource};
 use crate::previews::parent_notices;
 use crate::time::Timestamp;
 use crate::volumes::undo;
 
-pub use crate::cluster::releases::RollbackScope;
+pub use crate::cluster::resizing::RollbackScope;
 
 /// The output of `jaco rollback --dry-run`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -108,9 +111,10 @@ pub fn plan(
         }
     }
 
+    plan.notices.extend(losses(deployment.spec(), &spec));
     if variables::differ_from(state, target) {
         plan.notices.push(format!(
-            "that release has older variables; `jaco env apply {name}` gives it the stored ones"
+            "that release has older variables; `jaco env apply {name}` applies the stored ones"
         ));
     }
     plan.notices.extend(parent_notices(state, &spec));
@@ -135,10 +139,60 @@ fn choice_notice(
         Some(format!(
             "release {release} is newer than the current one; {advice}"
         ))
+    } else if current.has_same_code() && current.predecessor == Some(release) {
+        Some("only variables go back; repeat this for the code before them".to_owned())
     } else {
         let skipped = current.predecessor.filter(|previous| *previous > release)?;
         Some(format!(
             "this goes further back than release {skipped}, which served last"
         ))
     }
+}
+
+/// Returns a warning for each secret of the project that goes back, and each backup that ends.
+fn losses(running: &DeploymentSpec, restored: &DeploymentSpec) -> Vec<String> {
+    let mut notices = Vec::new();
+
+    let newer = own_secrets(running);
+    for (place, content) in own_secrets(restored) {
+        if newer.get(&place).is_some_and(|newer| *newer != content) {
+            notices.push(format!(
+                "the secret {place} goes back to its old value, because it is part of the release; \
+                 only those of `jaco secret set` stay"
+            ));
+        }
+    }
+
+    let has_backups = |spec: &DeploymentSpec, key: &str| {
+        spec.policies
+            .get(key)
+            .is_some_and(|policy| policy.backup.is_some())
+    };
+    for key in restored
+        .volumes
+        .keys()
+        .filter(|key| has_backups(running, key) && !has_backups(restored, key))
+    {
+        notices.push(format!(
+            "the backups of volume {key} end, because that release has none"
+        ));
+    }
+    notices
+}
+
+/// Returns the hash of each secret from a file or a variable, by the place of its mount.
+fn own_secrets(spec: &DeploymentSpec) -> BTreeMap<String, &str> {
+    let mut secrets = BTreeMap::new();
+
+    for (name, service) in &spec.services {
+        for mount in &service.container.mounts {
+            if let MountSource::Files(tree) = &mount.source
+                && tree.kind == FileKind::Secret
+                && let Some(file) = tree.files.iter().find(|file| file.shared.is_none())
+            {
+                secrets.insert(format!("{} of {name}", mount.target), file.content.as_str());
+            }
+        }
+    }
+    secrets
 }

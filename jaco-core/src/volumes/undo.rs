@@ -69,8 +69,11 @@ pub(crate) fn latest_attempts(deployment: &Deployment) -> Vec<UndoPoint> {
         let has_failed = !has_served(point.stored_in)
             || hooks.iter().any(|run| matches!(run.outcome, Some(Err(_))));
 
-        // The step of an operation changes no schema, unless it fails.
-        if records[&point.stored_in].release == records[&point.data.base].release && !has_failed {
+        // The step for a new secret or variable changes no schema, unless it fails.
+        let update = &records[&point.stored_in];
+        if (update.release == records[&point.data.base].release || update.has_same_code())
+            && !has_failed
+        {
             continue;
         }
         if let Some(later) = attempts.last()

@@ -1,6 +1,7 @@
 //! The `Releases` service, which changes a deployment without its files.
 
 use jaco_client::transport::convert::{JsonReply, answer};
+use jaco_core::cluster::variables::VariableChange;
 use jaco_core::use_cases::releases;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::rollback::{self, RollbackPlan, RollbackScope};
@@ -65,12 +66,16 @@ impl Releases for Api {
 
     async fn apply_variables(
         &self,
-        request: Request<proto::NameRequest>,
+        request: Request<proto::ChangeVariablesRequest>,
     ) -> JsonReply<AppliedRevision> {
         let (caller, request) = self.authenticated(request)?;
-        let name = request.name.into();
+        let name = request.deployment.into();
+        let change = VariableChange::new(
+            request.set.into_iter().collect(),
+            request.remove.into_iter().collect(),
+        );
 
-        let applied = releases::apply_variables(&*self.control_plane, &caller, &name);
+        let applied = releases::apply_variables(&*self.control_plane, &caller, &name, &change);
         answer(&applied.await.map_err(refuse)?)
     }
 

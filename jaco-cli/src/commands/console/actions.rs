@@ -40,7 +40,7 @@ enum ConsoleAction {
         to: u64,
     },
     ApplyVariables {
-        deployment: DeploymentName,
+        deployment: String,
     },
     Promote(ShownRollout),
     Abort(ShownRollout),
@@ -133,7 +133,11 @@ pub(super) async fn act(client: &Client, body: impl BrowserBody) -> Result<Value
             to,
         } => sorted(&rollback::to_release(&client, &deployment, from, to).await?),
         ConsoleAction::ApplyVariables { deployment } => {
-            sorted(&with_retries(|| client.apply_variables(named(&deployment))).await?)
+            let request = messages::ChangeVariablesRequest {
+                deployment,
+                ..messages::ChangeVariablesRequest::default()
+            };
+            sorted(&with_retries(|| client.apply_variables(request.clone())).await?)
         }
         ConsoleAction::Promote(shown) => {
             let request = shown.request(&client).await?;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::cluster::deleted::{DeletedHistory, DeletionRecord};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::state::ClusterState;
+use crate::cluster::volumes::unnamed;
 use crate::codec::records::RecordKind;
 use crate::id::DeploymentName;
 use crate::images::reference::Digest;
@@ -15,7 +16,12 @@ const MAX_DELETED: usize = 64;
 
 /// Stores a deployment whose last container is gone.
 pub(super) fn keep(state: &mut ClusterState, mut deployment: Deployment) {
-    if !deployment.name.is_ordinary() || !state.enter_format_3() {
+    // A failed apply after a deletion must not replace the releases that have served.
+    let is_worse = !deployment.has_ever_served()
+        && state
+            .deleted(&deployment.name)
+            .is_ok_and(|earlier| earlier.has_ever_served());
+    if is_worse || !deployment.name.is_ordinary() || !state.enter_format_3() {
         return;
     }
 
@@ -31,9 +37,21 @@ pub(super) fn keep(state: &mut ClusterState, mut deployment: Deployment) {
     deployment.scheduled.clear();
     deployment.failed_runs.clear();
 
+    let volumes = state
+        .volumes
+        .get(&deployment.name)
+        .cloned()
+        .unwrap_or_default();
     let specs = || deployment.revisions.values().map(|revision| &revision.spec);
     let record = DeletionRecord {
         at: state.clock,
+        unnamed_volumes: deployment
+            .spec()
+            .services
+            .iter()
+            .flat_map(|(name, service)| unnamed(&volumes, name, service))
+            .map(str::to_owned)
+            .collect(),
         blobs: specs()
             .flat_map(|spec| &spec.contents)
             .filter(|(_, content)| content.bytes().is_none())
@@ -65,19 +83,20 @@ pub(super) fn expire(state: &mut ClusterState) {
 }
 
 /// Puts the history of a deleted deployment back, for the revision that the caller creates next.
-pub(super) fn revive(state: &mut ClusterState, name: &DeploymentName) {
+pub(super) fn revive<'a>(
+    state: &'a mut ClusterState,
+    name: &DeploymentName,
+) -> Option<&'a mut Deployment> {
     if state.deployments.contains_key(name) {
-        return;
+        return None;
     }
 
-    if let Ok(mut deployment) = state.deleted(name) {
-        let revived = Arc::make_mut(&mut deployment);
-        revived.ran_whole = None;
-        revived.maintenance = None;
+    let deployment = state.deleted(name).ok()?;
+    forget(state, name.as_str());
 
-        state.deployments.insert(name.clone(), deployment);
-        forget(state, name.as_str());
-    }
+    let revived = Arc::make_mut(state.deployments.entry(name.clone()).or_insert(deployment));
+    revived.ran_whole = None;
+    Some(revived)
 }
 
 fn forget(state: &mut ClusterState, name: &str) {

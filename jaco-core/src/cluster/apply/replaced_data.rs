@@ -162,17 +162,7 @@ fn migrate_again(
     }
 
     let owners = forget_steps(&mut deployment, current, replaced);
-    let jobs: BTreeSet<ServiceName> = deployment
-        .replicas
-        .values()
-        .filter(|job| {
-            job.has_completed()
-                && spec.is_migration_job(&job.service)
-                && deployment.is_up_to_date(job)
-        })
-        .filter(|job| replaced.lack(&spec, &job.service, job.seen_at))
-        .map(|job| job.service.clone())
-        .collect();
+    let jobs = lost_jobs(&deployment, replaced);
     if jobs.is_empty() && deployment == *state.deployments[name] || !state.enter_format_3() {
         return BTreeSet::new();
     }
@@ -205,6 +195,26 @@ fn migrate_again(
     }
     waiting.retain(|service| spec.services[service].kind == ServiceKind::Service);
     waiting
+}
+
+/// Returns the migration jobs that count as completed, and that the new data lacks.
+fn lost_jobs(deployment: &Deployment, replaced: &ReplacedVolumes<'_>) -> BTreeSet<ServiceName> {
+    let spec = deployment.spec();
+    let is_lost = |name: &&ServiceName| {
+        deployment
+            .replicas_of(name)
+            .find(|job| job.has_completed() && deployment.is_up_to_date(job))
+            .map(|job| job.seen_at)
+            .or_else(|| deployment.is_overtaken(name).then(Timestamp::default))
+            .is_some_and(|passed_at| replaced.lack(spec, name, passed_at))
+    };
+
+    spec.services
+        .keys()
+        .filter(|name| spec.is_migration_job(name))
+        .filter(is_lost)
+        .cloned()
+        .collect()
 }
 
 /// Marks the steps of a revision that the new data lacks, and returns their services.

@@ -10,12 +10,12 @@ use super::rollouts;
 use crate::access::entry::EntryCaller;
 use crate::cluster::deployment::{Cause, Deployment, Revision, RevisionCause};
 use crate::cluster::files::bind_secrets;
-use crate::cluster::releases::ResizedSpec;
+use crate::cluster::resizing::ResizedSpec;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::Bundle;
-use crate::manifest::spec::ServiceSpec;
+use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::time::Timestamp;
 
 /// The revision that takes the place of a failed one.
@@ -119,13 +119,37 @@ fn target(
 
     let has_data_stage = deployment.update().open_data_stage().is_some();
     if is_operation && resized.spec == *deployment.spec() && !has_data_stage {
-        cause.message += "; the release has not changed, and secrets are never rolled back";
+        cause.message += "; secrets are never rolled back, so set a value that works";
         return None;
     }
 
-    let mut keeps_image = false;
+    let kept = keep_databases(deployment, &mut bundle, &mut resized.spec);
+    if let Ok(Some(database)) | Err(database) = &kept {
+        cause.message += &format!(
+            "; {database} keeps its new image, which may have converted its data: see `jaco \
+             rollback {} --to {} --dry-run`",
+            deployment.name, healthy.number
+        );
+    }
+
+    let is_pointless = kept.ok()?.is_some() && resized.spec == *deployment.spec();
+    (!is_pointless).then_some(RevertTarget { bundle, resized })
+}
+
+/// Puts the images that databases have run on into an older release, and returns one of them.
+///
+/// # Errors
+///
+/// A database of which more than the image has changed.
+pub(super) fn keep_databases(
+    deployment: &Deployment,
+    bundle: &mut Arc<Bundle>,
+    spec: &mut Arc<DeploymentSpec>,
+) -> Result<Option<ServiceName>, ServiceName> {
+    let mut kept = None;
+
     for (name, image) in deployment.release().upgraded {
-        let services = &mut Arc::make_mut(&mut resized.spec).services;
+        let services = &mut Arc::make_mut(spec).services;
         let (Some(old), Some(new)) = (
             services.get_mut(&name),
             deployment.spec().services.get(&name),
@@ -136,20 +160,13 @@ fn target(
             continue;
         }
 
-        cause.message += &format!(
-            "; {name} keeps its new image, which may have converted its data: see `jaco rollback \
-             {} --to {} --dry-run`",
-            deployment.name, healthy.number
-        );
         if new.container.reference() != image || !take_image(old, new) {
-            return None;
+            return Err(name);
         }
-        Arc::make_mut(&mut bundle).set_image(&name, &new.container.image);
-        keeps_image = true;
+        Arc::make_mut(bundle).set_image(&name, &new.container.image);
+        kept = Some(name);
     }
-
-    let is_pointless = keeps_image && resized.spec == *deployment.spec();
-    (!is_pointless).then_some(RevertTarget { bundle, resized })
+    Ok(kept)
 }
 
 /// Returns true for a service whose data has a format of its own, unlike a folder of uploads.
@@ -160,11 +177,12 @@ fn is_database(deployment: &Deployment, name: &ServiceName, service: &ServiceSpe
             .services
             .values()
             .any(|other| other.depends_on.contains_key(name));
-    let stands_alone = service.depends_on.is_empty()
-        && spec.services_with_image(&service.container.image).count() == 1;
+    let is_separate = spec.services_with_image(&service.container.image).count() == 1
+        && !deployment.has_open_rollout(name);
 
     service.container.is_database()
-        || stands_alone && (is_backend || !deployment.has_open_rollout(name))
+        || service.depends_on.is_empty()
+            && (is_separate || is_backend && service.extras().pre_start.is_empty())
 }
 
 /// Gives `old` the image of `new`. Returns false if their containers still differ.

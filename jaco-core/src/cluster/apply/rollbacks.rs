@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use super::deleted;
 use super::deploy::{
     audit_privileged, check, create_revision, inherited_grant, live, may_use_files,
 };
+use super::{deleted, reverts};
 use crate::access::entry::EntryCaller;
 use crate::cluster::command::Applied;
 use crate::cluster::deployment::{Deployment, Revision, RevisionCause};
 use crate::cluster::files::bind;
-use crate::cluster::releases::{ResizedSpec, RollbackScope};
+use crate::cluster::resizing::{ResizedSpec, RollbackScope};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
@@ -20,9 +20,10 @@ pub(crate) fn previous_release(state: &ClusterState, name: &DeploymentName) -> R
     let deployment = live(state, name)?;
     let record = deployment.release();
 
-    let previous = record
-        .predecessor
-        .and_then(|release| deployment.served_releases().remove(&release));
+    let served = deployment.served_releases();
+    let previous = [record.predecessor, record.earlier_code]
+        .into_iter()
+        .find_map(|release| served.get(&release?).copied());
 
     previous.ok_or_else(|| {
         let message = format!(
@@ -136,13 +137,22 @@ pub(super) fn undelete(
     name: &DeploymentName,
 ) -> Applied {
     let deployment = state.deleted(name)?;
-    let target = deployment.revision_to_undelete();
-    let resized = RollbackScope::Release.resize(state, &deployment, target);
+    let mut target = Revision::clone(deployment.revision_to_undelete());
+    let mut resized = RollbackScope::Release.resize(state, &deployment, &target);
 
+    if let Err(database) =
+        reverts::keep_databases(&deployment, &mut target.bundle, &mut resized.spec)
+    {
+        let message = format!(
+            "{name} was deleted during an update of {database}, which cannot go back; \
+             apply its files instead"
+        );
+        return Err(Error::invalid("deployment", message));
+    }
     restore(
         state,
         caller,
-        target,
+        &target,
         resized,
         RevisionCause::Undelete(target.number),
     )

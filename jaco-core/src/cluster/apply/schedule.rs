@@ -9,7 +9,7 @@ use super::{addresses, deleted, lineage, one_offs, previews, reverts, rollouts, 
 use crate::cluster::addresses::AddressKeeper;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome, Step};
-use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, Restarts};
+use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, ReplicaState, Restarts};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
@@ -219,6 +219,14 @@ fn place(
     let inherited = lineage::addresses(state, name, service, node);
     // If another step took the free address that the plan saw, the next plan reports the shortage.
     let addresses = addresses::allocate(state, &keeper, networks, &inherited, &id).ok()?;
+
+    // The record of a job can be gone, as after a deletion, while the data has a later migration.
+    let mut observed = Observation::default();
+    if deployment.spec().is_migration_job(service) && deployment.is_overtaken(service) {
+        observed.generation = generation;
+        observed.state = ReplicaState::Completed;
+    }
+
     let replica = Replica {
         id: id.clone(),
         deployment: name.clone(),
@@ -238,7 +246,7 @@ fn place(
         placed_at: state.clock,
         restarts: Restarts::default(),
         crashes: Vec::new(),
-        observed: Observation::default(),
+        observed,
         seen_at: state.clock,
     };
     lineage::inherit(state, &replica);

@@ -10,7 +10,7 @@ use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::{Cause, Deployment, Phase, ReplicaState};
-use crate::cluster::releases::RollbackScope;
+use crate::cluster::resizing::RollbackScope;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::DataStage;

@@ -11,6 +11,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::update::{HookRun, OpenStage, UpdateRecord};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentKind, DeploymentName, ServiceName};
+use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::spec::ServiceKind;
 
 /// Records the stages of the revision that was just created. `previous` is the deployment before
@@ -224,8 +225,8 @@ fn followers(
     followers.map(|(name, _)| name.clone()).collect()
 }
 
-/// Returns the rollouts that hold at a canary. A new secret does not, since the old one may have
-/// been revoked.
+/// Returns the rollouts that hold at a canary. A new secret or variable does not, since the old one
+/// may have been revoked.
 fn canaries(
     deployment: &Deployment,
     previous: &Deployment,
@@ -234,8 +235,9 @@ fn canaries(
     let spec = deployment.spec();
     let canaries = deployment.rollouts.keys().filter_map(|name| {
         let share = spec.services.get(name)?.extras().rollout.canary?;
-        let is_new =
-            deployment.revision().is_update() && spec.changes_service(previous.spec(), name);
+        let is_new = deployment.revision().is_update()
+            && deployment.revision().edit() != Some(ReleaseEdit::Variables)
+            && spec.changes_service(previous.spec(), name);
         let continues =
             !deployment.is_rolled_back() && before.canary_share(previous, name).is_some();
         let is_return =

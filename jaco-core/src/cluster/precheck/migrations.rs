@@ -1,9 +1,10 @@
 //! Rejects the commands that would interrupt a migration. Rollouts and snapshots wait instead.
 
 use crate::cluster::command::Command;
-use crate::cluster::deployment::Deployment;
+use crate::cluster::deployment::{Deployment, ReplicaState};
 use crate::cluster::one_off::HookKind;
 use crate::cluster::operation::Operation;
+use crate::cluster::rollout::Rollout;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update_action::UpdateAction;
 use crate::cluster::volume_copies::{CopyStep, TransferKind};
@@ -68,26 +69,30 @@ pub(super) fn check(
     })
 }
 
-/// Returns a running job of this service, or a step of an update that needs the service to begin.
+/// Returns a job that runs or is about to, or a step of an update, if it needs the service.
 fn stopped_with(deployment: &Deployment, service: &ServiceName) -> Option<ReplicaId> {
-    if let Some(job) = deployment
-        .replicas_of(service)
-        .find(|replica| deployment.is_migrating(replica))
-    {
+    let spec = deployment.spec();
+    let is_needed =
+        |owner: &ServiceName| owner == service || spec.used_by_migration(owner).contains(service);
+
+    // A node may have started a job that it has not reported yet.
+    let is_updating = deployment.rollouts.values().any(Rollout::is_moving);
+    let job = deployment.replicas.values().find(|job| {
+        let is_due = is_updating
+            && spec.is_migration_job(&job.service)
+            && matches!(job.state(), ReplicaState::Pending | ReplicaState::Pulling);
+        (is_due || deployment.is_migrating(job)) && is_needed(&job.service)
+    });
+    if let Some(job) = job {
         return Some(job.id.clone());
     }
 
     deployment.update().hooks.iter().find_map(|run| {
         let step = deployment.one_offs.get(&run.key())?;
-        let is_needed = run.service == *service
-            || deployment
-                .spec()
-                .used_by_migration(&run.service)
-                .contains(service);
         let is_due = run.kind == HookKind::PreStart
             && !step.is_placed
             && deployment.is_rolling_out(&run.service);
 
-        (is_needed && is_due).then(|| step.replica.clone())
+        (is_due && is_needed(&run.service)).then(|| step.replica.clone())
     })
 }

@@ -97,12 +97,13 @@ impl UseLog {
             .templates
             .iter()
             .flat_map(|template| template.fallbacks.keys());
-        uses.read = in_templates
-            .chain(&self.need_files)
-            .chain(mounted)
-            .filter(|name| !is_overridden(name))
-            .map(|name| (name.clone(), None))
-            .collect();
+        for name in in_templates.chain(&self.need_files).chain(mounted).cloned() {
+            if is_overridden(&name) {
+                uses.overridden.insert(name);
+            } else {
+                uses.read.insert(name, None);
+            }
+        }
         uses.need_files = self.need_files;
         uses.set_values(values);
         uses

@@ -19,7 +19,8 @@ use crate::cluster::deployment::{Deployment, Replica, Revision, RevisionCause};
 use crate::cluster::expected_revision;
 use crate::cluster::files::bind;
 use crate::cluster::one_off::{OneOffRequest, RunKind};
-use crate::cluster::releases::{ResizedSpec, ServiceSizes};
+use crate::cluster::releases::ServiceSizes;
+use crate::cluster::resizing::ResizedSpec;
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, ServiceName};
@@ -96,8 +97,10 @@ pub(super) fn apply(
     audit_privileged(state, &caller.identity, spec);
 
     // The snapshot of the kept volumes belongs to a revision from before the deletion.
-    if !update_data::saved_volumes(state, spec).is_empty() {
-        deleted::revive(state, &spec.name);
+    if !update_data::saved_volumes(state, spec).is_empty()
+        && let Some(revived) = deleted::revive(state, &spec.name)
+    {
+        revived.maintenance = None;
     }
 
     let sizes = Some(resized.sizes.clone());

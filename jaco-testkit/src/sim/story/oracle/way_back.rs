@@ -65,8 +65,15 @@ fn abort_goes_back(story: &Transcript, change: &StepRecord, settled: &StepRecord
         .min()?;
     given(!story.may_have_stopped_server(settled.ended))?;
 
+    // If the canary has interrupted the rollout of that version, the version before it returns.
+    let is_interrupted = story
+        .steps_before(change.began)
+        .filter(|step| story.requested_release(step) > old)
+        .any(|step| step.before.is_changing());
+    let release = settled.after.site.release();
     expect(
-        settled.after.site.release() == old && !settled.after.awaits_promotion,
+        (release == old || is_interrupted && release.is_some() && release < old)
+            && !settled.after.awaits_promotion,
         "an abort does not return to the old version",
     )
 }

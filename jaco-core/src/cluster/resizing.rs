@@ -1,0 +1,131 @@
+//! Lays an operator's scales and stops over another release.
+
+use std::sync::Arc;
+
+use super::deployment::{Deployment, Revision};
+use super::releases::{ServiceSize, ServiceSizes, resize};
+use super::state::ClusterState;
+use crate::manifest::spec::{DeploymentSpec, Placement, ServiceSpec};
+
+/// The spec of a release with operations laid over it.
+pub(crate) struct ResizedSpec {
+    pub(crate) spec: Arc<DeploymentSpec>,
+    pub(crate) sizes: ServiceSizes,
+}
+
+/// The part of an earlier revision that a rollback restores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RollbackScope {
+    /// All of it, with the scales and stops that it had.
+    Revision,
+    /// Its release. The current scales and stops stay.
+    Release,
+    /// Its release and its data. Scales stay, and so do stops that leave the site running.
+    Data,
+}
+
+impl RollbackScope {
+    pub(crate) fn resize(
+        self,
+        state: &ClusterState,
+        deployment: &Deployment,
+        target: &Revision,
+    ) -> ResizedSpec {
+        let as_it_ran = ResizedSpec::of(deployment, target);
+
+        match self {
+            _ if !state.supports_format_3() => as_it_ran,
+            Self::Release => as_it_ran
+                .reset(|_| true)
+                .with_sizes_of(deployment, |_, _| true),
+            Self::Data => {
+                let is_down = deployment.spec().services.iter().any(|(name, service)| {
+                    deployment.is_stopped(name)
+                        && (service.is_stateful() || deployment.is_routed(name))
+                });
+                as_it_ran
+                    .reset(|service| service.replicas == 0)
+                    .with_sizes_of(deployment, |_, _| true)
+                    .reset(|service| is_down && service.replicas == 0)
+            }
+            Self::Revision => as_it_ran,
+        }
+    }
+}
+
+impl ResizedSpec {
+    /// Wraps a spec that has the sizes of its files.
+    pub(crate) fn new(spec: &Arc<DeploymentSpec>) -> Self {
+        Self {
+            spec: Arc::clone(spec),
+            sizes: ServiceSizes::new(),
+        }
+    }
+
+    /// Returns a kept revision as it ran.
+    pub(crate) fn of(deployment: &Deployment, revision: &Revision) -> Self {
+        Self {
+            spec: Arc::clone(&revision.spec),
+            sizes: deployment.release_of(revision.number).sizes,
+        }
+    }
+
+    /// Returns the services that `is_chosen` accepts to the sizes of their files.
+    pub(crate) fn reset(mut self, is_chosen: impl Fn(&ServiceSpec) -> bool) -> Self {
+        for (name, service) in &mut Arc::make_mut(&mut self.spec).services {
+            if is_chosen(service)
+                && let Some(size) = self.sizes.remove(name)
+            {
+                service.replicas = size.declared;
+            }
+        }
+        self
+    }
+
+    /// Adds the current scales and stops that `is_kept` accepts, where this spec allows them.
+    pub(crate) fn with_sizes_of(
+        mut self,
+        deployment: &Deployment,
+        is_kept: impl Fn(&ServiceSpec, ServiceSize) -> bool,
+    ) -> Self {
+        if deployment.is_all_stopped() {
+            self.stop_added_services(deployment.spec());
+        }
+
+        for (name, size) in deployment.release().sizes {
+            let services = &mut Arc::make_mut(&mut self.spec).services;
+            let (Some(own), Some(running)) = (
+                services.get_mut(&name),
+                deployment.spec().services.get(&name),
+            ) else {
+                continue;
+            };
+
+            // The scale was checked for the volumes of the running version only.
+            let adds_writers = running.replicas > own.replicas.max(1)
+                && own.is_stateful()
+                && !(running.is_stateful() && own.volume_keys().eq(running.volume_keys()));
+            let is_scalable = own.placement != Placement::Global && own.schedule.is_none();
+
+            if is_scalable && !adds_writers && is_kept(own, size) {
+                let declared = self
+                    .sizes
+                    .get(&name)
+                    .map_or(own.replicas, |size| size.declared);
+                own.replicas = running.replicas;
+                self.sizes.insert(name, ServiceSize { declared, ..size });
+            }
+        }
+        self
+    }
+
+    fn stop_added_services(&mut self, running: &DeploymentSpec) {
+        for (name, service) in &mut Arc::make_mut(&mut self.spec).services {
+            if !running.services.contains_key(name) && service.placement != Placement::Global {
+                resize(&mut self.sizes, name, service.replicas, 0);
+                service.replicas = 0;
+            }
+        }
+    }
+}
