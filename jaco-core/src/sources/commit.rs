@@ -364,15 +364,19 @@ mod tests {
             .unwrap()
         });
 
+        // Version 0.2 hashed the entire bundle, which had no record of its variables.
+        let mut released = literal.bundle;
+        released.set_variable_uses(None);
+
         let Bundle {
             jaco,
             compose,
             files,
             variables,
             ..
-        } = literal.bundle;
+        } = released;
         let stored = serde_json::json!([jaco, compose, files, variables]).to_string();
-        assert_ne!(interpolated.bundle.variables, variables);
+        assert_eq!(interpolated.bundle.secret_values().len(), 2);
         assert_eq!(interpolated.fingerprint, sha256_hex(stored.as_bytes()));
     }
 }
