@@ -4,7 +4,7 @@
 //! volume. If one service mounts `./data:/data` and another `./data/tv:/tv`, the first therefore
 //! also gets `./data/tv:/data/tv`. Both then see the same files, and run on the same node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::compose_origin;
 use crate::cluster::state::ClusterState;
@@ -19,7 +19,7 @@ use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
 const MAX_NESTED_MOUNTS: usize = 1_000;
 
 /// Adds the mounts of nested binds, and records the binds whose writes last. Returns a notice for
-/// each folder whose files stay behind.
+/// each folder whose files stay behind, or may.
 ///
 /// # Errors
 ///
@@ -44,8 +44,46 @@ pub fn arrange(
     Ok([
         notices(state, bundle, spec),
         ignored_edits(state, bundle, spec),
+        Vec::from_iter(unsettled_copies(state, bundle, spec, &mounts)),
     ]
     .concat())
+}
+
+/// Returns a notice for the writable copies that are new, if another node could take them over.
+fn unsettled_copies(
+    state: &ClusterState,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+    mounts: &[BindMount],
+) -> Option<String> {
+    let paths = |bundle: &Bundle| -> BTreeSet<String> {
+        bundle
+            .lasting_binds()
+            .into_values()
+            .flat_map(BTreeMap::into_values)
+            .collect()
+    };
+    let known = state
+        .deployments
+        .get(&spec.name)
+        .map(|deployment| paths(&deployment.revision().bundle))
+        .unwrap_or_default();
+
+    let mut new = Vec::from_iter(&paths(bundle) - &known);
+    new.retain(|path| {
+        mounts
+            .iter()
+            .any(|mount| mount.path == *path && !mount.read_only)
+    });
+
+    (state.nodes.len() > 1 && !new.is_empty()).then(|| {
+        format!(
+            "the first write to {} ties its service to a node; if that node fails before it has \
+             reported the write, the service starts elsewhere without it. Add `:ro` to a bind \
+             that is only read, or set a folder to `data` in `binds` to tie it from the start",
+            new.join(" or ")
+        )
+    })
 }
 
 /// Returns the path of `inner` from `outer`, if it is below it.

@@ -24,13 +24,13 @@ fn compose(services: &[&str]) -> String {
     format!("services: {{{}}}", services.join(", "))
 }
 
-fn deploy(cluster: &mut Cluster, services: &[&str]) -> Result<(), Error> {
+fn deploy(cluster: &mut Cluster, services: &[&str]) -> Result<Vec<String>, Error> {
     let resolved = Project::default()
         .file("config/users", "admin")
         .resolve(JACO, &compose(services));
     let mut bundle = resolved.bundle.unwrap();
     let mut spec = resolved.spec.unwrap();
-    arrange(&cluster.state, &mut bundle, &mut spec)?;
+    let notices = arrange(&cluster.state, &mut bundle, &mut spec)?;
 
     run(
         cluster,
@@ -40,7 +40,7 @@ fn deploy(cluster: &mut Cluster, services: &[&str]) -> Result<(), Error> {
             privileged: false,
         },
     );
-    Ok(())
+    Ok(notices)
 }
 
 fn run(cluster: &mut Cluster, command: Command) {
@@ -161,4 +161,16 @@ fn further_replicas_join_a_written_bind() {
     .unwrap();
     assert_eq!(shop::replicas(&cluster, "a").len(), 3);
     assert_eq!(nodes(&cluster, &["a"]), [home].into());
+}
+
+#[test]
+fn new_writable_copy_gets_one_notice_on_several_nodes() {
+    let mut cluster = Cluster::of(3);
+    assert!(deploy(&mut cluster, &[READER]).unwrap().is_empty());
+
+    let notices = deploy(&mut cluster, &[WRITER, READER]).unwrap();
+    assert!(notices[0].starts_with("the first write to ./config ties"));
+
+    assert!(deploy(&mut cluster, &[WRITER]).unwrap().is_empty());
+    assert!(deploy(&mut Cluster::of(1), &[WRITER]).unwrap().is_empty());
 }
