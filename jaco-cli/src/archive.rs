@@ -231,6 +231,7 @@ pub(crate) fn size(bytes: usize) -> String {
     match bytes {
         1_000_000_000.. => format!("{:.1} GB", bytes as f64 / 1e9),
         1_000_000.. => format!("{:.1} MB", bytes as f64 / 1e6),
+        1..100 => format!("{bytes} B"),
         _ => format!("{:.1} kB", bytes as f64 / 1e3),
     }
 }

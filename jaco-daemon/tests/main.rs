@@ -6,5 +6,6 @@ mod changes;
 mod config;
 mod daemon;
 mod drive;
+mod releases;
 mod supervision;
 mod support;

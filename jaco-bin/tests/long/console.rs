@@ -119,6 +119,7 @@ fn deploy(bed: &Bed, version: u32, code: u32) {
     let jaco = json!({
         "deployment": "shop",
         "acme": "off",
+        "environment": ["cluster"],
         "routes": [route(String::new()), route(format!("/{hostile}"))],
         "services": [{"name": "web", "rollout": {"canary": 10}}],
     });
@@ -132,6 +133,7 @@ fn deploy(bed: &Bed, version: u32, code: u32) {
                 "image": image,
                 "command": ["sh", "-c", start],
                 "pre_start": [{"command": ["sh", "-c", migration]}],
+                "environment": ["GREETING"],
                 "labels": {"version": format!("{version} {hostile}")},
             },
             "db": {"image": bed.image("web:2"), "volumes": ["data:/data", format!("/{hostile}")]},
@@ -163,6 +165,7 @@ fn updates_are_handled_in_the_console() {
     logs_are_searched_and_downloaded(&mut tab);
     canary_is_promoted_and_aborted(&mut tab, &bed);
     variable_is_stored_but_not_shown(&mut tab, &bed);
+    variable_is_applied_and_undone(&mut tab, &bed);
 
     for (page, text) in [("routes", MARKUP), ("audit", "rollout aborted")] {
         tab.open(page);
@@ -241,6 +244,29 @@ fn variable_is_stored_but_not_shown(tab: &mut ConsoleTab<'_>, bed: &Bed) {
     let stored = bed.host(1).jaco_json(&list).unwrap();
     assert_eq!(stored["variables"][0]["value"], "two\nlines");
     assert!(tab.console.read("variables/shop")["variables"][0]["value"].is_null());
+}
+
+fn variable_is_applied_and_undone(tab: &mut ConsoleTab<'_>, bed: &Bed) {
+    let serves = |greeting: &str| {
+        let print = ["exec", "shop/web", "--", "sh", "-c", "echo $GREETING"];
+
+        poll_ok(SOON, "the replica has the variable", || {
+            ensure!(bed.host(1).jaco_text(&print)?.trim() == greeting);
+            Ok(())
+        })
+        .unwrap();
+    };
+
+    tab.shows("pending");
+    tab.confirm("Apply");
+    serves("two lines");
+    tab.wait_until("document.querySelector('.title .state').innerText === 'active'");
+
+    tab.activate("Previous release");
+    tab.shows("only variables go back");
+    tab.activate("Roll back");
+    tab.shows("Rolling back shop");
+    serves("");
 
     tab.confirm("Remove");
     tab.shows("stores no variables");

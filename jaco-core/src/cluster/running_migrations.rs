@@ -42,6 +42,20 @@ impl DeploymentSpec {
         });
         used.map(|(name, _)| name).collect()
     }
+
+    /// Returns the services that wait for the `pre_start` of `owners`, because they have the same
+    /// image, as a worker does. A service that any step needs cannot wait.
+    pub(crate) fn followers(&self, owners: &BTreeSet<ServiceName>) -> BTreeSet<ServiceName> {
+        let needed = BTreeSet::from_iter(owners.iter().flat_map(|owner| self.needed_by(owner)));
+
+        // The members of a group take turns, and such a service may have the first.
+        owners
+            .iter()
+            .flat_map(|owner| self.services_with_image(&self.services[owner].container.image))
+            .filter(|(name, service)| !needed.contains(name) && service.extras().group.is_none())
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
 }
 
 impl Deployment {

@@ -394,10 +394,22 @@ impl Deployment {
 
     /// Returns true for a replica of the old version that predates a secret of its revision.
     pub(crate) fn has_old_secret(&self, replica: &Replica) -> bool {
-        self.ran_whole == Some(replica.revision)
-            && self
-                .service_of(replica)
-                .is_some_and(|service| service.spec_hash != replica.spec_hash)
+        let healthy = self
+            .ran_whole
+            .and_then(|number| self.revisions.get(&number));
+        let Some(old) = healthy.and_then(|healthy| healthy.spec.services.get(&replica.service))
+        else {
+            return false;
+        };
+
+        // A later revision has the old version too, if an update has interrupted its new secret.
+        let is_old = self.ran_whole == Some(replica.revision)
+            || old.manifest_hash.is_some()
+                && self.is_between_releases()
+                && self
+                    .service_of(replica)
+                    .is_some_and(|own| own.manifest_hash == old.manifest_hash);
+        is_old && replica.spec_hash != old.spec_hash
     }
 
     /// Returns true if a replica has the spec that the current revision asks for.

@@ -22,7 +22,6 @@ use crate::manifest::spec::{DeploymentSpec, NetworkMode, ServiceSpec};
 use crate::time::Timestamp;
 
 /// The planner's findings about one deployment.
-#[derive(Default)]
 pub(crate) struct PlanOutlook<'a> {
     pub(crate) blockers: BTreeMap<&'a ServiceName, Blocker<'a>>,
     /// True if the planner has no step to take.
@@ -32,7 +31,10 @@ pub(crate) struct PlanOutlook<'a> {
 /// Plans a deployment as the leader would, to find what holds its services back.
 pub(crate) fn outlook<'a>(state: &'a ClusterState, deployment: &'a Deployment) -> PlanOutlook<'a> {
     if is_converged(&Nodes::of(state), deployment) && deployment.update().has_passed() {
-        return PlanOutlook::default();
+        return PlanOutlook {
+            blockers: BTreeMap::new(),
+            is_idle: true,
+        };
     }
 
     let mut steps = Vec::new();

@@ -6,7 +6,7 @@ use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::unnamed;
 use crate::cluster::written_binds;
-use crate::manifest::spec::ServiceSpec;
+use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 
 /// Returns true if a replica leaves no data behind: its storage is remote, or the files exclude its
 /// node and it has no data there. Its node must be able to confirm that it has stopped.
@@ -45,4 +45,36 @@ pub(super) fn may_leave(
             .iter()
             .any(|bind| bind.home(service) == Some(&node.name));
     !has_volume && !has_host_data && !has_written_bind
+}
+
+/// Returns true if the new version of a replica mounts volumes that only other nodes have, and no
+/// data of this node. A replacement in place would get empty ones.
+pub(super) fn has_data_elsewhere(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+    replica: &Replica,
+) -> bool {
+    let Some(volumes) = state
+        .volumes
+        .get(&spec.name)
+        .filter(|_| replica.spec_hash != service.spec_hash)
+    else {
+        return false;
+    };
+    let holders: Vec<_> = spec
+        .local_volumes(service)
+        .chain(unnamed(volumes, &replica.service, service))
+        .flat_map(|volume| state.holders(&spec.name, volume))
+        .collect();
+
+    !holders.is_empty()
+        && !holders.contains(&&replica.node)
+        && spec.has_one_home(service)
+        && !service.spans_nodes()
+        && spec.host_data(service).iter().all(|path| {
+            !HostDataRecord::of(state, &spec.name)
+                .holders(path)
+                .contains_key(&replica.node)
+        })
 }

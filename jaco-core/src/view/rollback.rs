@@ -1,7 +1,5 @@
 //! The target and the effects of a rollback, which are shown before it begins.
 
-use std::collections::BTreeMap;
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -10,13 +8,13 @@ use super::variables;
 use crate::cluster::ClusterState;
 use crate::cluster::apply::{earlier_revision, previous_release, rollback_target};
 use crate::cluster::deployment::{Deployment, Revision};
-use crate::cluster::files::bind;
+use crate::cluster::files::{bind, reverted_secrets};
 use crate::cluster::kept_data::keeps_data;
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 use crate::images::PinnedImage;
 use crate::manifest::annotations::SourceCommit;
-use crate::manifest::spec::{DeploymentSpec, FileKind, MountSource};
+use crate::manifest::spec::DeploymentSpec;
 use crate::previews::parent_notices;
 use crate::time::Timestamp;
 use crate::volumes::undo;
@@ -151,17 +149,7 @@ fn choice_notice(
 
 /// Returns a warning for each secret of the project that goes back, and each backup that ends.
 fn losses(running: &DeploymentSpec, restored: &DeploymentSpec) -> Vec<String> {
-    let mut notices = Vec::new();
-
-    let newer = own_secrets(running);
-    for (place, content) in own_secrets(restored) {
-        if newer.get(&place).is_some_and(|newer| *newer != content) {
-            notices.push(format!(
-                "the secret {place} goes back to its old value, because it is part of the release; \
-                 only those of `jaco secret set` stay"
-            ));
-        }
-    }
+    let mut notices = reverted_secrets(running, restored);
 
     let has_backups = |spec: &DeploymentSpec, key: &str| {
         spec.policies
@@ -178,21 +166,4 @@ fn losses(running: &DeploymentSpec, restored: &DeploymentSpec) -> Vec<String> {
         ));
     }
     notices
-}
-
-/// Returns the hash of each secret from a file or a variable, by the place of its mount.
-fn own_secrets(spec: &DeploymentSpec) -> BTreeMap<String, &str> {
-    let mut secrets = BTreeMap::new();
-
-    for (name, service) in &spec.services {
-        for mount in &service.container.mounts {
-            if let MountSource::Files(tree) = &mount.source
-                && tree.kind == FileKind::Secret
-                && let Some(file) = tree.files.iter().find(|file| file.shared.is_none())
-            {
-                secrets.insert(format!("{} of {name}", mount.target), file.content.as_str());
-            }
-        }
-    }
-    secrets
 }

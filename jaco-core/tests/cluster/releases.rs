@@ -1,5 +1,6 @@
 //! Operations lie over a release, and a running migration holds what it needs.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::access::Caller;
@@ -16,10 +17,10 @@ use jaco_core::view::status::WaitOutcome;
 use jaco_core::view::verdict::verdict;
 use jaco_testkit::builders::Cluster;
 
-use crate::support::shop;
 use crate::support::updates::{
     act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
 };
+use crate::support::{JACO, Project, shop};
 
 const WEB: &str = "services: {web: {image: 'app:TAG'}}";
 const SHOP: &str = "
@@ -182,6 +183,28 @@ fn secret_runs_no_migration_of_a_restored_release() {
     run(&mut cluster);
     assert_ne!(shop::only(&cluster, "web").id, old);
     assert_eq!(outcome(&cluster), WaitOutcome::Steady);
+}
+
+#[test]
+fn failed_release_names_the_secret_that_goes_back_with_it() {
+    let compose = "services: {web: {image: app, secrets: [key]}}\nsecrets: {key: {file: key}}";
+    let apply = |value| {
+        let resolved = Project::default().file("key", value).resolve(JACO, compose);
+
+        Command::Apply {
+            bundle: Arc::new(resolved.bundle.unwrap()),
+            spec: Arc::new(resolved.spec.unwrap()),
+            privileged: false,
+        }
+    };
+    let mut cluster = Cluster::of(3);
+    cluster.must(apply("old"));
+    run(&mut cluster);
+
+    cluster.must(apply("new"));
+    fail_newest(&mut cluster, "web");
+    run(&mut cluster);
+    assert!(details(&cluster).contains("the secret /run/secrets/key of web goes back"));
 }
 
 #[test]

@@ -275,3 +275,36 @@ volumes: {data: {}}";
     shop::converge(&mut cluster, |_| {});
     assert_ne!(shop::only(&cluster, "vpn").node, home);
 }
+
+#[test]
+fn running_service_follows_a_volume_that_it_begins_to_mount() {
+    for keys in ["", START_FIRST] {
+        let files = |mounts| format!("  files: {{image: f, volumes: [{mounts}], {keys}}}\n");
+        let mut cluster = running("", &compose(1, "", &files("")));
+        let home = nodes(&cluster, &["web"]);
+        assert_ne!(nodes(&cluster, &["files"]), home);
+
+        apply(&mut cluster, "", &compose(1, "", &files("'data:/data:ro'"))).unwrap();
+        converge(&mut cluster, |_| {});
+        assert_eq!(nodes(&cluster, &["files"]), home);
+    }
+}
+
+#[test]
+fn mounts_of_volumes_on_two_nodes_are_refused() {
+    let compose = "volumes: {a: {}, b: {}}
+services:
+  a: {image: a, volumes: ['a:/a']}
+  b: {image: b, volumes: ['b:/b']}
+";
+    let cluster = running("", compose);
+    assert_eq!(nodes(&cluster, &["a", "b"]).len(), 2);
+
+    let both = format!("{compose}  backup: {{image: c, volumes: ['a:/a:ro', 'b:/b:ro']}}");
+    let root = Caller::local("n1".into(), 0, "root".to_owned());
+    let error = precheck::check(&cluster.state, &root, &shop::command("", &both)).unwrap_err();
+    assert!(
+        error.message.contains("`jaco volume move shop/a --to n"),
+        "{error}"
+    );
+}

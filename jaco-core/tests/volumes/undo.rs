@@ -380,3 +380,19 @@ fn restore_repeats_only_the_steps_that_its_data_lacks() {
     end_hook(&mut cluster, Completed);
     assert_eq!(serving(&cluster, "web"), ["app:2"]);
 }
+
+#[test]
+fn undo_leaves_a_stopped_worker_stopped() {
+    let compose = COMPOSE.replace("services:", "services:\n  worker: {image: 'worker:1'}");
+    let mut cluster = deployed(SETTINGS, &compose);
+    update(&mut cluster, SETTINGS, &compose, 2);
+    back_up(&mut cluster, "update", u64::MAX);
+    end_hook(&mut cluster, Completed);
+    cluster.must(shop::scale("worker", 0));
+
+    act(&mut cluster, undo(1)).unwrap();
+    complete(&mut cluster);
+    run(&mut cluster);
+    assert_eq!(serving(&cluster, "web"), ["app:1"]);
+    assert!(serving(&cluster, "worker").is_empty());
+}

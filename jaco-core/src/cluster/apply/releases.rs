@@ -65,8 +65,11 @@ pub(super) fn begin(
                     .change_release(*number, |failed| failed.outcome = ReleaseOutcome::Failed);
             }
         }
-        // The old version can serve for days next to a canary, and needs the new secret too.
-        RevisionCause::NewFile { .. } if deployment.is_between_releases() => {
+        // The old version can serve for days next to a canary, and needs the new secret too. An
+        // update may have interrupted the rollout of one.
+        RevisionCause::NewFile { .. } | RevisionCause::Apply | RevisionCause::ImageUpdate
+            if deployment.is_between_releases() =>
+        {
             let healthy = deployment.ran_whole.unwrap_or_default();
             if let Some(healthy) = deployment.revisions.get_mut(&healthy).map(Arc::make_mut) {
                 healthy.spec = bind_secrets(&state.files, &healthy.spec);

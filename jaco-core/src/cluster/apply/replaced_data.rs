@@ -167,7 +167,7 @@ fn migrate_again(
         return BTreeSet::new();
     }
 
-    let followers = followers(&spec, &owners);
+    let followers = spec.followers(&owners);
     deployment.change_release(current, |record| {
         record
             .overtaken
@@ -248,16 +248,4 @@ fn forget_steps(
         }
     });
     owners
-}
-
-/// Returns the services with the image of one of `owners`, unless a step needs them.
-fn followers(spec: &DeploymentSpec, owners: &BTreeSet<ServiceName>) -> BTreeSet<ServiceName> {
-    let needed = BTreeSet::from_iter(owners.iter().flat_map(|owner| spec.needed_by(owner)));
-
-    owners
-        .iter()
-        .flat_map(|owner| spec.services_with_image(&spec.services[owner].container.image))
-        .filter(|(name, service)| !needed.contains(name) && service.extras().group.is_none())
-        .map(|(name, _)| name.clone())
-        .collect()
 }

@@ -9,7 +9,7 @@ use super::deploy::{check, create_revision};
 use super::rollouts;
 use crate::access::entry::EntryCaller;
 use crate::cluster::deployment::{Cause, Deployment, Revision, RevisionCause};
-use crate::cluster::files::bind_secrets;
+use crate::cluster::files::{bind_secrets, reverted_secrets};
 use crate::cluster::resizing::ResizedSpec;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
@@ -132,8 +132,14 @@ fn target(
         );
     }
 
-    let is_pointless = kept.ok()?.is_some() && resized.spec == *deployment.spec();
-    (!is_pointless).then_some(RevertTarget { bundle, resized })
+    if kept.ok()?.is_some() && resized.spec == *deployment.spec() {
+        return None;
+    }
+
+    for warning in reverted_secrets(deployment.spec(), &resized.spec) {
+        cause.message += &format!("; {warning}");
+    }
+    Some(RevertTarget { bundle, resized })
 }
 
 /// Puts the images that databases have run on into an older release, and returns one of them.

@@ -90,6 +90,11 @@ pub(super) fn resume_updates(
 /// If `at` is set, the replicas must have run for `monitor` by then, because a replica in a crash
 /// loop also runs at times.
 pub(super) fn record_healthy_revision(deployment: &mut Deployment, at: Option<Timestamp>) {
+    // A deletion has aborted the rollouts, so a single canary would pass for a complete update.
+    if deployment.deleting && deployment.revision().stored_release().is_some() {
+        return;
+    }
+
     if deployment.ran_whole != Some(deployment.current) && is_fully_running(deployment, at) {
         deployment.ran_whole = Some(deployment.current);
     }

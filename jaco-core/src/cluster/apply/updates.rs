@@ -193,36 +193,23 @@ pub(super) fn record_doubts(
     Ok(Outcome::Done)
 }
 
-/// Returns the changed services that wait for the `pre_start` of others with their image, such as
-/// a worker. A service that any step needs cannot wait.
+/// Returns the changed services that wait for the `pre_start` of others with their image.
 fn followers(
     deployment: &Deployment,
     previous: &Deployment,
     hooks: &[HookRun],
 ) -> BTreeSet<ServiceName> {
     let spec = deployment.spec();
-    let owners: BTreeSet<&ServiceName> = hooks
+    let owners = hooks
         .iter()
         .filter(|run| run.kind == HookKind::PreStart && !run.has_passed())
-        .map(|run| &run.service)
-        .collect();
-    let needed: BTreeSet<_> = owners
-        .iter()
-        .flat_map(|owner| spec.needed_by(owner))
+        .map(|run| run.service.clone())
         .collect();
     let waiting = previous.update().followers;
 
-    let followers = spec.services.iter().filter(|(name, service)| {
-        let has_same_image =
-            |owner: &&ServiceName| spec.services[*owner].container.image == service.container.image;
-
-        // The members of a group take turns, and this one may have the first.
-        owners.iter().any(has_same_image)
-            && !needed.contains(name)
-            && service.extras().group.is_none()
-            && (waiting.contains(*name) || spec.changes_service(previous.spec(), name))
-    });
-    followers.map(|(name, _)| name.clone()).collect()
+    let mut followers = spec.followers(&owners);
+    followers.retain(|name| waiting.contains(name) || spec.changes_service(previous.spec(), name));
+    followers
 }
 
 /// Returns the rollouts that hold at a canary. A new secret or variable does not, since the old one

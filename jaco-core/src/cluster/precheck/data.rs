@@ -27,6 +27,7 @@ pub(super) fn check_revision(state: &ClusterState, spec: &DeploymentSpec) -> Res
         if !is_unchanged && spec.has_one_home(service) && !may_stay(state, spec, name) {
             mistakes.extend(excluded_home(state, spec, &host_data, name));
         }
+        mistakes.extend(current.and_then(|current| scattered_data(state, current, spec, name)));
     }
     mistakes.extend(
         current
@@ -107,6 +108,59 @@ fn excluded_home(
         homes
             .iter()
             .find_map(|(path, node)| describe(path, node, host_data::advice(deployment, path)))
+    })
+}
+
+/// Describes a volume that a service begins to mount, if its other data is on another node. One of
+/// the two would be empty.
+fn scattered_data(
+    state: &ClusterState,
+    current: &DeploymentSpec,
+    spec: &DeploymentSpec,
+    name: &ServiceName,
+) -> Option<String> {
+    let service = &spec.services[name];
+    let deployment = &spec.name;
+    let volumes = state
+        .volumes
+        .get(deployment)
+        .filter(|_| spec.has_one_home(service) && !service.spans_nodes())?;
+    let mounted: Vec<&str> = current
+        .services
+        .get(name)
+        .into_iter()
+        .flat_map(|before| current.local_volumes(before))
+        .collect();
+
+    let host_data = HostDataRecord::of(state, deployment);
+    let paths = spec.host_data(service);
+    let places: Vec<_> = spec
+        .local_volumes(service)
+        .chain(unnamed(volumes, name, service))
+        .filter_map(|volume| Some((display_key(spec, volume), volumes.get(volume)?.clone())))
+        .chain(
+            paths
+                .iter()
+                .map(|path| (path.as_str(), host_data.holders(path))),
+        )
+        .collect();
+
+    let mut added = spec
+        .local_volumes(service)
+        .filter(|volume| !mounted.contains(volume));
+    added.find_map(|volume| {
+        let holders = volumes.get(volume)?;
+        let (other, nodes) = places.iter().find(|(_, nodes)| {
+            !nodes.is_empty() && nodes.keys().all(|node| !holders.contains_key(node))
+        })?;
+
+        let key = display_key(spec, volume);
+        let here = holders.keys().next()?;
+        let there = nodes.keys().next()?;
+        Some(format!(
+            "{name} mounts {key}, which is on {here}, and {other}, which is on {there}; first run \
+             `jaco volume move {deployment}/{key} --to {there}`"
+        ))
     })
 }
 

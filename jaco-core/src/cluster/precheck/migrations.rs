@@ -8,8 +8,10 @@ use crate::cluster::rollout::Rollout;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update_action::UpdateAction;
 use crate::cluster::volume_copies::{CopyStep, TransferKind};
+use crate::cluster::volumes::of_service;
 use crate::error::Error;
 use crate::id::{DeploymentName, ReplicaId, ServiceName};
+use crate::manifest::spec::DeploymentSpec;
 
 pub(super) fn check(
     state: &ClusterState,
@@ -56,6 +58,7 @@ pub(super) fn check(
         {
             any()
         }
+        Operation::Basic(Command::Apply { spec, .. }) => left_behind(state, deployment, spec),
         Operation::SteerUpdate(_, UpdateAction::RollBackData(..)) => any(),
         _ => None,
     };
@@ -67,6 +70,29 @@ pub(super) fn check(
         );
         Err(Error::invalid("deployment", message))
     })
+}
+
+/// Returns a migration that would pass on the old volumes, and then count for the new ones.
+fn left_behind(
+    state: &ClusterState,
+    deployment: &Deployment,
+    spec: &DeploymentSpec,
+) -> Option<ReplicaId> {
+    let old = deployment.spec();
+    let gets_volume = |name: &ServiceName| {
+        let (Some(before), Some(after)) = (old.services.get(name), spec.services.get(name)) else {
+            return false;
+        };
+        of_service(spec, after).any(|volume| of_service(old, before).all(|kept| kept != volume))
+    };
+
+    deployment
+        .held_by_migrations(state)
+        .into_iter()
+        .find(|(service, migration)| {
+            gets_volume(service) && !spec.changes_service(old, &migration.service.base())
+        })
+        .map(|(_, migration)| migration.id.clone())
 }
 
 /// Returns a job that runs or is about to, or a step of an update, if it needs the service.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
-use crate::cluster::update::OpenStage;
+use crate::cluster::one_off::HookKind;
+use crate::cluster::update::{OpenStage, UpdateRecord};
 use crate::id::ServiceName;
 use crate::manifest::spec::{Condition, Healthcheck, NetworkMode, Placement, ServiceSpec};
 
@@ -62,13 +63,29 @@ pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<DependencyGate> 
     gates
 }
 
+/// Returns true for a migration that the state does not list as started. Until it does, the leader
+/// may stop it or its database, so its container must wait for that report.
+pub fn is_unannounced_migration(deployment: &Deployment, replica: &Replica) -> bool {
+    let is_migration = replica.service.hook_kind() == Some(HookKind::PreStart)
+        || deployment
+            .spec_of(replica)
+            .is_migration_job(&replica.service);
+
+    is_migration
+        && matches!(
+            replica.observed.state,
+            ReplicaState::Pending | ReplicaState::Pulling
+        )
+}
+
 /// Returns the stage of an update that a replica waits for. That is a stage of its own revision: a
 /// rollback must not release the replicas of a version whose migration has failed.
 fn update_gate(deployment: &Deployment, replica: &Replica) -> Option<DependencyGate> {
     let record = deployment.revisions.get(&replica.revision)?.update();
 
-    let (OpenStage::Awaited(state) | OpenStage::Failed(state)) =
-        record.before_start(deployment, &replica.service)?;
+    let (OpenStage::Awaited(state) | OpenStage::Failed(state)) = record
+        .before_start(deployment, &replica.service)
+        .or_else(|| outstanding_step(deployment, replica))?;
 
     Some(DependencyGate {
         service: replica.service.clone(),
@@ -76,6 +93,26 @@ fn update_gate(deployment: &Deployment, replica: &Replica) -> Option<DependencyG
         state,
         satisfied: false,
     })
+}
+
+/// Returns a step that the data has lost. An earlier revision still lists it as passed.
+fn outstanding_step(deployment: &Deployment, replica: &Replica) -> Option<OpenStage> {
+    if replica.revision == deployment.current {
+        return None;
+    }
+
+    let UpdateRecord {
+        mut hooks,
+        followers,
+        ..
+    } = deployment.update();
+    hooks.retain(|run| run.is_outstanding);
+    UpdateRecord {
+        hooks,
+        followers,
+        ..UpdateRecord::default()
+    }
+    .before_start(deployment, &replica.service)
 }
 
 /// Returns the gates from a service's `depends_on`, which are the same on every node.

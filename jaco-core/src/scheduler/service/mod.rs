@@ -10,7 +10,7 @@ use super::blocker::Blocker;
 use super::deployment_plan::{DeploymentPlan, MAX_STEPS, is_gone};
 use super::placement::{place, place_at};
 use super::waiting::moving_dependency;
-use super::{barrier, canary, relocate, restart};
+use super::{barrier, canary, relocate, restart, ties};
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Replica, ReplicaState};
 use crate::cluster::node::NodeStatus;
@@ -165,7 +165,10 @@ fn place_next_to_outdated<'a>(
     let mut placed = 0;
     for replica in view.without_substitute().into_iter().take(count) {
         let demand = plan.demand(view.name, view.spec, 1);
-        if plan.addressable(view.spec) > 0 && place_at(&demand, &replica.node, plan.occupancy) {
+        if !ties::has_data_elsewhere(plan.state, plan.deployment.spec(), view.spec, replica)
+            && plan.addressable(view.spec) > 0
+            && place_at(&demand, &replica.node, plan.occupancy)
+        {
             plan.place(view.name, view.spec, replica.node.clone());
             placed += 1;
         }
@@ -258,7 +261,8 @@ fn drop_removed_replicas<'a>(
 
         let is_member = plan.state.nodes.contains_key(&replica.node);
         let is_tied = view.is_tied(plan.deployment, replica);
-        let returns = is_tied || view.is_replaced_in_place() && !view.is_away(replica);
+        let returns =
+            is_tied || view.is_replaced_in_place() && !view.is_away(plan.deployment, replica);
         if !returns || !is_member || returning == missing {
             plan.forget(replica);
             continue;

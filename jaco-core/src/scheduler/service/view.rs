@@ -109,12 +109,13 @@ impl<'a> ServiceView<'a> {
             let active = replica.phase == Phase::Active;
             let second = global && active && !taken.insert(&replica.node);
             let is_tied = view.is_tied(plan.deployment, replica);
-            let is_away = view.is_away(replica);
+            let is_away = view.is_away(plan.deployment, replica);
             let unsuited =
                 || is_away || !is_tied && is_misplaced(&demand, &replica.node, plan.occupancy);
             let done =
                 view.is_final(replica) && !has_lost_output(plan.state, plan.deployment, replica);
-            let ends = view.update.replaces(replica)
+            let ends = (view.update.replaces(replica)
+                || spec.replicas == 0 && plan.deployment.is_migrating(replica))
                 && is_allowed_to_finish(plan.deployment, spec, replica);
             let list = match replica.phase {
                 // A completed job counts wherever it ran, even on a removed node.
@@ -140,13 +141,15 @@ impl<'a> ServiceView<'a> {
     /// Returns true if a replica and its replacement must stay on their node.
     pub(super) fn is_tied(&self, deployment: &Deployment, replica: &Replica) -> bool {
         self.keeps_data
-            && !self.is_away(replica)
+            && !self.is_away(deployment, replica)
             && !ties::may_leave(self.state, deployment, self.spec, replica)
     }
 
-    /// Returns true if a replica's bind has been written on another node.
-    pub(super) fn is_away(&self, replica: &Replica) -> bool {
+    /// Returns true if a replica's bind has been written on another node, or the volumes of its
+    /// replacement are there.
+    pub(super) fn is_away(&self, deployment: &Deployment, replica: &Replica) -> bool {
         self.bind_home.is_some_and(|home| *home != replica.node)
+            || ties::has_data_elsewhere(self.state, deployment.spec(), self.spec, replica)
     }
 
     /// Returns the number of active replicas on reachable nodes.

@@ -7,6 +7,7 @@ use super::{blockers, replicas, rollouts};
 use crate::cluster::deployment::{Deployment, Phase, RevisionCause};
 use crate::cluster::releases::ReleaseEntry;
 use crate::cluster::state::ClusterState;
+use crate::id::ServiceName;
 use crate::scheduler::plan::outlook;
 use crate::time::Timestamp;
 use crate::view::service_progress::progress;
@@ -50,7 +51,7 @@ pub(crate) fn conditions(
     }
 
     if outlook.is_idle && state.clock.since(since) >= stall_limit(deployment) {
-        mark_stalled(&mut conditions);
+        mark_stalled(deployment, &mut conditions);
     }
     conditions
 }
@@ -155,11 +156,12 @@ fn stall_limit(deployment: &Deployment) -> Duration {
     STALL_LIMIT.saturating_add(waits.max().unwrap_or_default())
 }
 
-/// Turns progress into failure. A canary and a job may take as long as they need.
-fn mark_stalled(conditions: &mut [DeploymentCondition]) {
+/// Turns progress into failure. A canary may take as long as it needs, and so may a job unless a
+/// stopped service could not start without it.
+fn mark_stalled(deployment: &Deployment, conditions: &mut [DeploymentCondition]) {
     use ConditionKind::{
-        AwaitsDependency, AwaitsPromotion, AwaitsReplicas, AwaitsStage, AwaitsTurn, CanaryInDoubt,
-        CanaryOnTrial,
+        AwaitsDependency, AwaitsJob, AwaitsPromotion, AwaitsReplicas, AwaitsStage, AwaitsTurn,
+        CanaryInDoubt, CanaryOnTrial,
     };
 
     let has_canary = conditions.iter().any(|condition| {
@@ -169,10 +171,18 @@ fn mark_stalled(conditions: &mut [DeploymentCondition]) {
         )
     });
 
+    let is_needed = |job: &ServiceName| {
+        deployment.spec().is_migration_job(job)
+            && deployment.spec().services.iter().any(|(name, service)| {
+                service.depends_on.contains_key(job) && deployment.is_stopped(name)
+            })
+    };
+
     for condition in conditions {
         let is_stalled = match condition.kind {
             AwaitsStage | AwaitsReplicas | AwaitsDependency => true,
             AwaitsTurn => !has_canary,
+            AwaitsJob => condition.service.as_ref().is_some_and(is_needed),
             _ => false,
         };
         if is_stalled && let Some(since) = condition.since {

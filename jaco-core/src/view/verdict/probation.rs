@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::cluster::crash::crash_loop;
 use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::manifest::spec::{ServiceKind, UpdateConfig};
 use crate::view::failing_routes;
@@ -59,6 +60,8 @@ fn required_run(
                 .get(&replica.service)
         })
         .is_some_and(|healthy| healthy.replicas > 0 && healthy.spec_hash == replica.spec_hash);
-    let is_proven = has_served || deployment.rollouts.contains_key(&replica.service);
+    let rollout = deployment.rollouts.get(&replica.service);
+    let is_proven =
+        has_served || rollout.is_some_and(|rollout| rollout.status != RolloutStatus::Aborted);
     (!is_proven || !replica.crashes.is_empty()).then_some(monitor)
 }

@@ -10,6 +10,7 @@ use jaco_core::id::ReplicaId;
 use jaco_core::images::Digest;
 use jaco_core::manifest::host_access::{self, RESERVED_PATHS};
 use jaco_core::manifest::spec::ServiceSpec;
+use jaco_core::node::containers::gates::is_unannounced_migration;
 use jaco_core::node::containers::paused_checks::PausedChecks;
 use jaco_core::node::containers::pulls::{Fetch, ImageNeed};
 use jaco_core::node::containers::report::{self, LocalReportInputs, ReplicaActivity};
@@ -204,7 +205,7 @@ impl ReplicaTasks {
             .map(|volume| (owner.clone(), volume.engine_name.clone()))
             .collect();
         self.await_volumes(replica, &request, &named).await?;
-        if !without_deadline(self.report_volumes(replica)).await {
+        if !without_deadline(self.announce(replica, existing.is_none())).await {
             return Ok(());
         }
         containers::data::prepare(&member.state(), wanted, &mut request)?;
@@ -332,9 +333,9 @@ impl ReplicaTasks {
     }
 
     /// Waits until the state records that this node holds the service's data, so that the scheduler
-    /// does not start the service elsewhere without it. Returns false if the replica is no longer
-    /// active.
-    async fn report_volumes(&self, replica: &ReplicaId) -> bool {
+    /// does not start the service elsewhere without it, and that a new migration is starting.
+    /// Returns false if the replica is no longer active.
+    async fn announce(&self, replica: &ReplicaId, is_new: bool) -> bool {
         let member = &self.member;
         let paths = self.unnamed.record().paths_of(replica);
         loop {
@@ -343,7 +344,9 @@ impl ReplicaTasks {
             let Some(here) = here.filter(|here| here.phase == Phase::Active) else {
                 return false;
             };
-            if here.observed.volumes.is_superset(&paths) {
+            let is_unannounced =
+                is_new && is_unannounced_migration(&state.deployments[&here.deployment], here);
+            if here.observed.volumes.is_superset(&paths) && !is_unannounced {
                 return true;
             }
 

@@ -123,6 +123,13 @@ impl VolumeHelpers for HostAccess {
     }
 
     async fn discard(&self, volume: &str) -> Result<(), RuntimeError> {
+        if self.host.faults.lock().has_busy_volumes && self.runtime().volumes.data(volume).is_some()
+        {
+            return Err(RuntimeError::Refused(
+                "removal is already in progress".to_owned(),
+            ));
+        }
+
         let name = volume.to_owned();
         self.change(|this| async move { this.runtime().discard(&name).await })
             .await

@@ -71,6 +71,8 @@ pub(crate) struct HostFaults {
     pub(crate) firewall_delay: Option<Duration>,
     /// If true, pulls, starts and containers fail at random.
     pub(crate) is_flaky: bool,
+    /// If true, the engine refuses to remove the volume of a helper.
+    pub(crate) has_busy_volumes: bool,
     pub(crate) crash: Option<CrashPoint>,
     /// Dead processes are not restarted before this time.
     pub(crate) down_until: Option<Instant>,

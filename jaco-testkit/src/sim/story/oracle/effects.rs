@@ -29,7 +29,12 @@ fn good_release_arrives(
             .any(|visit| visit.is_in_maintenance);
 
     let is_due = match change.action() {
-        UserAction::Edit(_) => !may_be_held,
+        // An earlier image may have been on its way, and its canary then holds this one back.
+        UserAction::Edit(_) => {
+            let is_behind_canary =
+                settled.after.awaits_promotion && !settled.after.site.has_release(release);
+            !may_be_held && !is_behind_canary
+        }
         UserAction::Commit => {
             !may_be_held && story.follows_branch(period) && has_news(story, change)
         }

@@ -320,6 +320,25 @@ impl Transcript {
             && !self.happened(resumed_at..period.end, pauses)
     }
 
+    /// Returns the size that a person has chosen, if a commit leaves that of the files as it was.
+    fn kept_scale(&self, role: AppRole, deploy: &StepRecord) -> Option<u32> {
+        given(matches!(
+            deploy.action(),
+            UserAction::Commit | UserAction::ResumeSource
+        ))?;
+
+        self.steps_before(deploy.began)
+            .rev()
+            .find_map(|step| match step.action() {
+                UserAction::Scale(scaled, count @ 1..) if scaled == role => {
+                    let is_same =
+                        self.declared(role, &step.files) == self.declared(role, &deploy.files);
+                    is_same.then_some(count)
+                }
+                _ => None,
+            })
+    }
+
     /// Returns the first difference between the servers that run and the files of a step.
     pub(super) fn difference(&self, step: &StepRecord, at: Duration) -> Objection {
         let release = self.requested_release(step);
@@ -345,8 +364,18 @@ impl Transcript {
                     "a deploy is done, but a variable has another value",
                 ))
             });
+
+            // After a command has ended, a replica may begin to move to an emptier node.
+            let counted_at = if step.output.has_waited && at == step.after.site.at {
+                step.ended
+            } else {
+                at
+            };
             of_process.or(expect(
-                self.count(role, at) == self.declared(role, &step.files)
+                [at, counted_at]
+                    .map(|at| self.count(role, at))
+                    .contains(&self.declared(role, &step.files))
+                    || Some(self.count(role, at)) == self.kept_scale(role, step)
                     || self
                         .all(role)
                         .rfind(|process| process.began <= at)

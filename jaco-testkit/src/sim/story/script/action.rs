@@ -79,6 +79,8 @@ pub(crate) enum HostEvent {
     PowerOn,
     KillDaemon(u32),
     KillContainer(AppRole),
+    /// From now on, all engines refuse to remove the volumes of helpers.
+    BusyVolumes,
     /// Reboots a host with the volume of the database as it was some time ago.
     OldDisk(u32),
     /// Destroys the other hosts, and runs `jaco cluster recover` on this one.
@@ -102,6 +104,10 @@ const FIXED: &[(UserAction, &str)] = &[
     ),
     (UserAction::Edit(FileEdit::RenameVolume), "edit volume-name"),
     (UserAction::Host(HostEvent::PowerOn), "power on"),
+    (
+        UserAction::Host(HostEvent::BusyVolumes),
+        "keep volumes busy",
+    ),
     (UserAction::Apply, "jaco apply jaco.yaml"),
     (UserAction::ApplyPull, "jaco apply jaco.yaml --pull"),
     (UserAction::ApplyDryRun, "jaco apply jaco.yaml --dry-run"),

@@ -41,6 +41,11 @@ pub(super) async fn cause(cluster: &SimCluster, app: &StoryApp, event: HostEvent
                 container.exit(137);
             }
         }
+        HostEvent::BusyVolumes => {
+            for host in &cluster.hosts {
+                host.faults.lock().has_busy_volumes = true;
+            }
+        }
         HostEvent::Recover(number) => {
             let survivor = host(number);
             for lost in cluster

@@ -1,0 +1,266 @@
+//! Changes of variables and `jaco undelete`, which act on a release without its files.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jaco_core::access::Caller;
+use jaco_core::cluster::Command;
+use jaco_core::cluster::deployment::Maintenance;
+use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::cluster::variables::VariableChange;
+use jaco_core::error::Error;
+use jaco_core::id::DeploymentName;
+use jaco_core::manifest::inputs::ProjectInputs;
+use jaco_core::manifest::resolve;
+use jaco_core::ports::control_plane::DeployOptions;
+use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
+use jaco_core::use_cases::{UseCases, releases};
+use jaco_core::view::rollback::{RollbackScope, plan};
+use jaco_daemon::Daemon;
+use jaco_testkit::fakes::Behaviour;
+use jaco_testkit::manifests::Sample;
+
+use crate::support::{Shop, pass_a_minute};
+
+const JACO: &str = "
+deployment: shop
+environment: [cluster]
+routes: [{domain: shop.test, service: web, port: 80, tls: off}]
+";
+const CANARY: &str = "services: [{name: web, rollout: {canary: 10}}]";
+const WEB: &str = "services: {web: {image: 'web:TAG', environment: [KEY]}}";
+const WITH_DATABASE: &str = "
+services:
+  web: {image: 'web:TAG', depends_on: [db]}
+  db: {image: 'db:TAG', volumes: ['db:/db']}
+volumes: {db: {}}
+";
+const WITH_JOB: &str = "
+services:
+  web: {image: 'web:TAG', depends_on: {job: {condition: service_completed_successfully}}}
+  job: {image: 'job:TAG', restart: 'no', depends_on: [db]}
+  db: {image: 'db:1', volumes: ['db:/db']}
+volumes: {db: {}}
+";
+
+/// An operator of `shop`. Each command has a minute to take effect.
+struct Incident {
+    shop: Shop,
+    daemon: Daemon,
+    root: Caller,
+    name: DeploymentName,
+}
+
+impl Incident {
+    /// Deploys version 1, and then version 2 with `settings`.
+    async fn after_update(settings: &str, compose: &str) -> Self {
+        let (shop, daemon) = Shop::running().await;
+        let runtime = &shop.machine.runtime;
+        for image in ["web:2", "db:1", "db:2"] {
+            runtime.publish(image, Behaviour::Runs);
+        }
+        for image in ["job:1", "job:2"] {
+            runtime.publish(image, Behaviour::Ends(0));
+        }
+
+        let root = Caller::local(daemon.control_plane().node(), 0, "root".to_owned());
+        let incident = Self {
+            shop,
+            daemon,
+            root,
+            name: "shop".into(),
+        };
+        incident.apply("", &compose.replace("TAG", "1")).await;
+        incident.apply(settings, &compose.replace("TAG", "2")).await;
+        incident
+    }
+
+    async fn apply(&self, settings: &str, compose: &str) {
+        let mut inputs = ProjectInputs::default();
+        inputs.cluster = Some(BTreeMap::new());
+        let resolved = Sample::new("shop", compose)
+            .with("jaco.yaml", format!("{JACO}{settings}"))
+            .with_request(|request| resolve(request, &EmptyFolder(inputs)));
+
+        let api = self.daemon.control_plane();
+        api.deploy(
+            &self.root,
+            resolved.bundle.unwrap(),
+            DeployOptions::default(),
+        )
+        .await
+        .unwrap();
+        pass_a_minute().await;
+    }
+
+    async fn write(&self, command: Command) {
+        self.daemon
+            .control_plane()
+            .write(&self.root, command)
+            .await
+            .unwrap();
+        pass_a_minute().await;
+    }
+
+    async fn set_key(&self, value: u32) -> Result<(), Error> {
+        let values = [("KEY".to_owned(), value.to_string())];
+        let change = VariableChange::new(values.into(), BTreeSet::new());
+
+        releases::apply_variables(
+            &*self.daemon.control_plane(),
+            &self.root,
+            &self.name,
+            &change,
+        )
+        .await?;
+        pass_a_minute().await;
+        Ok(())
+    }
+
+    async fn go_back(&self) {
+        let api = self.daemon.control_plane();
+
+        releases::roll_back(&*api, &self.root, &self.name, None, None)
+            .await
+            .unwrap();
+        pass_a_minute().await;
+    }
+
+    /// Returns the notices of the undelete.
+    async fn delete_and_undelete(&self) -> Vec<String> {
+        self.write(Command::Delete {
+            deployment: self.name.clone(),
+        })
+        .await;
+        assert!(self.shop.containers().await.is_empty());
+
+        let api = self.daemon.control_plane();
+        let applied = releases::undelete(&*api, &self.root, &self.name)
+            .await
+            .unwrap();
+        pass_a_minute().await;
+        applied.notices
+    }
+
+    /// Returns the sorted images of the replicas that serve.
+    fn images(&self) -> Vec<String> {
+        let state = self.shop.machine.state();
+        let deployment = &state.deployments["shop"];
+        let mut images: Vec<String> = state
+            .replicas()
+            .filter(|replica| replica.is_serving())
+            .map(|replica| {
+                deployment
+                    .service_of(replica)
+                    .unwrap()
+                    .container
+                    .image
+                    .clone()
+            })
+            .collect();
+
+        images.sort();
+        images
+    }
+}
+
+/// A project without further files.
+struct EmptyFolder(ProjectInputs);
+
+impl ProjectFiles for EmptyFolder {
+    fn read(&self, _: &str) -> Result<Vec<u8>, FileError> {
+        Err(FileError::NotFound)
+    }
+
+    fn list(&self, _: &str) -> Result<Vec<ListedFile>, FileError> {
+        Err(FileError::NotFound)
+    }
+
+    fn variable(&self, _: &str) -> Option<String> {
+        None
+    }
+
+    fn inputs(&self) -> Option<&ProjectInputs> {
+        Some(&self.0)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn undelete_leaves_out_a_canary_but_not_its_database() {
+    let incident = Incident::after_update(CANARY, WITH_DATABASE).await;
+    assert_eq!(incident.images(), ["db:2", "web:1", "web:2"]);
+
+    incident.delete_and_undelete().await;
+    assert_eq!(incident.images(), ["db:2", "web:1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn undelete_runs_no_old_job_on_newer_data() {
+    let incident = Incident::after_update("", WITH_JOB).await;
+    incident.go_back().await;
+
+    incident.delete_and_undelete().await;
+    assert_eq!(incident.images(), ["db:1", "web:1"]);
+    assert_eq!(incident.shop.containers().await.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn undelete_keeps_maintenance() {
+    let incident = Incident::after_update("", WEB).await;
+    let mode = Some(Maintenance {
+        message: "Back soon".to_owned(),
+        hold: None,
+    });
+    let api = incident.daemon.control_plane();
+    api.set_maintenance(&incident.root, "shop".into(), mode.clone())
+        .await
+        .unwrap();
+
+    assert_eq!(
+        incident.delete_and_undelete().await,
+        ["shop stays under maintenance"]
+    );
+    assert_eq!(
+        incident.shop.machine.state().deployments["shop"].maintenance,
+        mode
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_variables_do_not_displace_the_previous_code() {
+    let incident = Incident::after_update("", WEB).await;
+    for value in 0..20 {
+        incident.set_key(value).await.unwrap();
+    }
+
+    let state = incident.shop.machine.state();
+    let planned = |to| plan(&state, &incident.name, to, RollbackScope::Release).unwrap();
+    assert!(planned(None).notices[0].starts_with("only variables go back"));
+    assert_eq!(planned(Some(1)).images.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn variable_is_not_applied_to_a_canary_alone() {
+    let incident = Incident::after_update(CANARY, WEB).await;
+    let error = incident.set_key(1).await.unwrap_err();
+    assert!(error.message.contains("only the canary"), "{error}");
+
+    incident
+        .write(UpdateAction::Abort.command(&incident.name))
+        .await;
+    incident.set_key(1).await.unwrap();
+    assert_eq!(incident.images(), ["web:1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stopped_deployment_starts_no_service_of_an_older_release() {
+    let compose = "services: {web: {image: 'web:TAG'}, worker-TAG: {image: 'web:TAG'}}";
+    let incident = Incident::after_update("", compose).await;
+    let sizes = vec![("web".into(), 0), ("worker-2".into(), 0)];
+    let api = incident.daemon.control_plane();
+    releases::scale_together(&*api, &incident.root, &incident.name, sizes)
+        .await
+        .unwrap();
+
+    incident.go_back().await;
+    assert!(incident.shop.containers().await.is_empty());
+}
