@@ -58,11 +58,16 @@ merge() {
     commit "$1"
     git push --quiet ~/team/shop.git HEAD:main
 
-    local image
-    image=$REGISTRY/gallery:$(git rev-parse HEAD)
-    docker build --quiet --build-arg "REGISTRY=$REGISTRY" --build-arg "RELEASE=$1" --tag built .
-    docker tag built "$image"
-    docker push --quiet "$image"
+    docker build --quiet --build-arg "REGISTRY=$REGISTRY" --build-arg "RELEASE=$1" \
+        --tag "$REGISTRY/gallery:built" .
+    docker push --quiet "$REGISTRY/gallery:built"
+
+    # This engine is a node's. With the commit's tag, it could be deployed before it is pushed.
+    local manifests=http://$REGISTRY/v2/gallery/manifests
+    local type=application/vnd.docker.distribution.manifest.v2+json
+    curl -fsS --noproxy '*' -H "Accept: $type" "$manifests/built" |
+        curl -fsS --noproxy '*' -H "Content-Type: $type" -X PUT --data-binary @- \
+            "$manifests/$(git rev-parse HEAD)"
 }
 
 sql() { jaco exec "$1/postgres" -- psql --command "$2"; }
