@@ -12,12 +12,12 @@ use jaco_core::id::DeploymentName;
 use jaco_core::manifest::inputs::ProjectInputs;
 use jaco_core::manifest::resolve;
 use jaco_core::ports::control_plane::DeployOptions;
-use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
 use jaco_core::use_cases::{UseCases, releases};
 use jaco_core::view::rollback::{RollbackScope, plan};
 use jaco_daemon::Daemon;
+use jaco_testkit::builders::serving_images;
 use jaco_testkit::fakes::Behaviour;
-use jaco_testkit::manifests::Sample;
+use jaco_testkit::manifests::{BareFolder, Sample};
 
 use crate::support::{Shop, pass_a_minute};
 
@@ -79,7 +79,7 @@ impl Incident {
         inputs.cluster = Some(BTreeMap::new());
         let resolved = Sample::new("shop", compose)
             .with("jaco.yaml", format!("{JACO}{settings}"))
-            .with_request(|request| resolve(request, &EmptyFolder(inputs)));
+            .with_request(|request| resolve(request, &BareFolder::new(inputs)));
 
         let api = self.daemon.control_plane();
         api.deploy(
@@ -143,44 +143,7 @@ impl Incident {
 
     /// Returns the sorted images of the replicas that serve.
     fn images(&self) -> Vec<String> {
-        let state = self.shop.machine.state();
-        let deployment = &state.deployments["shop"];
-        let mut images: Vec<String> = state
-            .replicas()
-            .filter(|replica| replica.is_serving())
-            .map(|replica| {
-                deployment
-                    .service_of(replica)
-                    .unwrap()
-                    .container
-                    .image
-                    .clone()
-            })
-            .collect();
-
-        images.sort();
-        images
-    }
-}
-
-/// A project without further files.
-struct EmptyFolder(ProjectInputs);
-
-impl ProjectFiles for EmptyFolder {
-    fn read(&self, _: &str) -> Result<Vec<u8>, FileError> {
-        Err(FileError::NotFound)
-    }
-
-    fn list(&self, _: &str) -> Result<Vec<ListedFile>, FileError> {
-        Err(FileError::NotFound)
-    }
-
-    fn variable(&self, _: &str) -> Option<String> {
-        None
-    }
-
-    fn inputs(&self) -> Option<&ProjectInputs> {
-        Some(&self.0)
+        serving_images(&self.shop.machine.state(), None)
     }
 }
 

@@ -367,3 +367,17 @@ fn mesh_end(name: &str) -> MeshEnd {
         backend: MeshBackend::Userspace,
     }
 }
+
+/// Returns the sorted images of the replicas that serve, of one service or of all.
+pub fn serving_images(state: &ClusterState, service: Option<&str>) -> Vec<String> {
+    let mut images: Vec<String> = state
+        .replicas()
+        .filter(|replica| replica.is_serving())
+        .filter(|replica| service.is_none_or(|name| replica.service.as_str() == name))
+        .filter_map(|replica| state.deployments[&replica.deployment].service_of(replica))
+        .map(|service| service.container.image.clone())
+        .collect();
+
+    images.sort();
+    images
+}

@@ -39,7 +39,9 @@ fn confirm(recovery: &Recovery) -> Result<(), Error> {
     eprint!(
         "{node} has the state of cluster \"{cluster}\" up to index {}. Later changes will be \
          lost.\nThese members will be removed, and the data of their replicas will be lost: \
-         {}\nThey can rejoin only as new hosts.\nTo make {node} the only member, type the index: ",
+         {}\nThey can rejoin only as new hosts.\nA volume with a standby copy on {node} continues \
+         from it, without the writes since that copy.\nTo make {node} the only member, type the \
+         index: ",
         recovery.last_index,
         lost_nodes(recovery).join(", "),
     );

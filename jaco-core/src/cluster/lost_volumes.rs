@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::deployment::{Deployment, Replica};
 use super::state::ClusterState;
-use super::volumes::{of_service, unnamed_key};
+use super::volumes::{is_unnamed, of_service, unnamed_key};
 use super::written_binds;
 use crate::cluster::volume_users::mounts_volume;
 use crate::id::{DeploymentName, NodeName, ServiceName};
@@ -25,7 +25,7 @@ pub(crate) fn all<'a>(
         let is_in_use = users(deployment, volume).next().is_some()
             && !is_missing(state, &deployment.name, volume);
         let is_awaited = !is_in_use && copies.transfer(&deployment.name, volume).is_none();
-        is_awaited.then_some((volume.as_str(), node))
+        (is_awaited && !has_driver(deployment, volume)).then_some((volume.as_str(), node))
     })
 }
 
@@ -174,16 +174,31 @@ fn local_volumes<'a>(
         .map(|volume| volume.engine_name.as_str())
 }
 
-/// Returns true for a volume that the deployment mounts and that no driver stores elsewhere.
-fn is_on_disk(deployment: &Deployment, volume: &str) -> bool {
-    let spec = deployment.spec();
-    let mut declared = spec.volumes.values();
-    let has_driver = declared.any(|other| other.engine_name == volume && !other.is_plain());
+/// Returns true for a volume that a driver may store elsewhere.
+fn has_driver(deployment: &Deployment, volume: &str) -> bool {
+    let mut declared = deployment.spec().volumes.values();
 
-    let mut services = spec.services.iter();
-    !deployment.deleting
-        && !has_driver
-        && services.any(|service| is_mounted(deployment, service, volume))
+    declared.any(|other| other.engine_name == volume && !other.is_plain())
+}
+
+fn is_needed(deployment: &Deployment, volume: &str) -> bool {
+    let mut services = deployment.spec().services.iter();
+
+    !deployment.deleting && services.any(|service| is_mounted(deployment, service, volume))
+}
+
+/// Returns true for a named volume that no service mounts now, but that an apply, a rollback or an
+/// undelete would expect to have its data.
+pub(crate) fn is_dormant(state: &ClusterState, name: &DeploymentName, volume: &str) -> bool {
+    let deployment = state
+        .deployments
+        .get(name)
+        .cloned()
+        .or_else(|| state.deleted(name).ok());
+
+    name.is_ordinary()
+        && !is_unnamed(volume)
+        && deployment.is_none_or(|known| !is_needed(&known, volume) && !has_driver(&known, volume))
 }
 
 /// Returns true if the volume was last used on `node`, and no replica has its own copy elsewhere.
@@ -193,7 +208,7 @@ pub(crate) fn is_only_copy(
     holders: &BTreeMap<NodeName, u64>,
     node: &NodeName,
 ) -> bool {
-    if !is_on_disk(deployment, volume) {
+    if !is_needed(deployment, volume) || has_driver(deployment, volume) {
         return false;
     }
 

@@ -23,6 +23,7 @@ use super::deployment::{Deployment, Revision, RevisionCause};
 use crate::id::{Identity, ServiceName, SpecHash};
 use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::spec::{DeploymentSpec, ServiceKind, ServiceSpec};
+use crate::time::Timestamp;
 
 /// The services that an operator has scaled or stopped.
 pub(crate) type ServiceSizes = BTreeMap<ServiceName, ServiceSize>;
@@ -46,6 +47,8 @@ pub(crate) struct ReleaseRecord {
     pub(crate) overtaken: BTreeSet<ServiceName>,
     /// True if the data lacks the jobs of this release, so that a rollback to it runs them.
     pub(crate) lacks_jobs: bool,
+    /// The time at which each migration job has passed. The job's replica may be from a later run.
+    pub(crate) jobs_passed_at: BTreeMap<ServiceName, Timestamp>,
     /// The image that each service with data has run on since the last healthy revision.
     pub(crate) upgraded: BTreeMap<ServiceName, String>,
     /// True from an operator's return to other files until the next apply.
@@ -330,19 +333,12 @@ impl Deployment {
 
     /// Returns true if the current revision has no stage or rollout left, and no migration job.
     pub(super) fn is_settled(&self) -> bool {
-        let spec = self.spec();
-        let has_completed = |name| {
-            self.replicas_of(name)
-                .any(|job| job.has_completed() && self.is_up_to_date(job))
-        };
-
         self.revision().was_accepted()
             && !self.rollouts.keys().any(|name| self.has_open_rollout(name))
-            && spec
-                .services
-                .keys()
-                .filter(|name| spec.is_migration_job(name))
-                .all(has_completed)
+            && self
+                .spec()
+                .migration_jobs()
+                .all(|name| self.completed_job(name).is_some())
     }
 
     /// Returns the number of replicas that the files of the current release ask for.

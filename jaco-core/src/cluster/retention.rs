@@ -16,6 +16,8 @@ const KEPT_ATTEMPTS: usize = 3;
 const SERIES_GAP: Duration = Duration::from_secs(3_600);
 /// Number of later series whose earliest snapshots are kept too.
 const KEPT_SERIES: usize = 3;
+/// Number of attempted versions whose first snapshot is kept too.
+const KEPT_VERSIONS: usize = 5;
 
 impl Deployment {
     /// Returns the first and the last revision of each kept release, and those with its snapshots.
@@ -46,17 +48,42 @@ impl Deployment {
         lasting.insert(self.current);
 
         for release in releases {
-            let is_own = |number: u64| records[&number].release == release;
+            // The data of a release that never served, such as a canary, counts for the one before.
+            let is_own = |number: u64| {
+                let record = &records[&number];
+                record.release == release
+                    || record.predecessor == Some(release) && !served.contains_key(&record.release)
+            };
             let own = Vec::from_iter(points.iter().rev().filter(|point| is_own(point.data.base)));
 
             lasting.insert(release);
             lasting.extend(served.get(&release));
             lasting.extend(restores.iter().rfind(|number| is_own(**number)));
-            for point in kept_points(&own, &restores) {
+            for point in kept_points(&own, &restores)
+                .into_iter()
+                .chain(self.first_attempts(&own))
+            {
                 lasting.extend([point.data.base, point.stored_in]);
             }
         }
         lasting
+    }
+
+    /// Returns the snapshot from before the first attempt at each of the latest sets of images.
+    fn first_attempts<'a>(&self, points: &[&'a UndoPoint]) -> Vec<&'a UndoPoint> {
+        let images = |point: &UndoPoint| -> Vec<String> {
+            let services = self.revisions[&point.stored_in].spec.services.values();
+            services
+                .map(|service| service.container.reference())
+                .collect()
+        };
+
+        points
+            .chunk_by(|earlier, later| images(earlier) == images(later))
+            .rev()
+            .take(KEPT_VERSIONS)
+            .map(|attempts| attempts[0])
+            .collect()
     }
 
     /// Returns the revisions that format 2 keeps.

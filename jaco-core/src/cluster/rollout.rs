@@ -40,6 +40,14 @@ pub enum RolloutStatus {
 }
 
 impl Rollout {
+    /// Returns true while it is in progress or paused.
+    pub(crate) fn is_open(&self) -> bool {
+        matches!(
+            self.status,
+            RolloutStatus::InProgress | RolloutStatus::Paused
+        )
+    }
+
     /// Returns true while the rollout is in progress.
     pub fn is_moving(&self) -> bool {
         self.status == RolloutStatus::InProgress

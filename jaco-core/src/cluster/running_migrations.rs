@@ -11,6 +11,12 @@ use crate::id::ServiceName;
 use crate::manifest::spec::{Condition, DeploymentSpec, ServiceKind};
 
 impl DeploymentSpec {
+    pub(crate) fn migration_jobs(&self) -> impl Iterator<Item = &ServiceName> {
+        self.services
+            .keys()
+            .filter(|name| self.is_migration_job(name))
+    }
+
     pub(crate) fn is_migration_job(&self, name: &ServiceName) -> bool {
         self.services
             .get(name)
@@ -79,6 +85,12 @@ impl Deployment {
         replica.is_started()
             && self.spec_of(replica).is_migration_job(&replica.service)
             && self.has_ever_served()
+    }
+
+    /// Returns a replica that counts as the completed run of a job's current version.
+    pub(super) fn completed_job<'a>(&'a self, name: &'a ServiceName) -> Option<&'a Arc<Replica>> {
+        self.replicas_of(name)
+            .find(|job| job.has_completed() && self.is_up_to_date(job))
     }
 
     pub(crate) fn has_ever_served(&self) -> bool {

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::deployment::{Deployment, Replica, ReplicaState, Revision};
 use super::one_off::HookKind;
-use super::rollout::RolloutStatus;
+use super::rollout::Rollout;
 use super::volume_copies::VolumeSnapshot;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, ReplicaId, ServiceName, SpecHash};
@@ -430,12 +430,7 @@ impl Deployment {
 
     /// Returns true while the rollout of a service is in progress or paused.
     pub(super) fn has_open_rollout(&self, name: &ServiceName) -> bool {
-        self.rollouts.get(name).is_some_and(|rollout| {
-            matches!(
-                rollout.status,
-                RolloutStatus::InProgress | RolloutStatus::Paused
-            )
-        })
+        self.rollouts.get(name).is_some_and(Rollout::is_open)
     }
 
     /// Returns the last healthy version of a service with its revision, if an update replaces it.

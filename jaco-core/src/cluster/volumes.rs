@@ -59,6 +59,11 @@ pub fn unnamed_key(service: &ServiceName, path: &str) -> String {
     format!("{service}:{path}")
 }
 
+/// Returns true for a key that [`unnamed_key`] has made.
+pub(crate) fn is_unnamed(key: &str) -> bool {
+    key.contains(':')
+}
+
 /// Returns the name that commands use for one of several anonymous volumes with the same key on a
 /// node, such as `db:/var/lib/db#2`. The number is the origin of its replica.
 pub(crate) fn sibling_key(key: &str, origin: u64) -> String {
@@ -69,7 +74,7 @@ pub(crate) fn sibling_key(key: &str, origin: u64) -> String {
 /// several anonymous volumes.
 pub fn split_sibling(name: &str) -> (&str, Option<u64>) {
     name.rsplit_once('#')
-        .filter(|(key, _)| key.contains(':'))
+        .filter(|(key, _)| is_unnamed(key))
         .and_then(|(key, number)| Some((key, Some(number.parse().ok()?))))
         .unwrap_or((name, None))
 }

@@ -18,6 +18,7 @@ use crate::cluster::ClusterState;
 use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::lost_volumes::{is_missing, is_only_copy};
 use crate::cluster::volume_copies::TransferKind;
+use crate::cluster::volumes::is_unnamed;
 use crate::id::{ClusterId, DeploymentName, NodeName};
 use crate::manifest::labels::TRANSFER_LABEL;
 use crate::manifest::spec::VolumeSpec;
@@ -224,9 +225,8 @@ pub fn is_mount_point(empty_since: Timestamp, had_data_at: Timestamp) -> bool {
 pub fn assigned(state: &ClusterState, node: &NodeName) -> Vec<OwnedVolume> {
     let mut assigned = Vec::new();
     for (deployment, volumes) in &state.volumes {
-        let is_named = |name: &str| !name.contains(':');
         let here = volumes.iter().filter(|(_, nodes)| nodes.contains_key(node));
-        let names = here.map(|(name, _)| name).filter(|name| is_named(name));
+        let names = here.map(|(name, _)| name).filter(|name| !is_unnamed(name));
 
         assigned.extend(names.map(|name| (deployment.clone(), name.clone())));
     }

@@ -298,3 +298,25 @@ fn steps_overlap_while_all_old_replicas_stay() {
         [vec!["app:1"; 5], vec!["app:2"; 3]].concat()
     );
 }
+
+#[test]
+fn stop_is_refused_before_the_job_has_a_node() {
+    let compose = WITH_JOB.replace("'no'", "'no', depends_on: [db]") + "  db: {image: db}";
+    let mut cluster = Cluster::of(3);
+    update(&mut cluster, "", &compose, 1);
+    let job = shop::only(&cluster, "migrate");
+    shop::observe(&mut cluster, &job, Completed);
+    run(&mut cluster);
+
+    let admin = Caller::local("n1".into(), 0, "root".to_owned());
+    let stop = shop::scale("db", 0);
+    precheck::check(&cluster.state, &admin, &stop).unwrap();
+
+    shop::apply(&mut cluster, "", &compose.replace("TAG", "2")).unwrap();
+    let refusal = precheck::check(&cluster.state, &admin, &stop).unwrap_err();
+    assert!(
+        refusal
+            .message
+            .contains("would interrupt the migration migrate")
+    );
+}

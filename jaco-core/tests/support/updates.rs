@@ -9,7 +9,7 @@ use jaco_core::cluster::{Applied, Command};
 use jaco_core::node::containers::gates::gates;
 use jaco_core::node::containers::replacement;
 use jaco_core::view::status::{WaitOutcome, status, wait_outcome};
-use jaco_testkit::builders::{Cluster, seen};
+use jaco_testkit::builders::{Cluster, seen, serving_images};
 
 use super::shop;
 
@@ -83,22 +83,7 @@ pub fn end_hook(cluster: &mut Cluster, state: ReplicaState) {
 
 /// Returns the sorted images of a service's serving replicas.
 pub fn serving(cluster: &Cluster, service: &str) -> Vec<String> {
-    let deployment = &cluster.state.deployments["shop"];
-    let mut images: Vec<_> = shop::replicas(cluster, service)
-        .iter()
-        .filter(|replica| replica.is_serving())
-        .map(|replica| {
-            deployment
-                .service_of(replica)
-                .unwrap()
-                .container
-                .image
-                .clone()
-        })
-        .collect();
-
-    images.sort();
-    images
+    serving_images(&cluster.state, Some(service))
 }
 
 pub fn outcome(cluster: &Cluster) -> WaitOutcome {

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
+use jaco_core::cluster::command::Step;
 use jaco_core::cluster::copy_findings::CopyFinding;
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyKind};
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::id::NodeName;
+use jaco_core::node::containers::{data, desired};
 use jaco_core::view::volume_copies::{after_loss, status};
 use jaco_core::volumes::backups::ExpectedRepository;
 use jaco_core::volumes::failover::StrandedGroups;
@@ -20,7 +22,7 @@ use crate::support::copies::{
     COMPOSE, VOLUME, back_up, complete, find, notices, report, stop_docker, transfer, volume, wait,
     wanted, with_standby, with_store,
 };
-use crate::support::shop::{lose, only, replicas};
+use crate::support::shop::{self, converge, lose, only, replicas, running};
 
 const LATER: Duration = Duration::from_secs(31);
 
@@ -406,4 +408,63 @@ fn late_report_does_not_replace_a_newer_standby_copy() {
     // This one comes from a node whose clock was set back.
     wait(&mut cluster, 60);
     assert!(report(&mut cluster, &node, event).is_ok());
+}
+
+#[test]
+fn unused_volume_is_lost_with_its_node() {
+    let delete = Command::Delete {
+        deployment: "shop".into(),
+    };
+
+    for end in [delete, shop::command("", "services: {web: {image: web}}")] {
+        let mut cluster = running("", COMPOSE);
+        let node = only(&cluster, "db").node;
+        cluster.must(end);
+        converge(&mut cluster, |_| {});
+        remove_node(&mut cluster, &node);
+
+        cluster.must(shop::command("", COMPOSE));
+        converge(&mut cluster, |_| {});
+        assert!(replicas(&cluster, "db").is_empty());
+        assert!(notices(&cluster).contains(&format!("volume shop/db was lost with {node}")));
+    }
+}
+
+#[test]
+fn node_refuses_to_create_the_volume_of_another() {
+    let refusals = |cluster: &Cluster| {
+        let state = &cluster.state;
+        let refused = state.replicas().filter(|replica| {
+            let wanted = &desired(state, &replica.node)[&replica.id];
+            data::check_new_volume(state, wanted, VOLUME).is_err()
+        });
+        refused.count()
+    };
+    assert_eq!(
+        refusals(&running("services: [{name: db, replicas: 3}]", COMPOSE)),
+        0
+    );
+
+    let mut cluster = running("", COMPOSE);
+    assert_eq!(refusals(&cluster), 0);
+
+    let home = only(&cluster, "db").node;
+    let other = cluster
+        .state
+        .nodes
+        .keys()
+        .find(|node| **node != home)
+        .unwrap()
+        .clone();
+    cluster.must(shop::scale("db", 0));
+    converge(&mut cluster, |_| {});
+    cluster.must(shop::scale("db", 1));
+    cluster.execute(vec![Step::Place {
+        deployment: "shop".into(),
+        service: "db".into(),
+        revision: 3,
+        node: other,
+        volumes: vec![VOLUME.to_owned()],
+    }]);
+    assert_eq!(refusals(&cluster), 1);
 }

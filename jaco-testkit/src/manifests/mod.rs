@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use jaco_core::manifest::inputs::ProjectInputs;
 use jaco_core::manifest::{
     Builds, Bundle, ResolveRequest, Resolved, Source, compose_files, resolve,
 };
@@ -144,5 +145,33 @@ impl ProjectFiles for Sample {
 
     fn variable(&self, _: &str) -> Option<String> {
         None
+    }
+}
+
+/// A folder that has only the two manifests.
+pub struct BareFolder(pub(crate) ProjectInputs);
+
+impl BareFolder {
+    /// Creates a folder whose manifests are resolved with these inputs.
+    pub fn new(inputs: ProjectInputs) -> Self {
+        Self(inputs)
+    }
+}
+
+impl ProjectFiles for BareFolder {
+    fn read(&self, _: &str) -> Result<Vec<u8>, FileError> {
+        Err(FileError::NotFound)
+    }
+
+    fn list(&self, _: &str) -> Result<Vec<ListedFile>, FileError> {
+        Err(FileError::NotFound)
+    }
+
+    fn variable(&self, _: &str) -> Option<String> {
+        None
+    }
+
+    fn inputs(&self) -> Option<&ProjectInputs> {
+        Some(&self.0)
     }
 }

@@ -182,6 +182,10 @@ pub(super) fn record_outcome(
         });
     }
 
+    if passed_at.is_some() {
+        settle_earlier_steps(deployment, replica);
+    }
+
     // Writing to an unreadable record would end the hold on its update.
     if deployment.update().is_unreadable() && state.enter_format_3() {
         return false;
@@ -190,4 +194,41 @@ pub(super) fn record_outcome(
     // The time limits of replicas begin now, even if they have waited for an earlier revision.
     deployment.change_update(deployment.current, |record| record.passed_at = now);
     true
+}
+
+/// Passes the outstanding steps of earlier revisions once those of a later version have passed. A
+/// rollback would otherwise run them on newer data.
+fn settle_earlier_steps(deployment: &mut Deployment, hook: &Replica) {
+    let owner = hook.service.base();
+    let is_step = |run: &HookRun| run.kind == HookKind::PreStart && run.service == owner;
+
+    let has_passed = deployment
+        .revisions
+        .get(&hook.revision)
+        .is_some_and(|revision| {
+            revision
+                .update()
+                .hooks
+                .iter()
+                .filter(|run| is_step(run))
+                .all(HookRun::has_passed)
+        });
+    if !has_passed || hook.service.hook_kind() != Some(HookKind::PreStart) {
+        return;
+    }
+
+    let release = deployment.release_of(hook.revision).release;
+    let mut earlier = deployment.releases();
+    earlier.retain(|number, record| record.release <= release && *number != deployment.current);
+    for number in earlier.into_keys() {
+        deployment.change_update(number, |record| {
+            for run in record
+                .hooks
+                .iter_mut()
+                .filter(|run| run.is_outstanding && is_step(run))
+            {
+                run.outcome = Some(Ok(()));
+            }
+        });
+    }
 }

@@ -1,19 +1,25 @@
 //! Records which volumes lose their data when a node is removed.
 
 use super::copy_records::change;
-use crate::cluster::lost_volumes::is_only_copy;
+use crate::cluster::lost_volumes::{is_dormant, is_only_copy};
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
 
 /// Marks the volumes whose current data is on `node`, which must still be a member.
 pub(super) fn record(state: &mut ClusterState, node: &NodeName) {
     for (name, volumes) in &state.volumes.clone() {
-        let Some(deployment) = state.deployments.get(name).cloned() else {
-            continue;
-        };
+        let deployment = state.deployments.get(name).cloned();
 
         for (volume, holders) in volumes {
-            if is_only_copy(&deployment, volume, holders, node) {
+            let is_lost = if is_dormant(state, name, volume) {
+                holders.get(node) == holders.values().max() && state.enter_format_3()
+            } else {
+                deployment
+                    .as_ref()
+                    .is_some_and(|user| is_only_copy(user, volume, holders, node))
+            };
+
+            if is_lost {
                 change(state, name, volume, |record| {
                     record.lost_with = Some(node.clone());
                 });
@@ -25,7 +31,12 @@ pub(super) fn record(state: &mut ClusterState, node: &NodeName) {
 /// Marks the named volumes of a restored cluster as missing on its first node, unless they are lost
 /// already. The node reports those that it has, and the others never start empty.
 pub(super) fn expect_on(state: &mut ClusterState, before: &ClusterState, node: &NodeName) {
-    for (name, deployment) in &before.deployments {
+    for name in before.volumes.keys() {
+        let live = before.deployments.get(name).cloned();
+        let Some(deployment) = live.or_else(|| before.deleted(name).ok()) else {
+            continue;
+        };
+
         for volume in deployment
             .spec()
             .volumes

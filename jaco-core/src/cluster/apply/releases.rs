@@ -1,5 +1,6 @@
 //! Keeps the [record of each revision's release](crate::cluster::releases).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::cluster::deployment::{Deployment, Replica, RevisionCause};
@@ -10,6 +11,7 @@ use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::id::DeploymentName;
 use crate::manifest::Bundle;
+use crate::manifest::spec::{DeploymentSpec, MountSource, VolumeSpec};
 
 /// Records whether the current revision has served, before another takes its place.
 pub(super) fn conclude(deployment: &mut Deployment) {
@@ -39,6 +41,31 @@ pub(super) fn conclude(deployment: &mut Deployment) {
             record.upgraded.clear();
         }
     });
+    record_jobs(deployment);
+}
+
+/// Records when the migration jobs of the current revision have passed. They include the work of
+/// the earlier releases' jobs.
+fn record_jobs(deployment: &mut Deployment) {
+    let spec = Arc::clone(deployment.spec());
+    let passed: Option<BTreeMap<_, _>> = spec
+        .migration_jobs()
+        .filter(|name| !deployment.is_overtaken(name))
+        .map(|name| Some((name.clone(), deployment.completed_job(name)?.seen_at)))
+        .collect();
+    let Some(passed) = passed.filter(|passed| !passed.is_empty()) else {
+        return;
+    };
+
+    let release = deployment.release().release;
+    for (number, earlier) in deployment.releases() {
+        deployment.change_release(number, |record| {
+            record.lacks_jobs &= earlier.release > release;
+            if earlier.release == release {
+                record.jobs_passed_at.extend(passed.clone());
+            }
+        });
+    }
 }
 
 /// Records the release of a new revision. Without `sizes`, they follow from its cause.
@@ -86,7 +113,7 @@ pub(super) fn record_upgrade(
     replica: &Replica,
 ) {
     let name = &replica.service;
-    let (Some((old, _)), Some(new)) = (
+    let (Some((old, healthy)), Some(new)) = (
         deployment.previous_version(name),
         deployment.service_of(replica),
     ) else {
@@ -97,6 +124,7 @@ pub(super) fn record_upgrade(
     if replica.is_serving()
         && image != old.container.reference()
         && keeps_data(state, &deployment.name, name, new)
+        && !has_only_new_volumes(deployment, replica, &healthy.spec)
         && deployment.release().entry == ReleaseEntry::Applied
         && state.enter_format_3()
     {
@@ -104,6 +132,35 @@ pub(super) fn record_upgrade(
             record.upgraded.insert(name.clone(), image);
         });
     }
+}
+
+/// Returns true if a replica cannot have written to the data of an earlier revision.
+fn has_only_new_volumes(
+    deployment: &Deployment,
+    replica: &Replica,
+    earlier: &DeploymentSpec,
+) -> bool {
+    let spec = deployment.spec_of(replica);
+    let is_new = |volume: &VolumeSpec| {
+        volume.is_plain()
+            && earlier
+                .volumes
+                .values()
+                .all(|old| old.engine_name != volume.engine_name)
+    };
+
+    replica.observed.volumes.is_empty()
+        && deployment
+            .service_of(replica)
+            .into_iter()
+            .flat_map(|service| &service.container.mounts)
+            .all(|mount| match &mount.source {
+                MountSource::Volume { key, .. } if spec.volumes.get(key).is_some_and(is_new) => {
+                    true
+                }
+                MountSource::Tmpfs { .. } => true,
+                _ => mount.read_only,
+            })
 }
 
 /// Sets whether an operator's rollback holds automatic updates back.

@@ -151,16 +151,7 @@ fn migrate_again(
     let spec = Arc::clone(deployment.spec());
     let current = deployment.current;
 
-    let release = deployment.release().release;
-    for (number, record) in deployment.releases() {
-        if record.release > release {
-            forget_steps(&mut deployment, number, replaced);
-            if replaced.data_at <= Some(deployment.revision().at) {
-                deployment.change_release(number, |record| record.lacks_jobs = true);
-            }
-        }
-    }
-
+    mark_other_revisions(&mut deployment, replaced);
     let owners = forget_steps(&mut deployment, current, replaced);
     let jobs = lost_jobs(&deployment, replaced);
     if jobs.is_empty() && deployment == *state.deployments[name] || !state.enter_format_3() {
@@ -197,22 +188,46 @@ fn migrate_again(
     waiting
 }
 
+/// Marks the migrations that a rollback would have to run. Those of earlier releases matter if the
+/// current ones fail.
+fn mark_other_revisions(deployment: &mut Deployment, replaced: &ReplacedVolumes<'_>) {
+    let release = deployment.release().release;
+    let mut others = deployment.releases();
+    others.remove(&deployment.current);
+
+    for (number, record) in others {
+        let lacks_jobs = if record.release > release {
+            replaced.data_at <= Some(deployment.revision().at)
+        } else {
+            let spec = &deployment.revisions[&number].spec;
+            record
+                .jobs_passed_at
+                .iter()
+                .any(|(job, at)| replaced.lack(spec, job, *at))
+        };
+
+        forget_steps(deployment, number, replaced);
+        if lacks_jobs {
+            deployment.change_release(number, |record| record.lacks_jobs = true);
+        }
+    }
+}
+
 /// Returns the migration jobs that count as completed, and that the new data lacks.
 fn lost_jobs(deployment: &Deployment, replaced: &ReplacedVolumes<'_>) -> BTreeSet<ServiceName> {
     let spec = deployment.spec();
-    let is_lost = |name: &&ServiceName| {
-        deployment
-            .replicas_of(name)
-            .find(|job| job.has_completed() && deployment.is_up_to_date(job))
-            .map(|job| job.seen_at)
-            .or_else(|| deployment.is_overtaken(name).then(Timestamp::default))
-            .is_some_and(|passed_at| replaced.lack(spec, name, passed_at))
+    let passed_at = |name: &ServiceName| {
+        let last_run = deployment.completed_job(name).map(|job| job.seen_at);
+        if !deployment.is_overtaken(name) {
+            return last_run;
+        }
+
+        let own_run = deployment.release().jobs_passed_at.remove(name);
+        Some(own_run.or(last_run).unwrap_or_default())
     };
 
-    spec.services
-        .keys()
-        .filter(|name| spec.is_migration_job(name))
-        .filter(is_lost)
+    spec.migration_jobs()
+        .filter(|name| passed_at(name).is_some_and(|at| replaced.lack(spec, name, at)))
         .cloned()
         .collect()
 }

@@ -101,9 +101,9 @@ pub(super) fn record_healthy_revision(deployment: &mut Deployment, at: Option<Ti
 }
 
 fn is_fully_running(deployment: &Deployment, at: Option<Timestamp>) -> bool {
-    let is_open =
-        |r: &Rollout| matches!(r.status, RolloutStatus::InProgress | RolloutStatus::Paused);
-    if deployment.rollouts.values().any(is_open) || !deployment.recorded_update().has_passed() {
+    if deployment.rollouts.values().any(Rollout::is_open)
+        || !deployment.recorded_update().has_passed()
+    {
         return false;
     }
     let services = &deployment.spec().services;

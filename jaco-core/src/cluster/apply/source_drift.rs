@@ -79,10 +79,21 @@ fn departs_from_files(cause: RevisionCause<'_>) -> bool {
 /// image, or a new variable, would bring the bad version back.
 pub(super) fn after_manual_rollback(state: &mut ClusterState, name: &DeploymentName) {
     let record = state.record::<SourceRecord>(name.as_str());
-    let Some(mut record) = record.filter(|record| record.drift.is_some()) else {
-        return;
-    };
+    if let Some(record) = record.filter(|record| record.drift.is_some()) {
+        pause(state, name, record);
+    }
+}
 
+/// Pauses a source even if its files run, since its next commit may have the undone migration.
+pub(super) fn after_data_rollback(state: &mut ClusterState, name: &DeploymentName) {
+    if let Some(record) = state.record(name.as_str())
+        && state.enter_format_3()
+    {
+        pause(state, name, record);
+    }
+}
+
+fn pause(state: &mut ClusterState, name: &DeploymentName, mut record: SourceRecord) {
     record.is_paused = true;
     record.failure = None;
     record.step = state.index;

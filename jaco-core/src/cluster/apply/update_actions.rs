@@ -105,12 +105,7 @@ fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Re
 
     let mut open = Vec::new();
     for (service, rollout) in &mut changed.rollouts {
-        if !rollout.is_rollback
-            && matches!(
-                rollout.status,
-                RolloutStatus::InProgress | RolloutStatus::Paused
-            )
-        {
+        if !rollout.is_rollback && rollout.is_open() {
             rollout.status = RolloutStatus::InProgress;
             open.push((rollout.restarts, service.clone(), rollout.started_at));
         }
@@ -254,6 +249,7 @@ fn roll_back(
     let earlier = take_partial_restore(&mut released).unwrap_or_default();
     state.deployments.insert(name.clone(), Arc::new(released));
     rollbacks::run(state, caller, name, to, RollbackScope::Data)?;
+    source_drift::after_data_rollback(state, name);
 
     let mut changed = Deployment::clone(state.deployment(name)?);
     let mut held = update_data::changed_services(changed.spec(), deployment.spec());

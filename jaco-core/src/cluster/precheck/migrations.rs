@@ -10,7 +10,7 @@ use crate::cluster::update_action::UpdateAction;
 use crate::cluster::volume_copies::{CopyStep, TransferKind};
 use crate::cluster::volumes::of_service;
 use crate::error::Error;
-use crate::id::{DeploymentName, ReplicaId, ServiceName};
+use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::DeploymentSpec;
 
 pub(super) fn check(
@@ -21,14 +21,14 @@ pub(super) fn check(
     let Some(deployment) = state.deployments.get(name).filter(|found| !found.deleting) else {
         return Ok(());
     };
-    let any = || Some(deployment.running_migrations(state).first()?.id.clone());
+    let any = || Some(deployment.running_migrations(state).first()?.id.to_string());
     let using = |service: &ServiceName| {
         Some(
             deployment
                 .held_by_migrations(state)
                 .get(service)?
                 .id
-                .clone(),
+                .to_string(),
         )
     };
 
@@ -77,7 +77,7 @@ fn left_behind(
     state: &ClusterState,
     deployment: &Deployment,
     spec: &DeploymentSpec,
-) -> Option<ReplicaId> {
+) -> Option<String> {
     let old = deployment.spec();
     let gets_volume = |name: &ServiceName| {
         let (Some(before), Some(after)) = (old.services.get(name), spec.services.get(name)) else {
@@ -92,11 +92,11 @@ fn left_behind(
         .find(|(service, migration)| {
             gets_volume(service) && !spec.changes_service(old, &migration.service.base())
         })
-        .map(|(_, migration)| migration.id.clone())
+        .map(|(_, migration)| migration.id.to_string())
 }
 
 /// Returns a job that runs or is about to, or a step of an update, if it needs the service.
-fn stopped_with(deployment: &Deployment, service: &ServiceName) -> Option<ReplicaId> {
+fn stopped_with(deployment: &Deployment, service: &ServiceName) -> Option<String> {
     let spec = deployment.spec();
     let is_needed =
         |owner: &ServiceName| owner == service || spec.used_by_migration(owner).contains(service);
@@ -110,7 +110,21 @@ fn stopped_with(deployment: &Deployment, service: &ServiceName) -> Option<Replic
         (is_due || deployment.is_migrating(job)) && is_needed(&job.service)
     });
     if let Some(job) = job {
-        return Some(job.id.clone());
+        return Some(job.id.to_string());
+    }
+
+    let is_unplaced = |job: &ServiceName| {
+        spec.services[job].replicas > 0
+            && !deployment.skips_job(job)
+            && !deployment
+                .replicas_of(job)
+                .any(|replica| deployment.is_up_to_date(replica))
+    };
+    if let Some(job) = spec
+        .migration_jobs()
+        .find(|job| is_updating && is_unplaced(job) && is_needed(job))
+    {
+        return Some(job.to_string());
     }
 
     deployment.update().hooks.iter().find_map(|run| {
@@ -119,6 +133,6 @@ fn stopped_with(deployment: &Deployment, service: &ServiceName) -> Option<Replic
             && !step.is_placed
             && deployment.is_rolling_out(&run.service);
 
-        (is_due && is_needed(&run.service)).then(|| step.replica.clone())
+        (is_due && is_needed(&run.service)).then(|| step.replica.to_string())
     })
 }

@@ -1,8 +1,10 @@
 //! Prepares the container of a replica with data, whichever node the scheduler has chosen.
 
 use super::DesiredReplica;
+use crate::cluster::deployment::Replica;
 use crate::cluster::host_data::{self, HostDataRecord};
 use crate::cluster::lineage::{LineageRecord, has_identity};
+use crate::cluster::lost_volumes::display_key;
 use crate::cluster::state::ClusterState;
 use crate::engine::{ContainerNetwork, ContainerRequest, RuntimeError};
 use crate::manifest::host_access::normal;
@@ -47,6 +49,37 @@ pub fn prepare(
             .get_or_insert_with(|| lineage.hostname(replica));
     }
     Ok(())
+}
+
+/// Checks that Docker may create a named volume of the replica, if this node does not have it.
+///
+/// # Errors
+///
+/// [`RuntimeError::Refused`] if its services have one copy of it, and another node has that.
+pub fn check_new_volume(
+    state: &ClusterState,
+    wanted: &DesiredReplica,
+    volume: &str,
+) -> Result<(), RuntimeError> {
+    let Replica {
+        deployment, node, ..
+    } = &*wanted.replica;
+    let spec = wanted.deployment.spec_of(&wanted.replica);
+    let key = display_key(spec, volume);
+
+    let is_split = spec
+        .mounting(key)
+        .any(|(_, service)| spec.splits_volumes(service));
+    match state
+        .holders(deployment, volume)
+        .find(|holder| *holder != node)
+    {
+        Some(home) if !is_split => Err(RuntimeError::Refused(format!(
+            "its volume {key} is on {home}, and would be empty on {node}; see `jaco volume list \
+             {deployment}`"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn check_node(record: &HostDataRecord, wanted: &DesiredReplica) -> Result<(), RuntimeError> {

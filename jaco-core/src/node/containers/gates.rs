@@ -37,7 +37,9 @@ pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<DependencyGate> 
     };
 
     // A rollback marks the old job as completed, which must not release the rejected version.
-    if deployment.has_failed(replica.revision) {
+    let is_later_release = replica.revision != deployment.current
+        && deployment.release_of(replica.revision).release > deployment.release().release;
+    if is_later_release || deployment.has_failed(replica.revision) {
         let own = deployment.spec_of(replica);
         for gate in &mut gates {
             gate.satisfied &= gate.condition != Condition::ServiceCompletedSuccessfully

@@ -14,6 +14,7 @@ use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::rollout::Rollout;
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::{is_avoided, is_last_resort};
+use crate::cluster::succession::successor;
 use crate::id::{Domain, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, Protocol};
 use crate::node::network::mesh;
@@ -79,7 +80,7 @@ impl<'a> DeploymentUpstreams<'a> {
     ) -> Arc<Vec<Upstream>> {
         let mut upstreams = Vec::new();
         self.add(&mut upstreams, Some(frontend), backend);
-        if let Some(predecessor) = self.predecessor(frontend, backend.0) {
+        for predecessor in self.predecessors(frontend, backend.0) {
             self.add(&mut upstreams, Some(frontend), predecessor);
         }
         Arc::new(upstreams)
@@ -108,15 +109,33 @@ impl<'a> DeploymentUpstreams<'a> {
         Arc::new(upstreams)
     }
 
-    /// Returns the frontend's previous backend while the rollout of `successor` is in progress.
-    fn predecessor(
+    /// Returns the frontend's previous backends while the rollout of `name` is open: that from
+    /// before an update, and the services that it replaces under another name, also in a rollback.
+    fn predecessors(
         &self,
         frontend: Frontend<'_>,
-        successor: &ServiceName,
-    ) -> Option<ServicePort<'a>> {
-        let from = origin(self.deployment.rollouts.get(successor)?)?;
-        let before = self.backend(from, frontend)?;
-        (before.0 != successor).then_some(before)
+        name: &ServiceName,
+    ) -> BTreeMap<&'a ServiceName, u16> {
+        let Some(rollout) = self
+            .deployment
+            .rollouts
+            .get(name)
+            .filter(|rollout| rollout.is_open())
+        else {
+            return BTreeMap::new();
+        };
+
+        self.deployment
+            .replicas
+            .values()
+            .filter(|replica| {
+                replica.service != *name && successor(self.deployment, replica) == Some(name)
+            })
+            .map(|replica| replica.revision)
+            .chain(origin(rollout))
+            .filter_map(|revision| self.backend(revision, frontend))
+            .filter(|(service, _)| *service != name)
+            .collect()
     }
 
     /// Returns the backend of a frontend in an earlier revision.
@@ -163,7 +182,7 @@ impl<'a> DeploymentUpstreams<'a> {
 
 /// Returns the revision whose services share their frontends during `rollout`.
 fn origin(rollout: &Rollout) -> Option<u64> {
-    (rollout.is_moving() && !rollout.is_rollback).then_some(rollout.from)
+    (rollout.is_open() && !rollout.is_rollback).then_some(rollout.from)
 }
 
 /// Returns all frontends of a revision with their backends.

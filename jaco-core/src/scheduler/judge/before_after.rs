@@ -19,6 +19,9 @@ const MIN_ERRORS: u64 = 10;
 /// The share of failed requests below which a version is accepted.
 const TOLERATED_RATE: f64 = 0.1;
 
+/// The share of failed requests that an earlier outage can still excuse after its end.
+const RATE_AFTER_OUTAGE: f64 = 0.5;
+
 #[derive(Debug, Default)]
 pub(super) struct BeforeAfter {
     /// The responses in the nodes' last reports before the update.
@@ -26,6 +29,9 @@ pub(super) struct BeforeAfter {
     /// The responses from the start of the update until a new replica ran.
     waiting: ErrorCount,
     pub(super) after: ErrorCount,
+    /// The consecutive good responses since a new replica has run: the latest, and the most.
+    good_run: u64,
+    best_run: u64,
     recent: RecentResponses,
     /// The start of the time in which the rate has been too high.
     doubted_since: Option<Timestamp>,
@@ -72,6 +78,13 @@ impl BeforeAfter {
 
     pub(super) fn add(&mut self, phase: UpdatePhase, sample: &ServiceSample, now: Timestamp) {
         self.suspended_at.take_if(|at| now.since(*at) > LASTING);
+        if phase != UpdatePhase::Waiting {
+            self.good_run = match sample.all.errors {
+                0 => self.good_run + sample.all.requests,
+                _ => 0,
+            };
+            self.best_run = self.best_run.max(self.good_run);
+        }
 
         let UpdatePhase::Updated { is_checked } = phase else {
             if phase == UpdatePhase::Waiting {
@@ -94,7 +107,7 @@ impl BeforeAfter {
         }
         self.recent.add(count, now);
 
-        if self.recent.count().rate() <= self.tolerated_rate() {
+        if self.recent.count().rate() <= self.tolerated_rate(TOLERATED_RATE) {
             self.doubted_since = None;
         } else if now.since(*self.doubted_since.get_or_insert(now)) < LASTING {
             self.late = ErrorCount::default();
@@ -108,7 +121,9 @@ impl BeforeAfter {
             ResponseVerdict::Doubtful
         } else if self.doubted_since.is_none() {
             ResponseVerdict::Acceptable
-        } else if self.late.errors >= MIN_ERRORS && self.late.rate() > self.tolerated_rate() {
+        } else if self.late.errors >= MIN_ERRORS
+            && self.late.rate() > self.tolerated_rate(RATE_AFTER_OUTAGE)
+        {
             ResponseVerdict::Worse(self.summary())
         } else {
             ResponseVerdict::Doubtful
@@ -117,14 +132,24 @@ impl BeforeAfter {
 
     /// Returns twice the rate before the update. Two imagined errors in four requests raise it
     /// after a quiet time, so that without any requests no rate exceeds it.
-    fn tolerated_rate(&self) -> f64 {
+    ///
+    /// A long run of good responses shows that the earlier errors came from an outage that has
+    /// ended. It lowers the result to the rate that it rules out, but not below `floor`.
+    fn tolerated_rate(&self, floor: f64) -> f64 {
         let mut before = self.before();
         before.add(ErrorCount {
             requests: 4,
             errors: 2,
         });
 
-        TOLERATED_RATE.max(2.0 * before.rate())
+        let ruled_out = ErrorCount {
+            requests: self.best_run,
+            errors: MIN_ERRORS,
+        }
+        .rate();
+        TOLERATED_RATE
+            .max(2.0 * before.rate())
+            .min(ruled_out.max(floor))
     }
 
     /// Returns the responses before the update, or only the latest if an outage had begun by then.

@@ -11,7 +11,7 @@ use super::{bind_home, filter, reject, together};
 use crate::cluster::node::NodeStatus;
 use crate::cluster::{volumes, written_binds};
 use crate::id::NodeName;
-use crate::manifest::spec::{NetworkMode, Placement};
+use crate::manifest::spec::{NetworkMode, Placement, ServiceSpec};
 
 /// Largest batch that is placed by scanning all nodes per replica, which is cheaper than sorting
 /// them first. Both methods choose the same nodes (`small_and_large_batches_place_identically`).
@@ -262,7 +262,7 @@ impl Candidates {
 /// Returns a node's score, or `None` if it has no room for another replica.
 fn score_if_room(demand: &PlacementRequest<'_>, slot: &Slot, here: u32) -> Option<Score> {
     let full = filter::load_rejection(&slot.node, demand.service, here, slot.reserved).is_some();
-    (!full).then(|| score(&demand.service.placement, slot, here))
+    (!full).then(|| score(demand, slot, here))
 }
 
 /// Returns the nodes that run the service whose network this one shares, or `None` if it shares
@@ -459,15 +459,33 @@ fn further_holders(
 
 /// The placement score of a node. Lower is better, and the ring breaks ties.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Score([u64; 3]);
+struct Score([u64; 4]);
 
 /// Scores a node for another replica of a service that already has `here` replicas on it.
-fn score(placement: &Placement, slot: &Slot, here: u32) -> Score {
+fn score(demand: &PlacementRequest<'_>, slot: &Slot, here: u32) -> Score {
     let fullness = fullness(slot);
-    match placement {
-        Placement::Pack => Score([u64::MAX - fullness, 0, 0]),
-        _ => Score([u64::from(here), u64::from(slot.deployment_count), fullness]),
+    if demand.service.placement == Placement::Pack {
+        return Score([u64::MAX - fullness, 0, 0, 0]);
     }
+
+    // Otherwise all replicas of a new version could end up on the node that had no old one.
+    let is_current = |current: &ServiceSpec| current.spec_hash == demand.service.spec_hash;
+    let replaced = slot.outdated.get(demand.name).filter(|_| {
+        demand
+            .deployment
+            .spec()
+            .services
+            .get(demand.name)
+            .is_some_and(is_current)
+    });
+    let staying = here - replaced.unwrap_or(&0);
+
+    Score([
+        here.into(),
+        staying.into(),
+        slot.deployment_count.into(),
+        fullness,
+    ])
 }
 
 /// Returns the reserved share of the node's scarcer resource, in millionths.

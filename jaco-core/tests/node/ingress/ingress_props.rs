@@ -495,7 +495,7 @@ proptest! {
         cluster.deploy(routed("site", ports.1)).unwrap();
         let deployment = cluster.state.deployments.get_mut(&DeploymentName::new("d")).unwrap();
         Arc::make_mut(deployment).rollouts.insert("site".into(), rollout);
-        let is_kept = status == RolloutStatus::InProgress && !is_rollback && from > 0;
+        let is_kept = status != RolloutStatus::Completed;
         let expected = if is_kept { old } else { BTreeSet::new() };
         prop_assert_eq!(dialled(&cluster), [expected.clone(), expected]);
     }

@@ -208,6 +208,14 @@ impl ReplicaTasks {
         if !without_deadline(self.announce(replica, existing.is_none())).await {
             return Ok(());
         }
+
+        for id in &named {
+            if let Err(refusal) = containers::data::check_new_volume(&member.state(), wanted, &id.1)
+                && self.volumes.presence.is_absent(id).await?
+            {
+                return Err(refusal);
+            }
+        }
         containers::data::prepare(&member.state(), wanted, &mut request)?;
         if existing.is_none() {
             let volumes = &self.volumes;

@@ -33,15 +33,16 @@ fn rows_stay(story: &Transcript, row: usize) -> Objection {
         return Some("the database starts empty");
     };
 
-    // `promote_after` accepts the loss of the writes since the last copy.
+    // `promote_after` accepts the loss of the writes since the last copy, and so does the answer to
+    // the question of a recovery.
     let copied_at = story.writes[kept].at;
-    let is_failover = story.has(ProjectFeature::PromoteAfter)
-        && story
-            .last(write.at, |action| {
-                matches!(action, UserAction::Host(HostEvent::PowerOff(_)))
-            })
-            .is_some()
-        && !story.is_calm(copied_at..write.at);
+    let promotes = |action| match action {
+        UserAction::Host(HostEvent::PowerOff(_)) => story.has(ProjectFeature::PromoteAfter),
+        UserAction::Host(HostEvent::Recover(_)) => story.has(ProjectFeature::Standby),
+        _ => false,
+    };
+    let is_failover =
+        story.last(write.at, promotes).is_some() && !story.is_calm(copied_at..write.at);
     expect(is_failover, "the database continues from older data")
 }
 

@@ -230,7 +230,11 @@ impl Transcript {
         };
 
         let is_start = |step: &StepRecord| match step.action() {
-            UserAction::Start(target) => target.is_none_or(|target| target == role),
+            // If a failing apply has ended the stop, its rollback restores it.
+            UserAction::Start(target) => {
+                target.is_none_or(|target| target == role)
+                    && (step.after.revision() > step.before.revision() || step.before.is_sound())
+            }
             action => action.is_apply() && step.output.has_waited && !step.output.is_held,
         };
         !self.steps_before(at).any(|step| {

@@ -50,8 +50,15 @@ fn migration_has_one_attempt(story: &Transcript, run: &ProcessRecord) -> Objecti
             && story.is_change(step.action())
             && !matches!(step.action(), UserAction::Host(_))
     });
+
+    // Older data has to be migrated again.
+    let setbacks = story.writes.windows(2).filter(|pair| {
+        pair[1].at < run.began
+            && Some(pair[0].left.schema) >= run.release_number()
+            && Some(pair[1].found.schema) < run.release_number()
+    });
     expect(
-        attempts.count() <= requests.count(),
+        attempts.count() <= requests.count() + setbacks.count(),
         "a migration runs more often than it was requested",
     )
 }

@@ -9,18 +9,15 @@ use jaco_core::manifest::inputs::ProjectInputs;
 use jaco_core::manifest::resolve::required_inputs;
 use jaco_core::manifest::{self, Builds, Bundle, ResolveRequest, Source};
 use jaco_core::ports::control_plane::DeployOptions;
-use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
 use jaco_core::use_cases::variables;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::previews::{self, PreviewState};
 
 use super::session::{StepResult, UserSession, shop};
+use crate::manifests::BareFolder;
 use crate::sim::story::app::files::AppFiles;
 use crate::sim::story::script::action::UserAction;
 use crate::sim::story::script::words::{PREVIEW, PREVIEW_NAME, ProjectFeature};
-
-/// A folder that has only the two manifests.
-struct BareFolder(ProjectInputs);
 
 impl UserSession<'_> {
     pub(super) async fn apply(&self) -> StepResult<AppliedRevision> {
@@ -112,7 +109,7 @@ impl UserSession<'_> {
             text: compose,
         };
 
-        let mut folder = BareFolder(inputs);
+        let mut folder = BareFolder::new(inputs);
         let required = required_inputs(&jaco, &folder).map_err(Error::from)?;
         if let Some(owner) = required.variables_of {
             folder.0.cluster = Some(self.variables(owner.into()).await?);
@@ -131,23 +128,5 @@ impl UserSession<'_> {
         resolved
             .bundle
             .ok_or_else(|| Error::from(resolved.report).into())
-    }
-}
-
-impl ProjectFiles for BareFolder {
-    fn read(&self, _: &str) -> Result<Vec<u8>, FileError> {
-        Err(FileError::NotFound)
-    }
-
-    fn list(&self, _: &str) -> Result<Vec<ListedFile>, FileError> {
-        Err(FileError::NotFound)
-    }
-
-    fn variable(&self, _: &str) -> Option<String> {
-        None
-    }
-
-    fn inputs(&self) -> Option<&ProjectInputs> {
-        Some(&self.0)
     }
 }
