@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::deployment::{Deployment, Replica};
 use super::state::ClusterState;
+use super::volumes::of_service;
 use crate::id::ServiceName;
 use crate::manifest::spec::{Condition, DeploymentSpec, ServiceKind};
 
@@ -47,6 +48,18 @@ impl DeploymentSpec {
             service.kind == ServiceKind::Service && (is_presumed || declared.contains(name))
         });
         used.map(|(name, _)| name).collect()
+    }
+
+    /// Returns the Docker names of the volumes that the migration of `owner` may change.
+    pub(crate) fn migrated_volumes<'a>(
+        &'a self,
+        owner: &'a ServiceName,
+    ) -> impl Iterator<Item = &'a str> {
+        self.used_by_migration(owner)
+            .into_iter()
+            .chain([owner])
+            .filter_map(|name| self.services.get(name))
+            .flat_map(|service| of_service(self, service))
     }
 
     /// Returns the services that wait for the `pre_start` of `owners`, because they have the same

@@ -136,6 +136,13 @@ impl HookRun {
         self.outcome == Some(Ok(()))
     }
 
+    /// Records that the data lacks this step, and that it has no container yet.
+    pub(crate) fn mark_outstanding(&mut self) {
+        self.outcome = Some(Err("its data was replaced".to_owned()));
+        self.number = 0;
+        self.is_outstanding = true;
+    }
+
     pub(crate) fn open_stage(&self, deployment: &Deployment) -> Option<OpenStage> {
         let name = format!("{} of {}", self.kind.as_str(), self.service);
         let reason = match &self.outcome {

@@ -17,6 +17,9 @@ use crate::time::Timestamp;
 /// Minimum number of errors, so that a few requests to a quiet site raise no alarm.
 const MIN_ERRORS: u64 = 5;
 
+/// A client that waits watches a route for longer if one in this many requests has failed.
+const SUSPECT_ONE_IN: u64 = 20;
+
 /// The time after a change during which nodes report errors early, for a client that waits.
 const URGENT_FOR: Duration = Duration::from_secs(30);
 
@@ -58,8 +61,14 @@ pub(super) fn of<'a>(state: &ClusterState, deployment: &'a Deployment) -> Vec<Fa
 }
 
 /// Returns true if a route's last requests have failed, also those from before the latest change.
+/// Its first errors count too, although earlier requests outnumber them in the reports.
 pub(super) fn has_failed_last(state: &ClusterState, deployment: &Deployment) -> bool {
-    open_routes(deployment).any(|route| is_mostly_errors(&responses(state, route)))
+    open_routes(deployment)
+        .map(|route| responses(state, route))
+        .any(|responses| {
+            is_mostly_errors(&responses)
+                || responses.errors >= MIN_ERRORS.max(responses.count() / SUSPECT_ONE_IN)
+        })
 }
 
 fn changed_at(deployment: &Deployment) -> Timestamp {

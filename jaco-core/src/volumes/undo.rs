@@ -56,7 +56,7 @@ pub(crate) fn target(deployment: &Deployment, wanted: Option<u64>) -> Result<Dat
 }
 
 /// Returns the snapshots from before the latest update and before the failed attempts that led up
-/// to it, newest first. Each belongs to a release that has served.
+/// to it, newest first. Each belongs to a release that has served, and that no rollback has left.
 pub(crate) fn latest_attempts(deployment: &Deployment) -> Vec<UndoPoint> {
     let records = deployment.releases();
     let served = deployment.served_releases();
@@ -88,7 +88,10 @@ pub(crate) fn latest_attempts(deployment: &Deployment) -> Vec<UndoPoint> {
         attempts.push(point);
     }
 
-    attempts.retain(|point| has_served(point.data.base));
+    let current = records[&deployment.current].release;
+    attempts.retain(|point| {
+        has_served(point.data.base) && records[&point.data.base].release <= current
+    });
     attempts
 }
 

@@ -232,3 +232,12 @@ fn settle_earlier_steps(deployment: &mut Deployment, hook: &Replica) {
         });
     }
 }
+
+/// Reopens the steps that only a later version has run, since the revision's snapshot lacks them.
+pub(super) fn reopen_settled_steps(deployment: &mut Deployment, number: u64) {
+    deployment.change_update(number, |record| {
+        let runs = record.hooks.iter_mut();
+        runs.filter(|run| run.is_outstanding && run.passed_at.is_none())
+            .for_each(HookRun::mark_outstanding);
+    });
+}

@@ -26,7 +26,12 @@ pub(super) fn conclude(deployment: &mut Deployment) {
         .values()
         .any(|rollout| rollout.status == RolloutStatus::Completed)
         || deployment.ran_whole.is_some() && !deployment.is_between_releases();
-    if has_arrived && deployment.is_settled() && !deployment.deleting {
+
+    // After `rollback --data`, no other release fits the data, even if this one is still starting.
+    let is_restored = deployment.restores().contains(&current)
+        && deployment.revision().was_accepted()
+        && deployment.release().has_served();
+    if (is_restored || has_arrived && deployment.is_settled()) && !deployment.deleting {
         deployment.ran_whole = Some(current);
     }
 

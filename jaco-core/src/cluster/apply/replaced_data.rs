@@ -16,7 +16,7 @@ use crate::cluster::one_off::HookKind;
 use crate::cluster::restore_options::RestoreOptions;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{Transfer, TransferKind};
-use crate::cluster::volumes::{VolumeId, of_service};
+use crate::cluster::volumes::VolumeId;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceKind};
 use crate::time::Timestamp;
@@ -32,11 +32,7 @@ impl ReplacedVolumes<'_> {
     fn lack(&self, spec: &DeploymentSpec, owner: &ServiceName, passed_at: Timestamp) -> bool {
         self.data_at <= Some(passed_at)
             && spec
-                .used_by_migration(owner)
-                .into_iter()
-                .chain([owner])
-                .filter_map(|name| spec.services.get(name))
-                .flat_map(|service| of_service(spec, service))
+                .migrated_volumes(owner)
                 .any(|volume| self.names.contains(volume))
     }
 }
@@ -255,9 +251,7 @@ fn forget_steps(
                 &run.service,
                 run.passed_at.unwrap_or(latest),
             ) {
-                run.outcome = Some(Err("its data was replaced".to_owned()));
-                run.number = 0;
-                run.is_outstanding = true;
+                run.mark_outstanding();
                 owners.insert(run.service.clone());
             }
         }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use super::events::record;
 use super::{
-    deploy, releases, reverts, rollbacks, rollouts, source_drift, transfers, update_data, updates,
+    deploy, hooks, releases, reverts, rollbacks, rollouts, source_drift, transfers, update_data,
+    updates,
 };
 use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
@@ -247,6 +248,7 @@ fn roll_back(
 
     let mut released = deployment.clone();
     let earlier = take_partial_restore(&mut released).unwrap_or_default();
+    hooks::reopen_settled_steps(&mut released, to);
     state.deployments.insert(name.clone(), Arc::new(released));
     rollbacks::run(state, caller, name, to, RollbackScope::Data)?;
     source_drift::after_data_rollback(state, name);

@@ -144,9 +144,11 @@ fn add_rollouts(state: &mut ClusterState, deployment: &mut Deployment, record: &
     }
 }
 
-/// Returns true if a new update has ended the rollout of a service whose version it keeps.
+/// Returns true if an update or a secret has ended the rollout of a service whose version it keeps.
 fn is_interrupted(deployment: &Deployment, name: &ServiceName) -> bool {
-    deployment.revision().is_update()
+    let revision = deployment.revision();
+
+    (revision.is_update() || matches!(revision.cause(), RevisionCause::NewFile { .. }))
         && deployment.rollouts.contains_key(name)
         && deployment.previous_version(name).is_some()
         && deployment

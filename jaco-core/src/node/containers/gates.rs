@@ -8,6 +8,7 @@ use serde::Serialize;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::one_off::HookKind;
 use crate::cluster::update::{OpenStage, UpdateRecord};
+use crate::cluster::volumes::of_service;
 use crate::id::ServiceName;
 use crate::manifest::spec::{Condition, Healthcheck, NetworkMode, Placement, ServiceSpec};
 
@@ -65,6 +66,12 @@ pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<DependencyGate> 
     gates
 }
 
+/// Returns true if a start that began for `placed` may continue. A rollback changes the version of
+/// a job that still waits.
+pub fn is_still_wanted(placed: &Replica, current: &Replica) -> bool {
+    current.phase == Phase::Active && current.spec_hash == placed.spec_hash
+}
+
 /// Returns true for a migration that the state does not list as started. Until it does, the leader
 /// may stop it or its database, so its container must wait for that report.
 pub fn is_unannounced_migration(deployment: &Deployment, replica: &Replica) -> bool {
@@ -97,18 +104,30 @@ fn update_gate(deployment: &Deployment, replica: &Replica) -> Option<DependencyG
     })
 }
 
-/// Returns a step that the data has lost. An earlier revision still lists it as passed.
+/// Returns a step that older or new data lacks. An earlier revision still lists it as passed.
 fn outstanding_step(deployment: &Deployment, replica: &Replica) -> Option<OpenStage> {
     if replica.revision == deployment.current {
         return None;
     }
 
     let UpdateRecord {
-        mut hooks,
-        followers,
-        ..
+        hooks, followers, ..
     } = deployment.update();
-    hooks.retain(|run| run.is_outstanding);
+    let own = deployment.spec_of(replica);
+    let has_other_data = |owner| {
+        own.migrated_volumes(owner).any(|old| {
+            deployment
+                .spec()
+                .migrated_volumes(owner)
+                .all(|new| new != old)
+        })
+    };
+
+    let hooks = hooks
+        .iter()
+        .filter(|run| run.is_outstanding || has_other_data(&run.service))
+        .cloned()
+        .collect();
     UpdateRecord {
         hooks,
         followers,
@@ -129,7 +148,9 @@ pub fn declared(deployment: &Deployment, service: &ServiceSpec) -> Vec<Dependenc
 
 fn gate(deployment: &Deployment, name: &ServiceName, condition: Condition) -> DependencyGate {
     use ReplicaState::{Completed, Degraded, Running};
-    let is_active = |r: &&Arc<Replica>| r.phase == Phase::Active;
+    let is_active = |replica: &&Arc<Replica>| {
+        replica.phase == Phase::Active && !has_undone_volume(deployment, replica)
+    };
     let active = || deployment.replicas_of(name).filter(is_active);
     let any = |wanted: &[ReplicaState]| active().any(|r| wanted.contains(&r.state()));
     let satisfied = match condition {
@@ -150,6 +171,21 @@ fn gate(deployment: &Deployment, name: &ServiceName, condition: Condition) -> De
         state: states(deployment, name),
         satisfied,
     }
+}
+
+/// Returns true for a replica that a rollback is taking back to another volume. Its dependents
+/// would start on the wrong data.
+fn has_undone_volume(deployment: &Deployment, replica: &Replica) -> bool {
+    let name = &replica.service;
+    if !deployment.is_rolling_out(name) || !deployment.is_rolled_back() {
+        return false;
+    }
+
+    let [own, wanted] = [deployment.spec_of(replica), deployment.spec()].map(|spec| {
+        let service = spec.services.get(name).into_iter();
+        Vec::from_iter(service.flat_map(|service| of_service(spec, service)))
+    });
+    wanted.iter().any(|volume| !own.contains(volume))
 }
 
 /// Returns true for a started container whose health check may need the services that depend on it.

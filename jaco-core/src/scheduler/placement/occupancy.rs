@@ -55,8 +55,8 @@ pub(super) struct Slot {
     pub(super) reserved: Resources,
     /// The number of the selected deployment's replicas on the node.
     pub(super) deployment_count: u32,
-    /// The number of those that have an earlier version, by the service that replaces them.
-    pub(super) outdated: BTreeMap<ServiceName, u32>,
+    /// The number of those that are stopping or being replaced, by service.
+    pub(super) leaving: BTreeMap<ServiceName, u32>,
     /// The node's position on the hash ring that breaks ties.
     pub(super) ring: u64,
 }
@@ -68,7 +68,7 @@ impl Occupancy {
             node: Arc::clone(node),
             reserved: Resources::default(),
             deployment_count: 0,
-            outdated: BTreeMap::new(),
+            leaving: BTreeMap::new(),
             ring: ring_position(&[node.name.as_str()]),
         };
         let nodes: Vec<Slot> = state.nodes.values().map(slot).collect();
@@ -161,15 +161,20 @@ impl Occupancy {
         self.placed.clear();
         for slot in &mut self.nodes {
             slot.deployment_count = 0;
-            slot.outdated.clear();
+            slot.leaving.clear();
         }
         for replica in deployment.replicas.values().filter(|r| !r.is_stopped()) {
             if let Some(i) = self.index.get(&replica.node).copied() {
                 // Count replicas of a renamed service toward its successor.
                 let service = successor(deployment, replica).unwrap_or(&replica.service);
                 self.count(service, i);
-                if deployment.is_rolling_out(service) && !deployment.is_up_to_date(replica) {
-                    *self.nodes[i].outdated.entry(service.clone()).or_default() += 1;
+
+                let is_replaced = deployment.rollouts.get(service).is_some_and(|rollout| {
+                    rollout.is_moving()
+                        && (rollout.renews(replica) || !deployment.is_up_to_date(replica))
+                });
+                if is_replaced || replica.phase != Phase::Active {
+                    *self.nodes[i].leaving.entry(service.clone()).or_default() += 1;
                 }
             }
         }

@@ -470,7 +470,7 @@ fn score(demand: &PlacementRequest<'_>, slot: &Slot, here: u32) -> Score {
 
     // Otherwise all replicas of a new version could end up on the node that had no old one.
     let is_current = |current: &ServiceSpec| current.spec_hash == demand.service.spec_hash;
-    let replaced = slot.outdated.get(demand.name).filter(|_| {
+    let replaced = slot.leaving.get(demand.name).filter(|_| {
         demand
             .deployment
             .spec()

@@ -73,6 +73,14 @@ pub(super) fn plan<'a>(
             continue;
         }
 
+        // A rollback is replacing this version, and may have taken its data away.
+        if !replica.is_serving()
+            && view.update.is_moving()
+            && plan.deployment.has_failed(replica.revision)
+        {
+            continue;
+        }
+
         let spec = plan.deployment.service_of(replica).unwrap_or(view.spec);
         let is_relocated = relocate::is_due(replica, spec, &staying)
             && view.may_relocate(replica)

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use jaco_core::cluster::addresses::Scope;
 use jaco_core::cluster::command::Observed;
-use jaco_core::cluster::deployment::Phase;
+use jaco_core::cluster::deployment::{Phase, Replica};
 use jaco_core::id::ReplicaId;
 use jaco_core::images::Digest;
 use jaco_core::manifest::host_access::{self, RESERVED_PATHS};
 use jaco_core::manifest::spec::ServiceSpec;
-use jaco_core::node::containers::gates::is_unannounced_migration;
+use jaco_core::node::containers::gates::{is_still_wanted, is_unannounced_migration};
 use jaco_core::node::containers::paused_checks::PausedChecks;
 use jaco_core::node::containers::pulls::{Fetch, ImageNeed};
 use jaco_core::node::containers::report::{self, LocalReportInputs, ReplicaActivity};
@@ -205,7 +205,7 @@ impl ReplicaTasks {
             .map(|volume| (owner.clone(), volume.engine_name.clone()))
             .collect();
         self.await_volumes(replica, &request, &named).await?;
-        if !without_deadline(self.announce(replica, existing.is_none())).await {
+        if !without_deadline(self.announce(&wanted.replica, existing.is_none())).await {
             return Ok(());
         }
 
@@ -342,14 +342,15 @@ impl ReplicaTasks {
 
     /// Waits until the state records that this node holds the service's data, so that the scheduler
     /// does not start the service elsewhere without it, and that a new migration is starting.
-    /// Returns false if the replica is no longer active.
-    async fn announce(&self, replica: &ReplicaId, is_new: bool) -> bool {
+    /// Returns false if the replica is no longer wanted.
+    async fn announce(&self, placed: &Replica, is_new: bool) -> bool {
+        let replica = &placed.id;
         let member = &self.member;
         let paths = self.unnamed.record().paths_of(replica);
         loop {
             let state = member.state();
             let here = state.replica(replica).ok();
-            let Some(here) = here.filter(|here| here.phase == Phase::Active) else {
+            let Some(here) = here.filter(|here| is_still_wanted(placed, here)) else {
                 return false;
             };
             let is_unannounced =

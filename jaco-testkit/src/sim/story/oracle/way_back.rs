@@ -29,7 +29,12 @@ fn bad_release_goes_back(
     given(story.began_soundly(change) && !story.has(ProjectFeature::PauseOnFailure))?;
     given(story.is_only_update(change, settled))?;
 
+    // A migration does nothing on a newer schema, so it cannot fail there.
+    let has_work = story
+        .data(change.began)
+        .is_none_or(|data| data.schema < change.files.release.number);
     let is_evident = match change.files.release.quality {
+        Quality::FailingMigration | Quality::HangingMigration if !has_work => false,
         Quality::CrashingWeb => true,
         Quality::FailingMigration => story.migrates(),
         Quality::HangingMigration => {
@@ -65,17 +70,22 @@ fn abort_goes_back(story: &Transcript, change: &StepRecord, settled: &StepRecord
         .min()?;
     given(!story.may_have_stopped_server(settled.ended))?;
 
-    // If the canary has interrupted the rollout of that version, the version before it returns.
-    let is_interrupted = story
-        .steps_before(change.began)
-        .filter(|step| story.requested_release(step) > old)
-        .any(|step| step.before.is_changing());
+    let is_interrupted = was_interrupted(story, old, change.began);
     let release = settled.after.site.release();
     expect(
         (release == old || is_interrupted && release.is_some() && release < old)
             && !settled.after.awaits_promotion,
         "an abort does not return to the old version",
     )
+}
+
+/// Returns true if a later release has ended the rollout of one. That has then not served, and the
+/// version before it returns.
+fn was_interrupted(story: &Transcript, release: Option<u32>, at: Duration) -> bool {
+    story
+        .steps_before(at)
+        .filter(|step| story.requested_release(step) > release)
+        .any(|step| step.before.is_changing())
 }
 
 /// Returns the deploy that a rollback must undo: the last one, if it replaced a working release.
@@ -141,9 +151,13 @@ fn rollback_avoids_bad_releases(
         .find_map(|web| {
             let release = web.release?;
             given(!change.before.site.has_release(release.number) && change.before.is_active())?;
-            let has_served = story
-                .visits(Duration::ZERO..change.began)
-                .any(|visit| visit.release() == Some(release.number));
+            let first_served = |number| {
+                story
+                    .visits(Duration::ZERO..change.began)
+                    .position(|visit| visit.release() == Some(number))
+            };
+            let has_served = first_served(release.number).is_some();
+            let current = change.before.site.release()?;
 
             let has_failed = story.processes.iter().any(|process| {
                 process.release == web.release
@@ -160,7 +174,7 @@ fn rollback_avoids_bad_releases(
                 "a rollback deploys a release that never served",
             ))
             .or(expect(
-                release.number < change.before.site.release()?,
+                release.number < current || first_served(release.number) < first_served(current),
                 "a rollback goes forward",
             ))
         })
@@ -246,6 +260,10 @@ fn data_is_saved(story: &Transcript, settled: &StepRecord) -> Objection {
 fn served_release_is_not_skipped(story: &Transcript, settled: &StepRecord) -> Objection {
     let earlier = story.last(settled.began, |action| action == UserAction::Settle)?;
     given(earlier.after.site.works() && !earlier.after.awaits_promotion)?;
+    given(
+        earlier.after.is_active()
+            || !was_interrupted(story, earlier.after.site.release(), earlier.ended),
+    )?;
     given(
         story.is_calm(earlier.began..earlier.ended) && !story.has(ProjectFeature::PauseOnFailure),
     )?;
