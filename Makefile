@@ -279,8 +279,9 @@ soak-pool: deps build ## Use all 253 addresses of a network at once
 	@$(CARGO) test -p jaco-bin --test integration bed::network::pools -- --ignored
 
 .PHONY: drill-restore
-drill-restore: deps build ## Lose a cluster of three and restore it from a backup
-	@$(CARGO) test -p jaco-bin --test integration bed::cluster::backup
+drill-restore: apps-root ## Lose three hosts with Django, and restore from a directory and from S3
+	$(CARGO) test --workspace --test integration long::total_loss:: -- \
+		--ignored --nocapture --test-threads 1
 
 .PHONY: bench-apply
 bench-apply: deps release ## Time from apply to running containers, compared with Docker Swarm

@@ -18,6 +18,7 @@ const TEXT_FIELDS: &[&str] = &[
 
 /// The messages that can gain fields.
 const OPEN_MESSAGES: &[&str] = &[
+    "ClusterRestoreRequest",
     "PromoteRequest",
     "ReleaseRollbackRequest",
     "RollbackPlanRequest",

@@ -185,6 +185,9 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         }
         CliCommand::Volume(command) => commands::volume::run(context, command).await,
         CliCommand::Backup(args) => commands::backup::run(context, args).await,
+        CliCommand::Restore(args) if args.input.is_none() => {
+            commands::restore::run(context, args).await
+        }
         #[cfg(target_os = "linux")]
         CliCommand::Restore(args) => commands::offline::restore(context, &args).await,
         CliCommand::Exec(args) => commands::exec::exec(context, args).await,

@@ -83,6 +83,13 @@ calls! {
         /// Drops the recorded nodes of a path of the host, or of an external volume.
         forget_host_data = HostDataClient::forget(VolumeRequest)
             -> view::receipt::HostDataForgotten;
+        /// Takes all deployments from a store, and begins to restore their volumes.
+        restore_cluster = DisastersClient::restore(ClusterRestoreRequest)
+            -> view::recovery::ClusterRestore;
+        /// Continues a lost or outdated volume with the data that a node has.
+        adopt_volume = DisastersClient::adopt_volume(VolumeRequest) -> view::volume::VolumeRow;
+        /// Gives up this node's side of a fork.
+        leave_fork = DisastersClient::leave(Empty) -> view::recovery::ForkLeft;
         /// Stops the update in progress, and returns to the last healthy revision.
         abort_rollout = DeployClient::abort_rollout(NameRequest) -> view::changes::AppliedRevision;
         /// Orders a certificate now.
@@ -158,6 +165,9 @@ calls! {
     }
     // Calls with a single JSON response that change nothing, and therefore need no write ID.
     reads {
+        /// Lists what a store holds.
+        list_store = DisastersClient::list_store(VolumeStoreRequest)
+            -> view::recovery::StoreListing;
         /// Returns the target and the changes of a rollback.
         plan_rollback = ReleasesClient::plan_rollback(RollbackPlanRequest)
             -> view::rollback::RollbackPlan;

@@ -19,6 +19,7 @@ macro_rules! calls {
         use crate::transport::proto::v1::cluster_client::ClusterClient;
         use crate::transport::proto::v1::containers_client::ContainersClient;
         use crate::transport::proto::v1::deploy_client::DeployClient;
+        use crate::transport::proto::v1::disasters_client::DisastersClient;
         use crate::transport::proto::v1::exposure_client::ExposureClient;
         use crate::transport::proto::v1::file_client::FileClient;
         use crate::transport::proto::v1::notify_client::NotifyClient;

@@ -1,7 +1,7 @@
 //! Chooses the address that this node listens on and advertises.
 //!
-//! The address is chosen once, when the host becomes a member, and stored with its identity. Other
-//! members keep dialling the advertised address, so later interface changes must not affect it.
+//! The address is chosen when the host becomes a member, and stored with its identity. Other
+//! members keep dialling it, so only `advertise_addr` changes it. An only member follows its host.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -58,17 +58,31 @@ impl Endpoints {
         config: &Config,
         host: &dyn LocalHost,
         kept: Option<IpAddr>,
+        is_only_member: bool,
     ) -> Result<Self, Error> {
         let Some(kept) = kept.filter(|_| configured_address(config).is_none()) else {
             return Self::choose(config, host).await;
         };
 
+        let advertised: Option<IpAddr> =
+            config.advertise.as_ref().and_then(|name| name.parse().ok());
         let mut checks = 1;
-        while let Err(error) = check_kept(kept, &host.interfaces().await?) {
+        loop {
+            let interfaces = host.interfaces().await?;
+            let wanted = advertised
+                .filter(|address| has(&interfaces, *address))
+                .unwrap_or(kept);
+            let Err(error) = check_kept(wanted, &interfaces) else {
+                return Ok(Self::at(wanted, config));
+            };
+
             match checks {
                 1 => {
                     tracing::warn!(subsystem = "cluster", %error, "node address is not available \
                         yet; waiting");
+                }
+                MAX_CHECKS if is_only_member => {
+                    return Self::choose(config, host).await.map_err(|_| error);
                 }
                 MAX_CHECKS => return Err(error),
                 _ => {}
@@ -76,8 +90,6 @@ impl Endpoints {
             checks += 1;
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
-
-        Ok(Self::at(kept, config))
     }
 
     fn at(address: IpAddr, config: &Config) -> Self {

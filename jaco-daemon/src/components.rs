@@ -9,12 +9,13 @@ use tokio::sync::Semaphore;
 use crate::config::Config;
 use crate::identity::{self, Identity, STANDBY_DIR};
 use crate::member::LocalMember;
-use crate::ports::{DaemonPorts, LocalHost, NodePorts, VolumePorts};
+use crate::ports::{Cryptography, DaemonPorts, LocalHost, NodePorts, VolumePorts};
 use crate::services::bind_copies::NodeBinds;
 use crate::services::bridges::BridgeService;
 use crate::services::checks::MemberChecks;
 use crate::services::exec::ExecService;
 use crate::services::hosts::Hosts;
+use crate::services::image_copies::ImageCopies;
 use crate::services::images::ImageService;
 use crate::services::local_node::LocalNode;
 use crate::services::log_archiver::LogArchiver;
@@ -36,6 +37,7 @@ pub(crate) struct NodeComponents {
     pub(crate) ports: NodePorts,
     pub(crate) facts: Arc<dyn LocalHost>,
     pub(crate) sealer: Arc<dyn Sealer>,
+    crypto: Arc<dyn Cryptography>,
     pub(crate) key_hash: String,
     pub(crate) signals: Arc<Signals>,
     pub(crate) api: Arc<dyn NodeApi>,
@@ -76,7 +78,6 @@ impl NodeComponents {
         let unnamed = Arc::new(NodeUnnamedVolumes::new(
             config,
             Arc::clone(&member.files),
-            member.cluster.clone(),
             Arc::clone(&ports.containers.runtime),
             Arc::clone(&ports.volumes.store),
         ));
@@ -123,6 +124,7 @@ impl NodeComponents {
             config: Arc::clone(config),
             facts: Arc::clone(&daemon.host),
             sealer: Arc::clone(&link.sealer),
+            crypto: Arc::clone(&daemon.crypto),
             key_hash: daemon.crypto.key_hash(&identity.chain)?,
             signals: Arc::clone(&checks.signals),
             hosts: Arc::clone(&checks.hosts),
@@ -152,11 +154,22 @@ impl NodeComponents {
         })
     }
 
+    pub(crate) fn image_copies(&self, storage: &MemberStorage) -> ImageCopies {
+        ImageCopies {
+            member: self.member.clone(),
+            images: Arc::clone(&self.images),
+            local: Arc::clone(&self.api),
+            dial: Arc::clone(&storage.link.dial),
+            store: self.store(storage),
+        }
+    }
+
     /// Returns access to the store for backups of volumes.
     pub(crate) fn store(&self, storage: &MemberStorage) -> StoreService {
         StoreService {
             member: self.member.clone(),
             sealer: Arc::clone(&self.sealer),
+            crypto: Arc::clone(&self.crypto),
             media: Arc::clone(&storage.backups.media),
             helpers: Arc::clone(&self.ports.volumes.helpers),
             readers: Arc::new(Semaphore::new(StoreService::MAX_READERS)),

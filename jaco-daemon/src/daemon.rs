@@ -118,7 +118,10 @@ impl Daemon {
         let file = config.state_key.display();
         let state_keys = identity::load_state_keys(&*ports.files, config, ports.host.user())
             .with_context(|| format!("read {file}"))?;
-        anyhow::ensure!(!state_keys.is_empty(), "the state key {file} is missing");
+        anyhow::ensure!(
+            !state_keys.is_empty(),
+            "the state key {file} is missing; copy it from another member, with mode 0600"
+        );
 
         let keyring = ports.crypto.keyring(&state_keys);
         let identity = identity::load(&*ports.files, config, &*keyring)

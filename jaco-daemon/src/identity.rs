@@ -3,12 +3,13 @@
 //! The file is written last when creating or joining a cluster, so an interrupted daemon starts
 //! again as a non-member.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::{fs, io};
 
 use derive_new::new;
-use jaco_core::cluster::keys::{key_in, state_keys_in};
+use jaco_core::cluster::keys::{RETIRED_KEY, key_in};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::hex;
 use jaco_core::ports::Sealer;
@@ -250,7 +251,9 @@ pub fn load_state_keys(
             path.display()
         ))
     };
-    state_keys_in(&text).map(Zeroizing::new).ok_or_else(shape)
+    let active = text.lines().filter(|line| !line.starts_with(RETIRED_KEY));
+    let keys: Option<Vec<[u8; 32]>> = active.map(key_in).collect();
+    keys.map(Zeroizing::new).ok_or_else(shape)
 }
 
 /// Saves the state keys, which are stored outside the data directory.
@@ -259,11 +262,33 @@ pub fn save_state_keys(
     config: &Config,
     keys: &[[u8; 32]],
 ) -> io::Result<()> {
+    save_with_retired(files, config, keys, &[])
+}
+
+/// Saves the state keys, and adds the `former` ones to those that only open earlier backups.
+pub fn save_with_retired(
+    files: &dyn FileSystem,
+    config: &Config,
+    keys: &[[u8; 32]],
+    former: &[[u8; 32]],
+) -> io::Result<()> {
     if let Some(dir) = config.state_key.parent() {
         files.create_directory(dir)?;
     }
 
-    let lines = keys.iter().map(|key| hex(key) + "\n");
+    let before = match files.read_text(&config.state_key) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Zeroizing::default(),
+        text => Zeroizing::new(text?),
+    };
+    let earlier = before
+        .lines()
+        .filter_map(|line| key_in(line.strip_prefix(RETIRED_KEY)?));
+    let retired = BTreeSet::from_iter(earlier.chain(former.iter().copied()))
+        .into_iter()
+        .filter(|key| !keys.contains(key))
+        .map(|key| format!("{RETIRED_KEY}{}\n", hex(&key)));
+
+    let lines = keys.iter().map(|key| hex(key) + "\n").chain(retired);
     let text = Zeroizing::new(lines.collect::<String>());
     files.replace(&config.state_key, text.as_bytes())
 }

@@ -18,6 +18,7 @@ mod drive;
 pub mod identity;
 mod member;
 pub mod ports;
+mod relocation;
 mod removal;
 mod services;
 mod signals;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jaco_core::access::Author;
 use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::node_findings::NodeFinding;
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyStep};
 use jaco_core::cluster::{Applied, ClusterState, Command};
 use jaco_core::id::{ClusterId, DeploymentName, NodeName};
@@ -23,7 +24,8 @@ const CATCH_UP_RETRY_AFTER: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub(crate) struct LocalMember {
     pub(crate) name: NodeName,
-    pub(crate) cluster: ClusterId,
+    /// The ID of the cluster when this node joined it.
+    pub(crate) joined: ClusterId,
     pub(crate) consensus: Arc<dyn Consensus>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) executor: Arc<dyn Executor>,
@@ -33,6 +35,24 @@ pub(crate) struct LocalMember {
 impl LocalMember {
     pub(crate) fn state(&self) -> Arc<ClusterState> {
         self.consensus.snapshot()
+    }
+
+    /// Returns the ID of the cluster. A restore from a store replaces it with the saved one.
+    pub(crate) fn cluster(&self) -> ClusterId {
+        self.state()
+            .cluster
+            .as_ref()
+            .map_or(&self.joined, |cluster| &cluster.id)
+            .clone()
+    }
+
+    /// Waits until the state satisfies a condition.
+    pub(crate) async fn until(&self, holds: impl Fn(&ClusterState) -> bool) {
+        let mut state = self.state();
+        while !holds(&state) {
+            self.consensus.applied_after(state.index).await;
+            state = self.state();
+        }
     }
 
     /// Commits a system command. Failures are not retried, because the driver derives the same
@@ -71,6 +91,13 @@ impl LocalMember {
         }
     }
 
+    /// Commits a finding about this node, like [`Self::write`].
+    pub(crate) async fn report(&self, finding: NodeFinding) {
+        if let Some(command) = finding.command(&self.state(), &self.name) {
+            self.write(command).await;
+        }
+    }
+
     /// Returns the command that records this node's work on volumes.
     pub(crate) fn copy_report(&self, deployment: &DeploymentName, event: CopyEvent) -> Command {
         Command::VolumeCopies(CopyStep::Report {
@@ -88,7 +115,7 @@ impl LocalMember {
         }
     }
 
-    fn author(&self) -> Author {
+    pub(crate) fn author(&self) -> Author {
         Author::Member(self.name.clone())
     }
 

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use jaco_core::cluster::fork::{self, ClusterFork};
 use jaco_core::cluster::{ClusterState, members};
 use jaco_core::node::network::firewall::Ruleset;
 use jaco_core::ports::{ContainerRuntime, Firewall, MemberLog, Mesh};
@@ -12,9 +15,10 @@ use crate::member::LocalMember;
 use crate::services::bridges::BridgeService;
 use crate::services::keys::KeyService;
 use crate::services::repositories::NodeRepositories;
+use crate::signals::Signals;
 use crate::supervisor::Supervisor;
 
-/// Interval at which a node without a leader asks its peers whether it is still a member.
+/// Interval at which a node asks the peers that it has lost whether it is still a member.
 const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of attempts to remove the containers of a removed node. They take half a minute if
 /// the engine is stopped, and ten minutes if each times out.
@@ -24,6 +28,7 @@ const REMOVAL_RETRY_AFTER: Duration = Duration::from_millis(500);
 /// The parts of a node that are cleaned up when it is removed.
 pub(crate) struct Teardown {
     pub(crate) supervisor: Arc<Supervisor>,
+    pub(crate) signals: Arc<Signals>,
     pub(crate) runtime: Arc<dyn ContainerRuntime>,
     pub(crate) bridges: Arc<BridgeService>,
     pub(crate) firewall: Arc<dyn Firewall>,
@@ -40,28 +45,12 @@ pub(crate) async fn when_removed(
     node: Teardown,
 ) {
     // The last state in which this node was a member, if it has seen its removal.
-    let mut before: Option<Arc<ClusterState>> = None;
-    loop {
-        let state = member.consensus.snapshot();
-        if state.nodes.contains_key(&member.name) {
-            before = Some(Arc::clone(&state));
-        } else if before.is_some() {
-            break;
-        }
-
-        let change = member.consensus.applied_after(state.index);
-        let is_silent = tokio::time::timeout(REMOVAL_CHECK_INTERVAL, change)
-            .await
-            .is_err();
-        let is_cut_off = || {
-            !consensus.hears_leader()
-                || members::is_ignored_leader(&consensus.status(), REMOVAL_CHECK_INTERVAL / 2)
-        };
-        if is_silent && is_cut_off() && is_refused(&member, &*consensus, &state).await {
-            before = None;
-            break;
-        }
-    }
+    let before = tokio::select! {
+        biased;
+        before = until_dropped(&member) => Some(before),
+        () = until_refused(&member, &*consensus) => None,
+        () = node.signals.fork_left.notified() => None,
+    };
 
     tracing::info!(
         subsystem = "cluster",
@@ -98,7 +87,7 @@ pub(crate) async fn when_removed(
 async fn remove_containers(member: &LocalMember, runtime: &dyn ContainerRuntime) {
     for attempt in 1..=REMOVAL_ATTEMPTS {
         let removed = async {
-            let containers = runtime.observe(&member.cluster).await?;
+            let containers = runtime.observe(&member.cluster()).await?;
             let removals = containers
                 .iter()
                 .map(|container| runtime.remove(&container.id));
@@ -121,13 +110,61 @@ async fn remove_containers(member: &LocalMember, runtime: &dyn ContainerRuntime)
     );
 }
 
-/// Returns true if the other members removed this node while it was partitioned. In that case it
-/// never receives the log entry for its removal.
-async fn is_refused(member: &LocalMember, consensus: &dyn MemberLog, state: &ClusterState) -> bool {
-    let others = state.nodes.values().filter(|node| node.name != member.name);
-    let asked = others.map(|other| consensus.is_revoked_by(&other.cluster_address));
-    let answers = join_all(asked).await;
+/// Waits until the state no longer has this node, and returns the state before.
+async fn until_dropped(member: &LocalMember) -> Arc<ClusterState> {
+    let mut before = None;
+    loop {
+        let state = member.state();
+        let index = state.index;
+        if state.nodes.contains_key(&member.name) {
+            before = Some(state);
+        } else if let Some(before) = before {
+            return before;
+        }
+        member.consensus.applied_after(index).await;
+    }
+}
 
-    let refused_by = answers.iter().filter(|is_refused| **is_refused).count();
-    members::was_removed(answers.len(), refused_by)
+/// Waits until most other members reject this node, which then never gets the entry of its removal.
+/// If only some do, it records a fork.
+async fn until_refused(member: &LocalMember, consensus: &dyn MemberLog) {
+    let mut is_current = false;
+    loop {
+        let state = member.state();
+        let suspects = fork::suspects(&state, &member.name, is_current);
+        let mut answers = FuturesUnordered::new();
+        for other in suspects {
+            answers.push(async move {
+                consensus
+                    .is_revoked_by(&other.cluster_address)
+                    .await
+                    .then_some(&other.name)
+            });
+        }
+
+        // A host that is off must not delay the reaction to the answer of another.
+        let others = state
+            .nodes
+            .keys()
+            .filter(|name| **name != member.name)
+            .count();
+        let mut refusals = 0;
+        while let Some(answer) = answers.next().await {
+            let Some(name) = answer else {
+                continue;
+            };
+
+            refusals += 1;
+            if members::was_removed(others, refusals) {
+                return;
+            }
+            if let Some(fork) = ClusterFork::after_rejection(&state, name) {
+                consensus.record_fork(fork);
+            }
+        }
+
+        tokio::time::sleep(REMOVAL_CHECK_INTERVAL).await;
+        is_current = consensus.hears_leader()
+            && !members::is_ignored_leader(&consensus.status(), REMOVAL_CHECK_INTERVAL / 2);
+    }
 }

@@ -31,6 +31,8 @@ pub(crate) struct Signals {
     pub(crate) meshed: watch::Sender<BTreeSet<Ipv4Addr>>,
     /// Notified once, after the first attempt to bring up the mesh.
     pub(crate) mesh_restored: Notify,
+    /// Notified when an operator abandons this side of a fork.
+    pub(crate) fork_left: Notify,
     pub(crate) network: watch::Sender<NetworkFacts>,
     /// Seconds by which this host's clock is ahead of the leader's.
     pub(crate) clock_offset: AtomicI64,

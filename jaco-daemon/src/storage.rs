@@ -107,7 +107,7 @@ impl ClusterLink {
         Self {
             member: LocalMember {
                 name: NodeName::new(&identity.hostname),
-                cluster: ClusterId::new(&identity.cluster_id),
+                joined: ClusterId::new(&identity.cluster_id),
                 consensus,
                 clock: Arc::clone(&ports.clock),
                 executor: Arc::clone(&ports.executor),

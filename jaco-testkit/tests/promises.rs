@@ -8,8 +8,8 @@ use jaco_testkit::sim::story::{self, Story};
 use crate::workspace_rules::{root, walk};
 
 /// The size of `known-failures.txt`. Lower these numbers with each fix, and never raise them.
-const KNOWN_FAILURES: usize = 4;
-const KNOWN_BREACHES: usize = 4;
+const KNOWN_FAILURES: usize = 1;
+const KNOWN_BREACHES: usize = 1;
 
 /// The calls that change nothing.
 const READING_CALLS: &str = "\
@@ -19,7 +19,7 @@ const READING_CALLS: &str = "\
     Deploy/OutdatedImages Deploy/Plan Deploy/PlanPush Deploy/Rollout Deploy/RunningImages \
     Deploy/Uploaded Exposure/Status File/List Logs/Stream Notify/List Preview/List Source/List \
     Token/List Token/Own Volume/List Volume/PreviewRestore Volume/Snapshots Volume/Status \
-    Releases/PlanRollback Watch/Status";
+    Releases/PlanRollback Disasters/ListStore Watch/Status";
 
 /// The reasons why stories do not make the other calls.
 const EXCUSED_CALLS: &[(&str, &str)] = &[
@@ -34,7 +34,7 @@ const EXCUSED_CALLS: &[(&str, &str)] = &[
     (
         "a run has one cluster, and no medium for archives",
         "Cluster/Backup Cluster/ScheduleBackups Cluster/EndBackupSchedule Volume/Backup \
-         Volume/RestoreDeployment Imports/Prepare",
+         Volume/RestoreDeployment Imports/Prepare Disasters/Restore Disasters/Leave",
     ),
     (
         "the fake engine cannot attach to a container, restart it, build, or check a login",
@@ -56,8 +56,8 @@ const EXCUSED_CALLS: &[(&str, &str)] = &[
         "Deploy/Rollback Releases/ApplyVariables Releases/UpdateImage Releases/Undelete",
     ),
     (
-        "no story copies a path from one host to another",
-        "HostData/Forget",
+        "no story copies data from one host to another, or gives up writes",
+        "HostData/Forget Disasters/AdoptVolume",
     ),
     (
         "they affect no deployment",

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::{Author, entry};
+use jaco_core::cluster::fork::ClusterFork;
 use jaco_core::cluster::{
     Applied, ClusterState, Command, Proposal, members, precheck, version_skew,
 };
@@ -21,6 +22,8 @@ use tonic::Code;
 use tracing::Instrument;
 
 use super::disk::RaftStorage;
+use super::lineage::ForkMarker;
+use super::log_store::LogStore;
 use super::network::Peers;
 use super::state_machine::StateMachine;
 use super::types::{RaftPeer, RaftRecord, Types};
@@ -54,6 +57,10 @@ pub(super) struct RaftShared {
     pub(super) term_began: parking_lot::Mutex<(u64, std::time::Instant)>,
     /// The index of the last entry that was in the log when this process started.
     pub(super) last_index_at_start: u64,
+    pub(super) log: LogStore,
+    pub(super) fork: ForkMarker,
+    /// The time until which a restarted only voter waits for the other members to accept its log.
+    pub(super) witnesses_due: Option<std::time::Instant>,
 }
 
 /// The reason why a member did not commit a write as the leader.
@@ -95,6 +102,50 @@ impl RaftShared {
             learners: membership.membership().learner_ids().collect(),
             followers: followers(&metrics, self.me, self.term_age(&metrics)),
         }
+    }
+
+    pub(super) fn record_fork(&self, fork: &ClusterFork) {
+        self.raft.runtime_config().elect(false);
+        self.fork.set(fork);
+    }
+
+    /// Returns true if this member has found a fork. A leader that other voters have elected
+    /// continues without the member that objects.
+    pub(super) fn is_forked(&self) -> bool {
+        let objector = self.peers.objector.lock().take();
+        let objector = objector.and_then(|id| Some(self.state.borrow().member(id)?.name.clone()));
+        if let Some(name) = objector.filter(|_| has_one_voter(&self.metrics())) {
+            self.record_fork(&ClusterFork::Behind(name));
+        }
+
+        self.fork.get().is_some()
+    }
+
+    /// Fails after a fork. An only voter first waits for the others to compare its log.
+    async fn require_one_history(&self) -> Result<(), LeaderRefusal> {
+        let now = std::time::Instant::now();
+        if let Some(left) = self
+            .witnesses_due
+            .and_then(|due| due.checked_duration_since(now))
+        {
+            let is_accepted = |metrics: &RaftMetrics<Types>| {
+                metrics.replication.as_ref().is_some_and(|members| {
+                    members.values().all(|matched| {
+                        matched.is_some_and(|id| id.index() > self.last_index_at_start)
+                    })
+                })
+            };
+            let _ = self
+                .raft
+                .wait(Some(left))
+                .metrics(is_accepted, "log accepted")
+                .await;
+        }
+
+        if self.is_forked() {
+            return Err(LeaderRefusal::QuorumLost);
+        }
+        Ok(())
     }
 
     /// Transfers leadership if this member is the leader and another voter responds.
@@ -141,6 +192,7 @@ impl RaftShared {
         author: &Author,
         command: Command,
     ) -> Result<Applied, LeaderRefusal> {
+        self.require_one_history().await?;
         let _publishing = if precheck::may_publish_ports(&command) {
             Some(self.publishing.lock().await)
         } else {
@@ -211,6 +263,8 @@ impl RaftShared {
 
     /// Returns the index that must be applied before a consistent read. Works only on the leader.
     pub(super) async fn read_index(&self) -> Result<u64, LeaderRefusal> {
+        self.require_one_history().await?;
+
         // The only voter cannot lose its majority. It waits for a slow disk as long as a write
         // does.
         let is_alone = has_one_voter(&self.metrics());
@@ -225,8 +279,8 @@ impl RaftShared {
         }
     }
 
-    /// Returns the last index that this member may have committed before it restarted. A leader
-    /// that restarts keeps its term, but its stored commit index can be older than that.
+    /// Returns the last index that this member may have committed before it restarted. An only
+    /// member keeps its term, but its stored commit index can be older than that.
     fn inherited_index(&self) -> u64 {
         let last_index = self.metrics().last_log_index.unwrap_or(0);
         last_index.min(self.last_index_at_start)
@@ -246,7 +300,9 @@ impl RaftShared {
     /// when a follower is partitioned from it.
     fn current_leader(&self, metrics: &RaftMetrics<Types>) -> Option<MemberId> {
         let heard = |leader: &MemberId| *leader == self.me || self.leader_silent_for() <= LEASE;
-        metrics.current_leader.filter(heard)
+        metrics
+            .current_leader
+            .filter(|leader| heard(leader) && self.fork.get().is_none())
     }
 
     /// Returns true if this member is the leader or has recently heard from the leader.
@@ -258,7 +314,14 @@ impl RaftShared {
         let metrics = self.metrics();
         let leader = self.current_leader(&metrics).and_then(|id| {
             let node = metrics.membership_config.membership().get_node(&id)?;
-            Some((id, node.clone()))
+            let address = self.peers.address_of(id, node);
+            Some((
+                id,
+                RaftPeer {
+                    address,
+                    ..node.clone()
+                },
+            ))
         });
         match leader {
             Some(leader) => {
@@ -333,6 +396,29 @@ impl RaftShared {
         // keeps a lagging member from delaying the response.
         let _ = tokio::time::timeout(LEASE, self.applied_to(index)).await;
         Ok(applied)
+    }
+
+    /// Offers a command to each other member in turn, of which only the leader accepts it.
+    pub(super) async fn offer_write(
+        &self,
+        author: &Author,
+        command: &Command,
+    ) -> Result<Applied, ConsensusError> {
+        let state = Arc::clone(&self.state.borrow());
+        let frame = super::network::encode(&(author, command)).map_err(failed)?;
+
+        for node in state.nodes.values() {
+            let mut client = self.peers.client(&node.cluster_address).map_err(failed)?;
+            if node.member != self.me
+                && let Ok(Ok(answer)) =
+                    tokio::time::timeout(WRITE_TIMEOUT, client.propose(frame.clone())).await
+                && let Ok(Ok(applied)) =
+                    serde_json::from_slice::<Result<Applied, LeaderRefusal>>(&answer.get_ref().json)
+            {
+                return Ok(applied);
+            }
+        }
+        Err(ConsensusError::NoLeader)
     }
 
     async fn forward_read_index(
@@ -529,6 +615,10 @@ impl Consensus for RaftConsensus {
 
     async fn probe_member(&self, address: &str, timeout: Duration) -> MemberProbe {
         super::probe::probe_member(address, timeout).await
+    }
+
+    fn fork(&self) -> Option<ClusterFork> {
+        self.shared.fork.get().cloned()
     }
 
     async fn shutdown(&self) {

@@ -18,7 +18,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(75);
 
 /// Watches the leader until raft stops.
 pub(super) async fn watch_leader(shared: Arc<RaftShared>) {
-    while shared.raft.metrics().borrow_watched().running_state.is_ok() {
+    while shared.raft.metrics().borrow_watched().running_state.is_ok() && !shared.is_forked() {
         let silence = shared.leader_silent_for();
         let pause = if silence < PROBE_LEADER_AFTER {
             PROBE_LEADER_AFTER - silence
@@ -38,8 +38,10 @@ async fn replace_leader(shared: &RaftShared) -> Option<()> {
     let before = shared.metrics();
     let leader = before.current_leader.filter(|id| *id != shared.me)?;
     let group = &before.membership_config;
-    let address = &group.membership().get_node(&leader)?.address;
-    let probe = probe_member(address, LEADER_PROBE_TIMEOUT).await;
+    let address = shared
+        .peers
+        .address_of(leader, group.membership().get_node(&leader)?);
+    let probe = probe_member(&address, LEADER_PROBE_TIMEOUT).await;
     let due = elect_after(shared.me, leader, &group.voter_ids().collect(), probe)?;
     sleep(due.saturating_sub(shared.leader_silent_for())).await;
     if shared.metrics().vote != before.vote || shared.leader_silent_for() < due {

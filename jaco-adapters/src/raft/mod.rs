@@ -6,6 +6,7 @@ mod disk;
 mod election;
 mod gate;
 mod inquiries;
+mod lineage;
 mod log_store;
 mod network;
 mod probe;
@@ -15,16 +16,18 @@ mod state_machine;
 mod types;
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
+use jaco_core::access::Author;
 use jaco_core::cluster::failure_detection::LEADER_LEASE;
+use jaco_core::cluster::fork::{ClusterFork, WITNESS_TIMEOUT};
 use jaco_core::cluster::state::STATE_FORMAT;
-use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::cluster::{Applied, ClusterState, Command};
 use jaco_core::id::MemberId;
-use jaco_core::ports::{Clock, MemberLog, Meter, Sealer};
+use jaco_core::ports::{Clock, Consensus, ConsensusError, MemberLog, Meter, Sealer};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::storage::RaftLogStorage;
@@ -47,6 +50,7 @@ use crate::transport::proto::internal::raft_server::RaftServer;
 use consensus::RaftShared;
 use disk::{LOG_FILE, RaftStorage};
 use inquiries::Inquiry;
+use lineage::{ForkMarker, GroupRole};
 use log_store::open_database;
 
 const HEARTBEAT: Duration = Duration::from_millis(100);
@@ -87,15 +91,22 @@ pub async fn open(
     let stored = store.get_log_state().await;
     let last_entry = stored.map_err(|error| log(error.to_string()))?.last_log_id;
     let machine = StateMachine::open(dir, sealer).map_err(|error| log(error.to_string()))?;
-    let machine = machine.metered(Arc::clone(&meter));
+    let mut machine = machine.metered(Arc::clone(&meter));
     let state = machine.subscribe();
     let disk = RaftStorage {
         log: store.clone(),
         file: dir.join(LOG_FILE),
         snapshots: machine.disk(),
     };
-    let peers = Peers::new(tls);
-    let config = Arc::new(config().map_err(|error| OpenError::Start(error.to_string()))?);
+
+    let fork = ForkMarker::open(dir).map_err(|error| log(error.to_string()))?;
+    let role = lineage::prepare_start(&mut store, &mut machine, member, clock.now()).await;
+    let role = role.map_err(|error| log(error.to_string()))?;
+
+    let peers = Peers::new(tls).with_addresses_from(state.clone());
+    let config = Arc::new(
+        config(role, fork.get().is_some()).map_err(|error| OpenError::Start(error.to_string()))?,
+    );
     let raft = openraft::Raft::new(member, config, peers.clone(), store, machine)
         .await
         .map_err(|error| OpenError::Start(error.to_string()))?;
@@ -110,10 +121,21 @@ pub async fn open(
         publishing: tokio::sync::Mutex::new(()),
         term_began: parking_lot::Mutex::new((0, Instant::now())),
         last_index_at_start: last_entry.map_or(0, |id| id.index()),
+        log: disk.log.clone(),
+        fork,
+        witnesses_due: (role == GroupRole::OnlyVoter).then(|| Instant::now() + WITNESS_TIMEOUT),
     });
+
+    if role == GroupRole::OnlyVoter && shared.fork.get().is_none() {
+        let _ = shared.raft.trigger().elect(false).await;
+    }
     tokio::spawn(Arc::clone(&shared).follow_leader());
     tokio::spawn(save_new_formats(shared.raft.clone(), shared.state.clone()));
-    tokio::spawn(send_heartbeats(shared.raft.clone()));
+    tokio::spawn(sync_commit_index(
+        Arc::downgrade(&shared),
+        shared.state.clone(),
+    ));
+    tokio::spawn(send_heartbeats(Arc::clone(&shared)));
     tokio::spawn(election::watch_leader(Arc::clone(&shared)));
     Ok(RaftConsensus { shared, disk })
 }
@@ -131,16 +153,34 @@ async fn open_when_released(file: &Path) -> Result<Database, DatabaseError> {
     }
 }
 
-/// Sends the leader's heartbeats until raft stops.
+/// Syncs the commit index after the last of a series of entries. A node that starts alone has no
+/// leader to learn it from, and would forget the last command.
+async fn sync_commit_index(
+    shared: Weak<RaftShared>,
+    mut states: watch::Receiver<Arc<ClusterState>>,
+) {
+    while states.changed().await.is_ok() {
+        tokio::time::sleep(HEARTBEAT).await;
+
+        if matches!(states.has_changed(), Ok(false))
+            && let Some(shared) = shared.upgrade()
+            && let Err(error) = shared.log.sync().await
+        {
+            tracing::warn!(subsystem = "raft", %error, "failed to sync the commit index");
+        }
+    }
+}
+
+/// Sends the leader's heartbeats until raft stops or forks.
 ///
 /// openraft has one setting for their interval and their timeout. With its own timer, a member
 /// whose round trip is longer than the interval would never be heard.
-async fn send_heartbeats(raft: openraft::Raft<Types, StateMachine>) {
-    loop {
+async fn send_heartbeats(shared: Arc<RaftShared>) {
+    while !shared.is_forked() {
         tokio::time::sleep(HEARTBEAT).await;
 
         // This has no effect on a follower.
-        if raft.trigger().heartbeat().await.is_err() {
+        if shared.raft.trigger().heartbeat().await.is_err() {
             return;
         }
     }
@@ -170,7 +210,7 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).expect("raft timeouts fit in a u64")
 }
 
-fn config() -> Result<Config, openraft::ConfigError> {
+fn config(role: GroupRole, is_forked: bool) -> Result<Config, openraft::ConfigError> {
     Config {
         cluster_name: "jaco".to_owned(),
         heartbeat_interval: millis(HEARTBEAT_TIMEOUT),
@@ -178,6 +218,10 @@ fn config() -> Result<Config, openraft::ConfigError> {
         election_timeout_min: millis(ELECTION_MIN),
         election_timeout_max: millis(ELECTION_MAX),
         enable_pre_vote: Some(true),
+        enable_elect: !is_forked,
+        // A follower from an old disk gets its entries again, and a leader must win a new election.
+        allow_log_reversion: Some(true),
+        enable_leader_restore: Some(role == GroupRole::OnlyMember),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
         max_in_snapshot_log_to_keep: KEPT_ENTRIES,
         ..Config::default()
@@ -256,5 +300,20 @@ impl MemberLog for RaftConsensus {
 
     async fn is_revoked_by(&self, address: &str) -> bool {
         self.shared.peers.is_revoked_by(address).await
+    }
+
+    fn record_fork(&self, fork: ClusterFork) {
+        self.shared.record_fork(&fork);
+    }
+
+    async fn write_unheard(
+        &self,
+        author: &Author,
+        command: Command,
+    ) -> Result<Applied, ConsensusError> {
+        if self.status().leader.is_some() {
+            return self.write(author, command).await;
+        }
+        self.shared.offer_write(author, &command).await
     }
 }

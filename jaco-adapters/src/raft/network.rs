@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use jaco_core::cluster::ClusterState;
+use jaco_core::id::MemberId;
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
@@ -18,7 +20,9 @@ use parking_lot::Mutex;
 use rustls::ClientConfig;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::watch;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 use super::types::{RaftPeer, Snapshot, Types, Vote};
 use crate::transport::proto::internal::raft_client::RaftClient;
@@ -37,6 +41,9 @@ pub struct Peers {
     tls: Arc<ArcSwap<ClientConfig>>,
     channels: Arc<Mutex<BTreeMap<String, Channel>>>,
     bulk_channels: Arc<Mutex<BTreeMap<String, Channel>>>,
+    state: Option<watch::Receiver<Arc<ClusterState>>>,
+    /// The member that has last refused this one's log, because it has applied other entries.
+    pub(super) objector: Arc<Mutex<Option<MemberId>>>,
 }
 
 impl Peers {
@@ -47,7 +54,26 @@ impl Peers {
             tls,
             channels: Arc::default(),
             bulk_channels: Arc::default(),
+            state: None,
+            objector: Arc::default(),
         }
+    }
+
+    pub(super) fn with_addresses_from(self, state: watch::Receiver<Arc<ClusterState>>) -> Self {
+        Self {
+            state: Some(state),
+            ..self
+        }
+    }
+
+    /// Returns a member's current address. The raft group has the one with which it joined.
+    pub(super) fn address_of(&self, member: MemberId, peer: &RaftPeer) -> String {
+        let current = self
+            .state
+            .as_ref()
+            .and_then(|state| Some(state.borrow().member(member)?.cluster_address.clone()));
+
+        current.unwrap_or_else(|| peer.address.clone())
     }
 
     /// Returns a channel to a member's raft listener.
@@ -109,7 +135,7 @@ impl RaftNetworkFactory<Types> for Peers {
         Link {
             peers: self.clone(),
             target,
-            address: node.address.clone(),
+            peer: node.clone(),
         }
     }
 }
@@ -118,7 +144,7 @@ impl RaftNetworkFactory<Types> for Peers {
 pub struct Link {
     peers: Peers,
     target: u64,
-    address: String,
+    peer: RaftPeer,
 }
 
 /// The unary calls of the consensus protocol.
@@ -137,7 +163,7 @@ impl Link {
         request: &Q,
         option: &RPCOption,
     ) -> Result<A, RPCError<Types>> {
-        let mut client = self.peers.client(&self.address)?;
+        let mut client = self.client()?;
         let frame = encode(request)?;
         let answer = async {
             match call {
@@ -154,8 +180,20 @@ impl Link {
         let answer = tokio::time::timeout(limit, answer)
             .await
             .map_err(|_| RPCError::Timeout(self.timed_out(limit)))?
-            .map_err(|status| unreachable_peer(&status))?;
+            .map_err(|status| RPCError::Unreachable(self.failed(&status)))?;
         decode(&answer.into_inner())
+    }
+
+    fn client(&self) -> Result<RaftClient<Channel>, UnreachablePeer> {
+        self.peers
+            .client(&self.peers.address_of(self.target, &self.peer))
+    }
+
+    fn failed(&self, status: &Status) -> Unreachable<Types> {
+        if status.code() == Code::DataLoss {
+            *self.peers.objector.lock() = Some(self.target);
+        }
+        Unreachable::new(status)
     }
 
     fn timed_out(&self, timeout: Duration) -> Timeout<Types> {
@@ -221,10 +259,7 @@ impl RaftNetworkV2<Types> for Link {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let mut client = self
-            .peers
-            .client(&self.address)
-            .map_err(StreamingError::from)?;
+        let mut client = self.client().map_err(StreamingError::from)?;
         let head = serde_json::to_vec(&(&vote, &snapshot.meta))
             .map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
         let mut chunks = vec![Chunk {
@@ -241,8 +276,7 @@ impl RaftNetworkV2<Types> for Link {
             answer = send => answer,
             closed = cancel => return Err(StreamingError::Closed(closed)),
         };
-        let answer =
-            answer.map_err(|status| StreamingError::Unreachable(Unreachable::new(&status)))?;
+        let answer = answer.map_err(|status| StreamingError::Unreachable(self.failed(&status)))?;
         decode(&answer.into_inner()).map_err(StreamingError::from)
     }
 }

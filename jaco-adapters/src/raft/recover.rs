@@ -10,6 +10,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use jaco_core::cluster::recover::prepare;
 use jaco_core::cluster::{ClusterState, Command, Entry, Proposal, apply};
 use jaco_core::id::{Identity, MemberId, NodeName};
 use jaco_core::ports::Sealer;
@@ -19,6 +20,7 @@ use openraft::storage::{RaftLogReader, RaftLogStorage};
 use redb::Database;
 
 use super::disk::{LOG_FILE, OpenError};
+use super::lineage::ForkMarker;
 use super::log_store::LogStore;
 use super::state_machine::StateMachine;
 use super::types::{LogId, RaftPeer, StoredMembership, Vote};
@@ -28,6 +30,7 @@ pub struct StoppedMember {
     log: LogStore,
     machine: StateMachine,
     last: Option<LogId>,
+    fork: ForkMarker,
 }
 
 impl StoppedMember {
@@ -53,7 +56,13 @@ impl StoppedMember {
             machine.apply_entry(entry);
         }
         let last = machine.last_applied();
-        Ok(Self { log, machine, last })
+        let fork = ForkMarker::open(dir).map_err(|error| failed(error.to_string()))?;
+        Ok(Self {
+            log,
+            machine,
+            last,
+            fork,
+        })
     }
 
     /// Returns the state after applying every entry of the log.
@@ -85,6 +94,7 @@ impl StoppedMember {
         // Use a term higher than any that a lost member might still send.
         let term = voted.max(logged) + 1;
         let mut state = self.machine.state().clone();
+        prepare(&mut state, name, at);
         for command in commands {
             let proposal = Proposal {
                 at,
@@ -105,6 +115,9 @@ impl StoppedMember {
             (member, name, address),
         );
         written.await.map_err(|error| failed(error.to_string()))?;
+        self.fork
+            .clear()
+            .map_err(|error| failed(error.to_string()))?;
         Ok(index)
     }
 }

@@ -4,16 +4,20 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use jaco_core::access::{Author, entry};
+use jaco_core::cluster::fork::ClusterFork;
 use jaco_core::cluster::{Applied, Command, version_skew, vouching};
-use openraft::raft::AppendEntriesResponse;
+use jaco_core::id::NodeName;
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::consensus::{LeaderRefusal, RaftShared};
 use super::gate::CallingMember;
+use super::lineage::{contradicts, excludes};
 use super::state_machine::read_state;
-use super::types::{Snapshot, SnapshotMeta, Vote};
+use super::types::{LogId, Snapshot, SnapshotMeta, Types, Vote};
 use crate::transport::MAX_MESSAGE;
 use crate::transport::Reply;
 use crate::transport::proto::internal::raft_server::{Raft as Service, RaftServer};
@@ -49,10 +53,49 @@ fn failed<E: std::fmt::Display>(error: E) -> Status {
     Status::unavailable(error.to_string())
 }
 
+impl Handler {
+    fn require_unforked(&self) -> Result<(), Status> {
+        match self.shared.fork.get() {
+            None => Ok(()),
+            Some(fork @ ClusterFork::AheadOf(_)) => Err(Status::data_loss(fork.problem())),
+            Some(fork) => Err(failed(fork.problem())),
+        }
+    }
+
+    /// Returns the last applied entry, which the log of a leader with this vote must have. A leader
+    /// from before that entry need not, and raft rejects it.
+    fn expected_of(&self, leader: &Vote) -> Option<LogId> {
+        let applied = self.shared.raft.metrics().borrow_watched().last_applied;
+
+        applied.filter(|id| leader.leader_id >= *id.committed_leader_id())
+    }
+
+    fn object_to(&self, leader: &Vote) {
+        let member = self
+            .shared
+            .state
+            .borrow()
+            .member(leader.leader_id.node_id)
+            .cloned();
+        let name = member.map_or_else(|| NodeName::new("the leader"), |node| node.name.clone());
+
+        self.shared.record_fork(&ClusterFork::AheadOf(name));
+    }
+}
+
 #[tonic::async_trait]
 impl Service for Handler {
     async fn append(&self, request: Request<Frame>) -> Reply<Frame> {
-        let rpc = decode(&request.into_inner())?;
+        let rpc: AppendEntriesRequest<Types> = decode(&request.into_inner())?;
+        if let Some(applied) = self.expected_of(&rpc.vote)
+            && contradicts(&rpc, applied, &self.shared.log)
+                .await
+                .map_err(failed)?
+        {
+            self.object_to(&rpc.vote);
+        }
+        self.require_unforked()?;
+
         let answer = self.shared.raft.append_entries(rpc).await;
         let answer = answer.map_err(failed)?;
         // A sender with an older vote is no longer the leader.
@@ -63,16 +106,19 @@ impl Service for Handler {
     }
 
     async fn vote(&self, request: Request<Frame>) -> Reply<Frame> {
+        self.require_unforked()?;
         let rpc = decode(&request.into_inner())?;
         encode(&self.shared.raft.vote(rpc).await.map_err(failed)?)
     }
 
     async fn pre_vote(&self, request: Request<Frame>) -> Reply<Frame> {
+        self.require_unforked()?;
         let rpc = decode(&request.into_inner())?;
         encode(&self.shared.raft.pre_vote(rpc).await.map_err(failed)?)
     }
 
     async fn transfer_leader(&self, request: Request<Frame>) -> Reply<Frame> {
+        self.require_unforked()?;
         let rpc = decode(&request.into_inner())?;
         encode(
             &self
@@ -105,6 +151,16 @@ impl Service for Handler {
         .await
         .map_err(failed)?;
         read.map_err(|error| Status::invalid_argument(format!("malformed snapshot: {error}")))?;
+
+        if meta
+            .last_log_id
+            .zip(self.expected_of(&vote))
+            .is_some_and(|(theirs, applied)| excludes(theirs, applied))
+        {
+            self.object_to(&vote);
+        }
+        self.require_unforked()?;
+
         let snapshot = Snapshot {
             meta,
             snapshot: data,

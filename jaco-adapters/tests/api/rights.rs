@@ -214,6 +214,7 @@ fn request(rpc: &Rpc) -> Vec<u8> {
         | "Volume/MoveTo"
         | "Volume/Promote"
         | "HostData/Forget"
+        | "Disasters/AdoptVolume"
         | "Volume/Cancel" => volume().encode_to_vec(),
         "Imports/Prepare" | "Volume/Restore" => proto::VolumePiece {
             volume: Some(volume()),

@@ -1,5 +1,5 @@
 //! `jaco restore`: makes a non-member host the only member of the cluster in a backup. The daemon
-//! must be stopped. See `docs/operations/backups.md`.
+//! must be stopped. See `docs/operations/recovery.md`.
 
 use std::fs::File;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -8,9 +8,9 @@ use std::path::Path;
 use jaco_adapters::backup::Backup;
 use jaco_adapters::system::{SystemClock, user};
 use jaco_core::cluster::ClusterState;
-use jaco_core::cluster::backup::{active_tokens, restored, without_tokens};
+use jaco_core::cluster::backup::{active_tokens, reseal_all, restored, without_tokens};
 use jaco_core::cluster::command::NewNode;
-use jaco_core::cluster::keys::{CA_KEY, state_keys_in};
+use jaco_core::cluster::keys::{CA_KEY, state_key_name, state_keys_in};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentKind, NodeName};
 use jaco_core::ports::node_pki::CertifiedKey;
@@ -88,6 +88,7 @@ pub async fn restore(wanted: &Restore<'_>) -> Result<Restored, Error> {
         state = without_tokens(state);
     }
     let tokens = active_tokens(&state);
+    use_newest_key(&mut state, &state_keys)?;
 
     let chain = leaf + &cluster.chain();
     let (_, ca_cert) = SystemCryptography.authority_of(&chain)?;
@@ -126,6 +127,23 @@ pub async fn restore(wanted: &Restore<'_>) -> Result<Restored, Error> {
     })
 }
 
+/// Re-encrypts a state from before a rotation, so that no retired key returns to use.
+fn use_newest_key(state: &mut ClusterState, state_keys: &StateKeys) -> Result<(), Error> {
+    let Some(cluster) = state.cluster.as_mut().filter(|_| state_keys.len() > 1) else {
+        return Ok(());
+    };
+    cluster.keys.state_key = state_key_name(&state_keys[0]);
+    cluster.keys.next_state_key = None;
+
+    let sealer = wiring::sealer(state_keys);
+    reseal_all(state, |name, sealed| {
+        sealer
+            .open_hex(name, sealed)
+            .map(|plain| sealer.seal(name, &plain))
+    })
+    .map_err(Error::internal)
+}
+
 /// Writes the data directory. The identity is written last, because it makes this host a member.
 async fn write(
     config: &Config,
@@ -143,7 +161,12 @@ async fn write(
     }
 
     identity::clear(&HostFileSystem::default(), config)?;
-    identity::save_state_keys(&HostFileSystem::default(), config, state_keys)?;
+    identity::save_with_retired(
+        &HostFileSystem::default(),
+        config,
+        &state_keys[..1],
+        state_keys,
+    )?;
     let voter = (identity.member, &node.name, node.cluster_address.as_str());
     wiring::seed_data_dir(config, state_keys, backup, state, voter).await?;
 
@@ -195,12 +218,12 @@ fn state_keys(config: &Config, named: Option<&Path>) -> Result<StateKeys, Error>
             );
             Err(unreadable("state_key", &message))
         } else {
-            Ok(own)
+            read_state_keys(&config.state_key)
         };
     };
 
     let named_keys = read_state_keys(named)?;
-    if own.is_empty() || own == named_keys {
+    if own.iter().all(|key| named_keys.contains(key)) {
         return Ok(named_keys);
     }
     let message =

@@ -26,8 +26,9 @@ const SECRETS: [&str; 3] = ["correct-horse", "battery-staple", "PRIVATE KEY"];
 
 fn state_key(host: &Host) -> [u8; 32] {
     let text = std::fs::read_to_string(host.daemon().state_key()).unwrap();
-    assert_eq!(text.lines().count(), 1, "one key is kept");
-    unhex(text.trim()).unwrap().try_into().unwrap()
+    let active = Vec::from_iter(text.lines().filter(|line| !line.starts_with("retired=")));
+    assert_eq!(active.len(), 1, "one key is in use");
+    unhex(active[0]).unwrap().try_into().unwrap()
 }
 
 fn copy_of(host: &Host) -> TempDir {

@@ -16,5 +16,6 @@ mod openapi;
 mod packages;
 mod postgres;
 mod slow_engine;
+mod total_loss;
 mod up;
 mod upgrade;

@@ -8,6 +8,7 @@ pub mod guides;
 pub mod laptop;
 pub mod lets_encrypt;
 pub mod network;
+pub mod operator;
 pub mod packages;
 pub mod releases;
 pub mod replaced;

@@ -9,6 +9,8 @@ trap 'echo "failed at ${BASH_SOURCE[0]}:$LINENO: $BASH_COMMAND" >&2' ERR
 trap 'jobs -p | xargs -r kill' EXIT
 
 tests=$(dirname "$0")/..
+# shellcheck source=/dev/null
+source "$tests/team/checks.sh"
 mount --bind ~/hosts /etc/hosts
 export SSL_CERT_FILE=~/root.pem CURL_CA_BUNDLE=~/root.pem
 mkdir -p ~/shop
@@ -23,39 +25,6 @@ guide() {
 
 # Runs a code block of a guide.
 follow() { eval "$(guide "$1" sh "$2")"; }
-
-# Checks the exit status of a command, and its output: expect <status> <pattern> <command>...
-expect() {
-    local output status=0
-    output=$(trap - ERR && "${@:3}" 2>&1) || status=$?
-
-    # shellcheck disable=SC2053 # The status is a pattern.
-    [[ $status == $1 && $output =~ $2 ]] && return
-    echo "expected status $1 and \"$2\" from ${*:3}, got $status: $output" >&2
-    return 1
-}
-
-prints() { expect 0 "$@"; }
-
-fails() { expect '[1-9]*' "$@"; }
-
-omits() {
-    local output
-    output=$("${@:2}") && [[ ! $output =~ $1 ]] && return
-    echo "expected success without \"$1\" from ${*:2}: $output" >&2
-    return 1
-}
-
-eventually() {
-    local deadline=$((SECONDS + 150))
-    while ((SECONDS < deadline)); do
-        "$@" 2>/dev/null && return
-        sleep 0.5
-    done
-    "$@"
-}
-
-get() { curl --silent --show-error --fail-with-body --max-time 30 "$@"; }
 
 # Runs jaco with a token, through the node's own API port.
 as() { jaco --server "${NODES%% *}:7000" --token "$@"; }

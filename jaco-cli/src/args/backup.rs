@@ -20,6 +20,21 @@ pub(crate) struct BackupArgs {
 pub(crate) enum BackupCommand {
     /// Schedule regular backups, or show the schedule and the latest backups
     Schedule(BackupScheduleArgs),
+    /// List what a store holds (default: the cluster's store)
+    List(StoreAccessArgs),
+}
+
+/// A store that the cluster need not have set.
+#[derive(Debug, Args)]
+pub(crate) struct StoreAccessArgs {
+    /// The store: a directory that every node has mounted, or s3://<bucket>/<folder>
+    #[arg(value_name = "STORE", requires = "password_file")]
+    pub(crate) destination: Option<String>,
+    /// File with the password of the store
+    #[arg(long, value_name = "FILE", requires = "destination")]
+    pub(crate) password_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) bucket: BucketArgs,
 }
 
 #[derive(Debug, Args)]
@@ -67,14 +82,37 @@ pub(crate) enum BackupScheduleCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// Archive created by `jaco backup`
-    #[arg(long, value_name = "FILE")]
-    pub(crate) input: PathBuf,
+    #[command(flatten)]
+    pub(crate) store: StoreAccessArgs,
+    /// Rehearse the restore: write nothing to the store, and let nothing reach the outside
+    #[arg(long, conflicts_with = "input")]
+    pub(crate) drill: bool,
+    /// Start services without the data that has no backup
+    #[arg(long, conflicts_with = "input")]
+    pub(crate) allow_empty: bool,
+    /// Take the newest state and backups from this time or earlier
+    #[arg(long, value_name = "TIME", conflicts_with = "input")]
+    pub(crate) at: Option<String>,
+    /// Epoch from `jaco backup list`, if several clusters use the store
+    #[arg(long, conflicts_with = "input")]
+    pub(crate) epoch: Option<String>,
+    /// Maximum time to wait for each deployment once it has its data, such as 90s or 10m
+    #[arg(long, default_value = "10m", value_parser = seconds)]
+    pub(crate) timeout: u64,
+    /// Restore only the state, from an archive of `jaco backup`, with this stopped host as the
+    /// first member
+    #[arg(
+        long,
+        value_name = "FILE",
+        required_unless_present = "destination",
+        conflicts_with = "destination"
+    )]
+    pub(crate) input: Option<PathBuf>,
     /// Copy of the cluster's state key (default: the daemon's key, /etc/jaco/state.key)
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with = "destination")]
     pub(crate) state_key: Option<PathBuf>,
     /// Fail unless this host has the specified hostname
-    #[arg(long, value_name = "HOSTNAME")]
+    #[arg(long, value_name = "HOSTNAME", conflicts_with = "destination")]
     pub(crate) name: Option<String>,
     /// Revoke all tokens in the backup; otherwise, tokens revoked after the backup become valid
     /// again

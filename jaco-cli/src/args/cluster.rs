@@ -30,6 +30,12 @@ pub(crate) enum ClusterCommand {
         #[arg(value_parser = ["on", "off"])]
         setting: String,
     },
+    /// Give up this node's side of a fork: delete its state and containers, but not its volumes
+    Leave {
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
     /// Continue with only this node after permanently losing the others (last resort)
     Recover {
         /// Confirm that the other members are permanently lost

@@ -27,6 +27,7 @@ pub(crate) use api::{ApiCommand, ConsoleArgs, ExposeArgs};
 pub(crate) use backup::BucketArgs;
 pub(crate) use backup::{
     BackupArgs, BackupCommand, BackupScheduleArgs, BackupScheduleCommand, RestoreArgs,
+    StoreAccessArgs,
 };
 pub(crate) use cluster::{ClusterCommand, NodeCommand, StateCommand};
 pub(crate) use exec::{CopyArgs, Exec, Forward, RunArgs};
@@ -142,7 +143,7 @@ pub(crate) enum CliCommand {
     Volume(VolumeCommand),
     /// Back up the cluster state: deployments, secrets, certificates and tokens, but not volumes
     Backup(BackupArgs),
-    /// Restore a cluster from a backup, with this host as its first member
+    /// Bring every deployment back from a store, with its data and images
     Restore(RestoreArgs),
     /// Show the logs of a deployment, a service or a replica in order of time
     Logs(Logs),

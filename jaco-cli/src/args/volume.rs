@@ -63,6 +63,16 @@ pub(crate) enum VolumeCommand {
         #[arg(value_name = "VOLUME", value_parser = named)]
         name: (String, String),
     },
+    /// Continue a lost or outdated volume with the data that a node has
+    Adopt {
+        #[command(flatten)]
+        volume: VolumeName,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+        #[command(flatten)]
+        waiting: WaitArgs,
+    },
     /// Forget which node has a path of the host or an external volume, after you have moved it
     Forget {
         /// <deployment>/<path or external volume>, such as shop//srv/db

@@ -6,10 +6,11 @@ use std::time::Duration;
 use futures::StreamExt;
 use jaco_client::messages;
 use jaco_core::time::{Timestamp, format_duration};
-use jaco_core::view::backup::{ScheduledBackups, cleartext_warning};
+use jaco_core::view::backup::ScheduledBackups;
 use serde_json::json;
 
-use super::file;
+use super::restore;
+use super::volume_store::store_request;
 use crate::archive::{ArchiveWriter, size};
 use crate::args::{self, BackupCommand, BackupScheduleArgs, BackupScheduleCommand};
 use crate::connection::{client, with_retries};
@@ -19,6 +20,7 @@ use crate::{Context, Failure, go_output};
 pub(crate) async fn run(context: &Context, args: args::BackupArgs) -> Result<(), Failure> {
     match (args.command, args.output) {
         (Some(BackupCommand::Schedule(args)), _) => schedule(context, args).await,
+        (Some(BackupCommand::List(store)), _) => restore::list(context, store).await,
         // clap requires `--output` when there is no subcommand.
         (None, output) => backup(context, &output.unwrap_or_default()).await,
     }
@@ -61,33 +63,6 @@ async fn schedule(context: &Context, args: BackupScheduleArgs) -> Result<(), Fai
          key: keep a copy of it on another machine.",
     );
     Ok(())
-}
-
-/// Returns the request for a destination. For a bucket, reads the secret key.
-pub(super) fn store_request(
-    context: &Context,
-    destination: String,
-    bucket: args::BucketArgs,
-) -> Result<messages::ScheduleBackupsRequest, Failure> {
-    if let Some(warning) = bucket.endpoint.as_deref().and_then(cleartext_warning) {
-        context.printer.note(&warning);
-    }
-
-    let secret_key = if destination.starts_with("s3://") {
-        // Never accept the key as an argument, which other users could read.
-        file::read_secret("Secret access key (not shown): ")?
-    } else {
-        Vec::new()
-    };
-    Ok(messages::ScheduleBackupsRequest {
-        secret_key: String::from_utf8_lossy(&secret_key).trim().to_owned(),
-        access_key: bucket.access_key.unwrap_or_default(),
-        region: bucket.region,
-        virtual_host: bucket.virtual_host || bucket.endpoint.is_none(),
-        endpoint: bucket.endpoint.unwrap_or_default(),
-        destination,
-        ..Default::default()
-    })
 }
 
 fn render(shown: &ScheduledBackups) -> String {

@@ -8,6 +8,7 @@ use jaco_core::view::cluster::{ClusterStatus, Suffrage};
 use jaco_core::view::keys::RotatedKey;
 use serde_json::json;
 
+use super::confirm::confirm;
 use super::rotate;
 use super::up::upgrade;
 use crate::args::ClusterCommand;
@@ -28,6 +29,7 @@ pub(crate) async fn run(context: &Context, command: ClusterCommand) -> Result<()
         ClusterCommand::Status => status(context).await,
         ClusterCommand::Upgrade(args) => upgrade::run(context, args).await,
         ClusterCommand::History { setting } => keep_history(context, &setting).await,
+        ClusterCommand::Leave { yes } => leave(context, yes).await,
         ClusterCommand::RotateCa => rotate::run(context, RotatedKey::Ca).await,
         // `--force-new-cluster` is a required confirmation, so it is always true here.
         #[cfg(target_os = "linux")]
@@ -37,6 +39,23 @@ pub(crate) async fn run(context: &Context, command: ClusterCommand) -> Result<()
         #[cfg(not(target_os = "linux"))]
         ClusterCommand::Recover { .. } => Err(crate::exit::needs_node()),
     }
+}
+
+async fn leave(context: &Context, yes: bool) -> Result<(), Failure> {
+    let consequence = "This deletes this node's containers, its state key and its side of the \
+        state. Its volumes stay.";
+    confirm(context, consequence, yes)?;
+
+    let left = client(&context.global)?
+        .leave_fork(messages::Empty::default())
+        .await?;
+    context.printer.document(&left, |left| {
+        format!(
+            "{0} is leaving. If the other side still lists it, run `jaco node remove {0} --force` \
+             there; then join it again\n",
+            left.node
+        )
+    })
 }
 
 async fn init(context: &Context, name: String) -> Result<(), Failure> {

@@ -46,6 +46,7 @@ mod push;
 mod push_progress;
 pub(crate) mod registry;
 mod rehearsal;
+pub(crate) mod restore;
 pub(crate) mod revisions;
 pub(crate) mod rollback;
 pub(crate) mod rollout;

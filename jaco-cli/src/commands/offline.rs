@@ -62,7 +62,8 @@ fn lost_nodes(recovery: &Recovery) -> Vec<&str> {
 
 pub(crate) async fn restore(context: &Context, args: &args::RestoreArgs) -> Result<(), Failure> {
     let wanted = Restore {
-        input: &args.input,
+        // clap requires it without a store.
+        input: args.input.as_deref().unwrap_or(Path::new("")),
         state_key: args.state_key.as_deref(),
         name: args.name.as_deref(),
         config: args.config.as_deref(),

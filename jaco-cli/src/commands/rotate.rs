@@ -49,9 +49,8 @@ pub(crate) async fn run(context: &Context, key: RotatedKey) -> Result<(), Failur
 }
 
 /// Instructions for the operator after a state key rotation.
-pub(super) const NEW_STATE_KEY: &str = "New backups require the new state key and older backups \
-    require the old one: save a new copy of /etc/jaco/state.key in a safe place, and keep the old \
-    copy.";
+pub(super) const NEW_STATE_KEY: &str = "New backups require the new state key: save a new copy of \
+    /etc/jaco/state.key in a safe place. That file also opens the older backups.";
 
 /// Formats a rotation in progress and the nodes that it is waiting for.
 pub(super) fn line(rotation: &Rotation) -> String {

@@ -12,8 +12,9 @@ use zeroize::Zeroizing;
 
 use super::confirm::confirm;
 use super::moving::import;
+use super::waiting::for_deployment;
 use super::{volume_copies as copies, volume_store};
-use crate::args::{VolumeCommand, VolumeName};
+use crate::args::{VolumeCommand, VolumeName, WaitArgs};
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table};
 use crate::{Context, Failure, archive, exit};
@@ -107,6 +108,11 @@ pub(crate) async fn run(context: &Context, command: VolumeCommand) -> Result<(),
         VolumeCommand::Cancel { name } => {
             copies::cancel(context, request(&VolumeName { name, node: None })).await
         }
+        VolumeCommand::Adopt {
+            volume,
+            yes,
+            waiting,
+        } => adopt(context, &volume, yes, waiting).await,
         VolumeCommand::Forget { name } => forget(context, &VolumeName { name, node: None }).await,
         VolumeCommand::Import { volume, directory } => {
             let archive = import::archive(context, &volume, &directory).await?;
@@ -138,6 +144,27 @@ fn request(volume: &VolumeName) -> messages::VolumeRequest {
 
 fn full_name(volume: &VolumeName) -> String {
     format!("{}/{}", volume.name.0, volume.name.1)
+}
+
+async fn adopt(
+    context: &Context,
+    volume: &VolumeName,
+    yes: bool,
+    waiting: WaitArgs,
+) -> Result<(), Failure> {
+    let name = full_name(volume);
+    let consequence = format!(
+        "This starts the services of {name} on the data that its node has. That data then \
+         replaces any standby copy, even a newer one."
+    );
+    confirm(context, &consequence, yes)?;
+
+    let client = client(&context.global)?;
+    let row = with_retries(|| client.adopt_volume(request(volume))).await?;
+    context
+        .printer
+        .document(&row, |row| format!("{name} is on {}\n", row.node))?;
+    for_deployment(context, row.deployment.as_str(), waiting.by_default()).await
 }
 
 async fn forget(context: &Context, volume: &VolumeName) -> Result<(), Failure> {

@@ -44,7 +44,7 @@ fn status_request(deployment: &str, consistent: bool) -> messages::StatusRequest
     }
 }
 
-async fn read(
+pub(super) async fn read(
     context: &Context,
     deployment: &str,
     consistent: bool,
@@ -77,7 +77,7 @@ pub(super) async fn status(context: &Context, deployment: Option<String>) -> Res
 }
 
 /// Returns the time of the backup that a volume was restored from, which the store still has.
-fn restored_data_at(row: &CopyRow) -> Option<Timestamp> {
+pub(super) fn restored_data_at(row: &CopyRow) -> Option<Timestamp> {
     let arrival = row.arrival.as_ref()?;
 
     arrival
@@ -132,7 +132,7 @@ fn notes(row: &CopyRow) -> Vec<String> {
     let aside = row
         .set_aside_on
         .iter()
-        .map(|node| format!("{node} keeps newer data aside"));
+        .map(|node| format!("{node} keeps other data aside"));
     transfer.chain(errors).chain(aside).collect()
 }
 

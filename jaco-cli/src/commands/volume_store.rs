@@ -6,11 +6,12 @@ use std::path::Path;
 
 use jaco_client::{messages, platform};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::view::backup::cleartext_warning;
 use jaco_core::volumes::store::TestResult;
 
-use super::backup::store_request;
+use super::file;
 use super::volume_copies::size;
-use crate::args::VolumeStoreArgs;
+use crate::args::{BucketArgs, VolumeStoreArgs};
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table};
 use crate::{Context, Failure, exit};
@@ -55,19 +56,46 @@ pub(super) async fn set(context: &Context, args: VolumeStoreArgs) -> Result<(), 
     }
 
     context.printer.note(&format!(
-        "Volumes are backed up to {}. Keep the password on another machine: without it, the \
-         backups are lost with the cluster.",
+        "Volumes are backed up to {}, with the cluster's state and images. Keep the password on \
+         another machine: without it, the backups are lost with the cluster.",
         set.destination
     ));
-    context
-        .printer
-        .document(&receipt, |_| match &args.save_password {
+    context.printer.document(&receipt, |_| {
+        match args.save_password.or(args.password_file) {
             Some(path) => format!("The password is in {}\n", path.display()),
             None => format!("{}\n", set.password),
-        })
+        }
+    })
 }
 
-fn read_password(path: &Path) -> Result<String, Failure> {
+/// Returns the request for a destination. For a bucket, reads the secret key.
+pub(super) fn store_request(
+    context: &Context,
+    destination: String,
+    bucket: BucketArgs,
+) -> Result<messages::ScheduleBackupsRequest, Failure> {
+    if let Some(warning) = bucket.endpoint.as_deref().and_then(cleartext_warning) {
+        context.printer.note(&warning);
+    }
+
+    let secret_key = if destination.starts_with("s3://") {
+        // Never accept the key as an argument, which other users could read.
+        file::read_secret("Secret access key (not shown): ")?
+    } else {
+        Vec::new()
+    };
+    Ok(messages::ScheduleBackupsRequest {
+        secret_key: String::from_utf8_lossy(&secret_key).trim().to_owned(),
+        access_key: bucket.access_key.unwrap_or_default(),
+        region: bucket.region,
+        virtual_host: bucket.virtual_host || bucket.endpoint.is_none(),
+        endpoint: bucket.endpoint.unwrap_or_default(),
+        destination,
+        ..Default::default()
+    })
+}
+
+pub(super) fn read_password(path: &Path) -> Result<String, Failure> {
     let text = fs::read_to_string(path).map_err(|error| exit::file("read", path, &error))?;
     if text.trim().is_empty() {
         return Err(exit::file(
@@ -110,8 +138,9 @@ pub(super) async fn snapshots(context: &Context, deployment: String) -> Result<(
             snapshots.iter().map(move |snapshot| {
                 let note = match history.tests.get(&snapshot.id) {
                     _ if snapshot.is_replaced => "replaced by a restore",
-                    Some(TestResult::Passed) => "tested",
                     Some(TestResult::Failed) => "failed its test",
+                    _ if history.foreign.contains(&snapshot.id) => "from another cluster",
+                    Some(TestResult::Passed) => "tested",
                     _ => "",
                 };
                 let id = format!("{:.8}", snapshot.id);

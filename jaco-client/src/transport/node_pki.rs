@@ -32,6 +32,16 @@ impl NodePki for MemberTls {
         pki::renew_node(authority(ca), &identity(node), hostname)
     }
 
+    fn renew_with_address(
+        &self,
+        ca: CertifiedKey<'_>,
+        node: CertifiedKey<'_>,
+        hostname: &str,
+        address: &str,
+    ) -> Result<String, PkiError> {
+        pki::renew_with_address(authority(ca), &identity(node), hostname, Some(address))
+    }
+
     fn install(&self, cas: &str, node: CertifiedKey<'_>) -> Result<(), PkiError> {
         self.replace(cas, &identity(node))
             .map_err(|error| PkiError {

@@ -154,8 +154,21 @@ pub fn renew_node(
     identity: &TlsIdentity,
     hostname: &str,
 ) -> Result<String, PkiError> {
+    renew_with_address(authority, identity, hostname, None)
+}
+
+pub(super) fn renew_with_address(
+    authority: Authority<'_>,
+    identity: &TlsIdentity,
+    hostname: &str,
+    address: Option<&str>,
+) -> Result<String, PkiError> {
+    let mut names = sans(&identity.chain)?;
+    names.retain(|name| Some(name.as_str()) != address);
+    names.extend(address.map(str::to_owned));
+
     let key = KeyPair::from_pem(&identity.key).map_err(failed("read node key"))?;
-    let (params, _) = node_params(hostname, &sans(&identity.chain)?)?;
+    let (params, _) = node_params(hostname, &names)?;
     let certificate = params
         .signed_by(&key, &authority.issuer()?)
         .map_err(failed("sign node certificate"))?;

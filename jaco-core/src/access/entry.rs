@@ -56,18 +56,21 @@ impl<'a> Operation<'a> {
             | Self::DoubtCanaries { .. }
             | Self::ExpirePreviews
             | Self::SourcePolled { .. } => EntryRequirement::Leader,
-            Self::LogIn { .. } | Self::LogOut { .. } | Self::RecordRefusal(_) => {
-                EntryRequirement::Member
-            }
+            Self::LogIn { .. }
+            | Self::LogOut { .. }
+            | Self::RecordRefusal(_)
+            | Self::ReportOfNode(..) => EntryRequirement::Member,
             Self::AddSource { .. }
             | Self::SteerSource(_, SourceAction::Remove)
             | Self::Expose(_)
+            | Self::UseStore(_)
             | Self::KeepHistory(_) => EntryRequirement::Role(Role::Admin, None),
             Self::SteerUpdate(deployment, _)
             | Self::SteerSource(deployment, _)
             | Self::RestartInPlace(deployment, _)
             | Self::ScaleTogether(deployment, _)
             | Self::Undelete(deployment)
+            | Self::AdoptVolume(deployment, ..)
             | Self::ForgetHostData(deployment, _) => {
                 EntryRequirement::Role(Role::Deploy, Some(deployment))
             }
@@ -257,6 +260,10 @@ pub(crate) fn authorize(
         }
         Author::Member(member) => {
             state.node(member)?;
+            if matches!(operation, Operation::ReportOfNode(node, _) if node != member) {
+                return Err(author_mismatch(author));
+            }
+
             match (operation.need(), command) {
                 (EntryRequirement::JoinToken, Command::NodeJoin { node, .. }) => {
                     (Identity::new(node.name.as_str()), Rights::of(Role::Read))

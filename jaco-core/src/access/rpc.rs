@@ -256,6 +256,10 @@ pub const RPCS: &[Rpc] = &[
         true,
         "rollout promote --if-revision 7",
     ),
+    rpc("Disasters/ListStore", ADMIN, false, "backup list"),
+    rpc("Disasters/Restore", ADMIN, false, "restore"),
+    rpc("Disasters/AdoptVolume", DEPLOY, true, "volume adopt"),
+    rpc("Disasters/Leave", Need::Socket, false, "cluster leave"),
 ];
 
 /// Looks up the call for a path such as `/jaco.v1.Cluster/Init`. Unlisted calls must be rejected.

@@ -159,6 +159,10 @@ pub fn plan_with_zones(
     busy: &BTreeSet<Domain>,
     now: Timestamp,
 ) -> Vec<CertAction> {
+    if state.is_drill() {
+        return Vec::new();
+    }
+
     let mut room = MAX_ORDERS.saturating_sub(busy.len());
     let mut actions = Vec::new();
     let mut registering: BTreeSet<AccountKey> = busy

@@ -23,4 +23,8 @@ pub enum CopyFinding {
     Inexact(String),
     /// A container has written to this node's copy of a relative bind. Needs state format 3.
     BindWritten,
+    /// The volume is older than a copy that was taken from it. Needs state format 3.
+    VolumeOutdated,
+    /// This node has joined again, with the volume that was lost with it. Needs state format 3.
+    VolumeRejoined,
 }

@@ -54,6 +54,8 @@ event_kinds! {
     ConfigRemove = "config_remove",
     VolumeMissing = "volume_missing",
     VolumeForget = "volume_forget",
+    VolumeAdopt = "volume_adopt",
+    NodeMove = "node_move",
     VolumeFound = "volume_found",
     VolumeBackupsExpired = "volume_backups_expired",
 }

@@ -18,6 +18,7 @@
 //! abort records its author, and an outage is notified beyond a receiver's burst. The nodes of host
 //! data are recorded, and replicas with data pass their identity on. Each revision records its
 //! release, each step the time at which it passed, and a deleted deployment is kept for a week.
+//! Volumes have generations, members can change their address, and a state can come from a store.
 
 use super::state::{ClusterState, STATE_FORMAT};
 use crate::id::NodeName;
@@ -54,9 +55,19 @@ impl ClusterState {
         self.has_format_2() || self.has_only_members_since(FORMAT_2_SINCE)
     }
 
+    /// Returns true if no node can return to a version without format 3.
+    pub(crate) fn has_format_3(&self) -> bool {
+        self.format >= FORMAT_3
+    }
+
+    /// Returns true if every member can apply the operations that need format 3.
+    pub(crate) fn may_enter_format_3(&self) -> bool {
+        self.has_format_3() || self.has_only_members_since(FORMAT_3_SINCE)
+    }
+
     /// Returns true if the rules of format 3 apply, or will as soon as one makes a difference.
     pub(crate) fn supports_format_3(&self) -> bool {
-        self.format >= FORMAT_3
+        self.has_format_3()
             || self.format == FORMAT_2 && self.has_only_members_since(FORMAT_3_SINCE)
     }
 
@@ -69,7 +80,7 @@ impl ClusterState {
             self.format = self.format.max(FORMAT_3);
         }
 
-        self.format >= FORMAT_3
+        self.has_format_3()
     }
 
     /// Returns the first version that opens this state, or `None` if every version does.

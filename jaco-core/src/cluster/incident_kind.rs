@@ -19,6 +19,7 @@ pub(crate) enum IncidentKind {
     RecordUnreadable,
     ServiceDown,
     ChangeStuck,
+    ImageUnprotected,
     /// A kind that has its own variant of [`ProblemKind`].
     #[serde(untagged)]
     Basic(ProblemKind),

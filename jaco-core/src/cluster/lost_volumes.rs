@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::deployment::{Deployment, Replica};
 use super::state::ClusterState;
 use super::volumes::{is_unnamed, of_service, unnamed_key};
-use super::written_binds;
+use super::{generations, written_binds};
 use crate::cluster::volume_users::mounts_volume;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
@@ -103,8 +103,14 @@ pub(crate) fn describe(
     let policy = spec.policies.get(display_key(spec, volume));
     let is_backed_up = backup.is_some() || policy.is_some_and(|policy| policy.backup.is_some());
 
+    let is_named = spec.volumes.contains_key(display_key(spec, volume));
+
     let mut remedies = Vec::new();
-    let problem = if is_missing(state, &deployment.name, volume) {
+    let is_on_member = is_missing(state, &deployment.name, volume);
+    let is_outdated = is_on_member && generations::was_outdated(state, &deployment.name, volume);
+    let problem = if is_outdated {
+        format!("volume {target} on {node} is older than its last copy, as after a VM snapshot")
+    } else if is_on_member {
         remedies.push(
             "mount its disk again (or unmount one that hides it) and restart Docker".to_owned(),
         );
@@ -125,14 +131,26 @@ pub(crate) fn describe(
         remedies.push(format!(
             "restore it{from} with `jaco volume restore {target} --snapshot latest`"
         ));
-    } else if spec.volumes.contains_key(display_key(spec, volume)) {
+    } else if is_named && !is_outdated {
         remedies.push(format!(
             "fill it from an archive with `jaco volume restore {target} <file>`"
         ));
     }
-    remedies.push(format!(
-        "start without its data with `jaco volume remove {target}`"
-    ));
+
+    if is_outdated {
+        remedies.push(format!(
+            "give up the newer writes with `jaco volume adopt {target}`"
+        ));
+    } else {
+        if is_named && !is_on_member {
+            remedies.push(format!(
+                "take it from a node that has it with `jaco volume adopt {target}`"
+            ));
+        }
+        remedies.push(format!(
+            "start without its data with `jaco volume remove {target}`"
+        ));
+    }
 
     (problem, remedies.join(", or "))
 }

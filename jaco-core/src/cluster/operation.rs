@@ -13,7 +13,9 @@ use super::console_logins::{ConsoleSession, LoginProof};
 use super::copy_findings::CopyFinding;
 use super::exposure::ApiExposure;
 use super::image_updates::TagCommand;
+use super::node_findings::NodeFinding;
 use super::sources::{GitSource, SourceAction, SourceFailure};
+use super::store_record::StoreStep;
 use super::update_action::UpdateAction;
 use super::variables::VariablesBasis;
 use crate::access::Role;
@@ -90,6 +92,12 @@ pub(crate) enum Operation<'a> {
     ScaleTogether(&'a DeploymentName, Vec<(ServiceName, u32)>),
     /// Brings a deleted deployment back.
     Undelete(&'a DeploymentName),
+    /// Records a fact that a member reports about itself.
+    ReportOfNode(NodeName, NodeFinding),
+    /// Limits the use of the store, or imports a state from it.
+    UseStore(StoreStep),
+    /// Continues a lost volume, given by its Docker name, with the data that a node has.
+    AdoptVolume(&'a DeploymentName, String, NodeName),
     /// Adds a refused call to the audit log.
     RecordRefusal(RefusedCall),
 }

@@ -8,6 +8,7 @@ use super::command::Command;
 use super::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{MemberId, NodeName};
+use crate::time::Timestamp;
 
 /// The summary that an operator confirms before the survivor continues alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,5 +79,20 @@ impl Recovery {
             is_compromised: false,
         };
         self.lost.iter().map(remove).collect()
+    }
+}
+
+/// Prepares a survivor's state for the [commands](Recovery::commands) of its recovery.
+///
+/// It begins an epoch, and drops the standby copies of the other members. The removal of one would
+/// otherwise promote a copy on the next.
+pub fn prepare(state: &mut ClusterState, survivor: &NodeName, at: Timestamp) {
+    state.begin_epoch(at);
+
+    for (name, mut records) in state.volume_copies.records.clone() {
+        for record in records.values_mut() {
+            record.standby.take_if(|copy| copy.node != *survivor);
+        }
+        state.volume_copies.records.insert(name, records);
     }
 }

@@ -54,7 +54,10 @@ pub(crate) struct SourceRecord {
     pub(crate) is_paused: bool,
     /// True from `jaco source sync` until the branch has been applied.
     pub(crate) is_forced: bool,
-    /// The newest commit that was applied, or needed no apply.
+    /// True from an apply by hand until the next poll, whose commit may be older than that apply.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_overtaken: bool,
+    /// The newest commit that was applied, overtaken, or needed no apply.
     pub(crate) commit: Option<String>,
     /// The fingerprint of the files that were applied last, and their revision.
     pub(crate) applied: Option<(String, u64)>,

@@ -320,19 +320,24 @@ impl ClusterState {
     /// Returns true if connections with this key must be rejected. Unknown keys signed by the CA
     /// are accepted, unless the CA's own key may have leaked.
     pub fn refuses(&self, key_hash: &str, serial: &str) -> bool {
-        let keys = self.cluster.as_ref().map(|cluster| &cluster.keys);
-        let is_leaked = keys.is_some_and(|keys| {
-            let mut former = keys.former_cas.iter();
-            keys.new_ca
-                .as_ref()
-                .is_some_and(|request| request.is_leaked)
-                || former.any(|ca| ca.is_leaked && ca.is_trusted)
-        });
         match self.certificate_status(key_hash, serial) {
             CertificateStatus::Member(_) => false,
             CertificateStatus::Removed => true,
-            CertificateStatus::Unknown => is_leaked,
+            CertificateStatus::Unknown => self.trusts_leaked_ca(),
         }
+    }
+
+    pub(super) fn trusts_leaked_ca(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| {
+            let keys = &cluster.keys;
+            keys.new_ca
+                .as_ref()
+                .is_some_and(|request| request.is_leaked)
+                || keys
+                    .former_cas
+                    .iter()
+                    .any(|ca| ca.is_leaked && ca.is_trusted)
+        })
     }
 
     /// Finds the bearer token with this hash (hex SHA-256 of its secret). Uses the later of `now`

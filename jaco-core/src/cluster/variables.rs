@@ -131,9 +131,6 @@ pub(super) fn key(deployment: &DeploymentName) -> String {
 }
 
 /// Returns the current blob of a deployment's variables.
-pub(crate) fn stored<'a>(
-    files: &'a ClusterFiles,
-    deployment: &DeploymentName,
-) -> Option<&'a FileVersion> {
+pub fn stored<'a>(files: &'a ClusterFiles, deployment: &DeploymentName) -> Option<&'a FileVersion> {
     files.get(&key(deployment))?.newest()
 }

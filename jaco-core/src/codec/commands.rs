@@ -13,14 +13,16 @@ use crate::cluster::console_logins::{ConsoleSession, LoginProof};
 use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::exposure::ApiExposure;
 use crate::cluster::image_updates::TagCommand;
+use crate::cluster::node_findings::NodeFinding;
 use crate::cluster::operation::{Operation, RefusedCall};
 use crate::cluster::sources::{GitSource, SourceAction, SourceFailure};
 use crate::cluster::state::ClusterState;
+use crate::cluster::store_record::StoreStep;
 use crate::cluster::update_action::UpdateAction;
 use crate::cluster::variables::VariablesBasis;
 use crate::cluster::volume_copies::{CopyEvent, CopyKind, CopyStep};
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, ServiceName};
+use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::FileKind;
 use crate::release::Version;
 
@@ -71,6 +73,9 @@ enum OperationEnvelope {
     RestartInPlace(Option<ServiceName>),
     ScaleTogether(Vec<(ServiceName, u32)>),
     Undelete,
+    ReportOfNode(NodeName, NodeFinding),
+    UseStore(StoreStep),
+    AdoptVolume(String, NodeName),
 }
 
 payloads! {
@@ -114,12 +119,14 @@ impl<'a> Operation<'a> {
             | Self::ForgetHostData(..)
             | Self::ScaleTogether(..)
             | Self::Undelete(_)
+            | Self::ReportOfNode(..)
+            | Self::UseStore(_)
+            | Self::AdoptVolume(..)
             | Self::RestartInPlace(..) => Some(OperationEnvelope::SINCE),
             Self::FollowTags(..) => Some(TagCommand::SINCE),
-            Self::ReportFinding {
-                finding: CopyFinding::BindWritten,
-                ..
-            } => Some(CopyFinding::SINCE),
+            Self::ReportFinding { finding, .. } if finding.needs_format_3() => {
+                Some(CopyFinding::SINCE)
+            }
             Self::SteerUpdate(..)
             | Self::ReportFinding { .. }
             | Self::SetVariables { .. }
@@ -203,6 +210,13 @@ impl<'a> Operation<'a> {
                 OperationEnvelope::ScaleTogether(sizes).about(deployment)
             }
             Self::Undelete(deployment) => OperationEnvelope::Undelete.about(deployment),
+            Self::ReportOfNode(node, finding) => {
+                OperationEnvelope::ReportOfNode(node, finding).about_cluster()
+            }
+            Self::UseStore(step) => OperationEnvelope::UseStore(step).about_cluster(),
+            Self::AdoptVolume(deployment, volume, node) => {
+                OperationEnvelope::AdoptVolume(volume, node).about(deployment)
+            }
             Self::RecordRefusal(call) => OperationEnvelope::RecordRefusal(call).about_cluster(),
             Self::KeepHistory(is_on) => OperationEnvelope::KeepHistory(is_on).about_cluster(),
         }
@@ -338,6 +352,9 @@ impl OperationEnvelope {
             Self::RestartInPlace(service) => Operation::RestartInPlace(deployment, service),
             Self::ScaleTogether(sizes) => Operation::ScaleTogether(deployment, sizes),
             Self::Undelete => Operation::Undelete(deployment),
+            Self::ReportOfNode(node, finding) => Operation::ReportOfNode(node, finding),
+            Self::UseStore(step) => Operation::UseStore(step),
+            Self::AdoptVolume(volume, node) => Operation::AdoptVolume(deployment, volume, node),
             Self::RecordRefusal(call) => Operation::RecordRefusal(call),
             Self::KeepHistory(is_on) => Operation::KeepHistory(is_on),
         }
@@ -371,7 +388,27 @@ impl VariablesBasis {
     }
 }
 
+impl NodeFinding {
+    /// Returns the command that reports the finding, or `None` while a member could not apply it.
+    pub fn command(self, state: &ClusterState, node: &NodeName) -> Option<Command> {
+        // A routine report must not end the time in which an upgrade can be undone.
+        let is_due = match self {
+            Self::SavedState(Ok(())) => state.has_format_3(),
+            _ => state.may_enter_format_3(),
+        };
+
+        is_due.then(|| Operation::ReportOfNode(node.clone(), self).into_command())
+    }
+}
+
 impl CopyFinding {
+    fn needs_format_3(&self) -> bool {
+        matches!(
+            self,
+            Self::BindWritten | Self::VolumeOutdated | Self::VolumeRejoined
+        )
+    }
+
     /// Returns the event that reports the finding, or `None` while an older member would record it
     /// as a failed backup.
     pub fn event(&self, state: &ClusterState, volume: &str) -> Option<CopyEvent> {

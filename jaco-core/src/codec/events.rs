@@ -52,7 +52,9 @@ impl EventKind {
             Self::ConfigRemove => (ConfigSet, &[("removed", "true")]),
             Self::VolumeMissing => (EventType::VolumeRemove, &[("outcome", "missing")]),
             // A node would take `VolumeRemove` as the permission to remove the volume.
-            Self::VolumeForget => (ConfigSet, &[(EXACT_TYPE, self.as_str())]),
+            Self::VolumeForget | Self::VolumeAdopt | Self::NodeMove => {
+                (ConfigSet, &[(EXACT_TYPE, self.as_str())])
+            }
             Self::VolumeFound => (EventType::VolumeRestore, &[("outcome", "found")]),
             Self::VolumeBackupsExpired => (
                 EventType::VolumeBackup,

@@ -5,7 +5,8 @@ use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{ProblemKind, Topic};
 
 /// The kinds that have a mark.
-pub(super) const MARKED: [IncidentKind; 11] = [
+pub(super) const MARKED: [IncidentKind; 12] = [
+    IncidentKind::ImageUnprotected,
     IncidentKind::ServiceDown,
     IncidentKind::ChangeStuck,
     IncidentKind::RouteFailing,
@@ -54,6 +55,7 @@ impl IncidentKind {
             Self::BackupNewer => (DataSetAside, Suffix(" backup")),
             Self::LoginServerMissing => (ReplicaGivenUp, Suffix(" forward_auth")),
             Self::RecordUnreadable => (RolloutFailed, Prefix("record of ")),
+            Self::ImageUnprotected => (ProblemKind::StandbyOld, Prefix("images of ")),
             Self::ServiceDown => (ReplicaGivenUp, Prefix("outage of ")),
             Self::ChangeStuck => (RolloutFailed, Prefix("change of ")),
         }

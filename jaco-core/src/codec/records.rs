@@ -7,13 +7,17 @@ use super::file_keys::FileKey;
 use super::payload::{DecodeError, Payload, UnknownFields, decode, encode, payloads};
 use crate::cluster::console_logins::ConsoleLogin;
 use crate::cluster::deleted::{DeletedHistory, DeletionRecord};
+use crate::cluster::epoch::{DrillRecord, EpochRecord};
 use crate::cluster::exposure::ApiExposure;
 use crate::cluster::files::{ClusterFile, FileVersion};
+use crate::cluster::generations::GenerationRecord;
 use crate::cluster::host_data::HostDataRecord;
+use crate::cluster::images::ImageGaps;
 use crate::cluster::lineage::LineageRecord;
 use crate::cluster::previews::PreviewRecord;
 use crate::cluster::sources::SourceRecord;
 use crate::cluster::state::ClusterState;
+use crate::cluster::store_record::{ImportedPart, StoreRecord};
 use crate::cluster::usage::HistorySetting;
 use crate::manifest::spec::FileKind;
 
@@ -56,13 +60,19 @@ macro_rules! records {
 records! {
     Deletion: DeletionRecord = "deletion";
     DeletedHistory: DeletedHistory = "deleted_history";
+    Drill: DrillRecord = "drill";
+    Epoch: EpochRecord = "epoch";
     Exposure: ApiExposure = "exposure";
+    Generations: GenerationRecord = "generations";
     History: HistorySetting = "history";
     HostData: HostDataRecord = "host_data";
+    ImageGaps: ImageGaps = "image_gaps";
+    Import: ImportedPart = "import";
     Lineage: LineageRecord = "lineage";
     Login: ConsoleLogin = "login";
     Preview: PreviewRecord = "preview";
     Source: SourceRecord = "source";
+    Store: StoreRecord = "store";
 }
 
 payloads! {
@@ -74,7 +84,13 @@ payloads! {
     LineageRecord, (0, 3), "the record of host names";
     ConsoleLogin, (0, 2), "the record of a console session";
     PreviewRecord, (0, 2), "the record of the preview";
-    SourceRecord, (0, 2), "the record of the git source";
+    SourceRecord, (0, 3), "the record of the git source";
+    DrillRecord, (0, 3), "the record of the drill";
+    EpochRecord, (0, 3), "the record of the epoch";
+    GenerationRecord, (0, 3), "the record of outdated volumes";
+    ImageGaps, (0, 3), "the record of lacking images";
+    ImportedPart, (0, 3), "a part of the restored state";
+    StoreRecord, (0, 3), "the record of the store";
 }
 
 impl ClusterState {
@@ -82,6 +98,11 @@ impl ClusterState {
     /// session is not signed in.
     pub(crate) fn record<T: ClusterRecord>(&self, name: &str) -> Option<T> {
         read(self.files.get(&key(T::KIND, name))?).ok()
+    }
+
+    /// Returns true if a record exists, readable or not.
+    pub(crate) fn has_record<T: ClusterRecord>(&self, name: &str) -> bool {
+        self.files.contains_key(&key(T::KIND, name))
     }
 
     pub(crate) fn is_unreadable<T: ClusterRecord>(&self, name: &str) -> bool {
@@ -125,6 +146,12 @@ impl ClusterState {
 
     pub(crate) fn remove_record<T: ClusterRecord>(&mut self, name: &str) {
         self.files.remove(&key(T::KIND, name));
+    }
+
+    pub(crate) fn remove_records<T: ClusterRecord>(&mut self) {
+        for (name, _) in self.clone().entries(T::KIND) {
+            self.remove_record::<T>(name);
+        }
     }
 
     /// Returns the kind and the name of each record that this version cannot read.

@@ -16,10 +16,12 @@ use crate::cluster::deployment::RevisionCause;
 use crate::cluster::event_kind::EventKind;
 use crate::cluster::exposure::{ApiExposure, SingleSignOn};
 use crate::cluster::image_updates::{TagCommand, TagRecords, TagStep};
+use crate::cluster::node_findings::NodeFinding;
 use crate::cluster::operation::{Operation, RefusedCall};
 use crate::cluster::previews::{PreviewOpening, PreviewRecord};
 use crate::cluster::restore_options::RestoreOptions;
 use crate::cluster::sources::{GitSource, SourceAction, SourceApply, SourceFailure, SourceRecord};
+use crate::cluster::store_record::StoreStep;
 use crate::cluster::update::UpdateRecord;
 use crate::cluster::update_action::{RollbackRisks, UpdateAction};
 use crate::cluster::usage::HistorySetting;
@@ -69,6 +71,10 @@ fn for_each_operation(check: impl FnMut(Operation<'_>)) {
         Operation::RestartInPlace(deployment, None),
         Operation::ScaleTogether(deployment, vec![("web".into(), 0)]),
         Operation::Undelete(deployment),
+        Operation::AdoptVolume(deployment, text(), "n1".into()),
+        Operation::ReportOfNode("n1".into(), NodeFinding::Moved(text(), text())),
+        Operation::ReportOfNode("n1".into(), NodeFinding::SavedState(Ok(()))),
+        Operation::UseStore(StoreStep::AddPart(1, text())),
         Operation::SteerUpdate(deployment, UpdateAction::RollBackRelease { from: 2, to: 1 }),
         Operation::RecordRefusal(RefusedCall {
             token: "ci".into(),
@@ -120,6 +126,8 @@ fn for_each_operation(check: impl FnMut(Operation<'_>)) {
         CopyFinding::BackupsRemoved(2),
         CopyFinding::Inexact(text()),
         CopyFinding::BindWritten,
+        CopyFinding::VolumeOutdated,
+        CopyFinding::VolumeRejoined,
     ] {
         all.push(Operation::ReportFinding {
             node,

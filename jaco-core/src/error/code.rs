@@ -73,7 +73,7 @@ codes! {
     ClusterUninitialized "cluster_uninitialized" FailedPrecondition
         "run `jaco cluster init` to create a cluster, or `jaco node join` to join one";
     ClusterAlreadyInitialized "cluster_already_initialized" FailedPrecondition
-        "to start over, stop jacod and delete its data directory and state key; its state is lost";
+        "to start over, stop jacod and move its data directory away; backups need its state key";
     NodeAlreadyMember "node_already_member" AlreadyExists
         "give this host another hostname, or `jaco node remove` the old member first";
     NoLeader "no_leader" Unavailable

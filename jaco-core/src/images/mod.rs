@@ -5,6 +5,7 @@
 pub mod building;
 #[doc(hidden)]
 pub mod contents;
+pub mod copies;
 pub mod digests;
 #[doc(hidden)]
 pub mod layers;

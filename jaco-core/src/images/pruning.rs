@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::LocalImage;
+use super::{LocalImage, copies};
 use crate::cluster::deleted::DeletionRecord;
 use crate::cluster::state::ClusterState;
 use crate::engine::Disk;
@@ -113,10 +113,15 @@ impl Record {
 }
 
 /// Returns the images to keep on a node: all images in kept revisions of deployments that run
-/// there, and those of other deployments that cannot be pulled again.
+/// there, its spare copies, and those of other deployments that cannot be pulled again.
 pub fn wanted(state: &ClusterState, node: &NodeName) -> BTreeSet<String> {
     let deletions = state.records::<DeletionRecord>().into_iter();
     let mut wanted = BTreeSet::from_iter(deletions.flat_map(|(_, record)| record.images));
+    wanted.extend(
+        copies::kept_by(state, node)
+            .into_iter()
+            .map(|(_, image)| image.reference),
+    );
 
     for deployment in state.deployments.values() {
         let mut replicas = deployment.replicas.values();
@@ -177,7 +182,7 @@ pub fn plan(
 }
 
 fn is_used(image: &LocalImage, wanted: &BTreeSet<String>) -> bool {
-    !image.used_by.is_empty() || wanted.iter().any(|name| image.has_name(name))
+    !image.used_by.is_empty() || wanted.iter().any(|name| image.provides(name))
 }
 
 fn names(image: &LocalImage) -> BTreeSet<String> {

@@ -86,6 +86,10 @@ pub fn is_used(state: &ClusterState) -> bool {
 
 /// Returns an update that can begin, or else the check that has waited longest.
 pub fn next_work(state: &ClusterState, now: Timestamp) -> Option<TagWork> {
+    if state.is_drill() {
+        return None;
+    }
+
     let mut checks = BTreeMap::new();
 
     for deployment in state.deployments.values().filter(|found| !found.deleting) {

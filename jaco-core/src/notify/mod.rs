@@ -5,6 +5,7 @@
 //! resolved, despite leader changes and failed deliveries. A message is duplicated only if a leader
 //! is lost between sending and recording it.
 
+pub mod alone;
 mod message;
 mod watch;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::access::Author;
+use crate::cluster::fork::ClusterFork;
 use crate::cluster::{Applied, ClusterState, Command};
 use crate::id::{MemberId, NodeName};
 
@@ -68,6 +69,11 @@ pub trait Consensus: Send + Sync + 'static {
         MemberProbe::Accepted
     }
 
+    /// Returns the fork because of which this member takes no part in consensus, if there is one.
+    fn fork(&self) -> Option<ClusterFork> {
+        None
+    }
+
     /// Transfers leadership if this member is the leader, then stops serving.
     async fn shutdown(&self);
 }
@@ -90,4 +96,16 @@ pub trait MemberLog: Consensus {
 
     /// Returns true if the member at this address rejects this one as removed.
     async fn is_revoked_by(&self, address: &str) -> bool;
+
+    /// Records a fork durably, and ends this member's part in consensus.
+    fn record_fork(&self, _fork: ClusterFork) {}
+
+    /// Commits a command although the leader cannot reach this member, by offering it to each.
+    async fn write_unheard(
+        &self,
+        author: &Author,
+        command: Command,
+    ) -> Result<Applied, ConsensusError> {
+        self.write(author, command).await
+    }
 }

@@ -18,6 +18,7 @@ use super::{NodeApi, NodeError, RuntimeError};
 use crate::access::Caller;
 use crate::cluster::backup::destination::Destination;
 use crate::cluster::backup::schedule::BackupPlan;
+use crate::cluster::fork::ClusterFork;
 use crate::cluster::incidents::ReceiverKind;
 use crate::cluster::sources::GitSource;
 use crate::cluster::{ClusterState, Command, Outcome};
@@ -37,10 +38,12 @@ use crate::view::image::{ImageList, ImagePush};
 use crate::view::image_transfer::PushPlan;
 use crate::view::receipt::CertificateImported;
 use crate::view::receiver::ReceiverTests;
+use crate::view::recovery::{ClusterRestore, StoreListing};
 use crate::view::usage_history::UsageHistory;
 use crate::view::volume::{VolumeList, VolumeRow};
 use crate::view::volume_copies::SnapshotList;
 use crate::volumes::Wanted;
+use crate::volumes::cluster_restore::RestoreOrder;
 use crate::volumes::restores::RestoreRequest;
 use crate::volumes::snapshots::SnapshotChoice;
 use crate::volumes::store::{SnapshotHistory, StoreRequest};
@@ -69,6 +72,11 @@ pub trait StateCalls: Send + Sync + 'static {
 
     /// Returns this daemon's view of the raft group, which is empty until it is a member.
     fn consensus(&self) -> ConsensusStatus;
+
+    /// Returns the fork that has stopped this node, if there is one.
+    fn fork(&self) -> Option<ClusterFork> {
+        None
+    }
 
     /// Returns the nodes that this one currently cannot connect to.
     async fn unreachable_nodes(&self) -> BTreeSet<NodeName> {
@@ -173,6 +181,11 @@ pub trait ClusterCalls: Send + Sync + 'static {
 
     /// Runs the network checks on every node. A node that does not respond gets a failed row.
     async fn check_network(&self) -> Result<NetworkCheck, Error>;
+
+    /// Begins to delete the state and the containers of a node that a fork has stopped.
+    async fn leave_fork(&self) -> Result<(), Error> {
+        Err(Error::internal("this daemon cannot leave its cluster"))
+    }
 }
 
 /// Changes the state, mostly deployments.
@@ -342,6 +355,20 @@ pub trait VolumeCalls: Send + Sync + 'static {
 
     /// Sets the store for backups of volumes, and returns its password.
     async fn set_store(&self, _caller: &Caller, _request: StoreRequest) -> Result<Secret, Error> {
+        Err(no_snapshots())
+    }
+
+    /// Lists what a store holds, by default that of the cluster.
+    async fn list_store(&self, _store: Option<StoreRequest>) -> Result<StoreListing, Error> {
+        Err(no_snapshots())
+    }
+
+    /// Takes all deployments from a store, and begins to restore their volumes.
+    async fn restore_cluster(
+        &self,
+        _caller: &Caller,
+        _order: RestoreOrder,
+    ) -> Result<ClusterRestore, Error> {
         Err(no_snapshots())
     }
 

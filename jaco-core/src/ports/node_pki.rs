@@ -37,6 +37,17 @@ pub trait NodePki: Send + Sync + 'static {
         hostname: &str,
     ) -> Result<String, PkiError>;
 
+    /// Issues a certificate like [`Self::renew`] that is also valid for `address`.
+    fn renew_with_address(
+        &self,
+        ca: CertifiedKey<'_>,
+        node: CertifiedKey<'_>,
+        hostname: &str,
+        _address: &str,
+    ) -> Result<String, PkiError> {
+        self.renew(ca, node, hostname)
+    }
+
     /// Uses these CAs and this certificate for new connections. Changes nothing on failure.
     fn install(&self, cas: &str, node: CertifiedKey<'_>) -> Result<(), PkiError>;
 }

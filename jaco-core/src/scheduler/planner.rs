@@ -109,7 +109,9 @@ impl Planner {
             let unconverged = deployment.is_some_and(|it| !converged::is_converged(&nodes, it));
             put(&mut self.unconverged, &name, unconverged);
             put(&mut self.unbalanced, &name, deployment.is_some());
-            let is_scheduled = |it: &&Arc<Deployment>| !it.deleting && !it.scheduled.is_empty();
+            let is_scheduled = |found: &&Arc<Deployment>| {
+                !found.deleting && !found.scheduled.is_empty() && !state.is_drill()
+            };
             match deployment.filter(is_scheduled) {
                 Some(deployment) => self.scheduled.entry(name).or_default().follow(deployment),
                 None => drop(self.scheduled.remove(&name)),

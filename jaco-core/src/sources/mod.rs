@@ -49,6 +49,8 @@ pub struct SourcePoll {
     deployment: DeploymentName,
     record: SourceRecord,
     retries_rejected: bool,
+    /// The commit whose unchanged files run. An apply by hand does not overtake that one.
+    running: Option<String>,
 }
 
 impl PollTimes {
@@ -67,7 +69,7 @@ impl PollTimes {
             .into_iter()
             .map(|(name, record)| (DeploymentName::new(name), record))
             .filter(|(name, record)| !is_busy(name) && self.is_due(name, record, now))
-            .filter(|(name, record)| record.hold(state, name).is_none())
+            .filter(|(name, record)| record.is_overtaken || record.hold(state, name).is_none())
             .min_by_key(|(name, _)| self.began.get(name).map(|start| start.at))?;
 
         let variables = variables::stored(&state.files, &deployment).map(|blob| blob.hash.clone());
@@ -85,7 +87,14 @@ impl PollTimes {
         };
         self.began.insert(deployment.clone(), start);
 
+        let running = state
+            .deployments
+            .get(&deployment)
+            .and_then(|found| found.revision().bundle.commit())
+            .filter(|commit| !commit.dirty && record.hold(state, &deployment).is_none());
+
         Some(SourcePoll {
+            running: running.map(|commit| commit.id),
             deployment,
             record,
             retries_rejected: retried_at.is_none(),
@@ -123,6 +132,10 @@ impl SourcePoll {
 
     /// Returns the outcome for a commit that does not have to be fetched.
     pub(crate) fn known_outcome(&self, head: &str) -> Option<Result<String, SourceFailure>> {
+        if self.record.is_overtaken && self.running.as_deref() != Some(head) {
+            return Some(Ok(head.to_owned()));
+        }
+
         if let Some((failure @ SourceFailure::Rejected { commit, .. }, _)) = &self.record.failure
             && commit == head
             && !self.retries_rejected
@@ -167,7 +180,8 @@ impl SourcePoll {
             Some((failure, _)) => Some(Err(failure.clone())),
             None => self.record.commit.clone().map(Ok),
         };
-        if recorded.as_ref() == Some(&outcome) {
+        let ends_overtaking = self.record.is_overtaken && outcome.is_ok();
+        if recorded.as_ref() == Some(&outcome) && !ends_overtaking {
             return None;
         }
 

@@ -5,6 +5,7 @@ pub mod exposure;
 #[doc(hidden)]
 pub mod host_data;
 mod offload;
+pub mod recovery;
 pub mod rehearsal;
 pub mod releases;
 mod revisions;
@@ -115,8 +116,10 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         let mut forecast = executor
             .offload(move || forecast::predict(&state, &scenario, state.clock))
             .await?;
-        if forecast.node.is_some() {
-            forecast.account_for_majority(&complete.visible_to(&caller.rights), &self.consensus());
+        if let Some(lost) = &forecast.node {
+            let visible = complete.visible_to(&caller.rights);
+            notices.extend(recovery::image_notices(self, &visible, lost).await);
+            forecast.account_for_majority(&visible, &self.consensus());
         }
         forecast.notices.extend(notices);
         Ok(DetailedForecast { forecast, ..plan })

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::recovery::may_export_alone;
 use crate::access::{Caller, Role};
 use crate::cluster::variables::{self, VariableChange, VariablesBasis};
 use crate::cluster::{ClusterState, Command};
@@ -25,7 +26,10 @@ pub async fn list(
     deployment: &DeploymentName,
     show_secrets: bool,
 ) -> Result<VariableList, Error> {
-    let state = plane.state(true).await?;
+    let (state, is_alone) = match plane.state(true).await {
+        Err(failure) if may_export_alone(caller, &failure) => (plane.state(false).await?, true),
+        current => (current?, false),
+    };
     let role = if show_secrets {
         Role::Deploy
     } else {
@@ -34,7 +38,7 @@ pub async fn list(
     caller.require(&state, role, Some(deployment))?;
 
     let values = read(plane, &state, deployment).await?;
-    if show_secrets && !values.is_empty() {
+    if show_secrets && !values.is_empty() && !is_alone {
         let audit = Command::ShowSecrets {
             deployment: deployment.clone(),
         };
@@ -69,6 +73,32 @@ pub async fn change(
         }
     }
     try_change(plane, caller, deployment, change).await
+}
+
+/// Sets those variables of a backup that a deployment does not have. Newer values stay.
+///
+/// # Errors
+///
+/// The errors of [`change`].
+pub async fn restore_missing(
+    plane: &(impl StateCalls + DeploymentCalls + ?Sized),
+    caller: &Caller,
+    deployment: &DeploymentName,
+    mut saved: BTreeMap<String, String>,
+) -> Result<(), Error> {
+    let current = read(plane, &*plane.state(true).await?, deployment).await?;
+    saved.retain(|name, _| !current.contains_key(name));
+
+    if !saved.is_empty() {
+        change(
+            plane,
+            caller,
+            deployment,
+            &VariableChange::new(saved, [].into()),
+        )
+        .await?;
+    }
+    Ok(())
 }
 
 async fn try_change(

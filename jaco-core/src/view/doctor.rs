@@ -10,9 +10,13 @@ use serde::{Deserialize, Serialize};
 use super::check::{CheckKind, CheckRow, NetworkCheck};
 use super::verdict::{Severity, verdict};
 use super::{cert, node_loss};
+use crate::cluster::backup::catalog;
 use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::exposure::ApiExposure;
+use crate::cluster::fork::ClusterFork;
+use crate::cluster::images::ImageGaps;
+use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::node::{Isolation, MeshBackend, Node, NodeStatus};
 use crate::cluster::state::ClusterState;
@@ -40,6 +44,21 @@ pub struct Diagnosis {
 pub struct RatedDiagnosis {
     /// The findings, most severe first.
     pub findings: Vec<RatedFinding>,
+}
+
+impl RatedDiagnosis {
+    /// Returns the diagnosis on a node that a fork has stopped. Any other advice would come from an
+    /// outdated state.
+    pub fn of_fork(node: &NodeName, fork: &ClusterFork) -> Self {
+        let finding = Finding::on(node.as_str(), fork.problem(), &fork.advice());
+
+        Self {
+            findings: vec![RatedFinding {
+                severity: Severity::Outage,
+                finding,
+            }],
+        }
+    }
 }
 
 /// A finding and its severity.
@@ -109,7 +128,9 @@ pub fn diagnose(
     network: Option<&NetworkCheck>,
 ) -> RatedDiagnosis {
     let of_state = rated_problems(state, consensus).into_iter();
+    // Without a leader, the state does not show which hosts are off.
     let of_network = network
+        .filter(|_| !consensus.is_cut_off())
         .into_iter()
         .flat_map(|checked| of_network(state, checked));
 
@@ -242,13 +263,14 @@ fn rated_problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<(Sev
 fn severity(state: &ClusterState, topic: &Topic) -> Severity {
     use ProblemKind::{
         BackupOld, DockerDown, HostLimit, MixedVersions, NoSpareVote, NodeLost, SlowMesh,
+        StandbyOld,
     };
 
     match (topic.kind, &topic.node) {
         (NodeLost | DockerDown, Some(node)) if node_loss::services_down(state, node).is_some() => {
             Severity::Outage
         }
-        (NoSpareVote | MixedVersions | BackupOld | HostLimit, _) => Severity::Warning,
+        (NoSpareVote | MixedVersions | BackupOld | HostLimit | StandbyOld, _) => Severity::Warning,
         (SlowMesh, _) => Severity::Note,
         _ => Severity::Failure,
     }
@@ -277,6 +299,8 @@ fn of_cluster(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Problem>
     problems.extend(versions(state));
     problems.extend(slow_mesh(state));
     problems.extend(backup(state));
+    problems.extend(unsaved_state(state));
+    problems.extend(unprotected_images(state));
     problems.extend(certificates(state));
     problems.extend(receivers(state));
     let of_records = super::source_problems::problems(state)
@@ -323,6 +347,10 @@ fn votes(state: &ClusterState, consensus: &ConsensusStatus) -> Option<Problem> {
     };
     let advice = if down.is_empty() && state.nodes.values().any(|node| !may_vote(node)) {
         "add nodes, or remove the label `jaco.voter=false`, until three may vote".to_owned()
+    } else if down.is_empty() && state.nodes.len() == 2 {
+        "add nodes until there are three; two survive the loss of the other node, but after that \
+         of this one, the survivor only keeps its own containers until `jaco cluster recover`"
+            .to_owned()
     } else if down.is_empty() {
         "add nodes until there are three".to_owned()
     } else {
@@ -401,6 +429,39 @@ pub(super) fn backup(state: &ClusterState) -> Option<Problem> {
         };
         Problem::new(Topic::of(ProblemKind::BackupOld, ""), problem, advice)
     })
+}
+
+fn unsaved_state(state: &ClusterState) -> Option<Problem> {
+    let problem = format!(
+        "the store cannot bring the cluster back: {}",
+        catalog::failure(state)?
+    );
+    let topic = Topic::of(ProblemKind::BackupFailing, "");
+
+    Some(Problem::new(
+        topic,
+        problem,
+        "fix the cause; JACO retries automatically",
+    ))
+}
+
+/// Reports the deployments with an image that a node cannot get, although it should keep a copy.
+fn unprotected_images(state: &ClusterState) -> impl Iterator<Item = Problem> {
+    state
+        .records::<ImageGaps>()
+        .into_iter()
+        .filter_map(|(name, gaps)| {
+            let (node, images) = gaps.0.iter().find(|(node, _)| !state.is_lost(node))?;
+            let (image, reason) = images.first_key_value()?;
+
+            Some(Problem::new(
+                IncidentKind::ImageUnprotected.topic(&name),
+                format!(
+                    "{name} may not survive the loss of a node: {node} lacks {image}: {reason}"
+                ),
+                "fix the cause, or deploy the image again; JACO retries automatically",
+            ))
+        })
 }
 
 /// Reports a node whose scheduled backups fail. Lost nodes are reported separately.

@@ -35,6 +35,7 @@ pub mod progress;
 pub mod promotion;
 pub mod receipt;
 pub mod receiver;
+pub mod recovery;
 pub mod registry;
 pub mod replica;
 pub mod revision_diff;

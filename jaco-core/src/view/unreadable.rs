@@ -23,6 +23,11 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
     for (kind, name, error) in state.unreadable_records() {
         let (owner, command) = match kind {
             RecordKind::Deletion | RecordKind::DeletedHistory => (name, "delete"),
+            RecordKind::Drill | RecordKind::Epoch | RecordKind::Import => ("cluster", "restore"),
+            RecordKind::Generations => (name, "volume adopt"),
+            RecordKind::Store => ("cluster", "volume store"),
+            // The next report of a node replaces it.
+            RecordKind::ImageGaps => continue,
             RecordKind::Exposure => ("cluster", "api expose"),
             RecordKind::History => ("cluster", "cluster history on"),
             RecordKind::HostData => (name, "volume forget"),

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::Deployment;
+use crate::cluster::generations::was_outdated;
 use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::lost_volumes;
@@ -391,8 +392,13 @@ pub(super) fn problems(
         if let Some(node) = row.set_aside_on.first() {
             let data_at = row.arrival.as_ref().and_then(|it| it.data_at);
             let from = data_at.map_or_else(String::new, |at| format!(" from {at}"));
-            let problem =
-                format!("volume {name} continued from a copy{from}; {node} keeps the newer data");
+            let volume = &deployment.spec().volumes[&row.volume].engine_name;
+            let data = if was_outdated(state, &deployment.name, volume) {
+                "other data"
+            } else {
+                "the newer data"
+            };
+            let problem = format!("volume {name} continued from a copy{from}; {node} keeps {data}");
             let advice = format!(
                 "save it with `jaco volume backup {name} <file> --node {node}`, then run `jaco \
                  volume remove {name} --node {node}`"

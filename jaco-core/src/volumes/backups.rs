@@ -1,5 +1,6 @@
 //! Rules that keep a backup from displacing good ones, and that bound its commands.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::OwnedVolume;
@@ -8,7 +9,8 @@ use super::store::StoreSettings;
 use super::tasks::CopyTask;
 use crate::cluster::ClusterState;
 use crate::cluster::lost_volumes::display_key;
-use crate::cluster::volume_copies::{TransferKind, VolumeSnapshot};
+use crate::cluster::volume_copies::{CopyStep, TransferKind, VolumeSnapshot};
+use crate::error::Error;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::volume_policy::COMMAND_TIMEOUT;
 
@@ -54,6 +56,58 @@ pub fn recorded(state: &ClusterState) -> Vec<OwnedVolume> {
         recorded.extend(backed_up.map(|(volume, _)| (deployment.clone(), volume.clone())));
     }
     recorded
+}
+
+/// Returns the volumes that have a `backup`, and that the store should have one of.
+pub fn relied_on(state: &ClusterState) -> BTreeSet<OwnedVolume> {
+    let is_scheduled = |(name, volume): &OwnedVolume| {
+        state.deployments.get(name).is_some_and(|deployment| {
+            let spec = deployment.spec();
+            let policy = spec.policies.get(display_key(spec, volume));
+            policy.is_some_and(|policy| policy.backup.is_some())
+        })
+    };
+
+    recorded(state).into_iter().filter(is_scheduled).collect()
+}
+
+/// Returns the requests that fill the empty store that replaces the current one.
+///
+/// # Errors
+///
+/// `validation_failed` while a restore reads from the current store.
+pub fn plan_refill(state: &ClusterState) -> Result<Vec<CopyStep>, Error> {
+    let copies = &state.volume_copies;
+    if copies
+        .transfers
+        .values()
+        .any(|transfer| transfer.kind == TransferKind::Restore)
+    {
+        let message = "a restore needs the current store; wait for it, or run `jaco volume cancel`";
+        return Err(Error::invalid("destination", message));
+    }
+
+    let requests = state.deployments.iter().filter_map(|(name, deployment)| {
+        let spec = deployment.spec();
+        let volumes: BTreeSet<String> = spec
+            .policies
+            .iter()
+            .filter(|(_, policy)| policy.backup.is_some())
+            .filter_map(|(key, _)| Some(spec.volumes.get(key)?.engine_name.clone()))
+            .filter(|volume| {
+                state.holders(name, volume).next().is_some()
+                    && copies
+                        .record(name, volume)
+                        .is_some_and(|record| record.lost_with.is_none())
+            })
+            .collect();
+
+        (!volumes.is_empty() && name.is_ordinary()).then(|| CopyStep::Request {
+            deployment: name.clone(),
+            volumes,
+        })
+    });
+    Ok(requests.collect())
 }
 
 /// Returns the volumes that an apply of `spec` would create empty, and back up.

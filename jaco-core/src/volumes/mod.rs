@@ -10,6 +10,7 @@
 //! | `group` | volumes that are copied and moved together, because a service mounts several |
 //! | `tasks` | the work that is due on a node |
 //! | `transfers`, `restores` | plans for moves, promotions and restores |
+//! | `cluster_restore` | the data that each deployment gets after the loss of all nodes |
 //! | `standby`, `failover` | where a standby copy is kept, and when it takes over |
 //! | `backups`, `snapshots`, `store` | the snapshots to keep and to restore, and their store |
 //! | `ownership`, `presence`, `places` | the owner of a Docker volume, and its loss or return |
@@ -44,6 +45,7 @@
 
 pub mod backups;
 pub mod bind_layout;
+pub mod cluster_restore;
 mod compose_origin;
 pub mod failover;
 pub mod group;

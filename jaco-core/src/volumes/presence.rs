@@ -16,6 +16,7 @@ use super::OwnedVolume;
 use super::places::{PlaceHistory, VolumePlace};
 use crate::cluster::ClusterState;
 use crate::cluster::copy_findings::CopyFinding;
+use crate::cluster::generations::{self, GenerationRecord};
 use crate::cluster::lost_volumes::{is_missing, is_only_copy};
 use crate::cluster::volume_copies::TransferKind;
 use crate::cluster::volumes::is_unnamed;
@@ -83,6 +84,9 @@ pub struct VolumeLedger {
     /// By the names of the volumes in Docker.
     #[serde(default)]
     places: BTreeMap<String, PlaceHistory>,
+    /// The generation of each volume that no other node holds, by its name in Docker.
+    #[serde(default)]
+    generations: BTreeMap<String, Timestamp>,
 }
 
 impl VolumeLedger {
@@ -119,13 +123,17 @@ impl VolumeLedger {
         presence: Presence,
     ) -> Option<CopyFinding> {
         let (deployment, volume) = id;
-        let holders = state.volumes.get(deployment)?.get(volume)?;
 
         // A transfer creates volumes itself, so none counts as returned while it runs. A loss does
         // count, because containers can start in its first stages.
         let is_settled = state.volume_copies.transfer(deployment, volume).is_none();
 
         let record = state.volume_copies.record(deployment, volume);
+        if is_settled && presence == Presence::Labelled && self.has_rejoined(state, node, id) {
+            return Some(CopyFinding::VolumeRejoined);
+        }
+
+        let holders = state.volumes.get(deployment)?.get(volume)?;
         if !holders.contains_key(node) {
             // The volume was missing when another node took over, so it was not set aside then.
             let record = record.filter(|record| !record.former.contains_key(node))?;
@@ -136,6 +144,11 @@ impl VolumeLedger {
 
         let seen = self.seen(id);
         if is_missing(state, deployment, volume) {
+            if generations::was_outdated(state, deployment, volume) && presence != Presence::Absent
+            {
+                return None;
+            }
+
             // A restored cluster has no ledger, and an adopted volume has no labels.
             let is_adopted =
                 presence == Presence::Unlabelled && seen.is_none() && state.restored_at.is_some();
@@ -147,7 +160,15 @@ impl VolumeLedger {
         if presence != Presence::Absent && !is_substitute {
             let volumes = self.seen.entry(deployment.clone()).or_default();
             volumes.insert(volume.clone(), presence);
-            return None;
+
+            // An earlier version would take copies without recording them here.
+            if holders.len() == 1 && state.has_format_3() {
+                let newest = generations::newest(state, deployment, volume);
+                self.generations.entry(volume.clone()).or_insert(newest);
+            }
+            return self
+                .is_behind(state, id)
+                .then_some(CopyFinding::VolumeOutdated);
         }
 
         // The copy covers volumes that vanish before a node of an earlier version has a ledger.
@@ -157,6 +178,48 @@ impl VolumeLedger {
         let deployment = state.deployments.get(deployment)?;
         let is_loss = has_existed && is_only_copy(deployment, volume, holders, node);
         is_loss.then_some(CopyFinding::VolumeMissing)
+    }
+
+    /// Records a copy of a volume, which must happen before the cluster records it.
+    pub fn record_copy(&mut self, state: &ClusterState, volume: &str, at: Timestamp) {
+        if !state.has_format_3() {
+            return;
+        }
+
+        let generation = self.generations.entry(volume.to_owned()).or_default();
+        *generation = at.max(*generation);
+    }
+
+    /// Returns true if the cluster has a copy of a volume that this disk has never taken.
+    pub fn is_behind(&self, state: &ClusterState, (deployment, volume): &OwnedVolume) -> bool {
+        let newest = generations::newest(state, deployment, volume);
+
+        self.generations
+            .get(volume)
+            .is_some_and(|own| *own < newest)
+            && state.holders(deployment, volume).count() == 1
+            && GenerationRecord::of(state, deployment).adopted.get(volume) < Some(&newest)
+    }
+
+    /// Returns true if a volume was lost with an earlier member of this name. Without its
+    /// generation, it could be older than a copy that it would then displace.
+    fn has_rejoined(
+        &self,
+        state: &ClusterState,
+        node: &NodeName,
+        (deployment, volume): &OwnedVolume,
+    ) -> bool {
+        state
+            .volume_copies
+            .record(deployment, volume)
+            .is_some_and(|record| {
+                record.lost_with.as_ref() == Some(node)
+                    && !is_missing(state, deployment, volume)
+                    && !generations::was_outdated(state, deployment, volume)
+                    && (record.standby.is_none() && record.backup.is_none()
+                        || self.generations.contains_key(volume))
+                    && state.supports_format_3()
+            })
     }
 
     /// Returns how a volume was last seen.
@@ -173,6 +236,7 @@ impl VolumeLedger {
     /// Drops how a volume was seen, because a transfer has replaced its data.
     pub fn forget_contents(&mut self, (owner, volume): &OwnedVolume) {
         self.retain(|deployment, name| deployment != owner || name != volume);
+        self.generations.remove(volume);
     }
 
     /// Drops the volumes that the state no longer assigns to `node`.
@@ -184,6 +248,17 @@ impl VolumeLedger {
         self.retain(is_here);
         self.places
             .retain(|name, _| state.volumes.keys().any(|owner| is_here(owner, name)));
+
+        self.generations.retain(|name, _| {
+            let records = state.volume_copies.records.values();
+            let mut lost_with = records.filter_map(|records| records.get(name)?.lost_with.as_ref());
+
+            lost_with.any(|former| former == node)
+                || state
+                    .volumes
+                    .keys()
+                    .any(|owner| state.holders(owner, name).eq([node]))
+        });
     }
 
     fn retain(&mut self, stays: impl Fn(&DeploymentName, &str) -> bool) {

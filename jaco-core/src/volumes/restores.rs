@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Wanted;
 use super::group::VolumeGroup;
-use super::snapshots::SnapshotChoice;
+use super::snapshots::{SnapshotChoice, SnapshotList};
 use super::store::SnapshotHistory;
 use super::transfers::{plan_restore, refused, restored_with};
 use super::unprotected::DataPlace;
@@ -47,7 +47,7 @@ pub struct ChosenSnapshots {
     /// The snapshots, by the Docker name of the volume that gets them.
     pub snapshots: BTreeMap<String, VolumeSnapshot>,
     sources: BTreeMap<String, String>,
-    notices: Vec<String>,
+    pub(super) notices: Vec<String>,
 }
 
 /// The step that begins a restore, and what the operator should know about it.
@@ -72,6 +72,7 @@ pub fn choose(
     let choice = &request.choice;
     let mut chosen = ChosenSnapshots::default();
     let mut usable = history.without_failed();
+    let foreign_notices = prefer_own(state, &mut usable, choice);
 
     let volumes = if wanted.key.is_empty() {
         for (volume, all) in &usable.volumes {
@@ -118,10 +119,53 @@ pub fn choose(
     }
 
     match chosen.notices.first() {
-        _ if !chosen.snapshots.is_empty() => Ok(chosen),
+        _ if !chosen.snapshots.is_empty() => {
+            let relevant = volumes
+                .iter()
+                .filter_map(|volume| foreign_notices.get(volume));
+            chosen.notices.extend(relevant.cloned());
+            Ok(chosen)
+        }
         Some(skipped) => Err(refused(format!("there is no good backup: {skipped}"))),
         None => Err(choice.not_found(&wanted.deployment)),
     }
+}
+
+/// Drops the snapshots of other clusters where one of its own fits, and always those of restored
+/// copies of this cluster. Returns a notice for each volume for which that changes the choice.
+fn prefer_own(
+    state: &ClusterState,
+    list: &mut SnapshotList,
+    choice: &SnapshotChoice,
+) -> BTreeMap<String, String> {
+    let is_own = state.own_history();
+    let of_copy = format!("{}-", state.epoch());
+    let mut notices = BTreeMap::new();
+
+    for (volume, snapshots) in &mut list.volumes {
+        let newest = choice.select(snapshots).cloned();
+        let own: Vec<VolumeSnapshot> = snapshots
+            .iter()
+            .filter(|snapshot| is_own(snapshot))
+            .cloned()
+            .collect();
+        if choice.select(&own).is_some() {
+            *snapshots = own;
+        } else if !matches!(choice, SnapshotChoice::Id(_)) {
+            snapshots.retain(|snapshot| !snapshot.origin.starts_with(&of_copy));
+        }
+
+        if let Some(VolumeSnapshot { id, at, .. }) =
+            newest.filter(|newest| !snapshots.contains(newest))
+        {
+            let notice = format!(
+                "the backup of {at} is from another cluster, so it is skipped; `--snapshot \
+                 {id:.8}` restores it anyway"
+            );
+            notices.insert(volume.clone(), notice);
+        }
+    }
+    notices
 }
 
 /// Returns the snapshot that an ID names, with its volume. The volume may have been renamed.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::files;
+use crate::cluster::images::ClusterImage;
 use crate::cluster::volume_copies::VolumeSnapshot;
 use crate::error::{Error, ErrorCode};
 use crate::hash::{hex, unhex};
@@ -86,17 +87,9 @@ impl SnapshotChoice {
     }
 }
 
-/// Returns the name under which this cluster takes snapshots. A cluster that was restored from a
-/// backup gets a new one, since the original may still be running.
+/// Returns the name under which this cluster takes snapshots, which is its epoch.
 pub fn origin(state: &ClusterState) -> String {
-    let id = state
-        .cluster
-        .as_ref()
-        .map_or("", |cluster| cluster.id.as_str());
-    match state.restored_at {
-        Some(at) => format!("{id}-{}", at.0),
-        None => id.to_owned(),
-    }
+    state.epoch()
 }
 
 /// The snapshots that a repository keeps.
@@ -144,6 +137,12 @@ pub struct SavedDeployment {
     blobs: BTreeMap<String, String>,
     /// The kind, name and hash of each cluster secret and config that it uses.
     shared: Vec<(FileKind, String, String)>,
+    /// The variables of `jaco env`.
+    #[serde(default)]
+    pub variables: BTreeMap<String, String>,
+    /// The images that no registry has.
+    #[serde(default)]
+    pub images: Vec<ClusterImage>,
 }
 
 /// A cluster secret or config with its value.
@@ -190,6 +189,13 @@ impl SavedDeployment {
             bundle: Bundle::clone(&deployment.revision().bundle),
             blobs: blobs.collect(),
             shared,
+            variables: BTreeMap::new(),
+            images: spec
+                .services
+                .values()
+                .flat_map(ClusterImage::all_of)
+                .filter(|image| !image.is_pullable)
+                .collect(),
         }
     }
 

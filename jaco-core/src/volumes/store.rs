@@ -1,7 +1,7 @@
 //! The files that JACO keeps in the store in addition to the repositories, and the rules for
 //! setting a store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::snapshots::SnapshotList;
+use crate::cluster::ClusterState;
 use crate::cluster::backup::destination::Destination;
 use crate::cluster::volume_copies::VolumeSnapshot;
 use crate::error::{Error, ErrorCode};
@@ -145,6 +146,9 @@ pub struct SnapshotHistory {
     /// The verdicts of the snapshots that were tested, by ID.
     #[serde(default)]
     pub tests: BTreeMap<String, TestResult>,
+    /// The IDs of the snapshots that another cluster has taken, such as a restored one.
+    #[serde(default)]
+    pub foreign: BTreeSet<String>,
 }
 
 impl Deref for SnapshotHistory {
@@ -167,6 +171,19 @@ impl SnapshotHistory {
             }
         }
         self.list.volumes.insert(volume, snapshots);
+    }
+
+    /// Marks the snapshots that are not part of this cluster's history.
+    pub fn mark_foreign(&mut self, state: &ClusterState) {
+        let is_own = state.own_history();
+        let others = self
+            .list
+            .volumes
+            .values()
+            .flatten()
+            .filter(|snapshot| !is_own(snapshot));
+
+        self.foreign = others.map(|snapshot| snapshot.id.clone()).collect();
     }
 
     pub(super) fn has_failed(&self, snapshot: &VolumeSnapshot) -> bool {

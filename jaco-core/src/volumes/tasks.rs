@@ -219,8 +219,10 @@ pub fn due(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<CopyTas
             let is_settled = !group.is_in_transfer(state) && !group.has_missing_volume(state);
             if is_settled && group.holder(state) == Some(node) {
                 tasks.extend(standby(state, &group, now));
-                tasks.extend(backup(state, deployment, &group, node, now));
-                tasks.extend(tests(state, &group, now));
+                if !state.is_drill() {
+                    tasks.extend(backup(state, deployment, &group, node, now));
+                    tasks.extend(tests(state, &group, now));
+                }
             }
         }
     }

@@ -85,7 +85,21 @@ fn target(
     };
     let nodes = state.nodes.values();
     let suited = nodes.filter(|node| group.unsuited(state, node).is_none());
-    let best = suited.min_by_key(|node| (Some(&node.name) != standby, load(&node.name)));
+
+    // A host that has joined again may still have the volume, and would refuse to overwrite it.
+    let had_volume = |name: &NodeName| {
+        group
+            .records(state)
+            .flatten()
+            .any(|record| record.lost_with.as_ref() == Some(name))
+    };
+    let best = suited.min_by_key(|node| {
+        (
+            had_volume(&node.name),
+            Some(&node.name) != standby,
+            load(&node.name),
+        )
+    });
 
     best.map(|node| node.name.clone()).ok_or_else(|| {
         let reasons = state
@@ -363,6 +377,9 @@ pub fn plan_backup(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Er
         return Err(refused(message));
     }
     state.volume_copies.require_store()?;
+    if state.is_drill() {
+        return Err(refused("a drill takes no backups"));
+    }
 
     Ok(CopyStep::Request {
         deployment: deployment.clone(),

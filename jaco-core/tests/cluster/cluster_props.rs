@@ -395,7 +395,7 @@ fn regression_second_init_is_rejected() {
     };
     let error = cluster.apply(Command::ClusterInit(init)).unwrap_err();
     assert_eq!(error.code, ErrorCode::ClusterAlreadyInitialized);
-    assert!(error.code.hint().contains("is lost"));
+    assert!(error.code.hint().contains("backups need its state key"));
 }
 
 #[test]

@@ -15,6 +15,7 @@ mod precheck;
 mod recorded_logs;
 mod recover_props;
 mod releases;
+mod saved_states;
 mod shared_networks;
 mod state_formats;
 mod traffic_props;

@@ -325,26 +325,36 @@ fn backup_without_a_store_is_no_protection() {
 
 #[test]
 fn restored_cluster_waits_for_a_volume_without_backup() {
-    let mut cluster = deployed("", WITH_DATA);
-    cluster.state = restored(&cluster.state, &new_node("new"), cluster.now)
-        .unwrap()
-        .0;
-    cluster.report_version("new", env!("CARGO_PKG_VERSION"));
-    cluster.obey();
-    run(&mut cluster);
-    assert_eq!(
-        verdict(&cluster).obstacle().unwrap().kind,
-        ConditionKind::VolumeLost
-    );
+    // The volume is found again only on its former host. Another may have data that was set aside.
+    for is_former in [true, false] {
+        let mut cluster = deployed("", WITH_DATA);
+        let id = ("shop".into(), "jaco_shop_data".to_owned());
+        let holder = cluster
+            .state
+            .holders(&"shop".into(), "jaco_shop_data")
+            .next()
+            .unwrap()
+            .to_string();
+        let node = if is_former { &holder } else { "new" };
 
-    // On its former host, the volume is found again.
-    let id = ("shop".into(), "jaco_shop_data".to_owned());
-    let found = [Presence::Absent, Presence::Labelled, Presence::Unlabelled].map(|presence| {
-        VolumeLedger::default()
-            .observe(&cluster.state, &"new".into(), &id, presence)
-            .is_some()
-    });
-    assert_eq!(found, [false, true, true]);
+        cluster.state = restored(&cluster.state, &new_node(node), cluster.now)
+            .unwrap()
+            .0;
+        cluster.report_version(node, env!("CARGO_PKG_VERSION"));
+        cluster.obey();
+        run(&mut cluster);
+        assert_eq!(
+            verdict(&cluster).obstacle().unwrap().kind,
+            ConditionKind::VolumeLost
+        );
+
+        let found = [Presence::Absent, Presence::Labelled, Presence::Unlabelled].map(|presence| {
+            VolumeLedger::default()
+                .observe(&cluster.state, &node.into(), &id, presence)
+                .is_some()
+        });
+        assert_eq!(found, [false, is_former, is_former]);
+    }
 }
 
 #[test]

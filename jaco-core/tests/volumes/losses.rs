@@ -5,6 +5,7 @@ use std::time::Duration;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::command::Step;
 use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::recover;
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyKind};
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::id::NodeName;
@@ -467,4 +468,37 @@ fn node_refuses_to_create_the_volume_of_another() {
         volumes: vec![VOLUME.to_owned()],
     }]);
     assert_eq!(refusals(&cluster), 1);
+}
+
+#[test]
+fn rejoined_volume_of_unknown_age_never_displaces_a_backup() {
+    for has_backup in [false, true] {
+        let (mut cluster, node) = with_store("backup: '0 0 1 1 *'\n", COMPOSE);
+        if has_backup {
+            back_up(&mut cluster, &node);
+        }
+        remove_node(&mut cluster, &node);
+
+        let finding =
+            VolumeLedger::default().observe(&cluster.state, &node, &volume(), Presence::Labelled);
+        assert_eq!(finding == Some(CopyFinding::VolumeRejoined), !has_backup);
+    }
+}
+
+#[test]
+fn recovery_promotes_no_copy_on_a_lost_member() {
+    let (mut cluster, node, standby) = with_standby();
+    let mut names = cluster.state.nodes.keys();
+    let survivor = names
+        .find(|name| ![&node, &standby].contains(name))
+        .unwrap()
+        .clone();
+
+    recover::prepare(&mut cluster.state, &survivor, cluster.now);
+    remove_node(&mut cluster, &node);
+    remove_node(&mut cluster, &standby);
+    assert_eq!(
+        cluster.state.volume_copies.records["shop"][VOLUME].lost_with,
+        Some(node)
+    );
 }

@@ -258,3 +258,29 @@ fn commands_of_a_backup_have_their_timeout() {
     let task = due(&cluster.state, &node, cluster.now).remove(0);
     assert_eq!(command_timeout(&cluster.state, &task).as_secs(), 90);
 }
+
+#[test]
+fn latest_skips_the_backups_of_a_restored_copy_and_of_the_abandoned_side() {
+    let (mut cluster, _) = with_store(YEARLY, COMPOSE);
+    let first = cluster.state.epoch();
+    let mut snapshots = vec![snapshot("shared", &cluster)];
+    snapshots[0].origin.clone_from(&first);
+
+    wait(&mut cluster, 60);
+    cluster.state.begin_epoch(cluster.now);
+    wait(&mut cluster, 60);
+    for origin in [format!("{first}-1"), first] {
+        let mut foreign = snapshot(&origin, &cluster);
+        foreign.origin = origin;
+        snapshots.push(foreign);
+    }
+
+    let mut history = SnapshotHistory::default();
+    history.add(VOLUME.to_owned(), snapshots, &Default::default());
+    history.mark_foreign(&cluster.state);
+    assert_eq!(history.foreign.len(), 2);
+
+    let notices = restore(&mut cluster, &history, &latest("db")).unwrap();
+    assert_eq!(restored_id(&cluster), "shared");
+    assert!(notices.contains("from another cluster"), "{notices}");
+}

@@ -17,6 +17,7 @@ use crate::components::NodeComponents;
 use crate::member::LocalMember;
 use crate::services::backups::BackupService;
 use crate::services::blobs::BlobService;
+use crate::services::image_copies::ImageCopies;
 use crate::services::images::ImageService;
 use crate::services::keys::KeyService;
 use crate::services::notifier::Notifier;
@@ -42,6 +43,7 @@ pub(crate) struct ActiveMember {
     pub(crate) uploads: Uploads,
     pub(crate) backups: Arc<BackupService>,
     pub(crate) store: StoreService,
+    pub(crate) copies: ImageCopies,
     local: Arc<dyn NodeApi>,
     dial: Dial<dyn NodeApi>,
 }
@@ -50,6 +52,7 @@ impl ActiveMember {
     pub(super) fn new(node: NodeComponents, storage: MemberStorage) -> Self {
         Self {
             store: node.store(&storage),
+            copies: node.image_copies(&storage),
             member: node.member,
             consensus: storage.log,
             sealer: node.sealer,
@@ -80,8 +83,15 @@ impl ActiveMember {
         }
     }
 
+    pub(super) fn require_unforked(&self) -> Result<(), Error> {
+        self.consensus
+            .fork()
+            .map_or(Ok(()), |fork| Err(fork.refusal()))
+    }
+
     /// Commits a command at most once. An `outcome_unknown` error includes the command's write ID.
     pub(super) async fn write(&self, caller: &Caller, command: Command) -> Result<Outcome, Error> {
+        self.require_unforked()?;
         let command = caller.once(command);
         precheck::check(&self.consensus.snapshot(), caller, &command)?;
 

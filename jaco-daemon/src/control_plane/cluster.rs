@@ -26,6 +26,7 @@ use jaco_core::ports::control_plane::{
 };
 use jaco_core::ports::node_pki::CertifiedKey;
 use jaco_core::secret::Secret;
+use jaco_core::use_cases::recovery::may_export_alone;
 use jaco_core::view::check::NetworkCheck;
 use jaco_core::view::image::ImageList;
 use jaco_core::view::receipt::CertificateImported;
@@ -276,8 +277,16 @@ impl ClusterCalls for LocalControlPlane {
 
     async fn back_up(&self, caller: &Caller) -> Result<Box<dyn Archive>, Error> {
         let membership = self.require_member()?;
-        let begin = Command::BackupBegun;
-        membership.write(caller, begin).await?;
+        match self.state(true).await {
+            Err(failure) if may_export_alone(caller, &failure) => {
+                tracing::warn!(
+                    subsystem = "audit",
+                    "exporting the state without a majority"
+                );
+                return membership.backups.archive(membership.member.state()).await;
+            }
+            _ => membership.write(caller, Command::BackupBegun).await?,
+        };
 
         let state = self.state(true).await?;
         let archive = membership.backups.archive(state).await?;
@@ -317,6 +326,17 @@ impl ClusterCalls for LocalControlPlane {
 
         let command = Command::Backups(BackupStep::Set(plan));
         membership.write(caller, command).await.map(drop)
+    }
+
+    async fn leave_fork(&self) -> Result<(), Error> {
+        let membership = self.require_member()?;
+        if self.fork().is_none() {
+            let message = "this node has found no fork; use `jaco node remove`";
+            return Err(Error::invalid("node", message));
+        }
+
+        membership.signals.fork_left.notify_one();
+        Ok(())
     }
 
     async fn check_network(&self) -> Result<NetworkCheck, Error> {

@@ -18,7 +18,7 @@ use jaco_core::view::image::{ImageList, ImagePush};
 
 use super::LocalControlPlane;
 use super::active_member::ActiveMember;
-use super::image_feeds::ImageFeeds;
+use crate::services::image_feeds::ImageFeeds;
 
 impl LocalControlPlane {
     /// Pins each image to a digest. Returns notices, and an error if an image cannot be found
@@ -106,7 +106,8 @@ impl LocalControlPlane {
             }
         }
 
-        let (mut feeds, loads) = ImageFeeds::open(&membership, &image.name, loading);
+        let (mut feeds, loads) =
+            ImageFeeds::open(|node| membership.node(node), &image.name, loading);
         let feed = async move {
             while !feeds.is_empty()
                 && let Some(chunk) = archive.next().await

@@ -16,9 +16,9 @@ use jaco_core::view::image::{ImagePush, PushOutcome};
 use jaco_core::view::image_transfer::PushPlan;
 
 use super::active_member::ActiveMember;
-use super::image_feeds::ImageFeeds;
-use super::layer_archives::LayerArchives;
 use crate::ports::Executor;
+use crate::services::image_feeds::ImageFeeds;
+use crate::services::layer_archives::LayerArchives;
 
 impl ActiveMember {
     /// Asks the nodes for their layers, and returns those that each lacks.
@@ -89,7 +89,7 @@ impl ActiveMember {
         contents.check(&offer.image.diff_ids)?;
 
         let receivers = plan.reused.keys().cloned().collect();
-        let (feeds, loads) = ImageFeeds::open(self, &offer.name, receivers);
+        let (feeds, loads) = ImageFeeds::open(|node| self.node(node), &offer.name, receivers);
         let archives = LayerArchives {
             offer,
             contents: &contents,

@@ -4,10 +4,9 @@
 mod active_member;
 mod admission;
 mod cluster;
+mod cluster_restore;
 mod deployments;
-mod image_feeds;
 mod images;
-mod layer_archives;
 mod layer_pushes;
 mod notify;
 mod one_off;
@@ -31,7 +30,7 @@ use crate::ports::{DaemonPorts, MemberApis};
 use crate::services::local_node::LocalStorage;
 use crate::storage::MemberStorage;
 use crate::supervisor::{StopReason, Supervisor, without_deadline};
-use crate::{drive, removal};
+use crate::{drive, relocation, removal};
 use active_member::ActiveMember;
 
 /// The API of this daemon, before and after it joins a cluster.
@@ -98,8 +97,14 @@ impl LocalControlPlane {
         identity: Identity,
         storage: MemberStorage,
     ) -> anyhow::Result<()> {
-        let endpoints =
-            Endpoints::restore(&self.config, &*self.ports.host, identity.address).await?;
+        let is_only_member = storage.log.snapshot().nodes.len() == 1;
+        let endpoints = Endpoints::restore(
+            &self.config,
+            &*self.ports.host,
+            identity.address,
+            is_only_member,
+        )
+        .await?;
         let node = NodeComponents::new(&self.ports, &self.config, &identity, &storage.link)?;
         let daemon = self.this.upgrade().context("the daemon is stopping")?;
         let supervisor = &self.supervisor;
@@ -124,6 +129,9 @@ impl LocalControlPlane {
             Arc::clone(&daemon) as _,
         );
 
+        let announcement = relocation::announce(Arc::clone(&storage.keys), endpoints);
+        supervisor.spawn_task("address_change", "", without_deadline(announcement));
+
         // A member must not run with a state that has stopped following the log.
         let log = Arc::clone(&storage.log);
         supervisor.stop_after("raft", StopReason::LogFailed, async move {
@@ -133,6 +141,7 @@ impl LocalControlPlane {
 
         let teardown = removal::Teardown {
             supervisor: Arc::clone(supervisor),
+            signals: Arc::clone(&node.signals),
             runtime: Arc::clone(&node.ports.containers.runtime),
             bridges: Arc::clone(&node.bridges),
             firewall: Arc::clone(&node.ports.network.firewall),

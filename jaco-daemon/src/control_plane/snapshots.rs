@@ -12,8 +12,9 @@ use jaco_core::hash::hex;
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, StateCalls, VolumeCalls};
 use jaco_core::secret::Secret;
+use jaco_core::use_cases::{recovery, variables};
 use jaco_core::volumes::restores::{self, RestoreRequest};
-use jaco_core::volumes::store::StoreRequest;
+use jaco_core::volumes::store::{StoreContents, StoreRequest};
 use jaco_core::volumes::{backups, transfers, unprotected};
 
 use super::LocalControlPlane;
@@ -78,9 +79,23 @@ impl LocalControlPlane {
         let probed = store
             .probe(&request.destination, &password, &recorded)
             .await;
-        let contents = probed.map_err(|reason| unusable("read", reason))?;
+        let mut contents = probed.map_err(|reason| unusable("read", reason))?;
         let is_same = current.is_some_and(|store| store.destination.to_string() == place);
+        if contents == StoreContents::Empty && !is_same {
+            let states = store.states_at(&request.destination, &password)?;
+            contents = states
+                .contents()
+                .await
+                .map_err(|reason| unusable("read", reason))?;
+        }
         request.check(contents, is_same && !recorded.is_empty())?;
+
+        let is_replaced = current.is_some() && (request.is_new || !is_same);
+        let refill = if is_replaced && contents == StoreContents::Empty && !request.is_read_only {
+            backups::plan_refill(&state)?
+        } else {
+            Vec::new()
+        };
 
         if !request.is_read_only {
             let written = write_settings(store, &request).await;
@@ -91,9 +106,25 @@ impl LocalControlPlane {
             destination: request.destination,
             password_sealed: hex(&sealer.seal(STORE_PASSWORD, password.as_bytes())),
         });
+
+        // At no time may the cluster write to a store that is meant to be read-only.
+        let other = Caller {
+            write_id: None,
+            ..caller.clone()
+        };
+        let mut limit = recovery::limit_store(&state, request.is_read_only);
+        if let Some(command) = limit.take_if(|_| request.is_read_only) {
+            membership.write(&other, command).await?;
+        }
         membership
             .write(caller, Command::VolumeCopies(step))
             .await?;
+        if let Some(command) = limit {
+            membership
+                .write(&other, command)
+                .await
+                .map_err(Error::after_change)?;
+        }
 
         // A change of the destination drops these records by itself.
         for id in recorded.iter().filter(|_| request.is_new && is_same) {
@@ -101,6 +132,12 @@ impl LocalControlPlane {
                 .member
                 .report_finding(id, &CopyFinding::BackupsGone)
                 .await;
+        }
+        for step in refill {
+            membership
+                .write(&other, Command::VolumeCopies(step))
+                .await
+                .map_err(Error::after_change)?;
         }
         Ok(password)
     }
@@ -167,8 +204,11 @@ impl LocalControlPlane {
             .max_by_key(|(_, snapshot)| snapshot.at);
         let (volume, newest) = newest.ok_or_else(|| request.choice.not_found(name))?;
 
-        let store = &self.require_member()?.store;
-        let saved = store.deployment(name, volume, &newest.id).await?;
+        let membership = self.require_member()?;
+        let saved = membership
+            .store
+            .deployment(name, volume, &newest.id)
+            .await?;
         let (bundle, spec) = self.parse(saved.bundle()).await?;
         if spec.name != *name {
             let message = format!("these backups belong to deployment \"{}\"", spec.name);
@@ -192,6 +232,14 @@ impl LocalControlPlane {
         for value in values {
             self.set_file(&other, value.kind, value.name, value.bytes)
                 .await?;
+        }
+        variables::restore_missing(self, &other, name, saved.variables).await?;
+
+        // The apply looks for built images on the nodes.
+        for image in &saved.images {
+            if let Err(error) = membership.copies.ensure(image).await {
+                notices.push(format!("the image {} is not restored: {error}", image.name));
+            }
         }
 
         let dry_run = DeployOptions {

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::access::Caller;
 use jaco_core::cluster::ClusterState;
+use jaco_core::cluster::fork::ClusterFork;
 use jaco_core::error::Error;
 use jaco_core::id::{NodeName, ReplicaId};
 use jaco_core::ports::consensus::ConsensusStatus;
@@ -32,6 +33,7 @@ impl StateCalls for LocalControlPlane {
     async fn state(&self, consistent: bool) -> Result<Arc<ClusterState>, Error> {
         let membership = self.require_member()?;
         if consistent {
+            membership.require_unforked()?;
             membership.consensus.catch_up().await?;
         }
         Ok(membership.consensus.snapshot())
@@ -41,6 +43,10 @@ impl StateCalls for LocalControlPlane {
         self.membership()
             .map(|membership| membership.consensus.status())
             .unwrap_or_default()
+    }
+
+    fn fork(&self) -> Option<ClusterFork> {
+        self.membership()?.consensus.fork()
     }
 
     async fn unreachable_nodes(&self) -> BTreeSet<NodeName> {

@@ -17,7 +17,10 @@ use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::{BackupOptions, StateCalls, VolumeCalls};
 use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes};
 use jaco_core::secret::Secret;
+use jaco_core::use_cases::recovery::may_export_alone;
+use jaco_core::view::recovery::{ClusterRestore, StoreListing};
 use jaco_core::view::volume::{VolumeList, VolumeRow};
+use jaco_core::volumes::cluster_restore::RestoreOrder;
 use jaco_core::volumes::restores::RestoreRequest;
 use jaco_core::volumes::store::{SnapshotHistory, StoreRequest};
 use jaco_core::volumes::{self, Wanted, ownership};
@@ -72,14 +75,30 @@ impl VolumeCalls for LocalControlPlane {
         wanted: &Wanted,
         options: BackupOptions,
     ) -> Result<Box<dyn Archive>, Error> {
-        let state = self.state(true).await?;
-        let list = self.volumes().await?;
-        let row = volumes::find(&state, &list, wanted)?.clone();
-        let (id, volumes) = self
-            .grant_access(caller, &row, VolumeAccess::Backup)
-            .await?;
-
-        let archive = volumes.read(&id, options.live).await;
+        let (id, archive) = match self.state(true).await {
+            Err(failure) if may_export_alone(caller, &failure) => {
+                let id = self.find_local(wanted).await?.ok_or(failure)?;
+                tracing::warn!(
+                    subsystem = "audit",
+                    id.volume,
+                    "exporting without a majority"
+                );
+                let archive = self
+                    .require_member()?
+                    .volumes
+                    .export(&id, options.live)
+                    .await;
+                (id, archive)
+            }
+            state => {
+                let row = volumes::find(&*state?, &self.volumes().await?, wanted)?.clone();
+                let (id, volumes) = self
+                    .grant_access(caller, &row, VolumeAccess::Backup)
+                    .await?;
+                let archive = volumes.read(&id, options.live).await;
+                (id, archive)
+            }
+        };
         let archive = archive.map_err(|reason| failed(&id, &reason))?;
 
         if options.sealed {
@@ -87,7 +106,7 @@ impl VolumeCalls for LocalControlPlane {
             Ok(self
                 .ports
                 .crypto
-                .seal_archive(&**sealer, row.deployment.as_str(), archive))
+                .seal_archive(&**sealer, id.deployment.as_str(), archive))
         } else {
             Ok(archive)
         }
@@ -142,6 +161,18 @@ impl VolumeCalls for LocalControlPlane {
         self.change_store(caller, request).await
     }
 
+    async fn list_store(&self, store: Option<StoreRequest>) -> Result<StoreListing, Error> {
+        self.require_member()?.list_store(store).await
+    }
+
+    async fn restore_cluster(
+        &self,
+        caller: &Caller,
+        order: RestoreOrder,
+    ) -> Result<ClusterRestore, Error> {
+        self.restore_everything(caller, &order).await
+    }
+
     async fn snapshot_history(&self, name: &DeploymentName) -> Result<SnapshotHistory, Error> {
         Ok(self.require_member()?.store.snapshots(name).await?)
     }
@@ -160,6 +191,14 @@ impl VolumeCalls for LocalControlPlane {
 }
 
 impl LocalControlPlane {
+    /// Finds a volume, and returns it if this node has it.
+    async fn find_local(&self, wanted: &Wanted) -> Result<Option<VolumeId>, Error> {
+        let state = self.state(false).await?;
+        let id = volumes::find(&state, &self.volumes().await?, wanted)?.id();
+
+        Ok((id.node == self.node()).then_some(id))
+    }
+
     async fn fill(
         &self,
         caller: &Caller,
@@ -194,7 +233,7 @@ impl LocalControlPlane {
             .await?;
 
         let volume = containers::owned(
-            &membership.member.cluster,
+            &membership.member.cluster(),
             &row.deployment,
             split_sibling(&row.volume).0,
             &volume,

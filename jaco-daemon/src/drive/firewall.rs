@@ -150,9 +150,16 @@ impl FirewallLoop {
             .map(|table| self.with_forwards(table, &state))
             .unwrap_or_default();
 
-        if let Err(error) = self.firewall.replace(&open).await {
-            tracing::warn!(subsystem = "firewall", %error, "failed to open the control-plane \
-                ports");
+        match self.load(&open).await {
+            // A node that stays alone may now start its containers.
+            Ok(left) if left.is_empty() && state.cluster.is_some() => {
+                self.signals.isolated_at.send_replace(Some(state.index));
+            }
+            Ok(_) => {}
+            Err(error) => {
+                tracing::warn!(subsystem = "firewall", %error, "failed to open the control-plane \
+                    ports");
+            }
         }
     }
 

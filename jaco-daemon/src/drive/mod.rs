@@ -46,11 +46,13 @@ mod clock;
 mod dns;
 mod firewall;
 mod heartbeat;
+mod image_copies;
 mod image_updates;
 mod ingress;
 mod keys;
 mod leases;
 mod logs;
+mod lone_notices;
 mod membership;
 mod mesh;
 mod network;
@@ -61,6 +63,7 @@ mod rate_limits;
 mod responses;
 mod resync;
 mod runtime;
+mod saved_states;
 mod scheduler;
 mod sources;
 mod usage;
@@ -73,9 +76,11 @@ use std::time::Duration;
 use jaco_core::node::health::engine_watch::EngineWatch;
 use jaco_core::ports::{BlobStore, ControlPlane};
 use jaco_core::time::Timestamp;
+use tokio::time::Instant;
 
 use crate::components::NodeComponents;
 use crate::ports::DaemonPorts;
+use crate::services::state_saver::StateSaver;
 use crate::services::usage_files::UsageFiles;
 use crate::storage::MemberStorage;
 use crate::supervisor::{Supervisor, TaskSet, without_deadline};
@@ -111,6 +116,7 @@ pub(crate) fn start(
     start_reporting_loops(supervisor, node, storage);
     start_storage_loops(supervisor, storage);
     start_copy_loops(supervisor, node, storage);
+    start_disaster_loops(supervisor, node, storage);
 
     if let Some(git) = ports.git.clone() {
         let source = sources::SourceLoop {
@@ -267,6 +273,7 @@ fn start_container_loops(
             system: Arc::clone(&node.ports.health.system),
             meter: Arc::clone(&node.ports.health.meter),
             images: Arc::clone(&node.images),
+            copies: node.image_copies(storage),
             tracer: Arc::clone(&node.ports.health.tracer),
             blobs: Arc::clone(&storage.blobs),
             bridges: Arc::clone(&node.bridges),
@@ -275,11 +282,16 @@ fn start_container_loops(
             locks: Arc::clone(&node.locks),
             guard: Arc::clone(&node.ports.volumes.guard),
         }),
-        open_ports_probed_at: tokio::time::Instant::now(),
+        open_ports_probed_at: Instant::now(),
         reported_term: 0,
         booted_at: booted_at(node),
     };
+    let alone = runtime::AloneLoop {
+        tasks: Arc::clone(&runtime.tasks),
+        outage: None,
+    };
     supervisor.spawn_loop(member, runtime);
+    supervisor.spawn_loop(member, alone);
     supervisor.spawn_loop(member, bind_watch::BindWatchLoop::new(&node.volumes));
 
     let log = logs::LogLoop {
@@ -450,7 +462,6 @@ fn start_copy_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage
     let copier = volume_copies::Copier {
         member: member.clone(),
         store: node.store(storage),
-        runtime: Arc::clone(&node.ports.containers.runtime),
         images: Arc::clone(&node.images),
         helpers: Arc::clone(&node.ports.volumes.helpers),
         guard: Arc::clone(&node.ports.volumes.guard),
@@ -475,4 +486,41 @@ fn start_copy_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage
         unguarded_since: None,
     };
     supervisor.spawn_loop(member, lease);
+}
+
+/// Starts the loops that prepare for the loss of nodes, and that report the loss of the majority.
+fn start_disaster_loops(
+    supervisor: &Arc<Supervisor>,
+    node: &NodeComponents,
+    storage: &MemberStorage,
+) {
+    let member = &node.member;
+    let image_copy = image_copies::ImageCopyLoop {
+        copies: node.image_copies(storage),
+        checks: Default::default(),
+        started_at: Instant::now(),
+    };
+    supervisor.spawn_loop(member, image_copy);
+
+    let saved_state = saved_states::SavedStateLoop {
+        saver: StateSaver {
+            chunk_checks: Default::default(),
+            backup_checks: Default::default(),
+            copies: node.image_copies(storage),
+            blobs: Arc::clone(&storage.blobs),
+        },
+        attempted: None,
+        refreshed_at: Instant::now(),
+        work: Default::default(),
+        started_at: Instant::now(),
+    };
+    supervisor.spawn_loop(member, saved_state);
+
+    let lone_notice = lone_notices::LoneNoticeLoop {
+        member: member.clone(),
+        notifier: Arc::clone(&node.notifier),
+        path: node.config.data_dir.join(lone_notices::FILE),
+        alone_since: None,
+    };
+    supervisor.spawn_loop(member, lone_notice);
 }

@@ -61,7 +61,7 @@ impl PreviewLoop {
     async fn remove_orphans(&self) -> Result<(), RuntimeError> {
         let mut outcome = Ok(());
 
-        for volume in self.store.list(&self.member.cluster).await? {
+        for volume in self.store.list(&self.member.cluster()).await? {
             if previews::is_orphan(&self.member.state(), &volume) {
                 let id = (volume.deployment, volume.name);
                 let _removal = self.volumes.presence.begin_removal(&id)?;

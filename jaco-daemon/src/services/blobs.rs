@@ -205,7 +205,11 @@ impl BlobService {
     }
 
     /// Copies blobs to other members. Returns once a majority of the voters has them.
-    async fn replicate(&self, state: &ClusterState, hashes: Vec<String>) -> Result<(), Error> {
+    pub(crate) async fn replicate(
+        &self,
+        state: &ClusterState,
+        hashes: Vec<String>,
+    ) -> Result<(), Error> {
         let status = self.member.consensus.status();
         let mut holders = BTreeSet::from([status.me]);
         if hashes.is_empty() || is_safe(&status.voters, &holders) {
@@ -291,6 +295,13 @@ impl BlobService {
         Err(error)
     }
 
+    /// Returns a blob, which it fetches first if necessary.
+    pub(crate) async fn get(&self, hash: &str) -> Result<Vec<u8>, BlobError> {
+        self.fetch([hash.to_owned()], None).await?;
+
+        self.store.get(hash).await?.ok_or(BlobError::Deleted)
+    }
+
     /// Loads the bytes of the files that a container needs.
     pub(crate) async fn fill(
         &self,
@@ -298,8 +309,7 @@ impl BlobService {
     ) -> Result<(), BlobError> {
         for (hash, content) in contents {
             if content.bytes().is_none() {
-                self.fetch([hash.clone()], None).await?;
-                *content = Content::of(self.store.get(hash).await?.ok_or(BlobError::Deleted)?);
+                *content = Content::of(self.get(hash).await?);
             }
         }
         Ok(())

@@ -60,7 +60,7 @@ impl BridgeService {
             return false;
         };
 
-        let observed = self.bridges.observe(&self.member.cluster).await;
+        let observed = self.bridges.observe(&self.member.cluster()).await;
         if observed.is_ok_and(|observed| is_orphaned(&bridge.interface, reason, &observed))
             && let Err(error) = self.host.remove_bridge(&bridge.interface).await
         {
@@ -86,7 +86,7 @@ impl BridgeService {
     pub(crate) async fn remove_all(&self) {
         for bridge in self
             .bridges
-            .observe(&self.member.cluster)
+            .observe(&self.member.cluster())
             .await
             .unwrap_or_default()
         {
@@ -104,7 +104,7 @@ impl BridgeService {
         // Do not use `write()`: a container start may hold the lock for minutes while a hook runs,
         // and a waiting writer would block all later starts.
         let exclusive = self.in_use.try_write();
-        let observed = self.bridges.observe(&self.member.cluster).await?;
+        let observed = self.bridges.observe(&self.member.cluster()).await?;
         // Read the state after listing the networks, so that no network is newer than the state.
         let desired = bridges::desired(&self.member.state(), &self.member.name);
 

@@ -164,7 +164,7 @@ impl MemberChecks {
         let member = &self.member;
         let state = member.consensus.snapshot();
         let hosts = self.hosts.addresses(&state).await;
-        let bridges = self.bridges.observe(&member.cluster).await;
+        let bridges = self.bridges.observe(&member.cluster()).await;
         let found = Tables {
             peers: self.mesh.observe().await?,
             routes: self.host.routes().await?,

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use jaco_core::id::NodeName;
 use jaco_core::images::building::{BUILD_TIMEOUT, NodeBuild};
+use jaco_core::images::copies::copy_name;
 use jaco_core::images::layers::{ImageOffer, LayeredImage};
 use jaco_core::images::pruning::{self, PruneSettings, Record, Removal};
 use jaco_core::images::{LocalImage, registries};
@@ -158,6 +159,16 @@ impl ImageService {
             .await
     }
 
+    /// Returns the name under which the engine has an image or its copy.
+    pub(crate) async fn find(&self, reference: &str) -> Result<Option<String>, RuntimeError> {
+        for name in [reference.to_owned(), copy_name(reference)] {
+            if self.runtime.has_image(&name).await? {
+                return Ok(Some(name));
+            }
+        }
+        Ok(None)
+    }
+
     /// Pulls an image and records it for later cleanup.
     pub(crate) async fn pull(
         &self,
@@ -165,6 +176,12 @@ impl ImageService {
         platform: Option<&str>,
         progress: &(dyn Fn(PullProgress) + Send + Sync),
     ) -> Result<(), RuntimeError> {
+        if self.consensus.snapshot().is_drill() {
+            return Err(RuntimeError::Pull(
+                "a drill takes images only from the store".to_owned(),
+            ));
+        }
+
         let before = self.runtime.images().await;
         let login = self.login(image);
         let pulled = self.runtime.pull(image, platform, login.as_ref(), progress);

@@ -2,6 +2,7 @@
 //! `jaco_core::cluster::keys` decides.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures::future::select_ok;
@@ -135,7 +136,7 @@ impl KeyService {
             KeyAction::Forget(except) => self.forget(except.as_deref()),
             KeyAction::Trust => self.trust(cluster),
             KeyAction::Certificate => {
-                self.renew(cluster)?;
+                self.renew(cluster, None)?;
                 tracing::info!(subsystem = "cluster", "renewed node certificate");
                 Ok(())
             }
@@ -260,14 +261,14 @@ impl KeyService {
         Ok(())
     }
 
-    /// Deletes all state keys except the newest and the key named `except`.
+    /// Retires all state keys except the newest and the key named `except`.
     fn forget(&self, except: Option<&str>) -> Result<(), KeyError> {
         let mut stored = self.change()?;
         let mut keys = stored.state_keys.clone();
         let newest = keys[0];
         keys.retain(|key| *key == newest || Some(&*state_key_name(key)) == except);
 
-        identity::save_state_keys(&*self.member.files, &self.config, &keys)?;
+        identity::save_with_retired(&*self.member.files, &self.config, &keys, &stored.state_keys)?;
         self.sealer.use_keys(&keys[0], &keys[1..]);
         stored.state_keys = keys;
         Ok(())
@@ -281,8 +282,8 @@ impl KeyService {
         self.install(&mut stored, identity)
     }
 
-    /// Signs a new certificate for this node.
-    fn renew(&self, cluster: &Cluster) -> Result<(), KeyError> {
+    /// Signs a new certificate for this node, which also covers a new address if it has one.
+    pub(crate) fn renew(&self, cluster: &Cluster, address: Option<&str>) -> Result<(), KeyError> {
         let ca_key = self.ca_key(cluster)?;
         let mut stored = self.change()?;
         let mut identity = stored.identity.clone();
@@ -291,11 +292,28 @@ impl KeyService {
             cert: &cluster.ca_cert,
             key: &ca_key,
         };
-        let leaf = self
-            .pki
-            .renew(authority, certified_key(&identity), &identity.hostname)?;
+        let node = certified_key(&identity);
+        let leaf = match address {
+            Some(address) => {
+                self.pki
+                    .renew_with_address(authority, node, &identity.hostname, address)?
+            }
+            None => self.pki.renew(authority, node, &identity.hostname)?,
+        };
 
         identity.chain = leaf + &cluster.chain();
+        self.install(&mut stored, identity)
+    }
+
+    /// Stores the address on which the next start listens.
+    pub(crate) fn keep_address(&self, address: IpAddr) -> Result<(), KeyError> {
+        let mut stored = self.change()?;
+        if stored.identity.address == Some(address) {
+            return Ok(());
+        }
+
+        let mut identity = stored.identity.clone();
+        identity.address = Some(address);
         self.install(&mut stored, identity)
     }
 

@@ -14,6 +14,7 @@ use jaco_core::ports::volume_copies::{
 };
 use jaco_core::ports::volume_worker::{JobOutcome, JobRequest, WorkerJob};
 use jaco_core::ports::{BackupStoreError, Sealer};
+use jaco_core::secret::Secret;
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::snapshots::SavedDeployment;
 use jaco_core::volumes::store::{SnapshotHistory, StoreContents};
@@ -22,9 +23,10 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::copy_error::CopyError;
+use super::state_store::{STATES_FOLDER, StateStore};
 use super::store_files::StoreFiles;
 use crate::member::LocalMember;
-use crate::ports::{BackupError, BackupMedia};
+use crate::ports::{BackupError, BackupMedia, Cryptography};
 
 /// The delays before a failed file call is repeated.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(20));
@@ -44,6 +46,7 @@ pub(crate) struct DeploymentRepositories {
     is_shared: bool,
     /// True for a directory of the store, which can be unmounted during a backup.
     is_mount: bool,
+    is_read_only: bool,
     /// Maximum upload rate in bytes per second.
     pub(crate) rate_limit: Option<u64>,
     /// The time at which the uploads so far have used up the rate limit.
@@ -63,9 +66,10 @@ impl DeploymentRepositories {
         Self {
             files,
             deployment: deployment.clone(),
-            password: member.cluster.to_string(),
+            password: member.cluster().to_string(),
             is_shared: false,
             is_mount: false,
+            is_read_only: false,
             rate_limit: None,
             limited_until: Arc::new(Mutex::new(Instant::now())),
             is_patient: false,
@@ -155,6 +159,10 @@ impl DeploymentRepositories {
 #[async_trait]
 impl RepositoryFiles for DeploymentRepositories {
     async fn call(&self, call: &FileCall, data: Vec<u8>) -> Result<Vec<u8>, BackupStoreError> {
+        if self.is_read_only && call.is_change() {
+            return Err(io::Error::other("the store is read-only for this cluster").into());
+        }
+
         self.await_turn(data.len()).await;
         let began = Instant::now();
         let data = Arc::new(data);
@@ -175,6 +183,7 @@ impl RepositoryFiles for DeploymentRepositories {
 pub(crate) struct StoreService {
     pub(crate) member: LocalMember,
     pub(crate) sealer: Arc<dyn Sealer>,
+    pub(crate) crypto: Arc<dyn Cryptography>,
     pub(crate) media: Arc<dyn BackupMedia>,
     pub(crate) helpers: Arc<dyn VolumeHelpers>,
     pub(crate) readers: Arc<Semaphore>,
@@ -184,21 +193,56 @@ impl StoreService {
     /// Maximum number of workers that API calls start.
     pub(crate) const MAX_READERS: usize = 2;
 
-    pub(crate) fn open(&self, name: &DeploymentName) -> Result<DeploymentRepositories, CopyError> {
+    /// Returns the destination and the password of the cluster's store.
+    pub(crate) fn current(&self) -> Result<(Destination, Secret), CopyError> {
         let state = self.member.state();
         let store = state.volume_copies.require_store()?;
         let password = self
             .sealer
             .open_text(STORE_PASSWORD, &store.password_sealed);
 
-        self.open_at(
-            &store.destination,
-            &password.map_err(BackupError::from)?,
-            name,
-        )
+        Ok((
+            store.destination.clone(),
+            password.map_err(BackupError::from)?,
+        ))
     }
 
-    fn open_at(
+    pub(crate) fn open(&self, name: &DeploymentName) -> Result<DeploymentRepositories, CopyError> {
+        let (destination, password) = self.current()?;
+
+        Ok(DeploymentRepositories {
+            is_read_only: self.member.state().has_read_only_store(),
+            ..self.open_at(&destination, &password, name)?
+        })
+    }
+
+    /// Opens the saved states in the cluster's store.
+    pub(crate) fn states(&self) -> Result<StateStore, CopyError> {
+        let (destination, password) = self.current()?;
+
+        self.states_at(&destination, &password)
+    }
+
+    pub(crate) fn states_at(
+        &self,
+        destination: &Destination,
+        password: &str,
+    ) -> Result<StateStore, CopyError> {
+        let files = DeploymentRepositories {
+            // This folder has no `config` of a repository.
+            is_mount: false,
+            ..self.open_at(destination, password, &STATES_FOLDER.into())?
+        };
+
+        Ok(StateStore::new(
+            Arc::new(files),
+            password,
+            &*self.crypto,
+            Arc::clone(&self.member.executor),
+        ))
+    }
+
+    pub(crate) fn open_at(
         &self,
         destination: &Destination,
         password: &str,
@@ -210,6 +254,7 @@ impl StoreService {
             password: password.to_owned(),
             is_shared: true,
             is_mount: matches!(destination, Destination::Directory(_)),
+            is_read_only: false,
             rate_limit: None,
             limited_until: Arc::new(Mutex::new(Instant::now())),
             is_patient: false,
@@ -269,10 +314,24 @@ impl StoreService {
         name: &DeploymentName,
     ) -> Result<SnapshotHistory, CopyError> {
         let store = self.open(name)?;
-        let files = StoreFiles(&store);
+        let mut history = self.snapshots_in(&store).await?;
+        if history.volumes.is_empty() {
+            StoreFiles(&store).require_mounted(&self.member).await?;
+        }
+
+        history.mark_foreign(&self.member.state());
+        Ok(history)
+    }
+
+    pub(crate) async fn snapshots_in(
+        &self,
+        store: &DeploymentRepositories,
+    ) -> Result<SnapshotHistory, CopyError> {
+        let name = &store.deployment;
+        let files = StoreFiles(store);
         let volumes = files.folders(name.as_str()).await?;
         if volumes.is_empty() {
-            files.require_mounted(&self.member).await?;
+            return Ok(SnapshotHistory::default());
         }
 
         let _permit = self.readers.acquire().await;

@@ -101,7 +101,7 @@ impl StoreFiles<'_> {
     }
 
     /// Returns the folders in a folder. Others than JACO's, such as `lost+found`, are left out.
-    pub(super) async fn folders(self, path: &str) -> Result<Vec<String>, CopyError> {
+    pub(crate) async fn folders(self, path: &str) -> Result<Vec<String>, CopyError> {
         let listing = self.list(FileCall::Folders(path.to_owned())).await?;
         let names = listing.into_iter().map(|(name, _)| name);
         Ok(names
@@ -155,7 +155,7 @@ impl StoreFiles<'_> {
         Ok(())
     }
 
-    async fn list(self, call: FileCall) -> Result<FileListing, CopyError> {
+    pub(super) async fn list(self, call: FileCall) -> Result<FileListing, CopyError> {
         let json = self.0.call(&call, Vec::new()).await?;
         Ok(serde_json::from_slice(&json)?)
     }

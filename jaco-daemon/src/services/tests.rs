@@ -114,7 +114,7 @@ impl Members {
         };
         let member = LocalMember {
             name: node.name.clone(),
-            cluster: ClusterId::new("cluster"),
+            joined: ClusterId::new("cluster"),
             consensus: self.consensus.clone(),
             clock: self.clock.clone(),
             executor: Arc::new(TokioExecutor),

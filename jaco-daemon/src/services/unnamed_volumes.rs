@@ -14,7 +14,6 @@ use jaco_core::ports::container_runtime::ContainerRequest;
 use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
 use jaco_core::ports::{ContainerRuntime, RuntimeError};
 use parking_lot::Mutex;
-use tokio::sync::OnceCell;
 
 use crate::config::Config;
 use crate::member::LocalMember;
@@ -27,20 +26,19 @@ const FILE: &str = "unnamed-volumes.json";
 /// Assigns, mounts and removes the unnamed volumes of this node.
 pub(crate) struct NodeUnnamedVolumes {
     node: NodeName,
-    cluster: ClusterId,
     runtime: Arc<dyn ContainerRuntime>,
     store: Arc<dyn VolumeStore>,
     files: Arc<dyn FileSystem>,
     path: PathBuf,
     record: Mutex<UnnamedVolumes>,
-    recovered: OnceCell<()>,
+    /// The cluster whose volumes have been recovered.
+    recovered: tokio::sync::Mutex<Option<ClusterId>>,
 }
 
 impl NodeUnnamedVolumes {
     pub(crate) fn new(
         config: &Config,
         files: Arc<dyn FileSystem>,
-        cluster: ClusterId,
         runtime: Arc<dyn ContainerRuntime>,
         store: Arc<dyn VolumeStore>,
     ) -> Self {
@@ -59,28 +57,32 @@ impl NodeUnnamedVolumes {
 
         Self {
             node: NodeName::new(&config.hostname),
-            cluster,
             runtime,
             store,
             files,
             path,
             record: Mutex::new(record),
-            recovered: OnceCell::new(),
+            recovered: Default::default(),
         }
     }
 
     /// Adds volumes that are missing from the record: those of containers created by an earlier
     /// version, or all volumes if the record was lost. Must run before any container is removed.
-    /// Does nothing after its first success.
-    pub(crate) async fn recover(&self, member: &LocalMember) -> Result<(), RuntimeError> {
+    /// Does that once for each ID of the cluster, and returns the ID.
+    pub(crate) async fn recover(&self, member: &LocalMember) -> Result<ClusterId, RuntimeError> {
         // No deadline: the scan makes one call per container, and each call has its own timeout.
-        let scan = self.recovered.get_or_try_init(|| self.scan_engine(member));
-        without_deadline(scan).await.copied()
+        let mut recovered = without_deadline(self.recovered.lock()).await;
+        let cluster = member.cluster();
+        if recovered.as_ref() != Some(&cluster) {
+            without_deadline(self.scan_engine(member)).await?;
+        }
+
+        Ok(recovered.insert(cluster).clone())
     }
 
     async fn scan_engine(&self, member: &LocalMember) -> Result<(), RuntimeError> {
-        let mounted = self.runtime.engine_volumes(&self.cluster).await?;
-        let labelled = self.store.list(&self.cluster).await?;
+        let mounted = self.runtime.engine_volumes(&member.cluster()).await?;
+        let labelled = self.store.list(&member.cluster()).await?;
 
         let state = member.state();
         let recorded = self.update_record(|record| {
@@ -115,6 +117,7 @@ impl NodeUnnamedVolumes {
     /// because the data could not be found again.
     pub(crate) async fn mount(
         &self,
+        cluster: &ClusterId,
         state: &ClusterState,
         wanted: &DesiredReplica,
         request: &mut ContainerRequest,
@@ -137,7 +140,7 @@ impl NodeUnnamedVolumes {
             ))
         })?;
 
-        self.record.lock().mount(&self.cluster, request);
+        self.record.lock().mount(cluster, request);
         Ok(())
     }
 

@@ -1,12 +1,14 @@
 //! Checks that this node's volumes still exist and whose they are. See
 //! `jaco_core::volumes::presence`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::volume_copies::VolumeSnapshot;
+use jaco_core::id::DeploymentName;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
 use jaco_core::volumes::OwnedVolume;
@@ -109,7 +111,7 @@ impl VolumePresence {
     pub(crate) async fn list_complete(&self) -> Result<Vec<LocalVolume>, RuntimeError> {
         // A volume can be claimed or discarded during the listing.
         let mut claims = self.locks.incoming.read(Clone::clone);
-        let mut volumes = self.store.list(&self.member.cluster).await?;
+        let mut volumes = self.store.list(&self.member.cluster()).await?;
         claims.extend(self.locks.incoming.read(Clone::clone));
 
         let state = self.member.state();
@@ -185,7 +187,10 @@ impl VolumePresence {
             self.update(|ledger| ledger.is_hidden(&member.state(), &member.name, id, None))?;
         }
 
-        Ok(finding == Some(CopyFinding::VolumeMissing) || is_recorded_missing(&member.state(), id))
+        Ok(matches!(
+            finding,
+            Some(CopyFinding::VolumeMissing | CopyFinding::VolumeOutdated)
+        ) || is_recorded_missing(&member.state(), id))
     }
 
     /// Enters what Docker has shown into the ledger, and returns the finding, if there is one.
@@ -223,7 +228,7 @@ impl VolumePresence {
             return Ok(());
         }
 
-        let listed = self.store.list(&self.member.cluster).await?;
+        let listed = self.store.list(&self.member.cluster()).await?;
         let labelled: BTreeSet<OwnedVolume> = listed
             .into_iter()
             .map(|volume| (volume.deployment, volume.name))
@@ -235,7 +240,9 @@ impl VolumePresence {
         }
 
         for id in assigned {
-            let is_known = self.ledger.read(|ledger| ledger.seen(&id)) == Some(Presence::Labelled);
+            let is_known = self.ledger.read(|ledger| {
+                ledger.seen(&id) == Some(Presence::Labelled) && !ledger.is_behind(&state, &id)
+            });
             if !is_known || !labelled.contains(&id) || is_recorded_missing(&state, &id) {
                 self.is_lost(&id).await?;
             }
@@ -261,6 +268,28 @@ impl VolumePresence {
         Ok(change)
     }
 
+    /// Advances the generations of volumes to those of their new copies.
+    pub(crate) fn record_copies(
+        &self,
+        owner: &DeploymentName,
+        copies: &BTreeMap<String, VolumeSnapshot>,
+    ) -> Result<(), RuntimeError> {
+        let state = self.member.state();
+
+        self.update(|ledger| {
+            for (volume, snapshot) in copies {
+                // A VM that resumes from a snapshot of its memory can be in the middle of a copy.
+                if ledger.is_behind(&state, &(owner.clone(), volume.clone())) {
+                    return Err(RuntimeError::Refused(format!(
+                        "volume {volume} is outdated"
+                    )));
+                }
+                ledger.record_copy(&state, volume, snapshot.at);
+            }
+            Ok(())
+        })?
+    }
+
     /// Records that a transfer has replaced the data of a volume.
     pub(crate) fn mark_replaced(&self, id: &OwnedVolume) -> Result<(), RuntimeError> {
         let _change = self.begin_change(&id.1);
@@ -273,7 +302,7 @@ impl VolumePresence {
         id: &OwnedVolume,
     ) -> Result<(Presence, Option<VolumePlace>), RuntimeError> {
         let labels = self.store.labels(&id.1).await?;
-        let presence = Presence::of(labels.as_ref(), &self.member.cluster, &id.0);
+        let presence = Presence::of(labels.as_ref(), &self.member.cluster(), &id.0);
         let Some(labels) = labels.filter(|_| presence != Presence::Absent) else {
             return Ok((Presence::Absent, None));
         };
@@ -311,7 +340,7 @@ impl VolumePresence {
         let labels = self.store.labels(volume).await?;
         Ok(Presence::of(
             labels.as_ref(),
-            &self.member.cluster,
+            &self.member.cluster(),
             deployment,
         ))
     }

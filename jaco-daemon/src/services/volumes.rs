@@ -175,18 +175,35 @@ impl VolumeService {
         self.pauses.end_all().await;
     }
 
+    /// Reads a volume without a grant in the log.
+    pub(crate) async fn export(
+        &self,
+        id: &VolumeId,
+        live: bool,
+    ) -> Result<Box<dyn Archive>, String> {
+        let name = self.engine_name(id);
+        if !self.belongs_to(id, &name).await? {
+            return Err(VolumeError::Engine(RuntimeError::VolumeNotOwned(name)).into());
+        }
+
+        let state = self.member.consensus.snapshot();
+        let users: Vec<ReplicaId> = if live {
+            Vec::new()
+        } else {
+            volume_users(&state, id).into_iter().cloned().collect()
+        };
+        if users.is_empty() {
+            return Ok(self.store.read(&name).await.map_err(VolumeError::Engine)?);
+        }
+
+        let paused = self.pauses.begin(users).await;
+        let archive = self.store.read(&name).await.map_err(VolumeError::Engine)?;
+        Ok(while_paused(archive, paused, MAX_STALL))
+    }
+
     /// Waits until this node's state shows that `access` to the volume was granted.
     async fn grant(&self, id: &VolumeId, access: VolumeAccess) -> Result<(), VolumeError> {
-        let granted = async {
-            loop {
-                let state = self.member.consensus.snapshot();
-                if is_granted(&state, id, access) {
-                    return;
-                }
-                self.member.consensus.applied_after(state.index).await;
-            }
-        };
-
+        let granted = self.member.until(|state| is_granted(state, id, access));
         let granted = tokio::time::timeout(GRANT_TIMEOUT, granted).await;
         granted.map_err(|_| VolumeError::NotGranted)
     }
@@ -300,6 +317,11 @@ impl From<VolumeError> for String {
 #[async_trait]
 impl NodeVolumes for VolumeService {
     async fn list(&self) -> Result<Vec<LocalVolume>, String> {
+        // A restore that has just been committed changes which volumes are the cluster's.
+        if self.member.state().deployments.is_empty() {
+            let _ = self.member.consensus.catch_up().await;
+        }
+
         let mut volumes = self
             .presence
             .list_complete()
@@ -335,24 +357,7 @@ impl NodeVolumes for VolumeService {
 
     async fn read(&self, id: &VolumeId, live: bool) -> Result<Box<dyn Archive>, String> {
         self.grant(id, VolumeAccess::Backup).await?;
-        let name = self.engine_name(id);
-        if !self.belongs_to(id, &name).await? {
-            return Err(VolumeError::Engine(RuntimeError::VolumeNotOwned(name)).into());
-        }
-
-        let state = self.member.consensus.snapshot();
-        let users: Vec<ReplicaId> = if live {
-            Vec::new()
-        } else {
-            volume_users(&state, id).into_iter().cloned().collect()
-        };
-        if users.is_empty() {
-            return Ok(self.store.read(&name).await.map_err(VolumeError::Engine)?);
-        }
-
-        let paused = self.pauses.begin(users).await;
-        let archive = self.store.read(&name).await.map_err(VolumeError::Engine)?;
-        Ok(while_paused(archive, paused, MAX_STALL))
+        self.export(id, live).await
     }
 
     async fn fill(

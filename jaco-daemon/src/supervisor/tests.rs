@@ -60,7 +60,7 @@ impl Rig {
         );
         let member = LocalMember {
             name: NodeName::new("n1"),
-            cluster: ClusterId::new("cluster"),
+            joined: ClusterId::new("cluster"),
             consensus: consensus.clone(),
             clock,
             executor: Arc::new(TokioExecutor),

@@ -50,7 +50,15 @@ pub struct Daemon {
 impl Daemon {
     /// Returns the names of the daemon's supervised loops.
     pub fn loops() -> Vec<&'static str> {
-        [Self::LOOPS.as_slice(), &["bind_watch"]].concat()
+        let newer = [
+            "alone",
+            "bind_watch",
+            "image_copies",
+            "lone_notices",
+            "saved_states",
+        ];
+
+        [Self::LOOPS.as_slice(), &newer].concat()
     }
 
     /// The loops of version 0.2. The length is part of the type, so it cannot grow.

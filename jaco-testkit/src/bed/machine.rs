@@ -66,6 +66,15 @@ impl Machine {
 
     /// Boots the given Debian release, like [`Self::boot`].
     pub fn boot_release(host: &Host, registry: &str, release: Debian) -> Result<Self> {
+        Self::start(host, registry, release, None)
+    }
+
+    /// Boots like [`Self::boot`], with a folder of this machine at `/var/backups/jaco`.
+    pub fn boot_with_store(host: &Host, registry: &str, store: &Path) -> Result<Self> {
+        Self::start(host, registry, Debian::Bookworm, Some(store))
+    }
+
+    fn start(host: &Host, registry: &str, release: Debian, store: Option<&Path>) -> Result<Self> {
         host.stop_engine()?;
         let root = root(release)?;
         let bed = host.bed();
@@ -80,6 +89,7 @@ impl Machine {
             .arg(format!("--directory={}", root.display()))
             .arg(format!("--hostname={}", host.name()))
             .arg(format!("--bind={}:/var/lib/docker", docker.display()))
+            .args(store.map(|path| format!("--bind={}:/var/backups/jaco", path.display())))
             .arg(format!(
                 "--network-namespace-path={}",
                 host.namespace().path().display()

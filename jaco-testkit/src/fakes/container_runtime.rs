@@ -347,7 +347,7 @@ impl ContainerRuntime for FakeRuntime {
         name: &str,
         skipped: usize,
     ) -> Result<ExportedImage, RuntimeError> {
-        self.engine()?.images.layers.export(name, skipped)
+        self.engine()?.images.export(name, skipped)
     }
 
     async fn start(&self, request: &ContainerRequest) -> Result<String, RuntimeError> {

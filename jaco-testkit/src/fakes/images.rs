@@ -6,8 +6,12 @@ use jaco_core::hash::sha256_hex;
 use jaco_core::images::contents::digest_of;
 use jaco_core::images::{LocalImage, Reference};
 use jaco_core::ports::RuntimeError;
+use jaco_core::ports::container_runtime::ExportedImage;
+use serde_json::json;
 
+use super::archive::FakeArchive;
 use super::layers::FakeLayers;
+use crate::sample_image::plain_contents;
 
 /// The behaviour of an image's containers after they start.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,8 +65,28 @@ impl Images {
             .load(archive)
             .map_err(|error| RuntimeError::Refused(error.to_string()))?;
         self.load(&name, Behaviour::Runs);
+        self.local.extend(self.layers.pulled_as(&name));
         self.loads.push(name);
         Ok(())
+    }
+
+    /// Exports an image by its name or its ID. A pulled one has no layers, and keeps its reference.
+    pub(super) fn export(
+        &self,
+        image: &str,
+        skipped: usize,
+    ) -> Result<ExportedImage, RuntimeError> {
+        let Some(name) = self.local_name(image) else {
+            return self.layers.export(image, skipped);
+        };
+
+        self.layers.export(name, skipped).or_else(|_| {
+            let config = json!({"rootfs": {"diff_ids": []}, "pulled_as": name});
+            Ok((
+                plain_contents(config.to_string(), &[]),
+                Box::new(FakeArchive(Default::default())) as _,
+            ))
+        })
     }
 
     pub(super) fn fail_pulls(&mut self, image: &str, reason: &str) {

@@ -93,6 +93,13 @@ impl FakeLayers {
         Ok((contents, Box::new(FakeArchive(chunks))))
     }
 
+    /// Returns the reference of the image that a loaded one is a copy of.
+    pub(super) fn pulled_as(&self, name: &str) -> Option<String> {
+        let config: Value = serde_json::from_str(&self.0.get(name)?.config).ok()?;
+
+        config["pulled_as"].as_str().map(str::to_owned)
+    }
+
     pub(super) fn remove(&mut self, name: &str) {
         self.0.remove(name);
     }

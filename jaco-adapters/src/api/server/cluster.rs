@@ -260,6 +260,12 @@ impl Cluster for Api {
     async fn diagnose(&self, request: Request<proto::ReadRequest>) -> JsonReply<Diagnosis> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
+        if let Some(fork) = self.control_plane.fork() {
+            let diagnosis =
+                view::doctor::RatedDiagnosis::of_fork(&self.control_plane.node(), &fork);
+            return Ok(answer(&diagnosis)?.map(Json::cast));
+        }
+
         let consensus = self.control_plane.consensus();
         // Ignore errors: outside a cluster, there is no network to check.
         let network = self.control_plane.check_network().await.ok();

@@ -90,6 +90,11 @@ impl ApiGate {
                     .await?;
                 let state = self.control_plane.state(false).await?;
 
+                // The other side may have revoked the token.
+                if let Some(fork) = self.control_plane.fork() {
+                    return Err(fork.refusal());
+                }
+
                 let checked = check_listener(caller.rights.role)
                     .and_then(|()| caller.require(&state, role, None));
                 if checked.is_err()

@@ -6,6 +6,7 @@ mod canaries;
 mod cluster;
 mod containers;
 mod deploy;
+mod disasters;
 mod exec;
 mod exposure;
 mod files;
@@ -44,6 +45,7 @@ use crate::transport::proto::v1::canary_server::CanaryServer;
 use crate::transport::proto::v1::cluster_server::ClusterServer;
 use crate::transport::proto::v1::containers_server::ContainersServer;
 use crate::transport::proto::v1::deploy_server::DeployServer;
+use crate::transport::proto::v1::disasters_server::DisastersServer;
 use crate::transport::proto::v1::exec_server::ExecServer;
 use crate::transport::proto::v1::exposure_server::ExposureServer;
 use crate::transport::proto::v1::file_server::FileServer;
@@ -114,6 +116,7 @@ pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
         .add_service(ContainersServer::new(api.clone()))
         .add_service(ReleasesServer::new(api.clone()))
         .add_service(ImportsServer::new(api.clone()))
+        .add_service(DisastersServer::new(api.clone()))
         .add_service(HostDataServer::new(api.clone()))
         .add_service(SourceServer::new(api.clone()))
         .add_service(LogsServer::new(api));

@@ -222,13 +222,7 @@ impl Volume for Api {
         request: Request<proto::VolumeStoreRequest>,
     ) -> JsonReply<StoreReceipt> {
         let (caller, request) = self.authenticated(request)?;
-        let store = request.store.unwrap_or_default();
-
-        let mut wanted = StoreRequest::new(destination(&store), store.secret_key.into());
-        wanted.password = (!request.password.is_empty()).then(|| request.password.into());
-        wanted.is_new = request.is_new;
-        wanted.is_read_only = request.is_read_only;
-        wanted.min_age = request.min_age_seconds.map(Duration::from_secs);
+        let wanted = store_request(request);
 
         let set = self.control_plane.set_store(&caller, wanted.clone());
         let password = set.await.map_err(refuse)?.to_string();
@@ -310,4 +304,15 @@ impl Imports for Api {
     ) -> Reply<Self::PrepareStream> {
         self.receive(request, UploadTarget::Upcoming).await
     }
+}
+
+pub(super) fn store_request(request: proto::VolumeStoreRequest) -> StoreRequest {
+    let store = request.store.unwrap_or_default();
+
+    let mut wanted = StoreRequest::new(destination(&store), store.secret_key.into());
+    wanted.password = (!request.password.is_empty()).then(|| request.password.into());
+    wanted.is_new = request.is_new;
+    wanted.is_read_only = request.is_read_only;
+    wanted.min_age = request.min_age_seconds.map(Duration::from_secs);
+    wanted
 }

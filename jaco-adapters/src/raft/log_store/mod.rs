@@ -84,6 +84,11 @@ impl LogStore {
         done.map_err(|error: redb::Error| io::Error::other(error))
     }
 
+    /// Writes the commit index to disk.
+    pub(super) async fn sync(&self) -> io::Result<()> {
+        self.change(Durability::Immediate, |_, _| Ok(())).await
+    }
+
     async fn put<T: Serialize>(
         &self,
         durability: Durability,
@@ -211,7 +216,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        // No sync is needed: if this is lost, the leader resends the commit index after a restart.
+        // A sync here would delay every write. The next append or `sync` makes it durable.
         self.put(Durability::None, COMMITTED, &committed).await
     }
 

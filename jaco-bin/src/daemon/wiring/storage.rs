@@ -143,7 +143,8 @@ async fn open_log(
         Arc::clone(&tls.client),
     )
     .await
-    .map(Arc::new)?;
+    .map(Arc::new)
+    .map_err(|error| anyhow::anyhow!("{error}; see `jaco explain storage_failed`"))?;
     let _ = opened.set(raft.states());
 
     Ok(MemberListeners {

@@ -50,23 +50,15 @@ fn regression_node_with_bridges_keeps_its_address() {
     host.start_daemon().unwrap();
     poll_until(SOON, "the node is unchanged", || node(host) == before).unwrap();
 
-    // The other nodes know the old address, so a different one must be rejected.
+    // No other node knows the old address.
     host.stop_daemon().unwrap();
-    let own = format!("{}/24 dev eth0", host.address());
-    ip(host, &format!("addr del {own}"));
+    ip(host, &format!("addr del {}/24 dev eth0", host.address()));
     ip(host, "addr add 10.99.0.77/24 dev eth0");
-    assert!(host.start_daemon().is_err());
-    let log = host.daemon().log_tail(5);
-    assert!(
-        log.contains(&format!(
-            "{}, which this host no longer has",
-            host.address()
-        )),
-        "{log}"
-    );
-    ip(host, &format!("addr add {own}"));
     host.start_daemon().unwrap();
-    poll_until(SOON, "the node is unchanged", || node(host) == before).unwrap();
+    poll_until(SOON, "the new address", || {
+        node(host)["address"] == "10.99.0.77:7000"
+    })
+    .unwrap();
 }
 
 #[test]

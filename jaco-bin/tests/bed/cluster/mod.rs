@@ -2,6 +2,7 @@
 
 mod address;
 mod backup;
+mod disasters;
 mod faults;
 mod membership;
 mod recover;

@@ -70,7 +70,9 @@ fn crashed_loop_restarts_the_daemon_and_nothing_else() {
         .lines()
         .filter(|line| line.starts_with("jaco_loop_passes_total"));
     let names = samples.filter_map(|line| line.split('"').nth(1));
-    let is_task = |name: &str| name.ends_with("_recovery") || name == "volume_check";
+    let is_task = |name: &str| {
+        name.ends_with("_recovery") || ["volume_check", "address_change"].contains(&name)
+    };
     let loops: BTreeSet<&str> = names.filter(|name| !is_task(name)).collect();
     assert_eq!(loops, Daemon::loops().into_iter().collect());
 

@@ -58,18 +58,18 @@ fn check_sealed(host: &Host, project: &Project) {
         assert_eq!(refused["code"], "backup_invalid", "{name}: {refused}");
     }
     let key = project.path("state.key");
-    std::fs::copy(host.daemon().state_key(), &key).unwrap();
     host.jaco_text(&["volume", "restore", "sealed/db", &file])
         .unwrap();
     host.jaco_text(&["volume", "remove", "sealed/db"]).unwrap();
 
     host.jaco_text(&["state", "rotate-key"]).unwrap();
     let restore = ["volume", "restore", "sealed/db", &file];
-    poll_until(SOON, "the old key is dropped", || {
+    poll_until(SOON, "the old key is retired", || {
         let text = std::fs::read_to_string(host.daemon().state_key());
-        text.is_ok_and(|text| text.lines().count() == 1)
+        text.is_ok_and(|text| text.contains("retired="))
     })
     .unwrap();
+    std::fs::copy(host.daemon().state_key(), &key).unwrap();
     let refused = refusal(host, &restore);
     assert_eq!(refused["code"], "backup_invalid", "{refused}");
     let with_key = [&restore[..], &["--state-key", &key]].concat();

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use super::adoption;
 use super::copy_records::{URGENT_BACKOFF, change, failure, holds, outdated};
 use super::events::record;
 use super::transfers::forget_users;
@@ -31,8 +32,13 @@ pub(super) fn apply(
 
     match finding {
         CopyFinding::BindWritten => record_written_bind(state, id),
-        CopyFinding::VolumeMissing => {
+        CopyFinding::VolumeRejoined => {
+            adoption::take_back(state, id)?;
+            audit(state, id, EventKind::VolumeFound, &[]);
+        }
+        CopyFinding::VolumeMissing | CopyFinding::VolumeOutdated => {
             require_settled(state, id)?;
+            adoption::mark_outdated(state, id, *finding == CopyFinding::VolumeOutdated);
             change(state, deployment, volume, |record| {
                 record.lost_with = Some(node.clone());
             });

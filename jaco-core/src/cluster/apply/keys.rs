@@ -97,7 +97,7 @@ pub(super) fn step(state: &mut ClusterState, step: &KeyStep) -> Applied {
 }
 
 /// Replaces an encrypted value with its re-encrypted form, unless it has changed since.
-fn reseal(state: &mut ClusterState, value: &Resealed) {
+pub(crate) fn reseal(state: &mut ClusterState, value: &Resealed) {
     let take = |sealed: &mut String| {
         if sha256_hex(sealed.as_bytes()) == value.was {
             sealed.clone_from(&value.sealed);

@@ -28,8 +28,8 @@ pub(super) fn record(state: &mut ClusterState, node: &NodeName) {
     }
 }
 
-/// Marks the named volumes of a restored cluster as missing on its first node, unless they are lost
-/// already. The node reports those that it has, and the others never start empty.
+/// Marks the named volumes of a restored cluster as lost. Those that its first node may have count
+/// as missing there, until it reports them. None starts empty.
 pub(super) fn expect_on(state: &mut ClusterState, before: &ClusterState, node: &NodeName) {
     for name in before.volumes.keys() {
         let live = before.deployments.get(name).cloned();
@@ -44,17 +44,23 @@ pub(super) fn expect_on(state: &mut ClusterState, before: &ClusterState, node: &
             .filter(|volume| volume.is_plain())
         {
             let volume = &volume.engine_name;
-            let record = state.volume_copies.record(name, volume);
-            if before.holders(name, volume).next().is_none()
-                || record.is_some_and(|record| record.lost_with.is_some())
-            {
+            let holders = before.volumes[name].get(volume).into_iter().flatten();
+            let Some((holder, _)) = holders.max_by_key(|(_, last_use)| **last_use) else {
                 continue;
-            }
+            };
 
-            let volumes = state.volumes.entry(name.clone()).or_default();
-            volumes.insert(volume.clone(), [(node.clone(), state.index)].into());
+            // The only host may have a new name.
+            let holder = if before.nodes.len() == 1 {
+                node
+            } else {
+                holder
+            };
+            if holder == node {
+                let volumes = state.volumes.entry(name.clone()).or_default();
+                volumes.insert(volume.clone(), [(node.clone(), state.index)].into());
+            }
             change(state, name, volume, |record| {
-                record.lost_with = Some(node.clone());
+                record.lost_with = Some(holder.clone());
             });
         }
     }

@@ -35,6 +35,7 @@
 //! | 44 | `Schedule`, planned at 43 | the replicas are placed |
 
 mod addresses;
+mod adoption;
 mod backups;
 mod certs;
 mod compose_origin;
@@ -44,12 +45,14 @@ mod copy_records;
 mod crashes;
 mod deleted;
 mod deploy;
+mod detaching;
 mod events;
 mod failed_runs;
 mod files;
 mod hooks;
 mod host_data;
 mod image_updates;
+mod imports;
 mod incidents;
 mod keys;
 mod lineage;
@@ -58,6 +61,7 @@ mod maintenance;
 mod membership;
 mod migration;
 mod networks;
+mod node_findings;
 mod one_offs;
 mod previews;
 mod records;
@@ -101,7 +105,10 @@ use crate::manifest::spec::DeploymentSpec;
 
 pub use super::volume_users::{external_users, volume_users};
 pub use deploy::{admits, service_not_found};
+pub(crate) use detaching::{detach, make_drill};
 pub(crate) use files::users as file_users;
+pub(crate) use imports::require_unused;
+pub(crate) use keys::reseal;
 pub(crate) use membership::replace_all as replace_members;
 pub(crate) use networks::users as network_users;
 pub(crate) use previews::end_all as end_previews;
@@ -265,6 +272,16 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, operation: Operation<'_>)
             deploy::scale_together(state, caller, name, &sizes)
         }
         Operation::Undelete(name) => rollbacks::undelete(state, caller, name),
+        Operation::ReportOfNode(node, finding) => node_findings::apply(state, &node, finding),
+        Operation::UseStore(step) => imports::step(state, by, step),
+        Operation::AdoptVolume(name, volume, node) => {
+            let id = VolumeId {
+                deployment: name.clone(),
+                volume,
+                node,
+            };
+            adoption::adopt(state, by, &id)
+        }
         Operation::RecordRefusal(call) => tokens::record_refusal(state, &call),
         Operation::KeepHistory(is_on) => settings::keep_history(state, by, is_on),
     }

@@ -30,6 +30,16 @@ pub(super) fn after_revision(state: &mut ClusterState, deployment: &Deployment) 
         });
     }
 
+    let is_by_hand = matches!(revision.cause(), RevisionCause::Apply)
+        && revision.edit().is_none()
+        && revision.identity != Identity::of_source(&deployment.name);
+    if is_by_hand && record.commit.is_some() && !record.is_paused && state.enter_format_3() {
+        record.is_overtaken = true;
+        record.failure = None;
+        record.is_forced = false;
+        record.step = state.index;
+    }
+
     state.store_record(name, &record);
 
     if matches!(revision.cause(), RevisionCause::Scale { replicas: 0, .. }) {

@@ -65,6 +65,7 @@ pub(super) fn add(
     let record = SourceRecord {
         source,
         step: state.index,
+        is_overtaken: false,
         commit: None,
         failure: None,
         ..existing.unwrap_or_default()
@@ -105,6 +106,7 @@ pub(super) fn steer(
     }
 
     record.step = state.index;
+    record.is_overtaken = false;
     record.failure = None;
     state.store_record(name.as_str(), &record);
     Ok(Outcome::Done)
@@ -142,11 +144,16 @@ pub(super) fn record_poll(
     let earlier = record.failure.take();
 
     match outcome {
-        Ok(commit) => record.commit = Some(commit),
+        Ok(commit) => {
+            record.commit = Some(commit);
+            record.is_overtaken = false;
+        }
         Err(failure) => {
             // A sync that has failed must not apply a later commit to a paused source.
             record.is_forced &=
                 !record.is_paused && matches!(failure, SourceFailure::AwaitsImage(_));
+
+            record.is_overtaken &= matches!(failure, SourceFailure::Unreachable(_));
 
             let since = earlier
                 .filter(|(earlier, _)| discriminant(earlier) == discriminant(&failure))
@@ -186,6 +193,7 @@ pub(super) fn apply(
     let is_scaled = keeps_sizes && !state.deployment(name)?.release().sizes.is_empty();
     let record = SourceRecord {
         is_forced: false,
+        is_overtaken: false,
         commit,
         applied: Some((fingerprint, state.deployment(name)?.current)),
         failure: None,

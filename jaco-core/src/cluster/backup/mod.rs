@@ -3,6 +3,7 @@
 //! Invariant (`tests/cluster/recover_props.rs`): a restored cluster has a single, new member, and
 //! every deployment keeps its revision.
 
+pub mod catalog;
 pub mod destination;
 pub mod job;
 mod restore;
@@ -16,7 +17,7 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{ClusterId, Identity};
 use crate::time::Timestamp;
 
-pub use restore::{restored, without_tokens};
+pub use restore::{reseal_all, restored, without_tokens};
 
 /// Offset added to the raft term on restore, so that messages from members of the old cluster are
 /// stale.

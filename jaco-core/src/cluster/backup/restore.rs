@@ -1,9 +1,13 @@
 //! Derives the first state of a restored cluster from the state in a backup.
 
-use crate::cluster::apply::{end_previews, pause_sources, replace_members, revoke_all_tokens};
+use crate::cluster::apply::{
+    end_previews, pause_sources, replace_members, reseal, revoke_all_tokens,
+};
 use crate::cluster::command::NewNode;
+use crate::cluster::keys::{Resealed, sealed_values};
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
+use crate::hash::{hex, sha256_hex};
 use crate::id::MemberId;
 use crate::time::Timestamp;
 
@@ -24,6 +28,7 @@ pub fn restored(
     state.index += 1;
     state.clock = state.clock.max(at);
     state.backup_schedule = None;
+    state.begin_epoch(at);
     state.restored_at = Some(state.clock);
     let member = replace_members(&mut state, node)?;
 
@@ -36,4 +41,25 @@ pub fn restored(
 pub fn without_tokens(mut state: ClusterState) -> ClusterState {
     revoke_all_tokens(&mut state);
     state
+}
+
+/// Encrypts every secret value of a state with another key. `convert` gets the name of each record
+/// and its hex-encoded ciphertext, and returns the new ciphertext.
+///
+/// # Errors
+///
+/// The first error of `convert`.
+pub fn reseal_all<E>(
+    state: &mut ClusterState,
+    convert: impl Fn(&str, &str) -> Result<Vec<u8>, E>,
+) -> Result<(), E> {
+    for value in sealed_values(&state.clone()) {
+        let converted = Resealed {
+            sealed: hex(&convert(&value.name, value.sealed)?),
+            was: sha256_hex(value.sealed.as_bytes()),
+            place: value.place,
+        };
+        reseal(state, &converted);
+    }
+    Ok(())
 }

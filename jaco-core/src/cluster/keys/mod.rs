@@ -6,7 +6,7 @@
 //! the old key and a copy of the log would reveal it.
 //!
 //! Invariants (`tests/cluster/keys_props.rs`): members always accept each other and can decrypt
-//! every value in the state; after a rotation, no member trusts or keeps the old key.
+//! every value in the state; after a rotation, no member trusts or uses the old key.
 
 use std::time::Duration;
 
@@ -102,9 +102,15 @@ pub fn state_key_name(key: &[u8; 32]) -> String {
     sha256_hex(key)[..32].to_owned()
 }
 
-/// Parses a state key file: one key of 64 hex digits per line, newest first.
+/// The start of a line of the state key file whose key only opens earlier backups.
+pub const RETIRED_KEY: &str = "retired=";
+
+/// Parses a state key file: one key of 64 hex digits per line, newest first. The result includes
+/// the retired keys.
 pub fn state_keys_in(text: &str) -> Option<Vec<[u8; 32]>> {
-    text.lines().map(key_in).collect()
+    text.lines()
+        .map(|line| key_in(line.trim_start_matches(RETIRED_KEY)))
+        .collect()
 }
 
 /// Parses a key of 64 hex digits.

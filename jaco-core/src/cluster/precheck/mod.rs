@@ -161,6 +161,9 @@ fn check_arguments(
         | Operation::RecordRefusal(_)
         | Operation::ForgetHostData(..)
         | Operation::Undelete(_)
+        | Operation::ReportOfNode(..)
+        | Operation::UseStore(_)
+        | Operation::AdoptVolume(..)
         | Operation::KeepHistory(_) => Ok(()),
     }
 }

@@ -5,6 +5,7 @@
 //! generation is left alone, unless the network namespace that it shares was replaced; applying all
 //! actions leaves no difference; each replica has at most one action.
 
+pub mod alone;
 pub mod bind_copies;
 pub mod bind_seed;
 pub mod blobs;

@@ -78,6 +78,15 @@ pub const REPOSITORY_SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum duration of one copy of a volume, including its wait for other copies.
 pub const COPY_TIMEOUT: Duration = Duration::from_secs(48 * 3_600);
 
+/// The interval at which a node looks for new images of which it should keep a copy.
+pub const IMAGE_COPIES_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval at which it checks that Docker still has them.
+pub const IMAGE_RECHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval at which the leader looks for changes that the store lacks.
+pub const SAVED_STATE_INTERVAL: Duration = Duration::from_secs(3);
+/// The interval at which a node checks that it has a leader, and otherwise its containers.
+pub const ALONE_INTERVAL: Duration = Duration::from_secs(2);
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

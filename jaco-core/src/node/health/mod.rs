@@ -1,5 +1,6 @@
 //! The health of the node itself: its host, clock, engine and load, and the loops of its daemon.
 
+pub mod attempts;
 pub mod backlog;
 pub mod clock;
 mod counters;

@@ -150,15 +150,14 @@ pub use egress_addresses as outward;
 ///
 /// # Errors
 ///
-/// `config_invalid` if it does not. Choosing a new one would not help, since peers dial the old
-/// one.
+/// `config_invalid` if it does not. The peers might not reach another of its addresses.
 pub fn check_kept(address: IpAddr, interfaces: &[Interface]) -> Result<(), Error> {
     if has(interfaces, address) {
         return Ok(());
     }
     let message = format!(
         "other nodes reach this one at {address}, which this host no longer has; restore the \
-         address, or run `jaco node remove` and join again"
+         address, or set `advertise_addr` in jacod.yaml to the new one"
     );
     Err(Error::new(ErrorCode::ConfigInvalid, message).with("address", address))
 }

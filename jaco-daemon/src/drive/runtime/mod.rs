@@ -1,6 +1,7 @@
 //! Runtime driver: starts and removes this node's containers to match the state, and reports their
 //! status.
 
+mod alone;
 mod early_checks;
 mod last_lines;
 mod paused_checks;
@@ -15,7 +16,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::cluster::command::Observed;
 use jaco_core::cluster::{ClusterState, Command};
-use jaco_core::id::ReplicaId;
+use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::node::containers::readiness::OPEN_PORT_PROBE_INTERVAL;
 use jaco_core::node::containers::report::{self, ReplicaActivity};
 use jaco_core::node::containers::{self, ContainerAction, DesiredReplica, restarts};
@@ -32,6 +33,7 @@ use tokio::time::Instant;
 use crate::member::LocalMember;
 use crate::supervisor::{LoopSpec, Reads, Reconciler, Wake, without_deadline};
 
+pub(super) use alone::AloneLoop;
 pub(super) use restart_record::RestartRecord;
 pub(super) use tasks::{ReplicaTasks, RuntimeState};
 
@@ -63,7 +65,10 @@ impl Reconciler for RuntimeLoop {
         let tasks = &self.tasks;
         let member = &tasks.member;
         let shared = &*tasks.shared;
-        tasks.unnamed.recover(member).await?;
+        if member.consensus.fork().is_some() {
+            return Ok(RESYNC_INTERVAL);
+        }
+        let cluster = tasks.unnamed.recover(member).await?;
 
         // Read the state again, because the first recovery can take a long time.
         let state = &member.state();
@@ -75,7 +80,7 @@ impl Reconciler for RuntimeLoop {
         let busy: BTreeSet<ReplicaId> = shared.local.lock().work.keys().cloned().collect();
         let paused = tasks.volumes.paused();
         let restarted = tasks.restarted.get();
-        let mut observed = tasks.runtime.observe(&member.cluster).await?;
+        let mut observed = tasks.runtime.observe(&cluster).await?;
         restarted.correct(&mut observed);
         tasks.restarted.update(|record| record.retain(&observed));
 
@@ -256,7 +261,7 @@ pub(super) struct EngineEventLoop {
     pub(super) member: LocalMember,
     pub(super) runtime: Arc<dyn ContainerRuntime>,
     pub(super) shared: Arc<RuntimeState>,
-    pub(super) events: Option<Box<dyn RuntimeEvents>>,
+    pub(super) events: Option<(ClusterId, Box<dyn RuntimeEvents>)>,
 }
 
 #[async_trait]
@@ -269,13 +274,20 @@ impl Reconciler for EngineEventLoop {
     };
     type Error = RuntimeError;
 
-    /// Forwards events until the stream breaks.
+    /// Forwards events until the stream breaks, or the cluster has another ID.
     async fn woken(&mut self) {
-        let Some(events) = &mut self.events else {
+        let Some((cluster, events)) = &mut self.events else {
             return std::future::pending().await;
         };
-        while events.changed().await.is_ok() {
-            self.shared.wake.notify_one();
+        let forwarding = async {
+            while events.changed().await.is_ok() {
+                self.shared.wake.notify_one();
+            }
+        };
+        tokio::select! {
+            biased;
+            () = forwarding => {}
+            () = self.member.until(|_| self.member.cluster() != *cluster) => {}
         }
 
         self.events = None;
@@ -285,7 +297,9 @@ impl Reconciler for EngineEventLoop {
 
     async fn reconcile(&mut self, _: &Arc<ClusterState>) -> Result<Duration, RuntimeError> {
         if self.events.is_none() {
-            self.events = Some(self.runtime.watch(&self.member.cluster).await?);
+            let cluster = self.member.cluster();
+            let events = self.runtime.watch(&cluster).await?;
+            self.events = Some((cluster, events));
             self.shared.local.lock().watched_since = Some(self.member.clock.now());
             self.shared.wake.notify_one();
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use jaco_core::cluster::addresses::Scope;
 use jaco_core::cluster::command::Observed;
 use jaco_core::cluster::deployment::{Phase, Replica};
+use jaco_core::cluster::images::ClusterImage;
 use jaco_core::id::ReplicaId;
 use jaco_core::images::Digest;
 use jaco_core::manifest::host_access::{self, RESERVED_PATHS};
@@ -34,6 +35,7 @@ use crate::member::LocalMember;
 use crate::ports::{LocalHost, Tracer};
 use crate::services::blobs::BlobService;
 use crate::services::bridges::BridgeService;
+use crate::services::image_copies::ImageCopies;
 use crate::services::images::ImageService;
 use crate::services::log_archiver::LogArchiver;
 use crate::services::unnamed_volumes::NodeUnnamedVolumes;
@@ -89,6 +91,7 @@ pub(crate) struct ReplicaTasks {
     pub(crate) facts: Arc<dyn LocalHost>,
     pub(crate) tracer: Arc<dyn Tracer>,
     pub(crate) images: Arc<ImageService>,
+    pub(crate) copies: ImageCopies,
     pub(crate) blobs: Arc<BlobService>,
     pub(crate) bridges: Arc<BridgeService>,
     pub(crate) volumes: Arc<VolumeService>,
@@ -175,18 +178,22 @@ impl ReplicaTasks {
             self.shared.local.lock().work.insert(replica.clone(), work);
             self.shared.wake.notify_one();
         };
-        if existing.is_none() {
-            self.ensure_image(service, wanted.replica.revision, &show)
-                .await?;
-        }
+        let image = match existing {
+            None => {
+                self.ensure_image(service, wanted.replica.revision, &show)
+                    .await?
+            }
+            Some(_) => self.images.find(&service.container.reference()).await?,
+        };
 
         let member = &self.member;
         let Some(mut request) =
-            containers::request(&member.cluster, desired, replica, &self.config.workloads)
+            containers::request(&member.cluster(), desired, replica, &self.config.workloads)
         else {
             // The container whose network it shares no longer exists. Leave it to the next pass.
             return Ok(());
         };
+        request.spec.image = image.unwrap_or(request.spec.image);
         self.check_host_access(&request)?;
 
         let filled = self.blobs.fill(&mut request.contents).await;
@@ -195,7 +202,9 @@ impl ReplicaTasks {
         })?;
 
         let state = member.state();
-        self.unnamed.mount(&state, wanted, &mut request).await?;
+        self.unnamed
+            .mount(&member.cluster(), &state, wanted, &mut request)
+            .await?;
 
         let owner = &wanted.replica.deployment;
         let named: Vec<OwnedVolume> = request
@@ -243,6 +252,10 @@ impl ReplicaTasks {
         self.signals.dns_ready(member.state().index).await;
         let placed = &desired[replica].replica;
         self.signals.addresses_released(placed).await;
+
+        if member.consensus.fork().is_some() {
+            return Ok(());
+        }
 
         // Check again: a path may have been replaced by a symlink during the waits above.
         self.check_host_access(&request)?;
@@ -376,7 +389,7 @@ impl ReplicaTasks {
                     .spawn_task("image_fetch", &image.clone(), async move {
                         let fetched = tasks.ensure_image(&service, revision, &|_| {}).await;
                         match fetched {
-                            Ok(()) => {
+                            Ok(_) => {
                                 let mut local = tasks.shared.local.lock();
                                 local.fetched.insert(image.clone(), revision);
                             }
@@ -425,44 +438,62 @@ impl ReplicaTasks {
     }
 
     /// Ensures that the engine has the image of a service. Calls `show` with the progress of a
-    /// pull, and with `None` when the pull ends.
+    /// pull, and with `None` when the pull ends. Returns its name in the engine.
     async fn ensure_image(
         &self,
         service: &ServiceSpec,
         revision: u64,
         show: &(dyn Fn(Option<PullProgress>) + Send + Sync),
-    ) -> Result<(), RuntimeError> {
+    ) -> Result<Option<String>, RuntimeError> {
         let image = &service.container.reference();
-        let runtime = &self.runtime;
         let turn = {
             let mut images = self.shared.pulls.lock();
             Arc::clone(images.entry(image.clone()).or_default())
         };
         let mut pulled_for = without_deadline(turn.lock()).await;
 
+        let found = self.images.find(image).await?;
         let need = ImageNeed {
             image,
             policy: service.fetch_policy(),
             revision,
             pulled_for: *pulled_for,
-            is_here: runtime.has_image(image).await?,
+            is_here: found.is_some(),
         };
         let now = self.member.clock.now();
         let fetch = self.shared.local.lock().pulls.fetch(need, now);
         match fetch {
-            Fetch::Nothing => return Ok(()),
+            Fetch::Nothing => return Ok(found),
             Fetch::Wait(reason) => return Err(RuntimeError::Pull(reason)),
             Fetch::Refuse => {
                 let reason =
                     "image is not present on this node: use `jaco image push` or `apply --build`";
-                return Err(RuntimeError::Refused(reason.to_owned()));
+                self.copy(service, RuntimeError::Refused(reason.to_owned()))
+                    .await?;
             }
-            Fetch::Pull => {}
+            Fetch::Pull => self.pull(service, image, revision, show).await?,
         }
 
-        self.pull(service, image, revision, show).await?;
         *pulled_for = revision;
-        Ok(())
+        self.images.find(image).await
+    }
+
+    /// Gets an image from another node or the store, after `failure` to get it from a registry.
+    async fn copy(&self, service: &ServiceSpec, failure: RuntimeError) -> Result<(), RuntimeError> {
+        let Some(image) = ClusterImage::of(service) else {
+            return Err(failure);
+        };
+
+        // No deadline: each chunk has its own.
+        without_deadline(self.copies.copy(&image))
+            .await
+            .map_err(|error| match failure {
+                RuntimeError::Pull(reason) => RuntimeError::Pull(format!("{reason}; {error}")),
+                RuntimeError::Refused(reason) => {
+                    RuntimeError::Refused(format!("{reason}; {error}"))
+                }
+                other => other,
+            })
     }
 
     async fn pull(
@@ -482,13 +513,16 @@ impl ReplicaTasks {
         };
         let pulled = match service.container.digest {
             Some(Digest::Loaded(_)) => Err(RuntimeError::Pull(
-                "image is present only on other nodes; `jaco image push` copies it to this one"
-                    .to_owned(),
+                "no registry has this image, which `jaco image push` sends to the nodes".to_owned(),
             )),
             _ => {
                 let platform = service.container.platform.as_deref();
                 images.pull(image, platform, &progress).await
             }
+        };
+        let pulled = match pulled {
+            Err(failure @ RuntimeError::Pull(_)) => self.copy(service, failure).await,
+            outcome => outcome,
         };
 
         let now = self.member.clock.now();

@@ -1,8 +1,7 @@
 //! Backs up volumes to the store, and tests the backups.
 
-use std::sync::Arc;
-
 use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::variables;
 use jaco_core::cluster::volume_copies::{CopyEvent, VolumeSnapshot};
 use jaco_core::id::DeploymentName;
 use jaco_core::node::health::intervals::LOCK_INTERVAL;
@@ -54,6 +53,9 @@ impl Copier {
                 .await;
             let outcome = after.and(history);
 
+            self.volumes
+                .presence
+                .record_copies(&task.deployment, &taken)?;
             let snapshots = taken.clone();
             if self
                 .commit(task, CopyEvent::BackedUp { snapshots, index })
@@ -137,15 +139,19 @@ impl Copier {
 
     /// Returns the deployment with all its files, as JSON.
     async fn describe(&self, name: &DeploymentName) -> Result<String, CopyError> {
-        let deployment = Arc::clone(self.member.state().deployment(name)?);
-        let mut contents = deployment.spec().contents.clone();
-        let filled = self.blobs.fill(&mut contents).await;
-        filled.map_err(|error| CopyError::Failed(format!("a file of {name}: {error}")))?;
+        let state = self.member.state();
+        let deployment = state.deployment(name)?;
+        let unread = |error| CopyError::Failed(format!("a file of {name}: {error}"));
 
-        Ok(serde_json::to_string(&SavedDeployment::new(
-            &deployment,
-            &contents,
-        ))?)
+        let mut contents = deployment.spec().contents.clone();
+        self.blobs.fill(&mut contents).await.map_err(unread)?;
+        let mut saved = SavedDeployment::new(deployment, &contents);
+
+        if let Some(blob) = variables::stored(&state.files, name) {
+            saved.variables =
+                serde_json::from_slice(&self.blobs.get(&blob.hash).await.map_err(unread)?)?;
+        }
+        Ok(serde_json::to_string(&saved)?)
     }
 
     /// Removes the backups of a volume that have expired since `new` was taken.

@@ -94,7 +94,10 @@ impl Copier {
         volume: &str,
         check: &VolumeCheck,
     ) -> Result<(i64, String), RuntimeError> {
-        let ended = self.helpers.check(volume, check).await;
+        let mut check = check.clone();
+        check.image = self.images.find(&check.image).await?.unwrap_or(check.image);
+
+        let ended = self.helpers.check(volume, &check).await;
         self.redact_outcome(owner, ended)
     }
 

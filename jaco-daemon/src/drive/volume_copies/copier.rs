@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, Weak};
 
-use jaco_core::ports::ContainerRuntime;
 use jaco_core::ports::NodeApi;
 use jaco_core::ports::node_api::Dial;
 use jaco_core::ports::volume_copies::{VolumeHelpers, WorkerMounts};
@@ -23,7 +22,6 @@ use crate::services::volumes::VolumeService;
 pub(crate) struct Copier {
     pub(crate) member: LocalMember,
     pub(crate) store: StoreService,
-    pub(crate) runtime: Arc<dyn ContainerRuntime>,
     pub(crate) images: Arc<ImageService>,
     pub(crate) helpers: Arc<dyn VolumeHelpers>,
     pub(crate) guard: Arc<dyn VolumeGuard>,

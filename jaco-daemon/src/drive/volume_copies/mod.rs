@@ -150,6 +150,10 @@ impl Reconciler for CopyLoop {
     }
 
     async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, CopyError> {
+        if self.copier.member.consensus.fork().is_some() {
+            return Ok(RESYNC_INTERVAL);
+        }
+
         self.running
             .retain(|key, _| self.tasks.busy().contains(key));
         let busy: Vec<&str> = self.running.values().flat_map(CopyTask::names).collect();

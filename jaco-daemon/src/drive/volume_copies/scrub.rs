@@ -54,9 +54,10 @@ impl Copier {
             ));
         }
 
-        for (volume, scrub) in scrubs {
-            if !self.runtime.has_image(&scrub.image).await? {
-                self.images.pull(&scrub.image, None, &|_| {}).await?;
+        for (volume, mut scrub) in scrubs {
+            match self.images.find(&scrub.image).await? {
+                Some(name) => scrub.image = name,
+                None => self.images.pull(&scrub.image, None, &|_| {}).await?,
             }
 
             let (code, output) = match inputs.get(&volume).zip(paths.get(&volume)) {

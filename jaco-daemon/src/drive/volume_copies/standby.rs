@@ -40,6 +40,9 @@ impl Copier {
             return Err(CopyError::Failed(format!("the copy on {to} was damaged")));
         }
         let snapshots = captured?;
+        self.volumes
+            .presence
+            .record_copies(&task.deployment, &snapshots)?;
 
         let is_fenced = volume_ids(task).iter().all(|id| self.locks.has_lease(id));
         let copies = snapshots.iter().map(|(volume, snapshot)| {

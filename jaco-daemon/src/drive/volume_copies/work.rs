@@ -141,7 +141,7 @@ impl Copier {
 
     pub(super) fn mounts(&self, task: &CopyTask, is_writable: bool) -> WorkerMounts {
         let volumes = task.volumes.iter().map(|(key, volume)| {
-            let mut volume = owned(&self.member.cluster, &task.deployment, key, volume);
+            let mut volume = owned(&self.member.cluster(), &task.deployment, key, volume);
             RestoreOptions::strip(&mut volume);
             (volume.engine_name.clone(), volume)
         });

@@ -1,9 +1,10 @@
 //! The faults under which histories are recorded.
 
+use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use jaco_benches::clusters::{CONVERGENCE_TIMEOUT, jaco_leader};
 use jaco_testkit::bed::{Bed, Host, poll_ok, poll_until};
@@ -21,6 +22,8 @@ pub(crate) enum HistoryFault {
     Partitions,
     /// The disk of one daemon is full while it runs, and when it starts again.
     FullDisks,
+    /// One daemon returns with an earlier copy of its data directory.
+    OldDisks,
 }
 
 impl HistoryFault {
@@ -30,6 +33,7 @@ impl HistoryFault {
             Self::Kills => rounds,
             Self::Partitions => rounds.div_ceil(3),
             Self::Restarts | Self::Freezes => rounds.div_ceil(6),
+            Self::OldDisks => rounds.div_ceil(10),
             Self::FullDisks => rounds.div_ceil(30),
         }
     }
@@ -66,6 +70,7 @@ impl HistoryFault {
                 bed.heal()?;
             }
             Self::FullDisks => fill_disk(victim, duration)?,
+            Self::OldDisks => revert_disk(victim, duration)?,
         }
 
         for host in hosts {
@@ -98,4 +103,21 @@ fn fill_disk(host: &Host, duration: Duration) -> Result<()> {
 
     sleep(duration);
     Ok(std::fs::remove_file(filler)?)
+}
+
+/// Copies the data directory of a frozen daemon, as a VM snapshot does, and later starts from it.
+fn revert_disk(host: &Host, age: Duration) -> Result<()> {
+    let data = host.daemon().data();
+    let copy = data.with_extension("old");
+
+    host.daemon().pause()?;
+    let copied = Command::new("cp").arg("-a").args([&data, &copy]).status()?;
+    host.daemon().resume()?;
+    ensure!(copied.success(), "cannot copy {}", data.display());
+
+    sleep(age);
+    host.kill_daemon()?;
+    std::fs::remove_dir_all(&data)?;
+    std::fs::rename(&copy, &data)?;
+    host.start_daemon()
 }

@@ -56,6 +56,6 @@ function backup({ backup: newest, next_backup_at: next }) {
 function problems({ transfer, errors = {}, set_aside_on: aside = [] }) {
   return [
     transfer && `${transfer.kind} to ${transfer.to}`, transfer?.error, ...Object.values(errors),
-    ...aside.map((node) => `${node} keeps newer data aside`),
+    ...aside.map((node) => `${node} keeps other data aside`),
   ].filter(Boolean);
 }

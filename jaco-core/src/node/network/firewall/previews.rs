@@ -1,5 +1,5 @@
 //! Keeps previews away from the nodes, which serve production's ports and routes, and from the
-//! outside world unless `previews.egress` is set.
+//! outside world unless `previews.egress` is set. In a drill, every network is confined.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -25,13 +25,15 @@ pub(super) struct PreviewNetworks {
 
 impl PreviewNetworks {
     pub(super) fn of(state: &ClusterState, resolve: impl Fn(&str) -> Option<IpAddr>) -> Self {
+        let is_drill = state.is_drill();
         let has_egress = |scope: &Scope| {
-            previews::policy(state, &scope.deployment).is_some_and(|policy| policy.egress)
+            !is_drill
+                && previews::policy(state, &scope.deployment).is_some_and(|policy| policy.egress)
         };
         let egress: BTreeMap<Scope, bool> = state
             .subnets
             .keys()
-            .filter(|scope| scope.deployment.is_preview())
+            .filter(|scope| is_drill || scope.deployment.is_preview())
             .map(|scope| (scope.clone(), has_egress(scope)))
             .collect();
 

@@ -1,11 +1,12 @@
 //! The containers that run, the database that they share, and the transcript that they write.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_core::id::ReplicaId;
+use jaco_core::id::{NodeName, ReplicaId};
 use jaco_core::ports::container_runtime::ContainerStatus;
+use jaco_daemon::ports::FileSystem;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
@@ -14,6 +15,11 @@ use crate::sim::story::script::checkout::{AppRelease, Checkout};
 use crate::sim::story::script::words::{AppRole, FeatureSet, ProjectFeature};
 use crate::sim::story::transcript::{DatabaseFile, Inbox, ProcessRecord, RowWrite, Transcript};
 use crate::sim::world::host::SimHost;
+
+/// The number of writes that an old disk lacks, which is about half a minute of them.
+const FORGOTTEN_WRITES: usize = 30;
+/// The file in which a daemon records the generations of its volumes.
+const LEDGER: &str = "seen-volumes.json";
 
 pub(crate) struct StoryApp(Mutex<AppState>);
 
@@ -27,6 +33,16 @@ pub(crate) struct AppState {
     /// The last time that a container started or ended.
     pub(crate) changed_at: Duration,
     booted_at: Instant,
+    /// The disk of the database's host at each of the latest writes, oldest first.
+    disk_images: VecDeque<DiskImage>,
+}
+
+/// The part of a VM snapshot that concerns the database.
+struct DiskImage {
+    host: NodeName,
+    container: String,
+    database: DatabaseFile,
+    ledger: Vec<u8>,
 }
 
 pub(crate) struct LiveContainer {
@@ -52,6 +68,7 @@ impl StoryApp {
             containers: Vec::new(),
             changed_at: Duration::ZERO,
             booted_at: Instant::now(),
+            disk_images: VecDeque::new(),
         }))
     }
 
@@ -94,15 +111,20 @@ impl AppState {
         found.cloned()
     }
 
-    /// Takes the last half minute of writes from the database, if it runs on this host.
-    pub(crate) fn forget_recent_rows(&self, host: &SimHost) {
-        let database = self
-            .find(AppRole::Db, false)
-            .filter(|database| database.host.name == host.name);
-        let old = self.transcript.writes.iter().nth_back(30);
+    /// Puts back an earlier disk of a host, if the database has run there since.
+    pub(crate) fn revert_disk(&self, host: &SimHost) {
+        let Some((database, old)) = self.find(AppRole::Db, false).zip(self.disk_images.front())
+        else {
+            return;
+        };
 
-        if let Some((database, old)) = database.zip(old) {
-            store(host, &database.volume, old.left);
+        if self.disk_images.len() > FORGOTTEN_WRITES
+            && old.host == host.name
+            && old.container == database.id
+        {
+            store(host, &database.volume, old.database);
+            <dyn FileSystem>::replace(&*host.files, &SimHost::data_path(LEDGER), &old.ledger)
+                .expect("files in memory can be written");
         }
     }
 
@@ -128,6 +150,17 @@ impl AppState {
                 left,
             };
             self.transcript.writes.push(write);
+
+            self.disk_images
+                .drain(..self.disk_images.len().saturating_sub(FORGOTTEN_WRITES));
+            if let Ok(ledger) = database.host.files.read(&SimHost::data_path(LEDGER)) {
+                self.disk_images.push_back(DiskImage {
+                    host: database.host.name.clone(),
+                    container: database.id.clone(),
+                    database: left,
+                    ledger,
+                });
+            }
         }
         store(&database.host, &database.volume, left);
     }

@@ -37,7 +37,9 @@ fn rows_stay(story: &Transcript, row: usize) -> Objection {
     // the question of a recovery.
     let copied_at = story.writes[kept].at;
     let promotes = |action| match action {
-        UserAction::Host(HostEvent::PowerOff(_)) => story.has(ProjectFeature::PromoteAfter),
+        UserAction::Host(HostEvent::PowerOff(_) | HostEvent::OldDisk(_)) => {
+            story.has(ProjectFeature::PromoteAfter)
+        }
         UserAction::Host(HostEvent::Recover(_)) => story.has(ProjectFeature::Standby),
         _ => false,
     };

@@ -71,8 +71,16 @@ fn site_recovers(story: &Transcript, settled: &StepRecord) -> Objection {
             && fault.before.revision() == settled.after.revision(),
     )?;
 
+    // Only a person can choose between an old disk and the newer copy.
+    let is_old_disk = |action| matches!(action, UserAction::Host(HostEvent::OldDisk(_)));
+    let awaits_choice = story.happened(fault.began..settled.ended, is_old_disk)
+        && settled
+            .after
+            .findings
+            .iter()
+            .any(|finding| finding.contains("older than its last copy"));
     expect(
-        settled.after.site.works(),
+        settled.after.site.works() || awaits_choice,
         "the site stays down after a fault has ended",
     )
 }

@@ -62,7 +62,7 @@ pub(super) async fn cause(cluster: &SimCluster, app: &StoryApp, event: HostEvent
             sleep(REBOOT_TIME).await;
         }
         HostEvent::OldDisk(number) => {
-            app.lock().forget_recent_rows(host(number));
+            app.lock().revert_disk(host(number));
             host(number).crash(POWER_LOSS, REBOOT_TIME);
         }
     }

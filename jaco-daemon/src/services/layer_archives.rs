@@ -17,8 +17,8 @@ use jaco_core::view::image_transfer::{ImageEvent, LayerProgress};
 use tokio::time::timeout;
 
 use super::image_feeds::ImageFeeds;
+use super::layer_check::LayerCheck;
 use crate::ports::Executor;
-use crate::services::layer_check::LayerCheck;
 
 /// Size of a tar block, in bytes.
 const BLOCK: usize = 512;
@@ -26,20 +26,20 @@ const BLOCK: usize = 512;
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The archives of one push.
-pub(super) struct LayerArchives<'a> {
-    pub(super) offer: &'a ImageOffer,
-    pub(super) contents: &'a ImageContents,
+pub(crate) struct LayerArchives<'a> {
+    pub(crate) offer: &'a ImageOffer,
+    pub(crate) contents: &'a ImageContents,
     /// The number of base layers that each node has.
-    pub(super) reused: &'a BTreeMap<NodeName, usize>,
-    pub(super) source: Box<dyn Archive>,
-    pub(super) feeds: ImageFeeds,
-    pub(super) executor: Arc<dyn Executor>,
-    pub(super) events: &'a dyn ImageEvents,
+    pub(crate) reused: &'a BTreeMap<NodeName, usize>,
+    pub(crate) source: Box<dyn Archive>,
+    pub(crate) feeds: ImageFeeds,
+    pub(crate) executor: Arc<dyn Executor>,
+    pub(crate) events: &'a dyn ImageEvents,
 }
 
 impl LayerArchives<'_> {
     /// Writes the archives from a source that leaves out the first `skipped` layers.
-    pub(super) async fn write(mut self, skipped: usize) -> Result<(), Error> {
+    pub(crate) async fn write(mut self, skipped: usize) -> Result<(), Error> {
         let mut progress = self.planned_progress();
         self.events
             .send(ImageEvent::Progress(progress.clone()))

@@ -6,12 +6,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::id::NodeName;
-use jaco_core::ports::NodeError;
 use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::{NodeApi, NodeError};
 use jaco_core::view::image::PushOutcome;
 use tokio::sync::mpsc;
-
-use super::active_member::ActiveMember;
 
 /// Number of chunks buffered for each node.
 const BUFFERED_CHUNKS: usize = 4;
@@ -19,12 +17,12 @@ const BUFFERED_CHUNKS: usize = 4;
 type SharedChunk = Result<Arc<Vec<u8>>, String>;
 
 /// The archives of the nodes that are still reading. Dropping it ends them.
-pub(super) struct ImageFeeds(BTreeMap<NodeName, mpsc::Sender<SharedChunk>>);
+pub(crate) struct ImageFeeds(BTreeMap<NodeName, mpsc::Sender<SharedChunk>>);
 
 impl ImageFeeds {
     /// Returns the feeds of `nodes`, and the work that loads the image `name` from them.
-    pub(super) fn open<'a>(
-        membership: &'a ActiveMember,
+    pub(crate) fn open<'a>(
+        connect: impl Fn(&NodeName) -> Result<Arc<dyn NodeApi>, NodeError> + 'a,
         name: &'a str,
         nodes: Vec<NodeName>,
     ) -> (
@@ -36,8 +34,9 @@ impl ImageFeeds {
         for node in nodes {
             let (feed, chunks) = mpsc::channel(BUFFERED_CHUNKS);
             feeds.insert(node.clone(), feed);
+            let api = connect(&node);
             loads.push(async move {
-                match load(membership, &node, name, chunks).await {
+                match load(api, name, chunks).await {
                     Ok(()) => (node, PushOutcome::Loaded),
                     Err(error) => (node, PushOutcome::Failed(error.to_string())),
                 }
@@ -46,12 +45,12 @@ impl ImageFeeds {
         (Self(feeds), join_all(loads))
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Appends a chunk to the archives of some nodes, and returns those that have taken it.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &mut self,
         chunk: SharedChunk,
         is_for: impl Fn(&NodeName) -> bool,
@@ -70,8 +69,7 @@ impl ImageFeeds {
 }
 
 async fn load(
-    membership: &ActiveMember,
-    node: &NodeName,
+    node: Result<Arc<dyn NodeApi>, NodeError>,
     name: &str,
     mut rest: mpsc::Receiver<SharedChunk>,
 ) -> Result<(), NodeError> {
@@ -79,7 +77,7 @@ async fn load(
     let first = rest.recv().await;
 
     let archive = Box::new(SharedChunks { first, rest });
-    membership.node(node)?.load_image(name, archive).await
+    node?.load_image(name, archive).await
 }
 
 /// The archive that one node reads from its feed.

@@ -1,0 +1,85 @@
+//! Applies what members report about their address, their images and the store.
+
+use std::collections::BTreeSet;
+
+use super::events::record;
+use super::records::update_node;
+use crate::cluster::command::{Applied, Outcome};
+use crate::cluster::epoch::OF_CLUSTER;
+use crate::cluster::event_kind::EventKind;
+use crate::cluster::images::{ImageGaps, reported_lacking};
+use crate::cluster::node_findings::{LackingImages, NodeFinding};
+use crate::cluster::state::ClusterState;
+use crate::cluster::store_record::StoreRecord;
+use crate::error::Error;
+use crate::id::{DeploymentName, Identity, NodeName};
+
+pub(super) fn apply(state: &mut ClusterState, node: &NodeName, finding: NodeFinding) -> Applied {
+    if !state.enter_format_3() {
+        return Err(Error::invalid(
+            "version",
+            "a member is too old for this report",
+        ));
+    }
+
+    match finding {
+        NodeFinding::Moved(api, cluster) => return change_address(state, node, api, cluster),
+        NodeFinding::LacksImages(lacking) => record_gaps(state, node, lacking),
+        NodeFinding::SavedState(outcome) => {
+            if outcome.is_ok() {
+                state.backed_up_at = Some(state.clock);
+            }
+
+            let mut store = StoreRecord::of(state);
+            store.failure = outcome.err();
+            state.store_record(OF_CLUSTER, &store);
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+fn change_address(
+    state: &mut ClusterState,
+    name: &NodeName,
+    api: String,
+    cluster: String,
+) -> Applied {
+    // The leader would count the answers from one address as those of two members.
+    let mut others = state.nodes.values().filter(|other| other.name != *name);
+    if let Some(other) = others.find(|other| other.cluster_address == cluster) {
+        return Err(Error::invalid(
+            "address",
+            format!("{cluster} is the address of {}", other.name),
+        ));
+    }
+
+    if state.node(name)?.api_address != api {
+        record(
+            state,
+            &Identity::system(),
+            EventKind::NodeMove,
+            &[("node", name), ("address", &api)],
+        );
+    }
+    update_node(state, name, |node| {
+        node.api_address = api;
+        node.cluster_address = cluster;
+    })
+}
+
+fn record_gaps(state: &mut ClusterState, node: &NodeName, mut lacking: LackingImages) {
+    let mut names: BTreeSet<DeploymentName> = reported_lacking(state, node).into_keys().collect();
+    names.extend(lacking.keys().cloned());
+
+    for name in names {
+        let ImageGaps(mut gaps) = state.record(name.as_str()).unwrap_or_default();
+        gaps.retain(|other, _| other != node && state.nodes.contains_key(other));
+        gaps.extend(lacking.remove(&name).map(|images| (node.clone(), images)));
+
+        if gaps.is_empty() {
+            state.remove_record::<ImageGaps>(name.as_str());
+        } else {
+            state.store_record(name.as_str(), &ImageGaps(gaps));
+        }
+    }
+}

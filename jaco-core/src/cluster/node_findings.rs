@@ -1,0 +1,23 @@
+//! The facts that a member reports in addition to its `NodeReport`. They need state format 3.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::DeploymentName;
+
+/// The reason why each image is missing, by its deployment and its name.
+pub type LackingImages = BTreeMap<DeploymentName, BTreeMap<String, String>>;
+
+/// A fact that a member reports about itself or its work.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum NodeFinding {
+    /// Its API and its raft listener now have these addresses.
+    Moved(String, String),
+    /// It cannot get these images, of which it should keep a copy.
+    LacksImages(LackingImages),
+    /// It has saved the state and the images to the store, or has failed to.
+    SavedState(Result<(), String>),
+}

@@ -1,0 +1,188 @@
+//! Plans the data of the deployments that `jaco restore` has taken from a store.
+
+use std::collections::BTreeSet;
+
+use super::Wanted;
+use super::restores::{self, RestoreRequest};
+use super::snapshots::SnapshotChoice;
+use super::store::{SnapshotHistory, StoreRequest};
+use super::transfers::{plan_restore, refused};
+use crate::cluster::deployment::Deployment;
+use crate::cluster::host_data::HostDataRecord;
+use crate::cluster::lost_volumes::{self, display_key, is_missing, is_mounted};
+use crate::cluster::operation::Operation;
+use crate::cluster::volumes::VolumeId;
+use crate::cluster::{ClusterState, Command};
+use crate::error::Error;
+use crate::id::NodeName;
+use crate::manifest::storage::overlaps;
+use crate::time::Timestamp;
+use crate::view::volume::VolumeRow;
+
+/// An administrator's request to bring a cluster back from its store.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct RestoreOrder {
+    pub store: StoreRequest,
+    /// The start of the name of an epoch, or empty for the latest.
+    pub epoch: String,
+    /// The time to return to, if it is not the latest.
+    pub at: Option<Timestamp>,
+    pub is_drill: bool,
+    /// If true, services start without the data that has no backup.
+    pub allows_empty: bool,
+    pub revokes_tokens: bool,
+}
+
+impl RestoreOrder {
+    /// Creates a request for the latest state.
+    pub fn new(store: StoreRequest) -> Self {
+        Self {
+            store,
+            epoch: String::new(),
+            at: None,
+            is_drill: false,
+            allows_empty: false,
+            revokes_tokens: false,
+        }
+    }
+}
+
+/// Returns the commands that end the losses of a deployment, and their notices. `member` is any.
+pub(crate) fn plan(
+    state: &ClusterState,
+    deployment: &Deployment,
+    history: &SnapshotHistory,
+    order: &RestoreOrder,
+    member: &NodeName,
+) -> Result<(Vec<Command>, Vec<String>), Error> {
+    let name = &deployment.name;
+    let spec = deployment.spec();
+    let wanted = Wanted {
+        deployment: name.clone(),
+        key: String::new(),
+        node: None,
+    };
+    let request = RestoreRequest::new(
+        wanted,
+        order.at.map_or(SnapshotChoice::Latest, SnapshotChoice::At),
+    );
+
+    let mut lost = lost_in_use(state, deployment);
+    let mut chosen = restores::choose(state, history, &request).unwrap_or_default();
+    let is_own = state.own_history();
+    chosen
+        .snapshots
+        .retain(|volume, snapshot| is_own(snapshot) && lost.remove(volume.as_str()));
+
+    let paths = lost_paths(state, deployment);
+    let keys = lost.iter().map(|volume| display_key(spec, volume));
+    let empty: Vec<&str> = keys.chain(paths.iter().map(String::as_str)).collect();
+    if !order.allows_empty {
+        require_dispensable(deployment, &empty)?;
+    }
+
+    let mut commands = Vec::new();
+    for volume in &lost {
+        let id = VolumeId {
+            deployment: name.clone(),
+            volume: (*volume).to_owned(),
+            node: member.clone(),
+        };
+        commands.push(Command::VolumeHeld { id, is_held: false });
+    }
+    for path in &paths {
+        commands.push(Operation::ForgetHostData(name, path.clone()).into_command());
+    }
+    if !chosen.snapshots.is_empty() {
+        let step = plan_restore(state, spec, &chosen.snapshots, None).map_err(|error| {
+            refused(format!(
+                "{}; add a node with the name or the labels that it needs",
+                error.message
+            ))
+        })?;
+        commands.push(Command::VolumeCopies(step));
+    }
+
+    let notices = empty
+        .iter()
+        .map(|key| format!("{name}/{key} has no backup, and is not restored"));
+    Ok((commands, notices.chain(chosen.notices).collect()))
+}
+
+/// Fails if a node still has a lost volume, which may be newer or older than its backup.
+pub(crate) fn require_no_survivor(
+    state: &ClusterState,
+    deployment: &Deployment,
+    existing: &[VolumeRow],
+) -> Result<(), Error> {
+    let lost = lost_in_use(state, deployment);
+    let commands: Vec<String> = existing
+        .iter()
+        .filter(|row| row.deployment == deployment.name && lost.contains(&*row.id().volume))
+        .map(|row| {
+            format!(
+                "`jaco volume adopt {}/{} --node {}`",
+                row.deployment, row.volume, row.node
+            )
+        })
+        .collect();
+    if commands.is_empty() {
+        return Ok(());
+    }
+
+    Err(refused(format!(
+        "a host still has its data; take that with {}, after which `jaco volume restore` can \
+         still replace it with a backup",
+        commands.join(", ")
+    )))
+}
+
+/// Fails for data without a backup, unless the files have chosen that with `backup: off`.
+fn require_dispensable(deployment: &Deployment, keys: &[&str]) -> Result<(), Error> {
+    let mut needed = keys.to_vec();
+    needed.retain(|key| {
+        let policy = deployment.spec().policies.get(*key);
+        policy.is_none_or(|policy| policy.backup.is_some() || policy.standby.is_some())
+    });
+    if needed.is_empty() {
+        return Ok(());
+    }
+
+    Err(refused(format!(
+        "the store has no good backup of {}; to start without that data, repeat the command with \
+         --allow-empty",
+        needed.join(", ")
+    )))
+}
+
+fn lost_in_use<'a>(state: &'a ClusterState, deployment: &'a Deployment) -> BTreeSet<&'a str> {
+    let services = &deployment.spec().services;
+
+    lost_volumes::all(state, deployment)
+        .map(|(volume, _)| volume)
+        .filter(|volume| !is_missing(state, &deployment.name, volume))
+        .filter(|volume| {
+            services
+                .iter()
+                .any(|service| is_mounted(deployment, service, volume))
+        })
+        .collect()
+}
+
+/// Returns the paths of former hosts, without those below another.
+fn lost_paths(state: &ClusterState, deployment: &Deployment) -> Vec<String> {
+    let spec = deployment.spec();
+    let record = HostDataRecord::of(state, &deployment.name);
+    let mut paths: Vec<String> = spec
+        .services
+        .values()
+        .flat_map(|service| record.homes(spec, service))
+        .filter(|(_, node)| !state.nodes.contains_key(node))
+        .map(|(path, _)| path)
+        .collect();
+
+    paths.sort();
+    paths.dedup_by(|inner, outer| overlaps(outer, inner));
+    paths
+}
