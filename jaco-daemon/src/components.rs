@@ -9,7 +9,7 @@ use tokio::sync::Semaphore;
 use crate::config::Config;
 use crate::identity::{self, Identity, STANDBY_DIR};
 use crate::member::LocalMember;
-use crate::ports::{Cryptography, DaemonPorts, LocalHost, NodePorts, VolumePorts};
+use crate::ports::{BackupMedia, Cryptography, DaemonPorts, LocalHost, NodePorts, VolumePorts};
 use crate::services::bind_copies::NodeBinds;
 use crate::services::bridges::BridgeService;
 use crate::services::checks::MemberChecks;
@@ -58,6 +58,7 @@ impl NodeComponents {
         config: &Arc<Config>,
         identity: &Identity,
         link: &ClusterLink,
+        media: Option<&Arc<dyn BackupMedia>>,
     ) -> anyhow::Result<Self> {
         let member = &link.member;
         let mesh_key = identity::mesh_key(&*daemon.files, config, &*link.sealer, || {
@@ -81,7 +82,8 @@ impl NodeComponents {
             Arc::clone(&ports.containers.runtime),
             Arc::clone(&ports.volumes.store),
         ));
-        let (volumes, locks) = open_volumes(config, member, &ports.volumes, &unnamed)?;
+        let backups = media.map(|media| store_service(link, &daemon.crypto, media, &ports.volumes));
+        let (volumes, locks) = open_volumes(config, member, &ports.volumes, &unnamed, backups)?;
         let repositories = Arc::new(NodeRepositories {
             member: member.clone(),
             files: Arc::clone(&ports.volumes.standby),
@@ -166,14 +168,28 @@ impl NodeComponents {
 
     /// Returns access to the store for backups of volumes.
     pub(crate) fn store(&self, storage: &MemberStorage) -> StoreService {
-        StoreService {
-            member: self.member.clone(),
-            sealer: Arc::clone(&self.sealer),
-            crypto: Arc::clone(&self.crypto),
-            media: Arc::clone(&storage.backups.media),
-            helpers: Arc::clone(&self.ports.volumes.helpers),
-            readers: Arc::new(Semaphore::new(StoreService::MAX_READERS)),
-        }
+        store_service(
+            &storage.link,
+            &self.crypto,
+            &storage.backups.media,
+            &self.ports.volumes,
+        )
+    }
+}
+
+fn store_service(
+    link: &ClusterLink,
+    crypto: &Arc<dyn Cryptography>,
+    media: &Arc<dyn BackupMedia>,
+    volumes: &VolumePorts,
+) -> StoreService {
+    StoreService {
+        member: link.member.clone(),
+        sealer: Arc::clone(&link.sealer),
+        crypto: Arc::clone(crypto),
+        media: Arc::clone(media),
+        helpers: Arc::clone(&volumes.helpers),
+        readers: Arc::new(Semaphore::new(StoreService::MAX_READERS)),
     }
 }
 
@@ -188,6 +204,7 @@ fn open_volumes(
     member: &LocalMember,
     ports: &VolumePorts,
     unnamed: &Arc<NodeUnnamedVolumes>,
+    backups: Option<StoreService>,
 ) -> anyhow::Result<(Arc<VolumeService>, Arc<VolumeLocks>)> {
     let data_dir = &config.data_dir;
     let locks = VolumeLocks::open(member, data_dir, Arc::clone(&ports.helpers))
@@ -195,8 +212,9 @@ fn open_volumes(
         .context("read the volumes that transfers have created")?;
 
     let store = Arc::clone(&ports.store);
-    let presence = VolumePresence::open(member.clone(), data_dir, store, Arc::clone(&locks))
-        .context("read the volumes that this node has had")?;
+    let presence =
+        VolumePresence::open(member.clone(), data_dir, store, Arc::clone(&locks), backups)
+            .context("read the volumes that this node has had")?;
 
     let binds = NodeBinds::open(
         member,

@@ -116,12 +116,25 @@ impl Daemon {
 
     async fn resume(&self, ports: &DaemonPorts, config: &Arc<Config>) -> anyhow::Result<()> {
         let file = config.state_key.display();
-        let state_keys = identity::load_state_keys(&*ports.files, config, ports.host.user())
+        let mut state_keys = identity::load_state_keys(&*ports.files, config, ports.host.user())
             .with_context(|| format!("read {file}"))?;
         anyhow::ensure!(
             !state_keys.is_empty(),
             "the state key {file} is missing; copy it from another member, with mode 0600"
         );
+
+        // The file may be that of another member, from after a rotation that this node has missed.
+        let opens = |keys: &[[u8; 32]]| {
+            identity::load(&*ports.files, config, &*ports.crypto.keyring(keys)).is_ok()
+        };
+        if !opens(&state_keys)
+            && let Some(own) = identity::retired_keys(&*ports.files, config)?
+                .iter()
+                .find(|key| opens(&[**key]))
+        {
+            state_keys.insert(0, *own);
+            identity::save_state_keys(&*ports.files, config, &state_keys)?;
+        }
 
         let keyring = ports.crypto.keyring(&state_keys);
         let identity = identity::load(&*ports.files, config, &*keyring)

@@ -256,6 +256,19 @@ pub fn load_state_keys(
     keys.map(Zeroizing::new).ok_or_else(shape)
 }
 
+/// Returns the keys that rotations have retired.
+pub(crate) fn retired_keys(files: &dyn FileSystem, config: &Config) -> io::Result<StateKeys> {
+    let text = match files.read_text(&config.state_key) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Zeroizing::default(),
+        text => Zeroizing::new(text?),
+    };
+    let keys = text
+        .lines()
+        .filter_map(|line| key_in(line.strip_prefix(RETIRED_KEY)?));
+
+    Ok(Zeroizing::new(keys.collect()))
+}
+
 /// Saves the state keys, which are stored outside the data directory.
 pub fn save_state_keys(
     files: &dyn FileSystem,
@@ -276,14 +289,8 @@ pub fn save_with_retired(
         files.create_directory(dir)?;
     }
 
-    let before = match files.read_text(&config.state_key) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Zeroizing::default(),
-        text => Zeroizing::new(text?),
-    };
-    let earlier = before
-        .lines()
-        .filter_map(|line| key_in(line.strip_prefix(RETIRED_KEY)?));
-    let retired = BTreeSet::from_iter(earlier.chain(former.iter().copied()))
+    let earlier = retired_keys(files, config)?;
+    let retired = BTreeSet::from_iter(earlier.iter().chain(former).copied())
         .into_iter()
         .filter(|key| !keys.contains(key))
         .map(|key| format!("{RETIRED_KEY}{}\n", hex(&key)));

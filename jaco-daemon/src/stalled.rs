@@ -66,7 +66,7 @@ pub(crate) async fn begin(
         .member
         .without_log(identity, Arc::clone(&keyring))
         .map(|adapters| ClusterLink::new(ports, identity, last, keyring, adapters));
-    match link.and_then(|link| NodeComponents::new(ports, config, identity, &link)) {
+    match link.and_then(|link| NodeComponents::new(ports, config, identity, &link, None)) {
         Ok(node) => drive::start_front_ends(supervisor, &node, store, None),
         Err(error) => {
             let error = format!("{error:#}");

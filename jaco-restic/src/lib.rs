@@ -18,6 +18,7 @@ mod failure;
 mod format;
 mod import;
 mod link;
+mod marks;
 mod parallel;
 mod repository;
 mod restore;

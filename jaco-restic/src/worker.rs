@@ -12,6 +12,7 @@ use jaco_core::ports::volume_worker::{
 use crate::capture::{Capture, SnapshotLabel};
 use crate::failure::{JobResult, Warnings};
 use crate::import;
+use crate::marks::MarkFolder;
 use crate::repository::{FileCalls, Repository, RepositoryFolder, prune, repair};
 use crate::restore::{Restore, VolumePlace};
 use crate::tree::{RootIds, stamp};
@@ -97,9 +98,13 @@ impl Worker {
                 started(&mut self.captures, request)?.seal(&label, &self.warnings)?;
             }
             WorkerJob::Prepare(id) => self.prepare(request, id)?,
-            WorkerJob::Switch(id) => self.place(request).switch(id, &self.warnings)?,
+            WorkerJob::Switch(id) => {
+                self.place(request).switch(id, &self.warnings)?;
+                self.marks(request).clear()?;
+            }
             WorkerJob::Overwrite(id) => {
                 self.restore(request, id)?.overwrite(&self.place(request))?;
+                self.marks(request).clear()?;
             }
             WorkerJob::DropPrepared => self.place(request).drop_prepared()?,
             WorkerJob::RequireRemovable => self.place(request).require_removable()?,
@@ -109,6 +114,7 @@ impl Worker {
                 import::remove_files(&self.place(request).data, paths)?;
             }
             WorkerJob::Stamp => outcome.stamp = stamp(&self.place(request).data)?,
+            WorkerJob::Mark(to) => outcome.generation = self.marks(request).advance(*to)?,
             WorkerJob::Import => import::receive(
                 &self.place(request).data,
                 &*self.calls,
@@ -187,6 +193,10 @@ impl Worker {
 
     fn place(&self, request: &JobRequest) -> VolumePlace {
         VolumePlace::find(&self.host.volumes.join(&request.volume))
+    }
+
+    fn marks(&self, request: &JobRequest) -> MarkFolder {
+        MarkFolder::find(&self.host.volumes.join(&request.volume))
     }
 
     fn restore(&self, request: &JobRequest, id: &str) -> JobResult<Restore<'_>> {

@@ -11,7 +11,9 @@ use bollard::query_parameters::InspectContainerOptions;
 use jaco_core::node::containers::labels::SCRATCH_LABEL;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_copies::{WORKER_SOCKET, WorkerMounts, worker_directory};
-use jaco_core::ports::volume_worker::wire::{DATA, HOME, ROOT_IDS_VARIABLE, SCRATCH_DIRECTORY};
+use jaco_core::ports::volume_worker::wire::{
+    DATA, HOME, MARKS, ROOT_IDS_VARIABLE, SCRATCH_DIRECTORY,
+};
 use tokio::net::{UnixListener, UnixStream};
 
 use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
@@ -39,13 +41,26 @@ pub(super) struct WorkerContainer {
     helper: HelperContainer,
 }
 
+/// The mounts of a worker's volumes.
+struct MountedVolumes {
+    mounts: Vec<Mount>,
+    /// The folders for marks, in the short form for which every engine creates a missing source.
+    binds: Vec<String>,
+    /// The IDs to which the engine maps root, if it does.
+    root_ids: Option<String>,
+}
+
 impl DockerHelpers {
     /// Starts a worker, and waits until it has connected.
     pub(super) async fn start_worker(
         &self,
         wanted: &WorkerMounts,
     ) -> Result<(UnixStream, WorkerContainer), RuntimeError> {
-        let (mut mounts, root_ids) = self.volume_mounts(wanted).await?;
+        let MountedVolumes {
+            mut mounts,
+            binds,
+            root_ids,
+        } = self.volume_mounts(wanted).await?;
 
         let name = unique_name("worker");
         let socket = SocketFile(self.directory.join(&name));
@@ -56,6 +71,7 @@ impl DockerHelpers {
 
         let (mut body, mut host) = self.body(WORKER_COMMAND, mounts).await?;
         body.env = root_ids.map(|ids| vec![format!("{ROOT_IDS_VARIABLE}={ids}")]);
+        host.binds = Some(binds);
         host.memory = Some(MEMORY_GIB << 30);
         host.cpu_shares = Some(CPU_SHARES);
         worker_privileges::restrict(&mut host, wanted);
@@ -77,13 +93,10 @@ impl DockerHelpers {
         Ok((stream, container))
     }
 
-    /// Returns the mounts for the volumes, and the IDs to which the engine maps root, if it does.
-    async fn volume_mounts(
-        &self,
-        wanted: &WorkerMounts,
-    ) -> Result<(Vec<Mount>, Option<String>), RuntimeError> {
+    async fn volume_mounts(&self, wanted: &WorkerMounts) -> Result<MountedVolumes, RuntimeError> {
         let engine = self.engine();
         let mut mounts = Vec::new();
+        let mut binds = Vec::new();
         let mut root_ids = None;
         for (name, volume) in &wanted.volumes {
             if !wanted.is_writable {
@@ -108,13 +121,19 @@ impl DockerHelpers {
                     read_only: Some(false),
                     ..bind(&home, &format!("{directory}/{HOME}"))
                 });
+            } else {
+                binds.push(format!("{}/{MARKS}:{directory}/{MARKS}", home.display()));
             }
         }
 
         if !mounts.is_empty() {
             mounts.push(scratch_mount());
         }
-        Ok((mounts, root_ids))
+        Ok(MountedVolumes {
+            mounts,
+            binds,
+            root_ids,
+        })
     }
 }
 

@@ -35,6 +35,7 @@ total_loss() {
     on 2 drill
     follow 'Data is damaged'
     serves saved
+    undo_newest_backup
 
     power_off 1
     host=2
@@ -55,6 +56,19 @@ total_loss() {
     jaco env remove shop WORD
     jaco volume restore-deployment shop
     prints kept jaco env list shop --show-secrets
+
+    daemon start 1
+    eventually on 1 expect '[01]' 'a restored copy of this cluster runs on node-2' jaco doctor
+}
+
+undo_newest_backup() {
+    local before
+    before=$(date --utc +%FT%TZ)
+    sleep 1
+    put damaged
+    jaco volume snapshot shop
+    jaco volume restore shop/db --at "$before"
+    await_saved_state
 }
 
 # The backup is from before a rotation, and the volume is newer than its snapshot.

@@ -1,7 +1,8 @@
 # shellcheck shell=bash
+# shellcheck disable=SC2154 # run.sh sets `store`.
 # Hosts and disks that return from the past.
 
-disk=(data docker/volumes/jaco_shop_db/_data)
+disk=(data docker/volumes/jaco_shop_db)
 
 save_disk() {
     daemon kill 1
@@ -9,10 +10,11 @@ save_disk() {
     daemon start 1
 }
 
+# Puts back the given folders, or all.
 boot_from_old_disk() {
+    (($#)) || set -- "${disk[@]}"
     power_off 1
-    rm -r "$HOSTS/1/data"
-    tar -C "$HOSTS/1" -xf ~/disk.tar
+    (cd "$HOSTS/1" && rm -r "$@" && tar -xf ~/disk.tar "$@")
     daemon start 1
 }
 
@@ -104,12 +106,32 @@ old_volume() {
 
     put third
     await_copy
-    boot_from_old_disk
+    boot_from_old_disk docker/volumes/jaco_shop_db
     eventually fails 'older than its last copy' jaco doctor
     follow 'A host is lost'
     serves third
     follow 'A host is lost' 2
     prints first tar -xOf other.tar.gz volume/row
+}
+
+old_host() {
+    start_shop 'backup: {schedule: "0 0 1 1 *", keep: 1}'
+    jaco volume store "$store" --save-password store-password
+    jaco volume snapshot shop
+    save_disk
+
+    eventually put second
+    jaco volume snapshot shop
+    await_saved_state
+    boot_from_old_disk
+    eventually fails 'older than its last copy' jaco doctor
+    eventually fails 'has gone backwards' jaco doctor
+    fails . row
+    fails 'older than its last copy' jaco volume snapshot shop
+
+    follow 'Data is damaged'
+    serves second
+    jaco volume snapshot shop
 }
 
 old_voter() {

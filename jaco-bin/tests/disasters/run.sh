@@ -80,6 +80,15 @@ join() {
 
 await_voters() { eventually prints '( VOTER.*){3}' jaco cluster status; }
 
+# Waits for two saved states, of which the second has begun after this call.
+await_saved_state() {
+    for _ in 1 2; do
+        touch ~/mark
+        jaco node label "node-$host" "turn=$RANDOM"
+        eventually prints . find "$store" -path '*/states/*' -newer ~/mark
+    done
+}
+
 recover() {
     local refusal
     daemon kill "$host"

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::volume_copies::VolumeSnapshot;
+
 /// A fact that a node has found out about a volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -27,4 +29,8 @@ pub enum CopyFinding {
     VolumeOutdated,
     /// This node has joined again, with the volume that was lost with it. Needs state format 3.
     VolumeRejoined,
+    /// This node has begun to mark the volume's generation. Needs state format 3.
+    VolumeMarked,
+    /// The store has the receipt of a backup that the state has forgotten. Needs state format 3.
+    BackupFound(VolumeSnapshot),
 }

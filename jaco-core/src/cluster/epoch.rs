@@ -22,7 +22,7 @@ const FORMER_HOSTS_ADMITTED_FOR: Duration = Duration::from_secs(90 * 86_400);
 /// The origin of an epoch. The first has no record.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EpochRecord {
-    began_at: Option<Timestamp>,
+    pub(crate) began_at: Option<Timestamp>,
     /// The earlier epochs, each with the time at which the next one began.
     pub(crate) ancestors: BTreeMap<String, Timestamp>,
     former_hosts: BTreeSet<IpAddr>,
@@ -77,6 +77,21 @@ impl ClusterState {
             Some(at) => format!("{id}-{}", at.0),
             None => id.to_owned(),
         }
+    }
+
+    /// Returns the epochs of which the store may know more than this state: the current one, and
+    /// the one before it unless an operator has chosen its state from the store.
+    pub fn comparable_epochs(&self) -> Vec<String> {
+        let record = EpochRecord::of(self);
+        let parent = record
+            .ancestors
+            .into_iter()
+            .max_by_key(|(_, ended_at)| *ended_at)
+            .filter(|_| record.restored_from.is_none());
+
+        std::iter::once(self.epoch())
+            .chain(parent.map(|(epoch, _)| epoch))
+            .collect()
     }
 
     /// Begins a new epoch. The members of the last one must still be in the state.

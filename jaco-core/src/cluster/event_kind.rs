@@ -71,3 +71,13 @@ impl From<EventType> for EventKind {
         Self::Basic(kind)
     }
 }
+
+impl EventKind {
+    /// Returns true if even a `read` token can cause it. Such events displace each other.
+    pub(crate) fn is_limited(self) -> bool {
+        matches!(
+            self,
+            Self::CallRefused | Self::ConsoleLinkIssue | Self::ConsoleLogin | Self::ConsoleLogout
+        )
+    }
+}

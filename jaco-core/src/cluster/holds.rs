@@ -49,6 +49,17 @@ impl Deployment {
 }
 
 impl SourceRecord {
+    /// Returns the commit whose unchanged files run. An apply by hand does not overtake that one.
+    pub(crate) fn running_commit(
+        &self,
+        state: &ClusterState,
+        name: &DeploymentName,
+    ) -> Option<String> {
+        let commit = state.deployments.get(name)?.revision().bundle.commit()?;
+
+        (!commit.dirty && self.hold(state, name).is_none()).then_some(commit.id)
+    }
+
     /// Returns the hold on new commits, unless an operator has asked for a sync. A rollback pauses
     /// the source instead.
     pub(crate) fn hold(&self, state: &ClusterState, name: &DeploymentName) -> Option<OperatorHold> {

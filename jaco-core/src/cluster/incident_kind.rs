@@ -20,6 +20,7 @@ pub(crate) enum IncidentKind {
     ServiceDown,
     ChangeStuck,
     ImageUnprotected,
+    StoreConflict,
     /// A kind that has its own variant of [`ProblemKind`].
     #[serde(untagged)]
     Basic(ProblemKind),

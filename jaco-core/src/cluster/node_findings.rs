@@ -1,10 +1,11 @@
 //! The facts that a member reports in addition to its `NodeReport`. They need state format 3.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::DeploymentName;
+use crate::id::{DeploymentName, NodeName};
+use crate::time::Timestamp;
 
 /// The reason why each image is missing, by its deployment and its name.
 pub type LackingImages = BTreeMap<DeploymentName, BTreeMap<String, String>>;
@@ -20,4 +21,22 @@ pub enum NodeFinding {
     LacksImages(LackingImages),
     /// It has saved the state and the images to the store, or has failed to.
     SavedState(Result<(), String>),
+    /// It has compared the state with those in the store.
+    ComparedStore(Option<StoreConflict>),
+}
+
+/// A saved state that contradicts the cluster's own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum StoreConflict {
+    /// It has commands that the cluster has forgotten.
+    Ahead {
+        epoch: String,
+        saved_at: Timestamp,
+        /// The deployments that only it has.
+        deployments: BTreeSet<DeploymentName>,
+    },
+    /// A recovered or restored copy of the cluster runs on these nodes.
+    Superseded(BTreeSet<NodeName>),
 }

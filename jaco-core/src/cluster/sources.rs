@@ -59,6 +59,9 @@ pub(crate) struct SourceRecord {
     pub(crate) is_overtaken: bool,
     /// The newest commit that was applied, overtaken, or needed no apply.
     pub(crate) commit: Option<String>,
+    /// True if that commit was overtaken, and so has never been applied.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_skipped: bool,
     /// The fingerprint of the files that were applied last, and their revision.
     pub(crate) applied: Option<(String, u64)>,
     /// The latest failure, and the time of the first of its kind in a row.

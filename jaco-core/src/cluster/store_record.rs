@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::epoch::OF_CLUSTER;
+use super::node_findings::StoreConflict;
 use super::state::ClusterState;
 use crate::id::ClusterId;
 
@@ -12,6 +13,8 @@ pub(crate) struct StoreRecord {
     pub(crate) is_read_only: bool,
     /// The reason why the state or an image was not saved at the last attempt.
     pub(crate) failure: Option<String>,
+    #[serde(default)]
+    pub(crate) conflict: Option<StoreConflict>,
 }
 
 /// A part of the JSON of a saved state, which may be too large for one log entry.

@@ -405,7 +405,11 @@ impl CopyFinding {
     fn needs_format_3(&self) -> bool {
         matches!(
             self,
-            Self::BindWritten | Self::VolumeOutdated | Self::VolumeRejoined
+            Self::BindWritten
+                | Self::VolumeOutdated
+                | Self::VolumeRejoined
+                | Self::VolumeMarked
+                | Self::BackupFound(_)
         )
     }
 

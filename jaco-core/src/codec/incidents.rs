@@ -5,7 +5,8 @@ use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{ProblemKind, Topic};
 
 /// The kinds that have a mark.
-pub(super) const MARKED: [IncidentKind; 12] = [
+pub(super) const MARKED: [IncidentKind; 13] = [
+    IncidentKind::StoreConflict,
     IncidentKind::ImageUnprotected,
     IncidentKind::ServiceDown,
     IncidentKind::ChangeStuck,
@@ -56,6 +57,7 @@ impl IncidentKind {
             Self::LoginServerMissing => (ReplicaGivenUp, Suffix(" forward_auth")),
             Self::RecordUnreadable => (RolloutFailed, Prefix("record of ")),
             Self::ImageUnprotected => (ProblemKind::StandbyOld, Prefix("images of ")),
+            Self::StoreConflict => (DataSetAside, Prefix("saved state")),
             Self::ServiceDown => (ReplicaGivenUp, Prefix("outage of ")),
             Self::ChangeStuck => (RolloutFailed, Prefix("change of ")),
         }

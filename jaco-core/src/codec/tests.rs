@@ -128,6 +128,8 @@ fn for_each_operation(check: impl FnMut(Operation<'_>)) {
         CopyFinding::BindWritten,
         CopyFinding::VolumeOutdated,
         CopyFinding::VolumeRejoined,
+        CopyFinding::VolumeMarked,
+        CopyFinding::BackupFound(Default::default()),
     ] {
         all.push(Operation::ReportFinding {
             node,

@@ -61,6 +61,9 @@ pub enum WorkerJob {
     Import,
     /// Sets [`JobOutcome::stamp`]. Reads no file and no repository.
     Stamp,
+    /// Marks a generation next to the volume's data, or with `None` only reads the mark into
+    /// [`JobOutcome::generation`]. `Switch` and `Overwrite` remove the mark.
+    Mark(Option<Timestamp>),
 }
 
 /// The contract with the helper that prints a folder for an import. Unlike Docker's archives, its
@@ -143,6 +146,9 @@ pub struct JobOutcome {
     /// A hash of the names and the metadata of the volume's files, which every write changes.
     #[serde(default)]
     pub stamp: u64,
+    /// The generation that is marked next to the volume's data.
+    #[serde(default)]
+    pub generation: Option<Timestamp>,
     /// The number of the repository's files that `Repair` found missing or damaged.
     pub damaged_files: u64,
     /// Sentences for the user about what was not copied exactly: files that kept changing while
@@ -208,6 +214,9 @@ pub mod wire {
     pub const HOME: &str = "home";
     /// The name of the volume's data in [`HOME`].
     pub const DATA: &str = "_data";
+    /// The directory in [`HOME`] that marks the volume's generation. If the volume is read-only,
+    /// it is mounted by itself, next to where [`HOME`] would be.
+    pub const MARKS: &str = "jaco-generation";
     /// The environment variable with the host's IDs of the containers' root, as `<uid>.<gid>`.
     pub const ROOT_IDS_VARIABLE: &str = "JACO_ROOT_IDS";
 

@@ -49,7 +49,7 @@ pub struct SourcePoll {
     deployment: DeploymentName,
     record: SourceRecord,
     retries_rejected: bool,
-    /// The commit whose unchanged files run. An apply by hand does not overtake that one.
+    /// The commit whose unchanged files run.
     running: Option<String>,
 }
 
@@ -87,14 +87,8 @@ impl PollTimes {
         };
         self.began.insert(deployment.clone(), start);
 
-        let running = state
-            .deployments
-            .get(&deployment)
-            .and_then(|found| found.revision().bundle.commit())
-            .filter(|commit| !commit.dirty && record.hold(state, &deployment).is_none());
-
         Some(SourcePoll {
-            running: running.map(|commit| commit.id),
+            running: record.running_commit(state, &deployment),
             deployment,
             record,
             retries_rejected: retried_at.is_none(),

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::check::{CheckKind, CheckRow, NetworkCheck};
 use super::verdict::{Severity, verdict};
 use super::{cert, node_loss};
-use crate::cluster::backup::catalog;
+use crate::cluster::backup::{catalog, conflicts};
 use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::exposure::ApiExposure;
@@ -300,6 +300,7 @@ fn of_cluster(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Problem>
     problems.extend(slow_mesh(state));
     problems.extend(backup(state));
     problems.extend(unsaved_state(state));
+    problems.extend(store_conflict(state));
     problems.extend(unprotected_images(state));
     problems.extend(certificates(state));
     problems.extend(receivers(state));
@@ -442,6 +443,16 @@ fn unsaved_state(state: &ClusterState) -> Option<Problem> {
         topic,
         problem,
         "fix the cause; JACO retries automatically",
+    ))
+}
+
+fn store_conflict(state: &ClusterState) -> Option<Problem> {
+    let (problem, advice) = conflicts::recorded(state)?.describe();
+
+    Some(Problem::new(
+        IncidentKind::StoreConflict.topic(""),
+        problem,
+        advice,
     ))
 }
 

@@ -51,9 +51,7 @@ impl StoreListing {
                 Some(EpochRow {
                     epoch: newest.epoch.clone(),
                     cluster: newest.meta.cluster.clone(),
-                    is_superseded: states
-                        .iter()
-                        .any(|other| other.ancestors.contains(&newest.epoch)),
+                    is_superseded: states.iter().any(|other| newest.is_superseded_by(other)),
                     saved_at: own.iter().map(|saved| saved.meta.taken_at).collect(),
                     nodes: newest.nodes.clone(),
                     deployments: newest.deployments.clone(),

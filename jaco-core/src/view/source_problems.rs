@@ -28,6 +28,9 @@ pub(super) fn describe(
     let paused = record
         .is_paused
         .then(|| "paused until `jaco source resume`".to_owned());
+    let skipped = record.is_skipped.then(|| {
+        "an apply by hand has overtaken the last commit; `jaco source sync` applies it".to_owned()
+    });
     let parts: Vec<String> = failure
         .chain(paused)
         .chain(
@@ -36,6 +39,7 @@ pub(super) fn describe(
                 .map(|hold| format!("commits wait, because {hold}")),
         )
         .chain(record.drift.iter().map(drift))
+        .chain(skipped)
         .collect();
 
     (!parts.is_empty()).then(|| parts.join("; "))

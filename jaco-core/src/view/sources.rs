@@ -114,7 +114,7 @@ fn source_state(record: &SourceRecord) -> SourceState {
         None if record.is_forced => SourceState::Syncing,
         None if record.is_paused => SourceState::Paused,
         None if record.commit.is_none() => SourceState::Syncing,
-        None if record.drift.is_some() => SourceState::Differs,
+        None if record.drift.is_some() || record.is_skipped => SourceState::Differs,
         None => SourceState::Applied,
     }
 }

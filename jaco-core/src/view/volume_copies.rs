@@ -389,24 +389,47 @@ pub(super) fn problems(
             );
             report(ProblemKind::TransferFailing, problem, retried);
         }
-        if let Some(node) = row.set_aside_on.first() {
-            let data_at = row.arrival.as_ref().and_then(|it| it.data_at);
-            let from = data_at.map_or_else(String::new, |at| format!(" from {at}"));
-            let volume = &deployment.spec().volumes[&row.volume].engine_name;
+        if let Some((problem, advice)) = set_aside(state, deployment, &row) {
+            report(ProblemKind::DataSetAside, problem, &advice);
+        }
+    }
+    problems
+}
+
+/// Returns the problem and the advice if another node keeps data of a volume.
+fn set_aside(
+    state: &ClusterState,
+    deployment: &Deployment,
+    row: &CopyRow,
+) -> Option<(String, String)> {
+    let node = row.set_aside_on.first()?;
+    let name = row.name();
+    let volume = &deployment.spec().volumes[&row.volume].engine_name;
+
+    let problem = match &row.arrival {
+        Some(arrival) => {
+            let from = arrival
+                .data_at
+                .map_or_else(String::new, |at| format!(" from {at}"));
             let data = if was_outdated(state, &deployment.name, volume) {
                 "other data"
             } else {
                 "the newer data"
             };
-            let problem = format!("volume {name} continued from a copy{from}; {node} keeps {data}");
-            let advice = format!(
-                "save it with `jaco volume backup {name} <file> --node {node}`, then run `jaco \
-                 volume remove {name} --node {node}`"
-            );
-            report(ProblemKind::DataSetAside, problem, &advice);
+            format!("volume {name} continued from a copy{from}; {node} keeps {data}")
         }
-    }
-    problems
+        None => format!("{node} keeps other data of volume {name}"),
+    };
+
+    let advice = if lost_volumes::all(state, deployment).any(|(lost, _)| lost == volume) {
+        format!("it may be the last copy; use it with `jaco volume adopt {name} --node {node}`")
+    } else {
+        format!(
+            "save it with `jaco volume backup {name} <file> --node {node}`, then run `jaco volume \
+             remove {name} --node {node}`"
+        )
+    };
+    Some((problem, advice))
 }
 
 /// Returns true if `promote_after` has no effect, although it was set before the last copy.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::OwnedVolume;
 use super::snapshots::Retention;
-use super::store::StoreSettings;
+use super::store::{StoreContents, StoreRequest, StoreSettings};
 use super::tasks::CopyTask;
 use crate::cluster::ClusterState;
 use crate::cluster::lost_volumes::display_key;
@@ -71,13 +71,22 @@ pub fn relied_on(state: &ClusterState) -> BTreeSet<OwnedVolume> {
     recorded(state).into_iter().filter(is_scheduled).collect()
 }
 
-/// Returns the requests that fill the empty store that replaces the current one.
+/// Returns the requests that fill a store, if it is empty and replaces the current one.
 ///
 /// # Errors
 ///
 /// `validation_failed` while a restore reads from the current store.
-pub fn plan_refill(state: &ClusterState) -> Result<Vec<CopyStep>, Error> {
+pub fn plan_refill(
+    state: &ClusterState,
+    request: &StoreRequest,
+    contents: StoreContents,
+) -> Result<Vec<CopyStep>, Error> {
     let copies = &state.volume_copies;
+    let is_replaced = copies.store.is_some() && (request.is_new || !request.is_current(state));
+    if !is_replaced || contents != StoreContents::Empty {
+        return Ok(Vec::new());
+    }
+
     if copies
         .transfers
         .values()

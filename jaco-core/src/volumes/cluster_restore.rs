@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::Wanted;
-use super::restores::{self, RestoreRequest};
+use super::restores::{self, ChosenSnapshots, RestoreRequest};
 use super::snapshots::SnapshotChoice;
 use super::store::{SnapshotHistory, StoreRequest};
 use super::transfers::{plan_restore, refused};
 use crate::cluster::deployment::Deployment;
+use crate::cluster::generations::GenerationRecord;
 use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::lost_volumes::{self, display_key, is_missing, is_mounted};
 use crate::cluster::operation::Operation;
@@ -71,9 +72,11 @@ pub(crate) fn plan(
     let mut lost = lost_in_use(state, deployment);
     let mut chosen = restores::choose(state, history, &request).unwrap_or_default();
     let is_own = state.own_history();
+    chosen.snapshots.retain(|_, snapshot| is_own(snapshot));
+    repeat_restores(GenerationRecord::of(state, name), history, &mut chosen);
     chosen
         .snapshots
-        .retain(|volume, snapshot| is_own(snapshot) && lost.remove(volume.as_str()));
+        .retain(|volume, _| lost.remove(volume.as_str()));
 
     let paths = lost_paths(state, deployment);
     let keys = lost.iter().map(|volume| display_key(spec, volume));
@@ -108,6 +111,26 @@ pub(crate) fn plan(
         .iter()
         .map(|key| format!("{name}/{key} has no backup, and is not restored"));
     Ok((commands, notices.chain(chosen.notices).collect()))
+}
+
+/// Takes the snapshot that an operator has restored, unless a backup has followed that restore.
+fn repeat_restores(
+    record: GenerationRecord,
+    history: &SnapshotHistory,
+    chosen: &mut ChosenSnapshots,
+) {
+    for (volume, (id, restored_at)) in record.restored {
+        let mut stored = history.volumes.get(&volume).into_iter().flatten();
+
+        if chosen
+            .snapshots
+            .get(&volume)
+            .is_none_or(|backup| backup.at < restored_at)
+            && let Some(snapshot) = stored.find(|snapshot| snapshot.id == id)
+        {
+            chosen.snapshots.insert(volume, snapshot.clone());
+        }
+    }
 }
 
 /// Fails if a node still has a lost volume, which may be newer or older than its backup.

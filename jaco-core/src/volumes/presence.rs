@@ -16,9 +16,10 @@ use super::OwnedVolume;
 use super::places::{PlaceHistory, VolumePlace};
 use crate::cluster::ClusterState;
 use crate::cluster::copy_findings::CopyFinding;
-use crate::cluster::generations::{self, GenerationRecord};
+use crate::cluster::epoch::EpochRecord;
+use crate::cluster::generations;
 use crate::cluster::lost_volumes::{is_missing, is_only_copy};
-use crate::cluster::volume_copies::TransferKind;
+use crate::cluster::volume_copies::{TransferKind, VolumeSnapshot};
 use crate::cluster::volumes::is_unnamed;
 use crate::id::{ClusterId, DeploymentName, NodeName};
 use crate::manifest::labels::TRANSFER_LABEL;
@@ -87,6 +88,9 @@ pub struct VolumeLedger {
     /// The generation of each volume that no other node holds, by its name in Docker.
     #[serde(default)]
     generations: BTreeMap<String, Timestamp>,
+    /// True for each volume that has a mark, and false if its data has been replaced since.
+    #[serde(default)]
+    marked: BTreeMap<String, bool>,
 }
 
 impl VolumeLedger {
@@ -137,7 +141,11 @@ impl VolumeLedger {
         if !holders.contains_key(node) {
             // The volume was missing when another node took over, so it was not set aside then.
             let record = record.filter(|record| !record.former.contains_key(node))?;
-            let is_newer = record.arrival.as_ref()?.kind != TransferKind::Move;
+            let is_newer = match &record.arrival {
+                Some(arrival) => arrival.kind != TransferKind::Move,
+                // It is from the other side of a fork.
+                None => EpochRecord::of(state).began_at.is_some(),
+            };
             return (is_settled && is_newer && presence == Presence::Labelled)
                 .then_some(CopyFinding::VolumeReturned);
         }
@@ -161,8 +169,7 @@ impl VolumeLedger {
             let volumes = self.seen.entry(deployment.clone()).or_default();
             volumes.insert(volume.clone(), presence);
 
-            // An earlier version would take copies without recording them here.
-            if holders.len() == 1 && state.has_format_3() {
+            if holders.len() == 1 && state.has_generations() {
                 let newest = generations::newest(state, deployment, volume);
                 self.generations.entry(volume.clone()).or_insert(newest);
             }
@@ -173,32 +180,102 @@ impl VolumeLedger {
 
         // The copy covers volumes that vanish before a node of an earlier version has a ledger.
         let copy = record.and_then(|record| record.standby.as_ref());
-        let has_existed = seen.is_some() || copy.is_some_and(|copy| copy.from == *node);
+        let has_existed = seen.is_some()
+            || copy.is_some_and(|copy| copy.from == *node)
+            || self.is_marked(state, node, id);
 
         let deployment = state.deployments.get(deployment)?;
         let is_loss = has_existed && is_only_copy(deployment, volume, holders, node);
         is_loss.then_some(CopyFinding::VolumeMissing)
     }
 
-    /// Records a copy of a volume, which must happen before the cluster records it.
-    pub fn record_copy(&mut self, state: &ClusterState, volume: &str, at: Timestamp) {
-        if !state.has_format_3() {
-            return;
+    /// Returns the generation of a volume that turns out to have no mark. If it had one, its disk
+    /// is from before that.
+    pub fn unmarked_generation(
+        &self,
+        state: &ClusterState,
+        node: &NodeName,
+        id: &OwnedVolume,
+    ) -> Option<Timestamp> {
+        self.is_marked(state, node, id).then(Timestamp::default)
+    }
+
+    fn is_marked(
+        &self,
+        state: &ClusterState,
+        node: &NodeName,
+        (deployment, volume): &OwnedVolume,
+    ) -> bool {
+        let own = self.marked.get(volume).copied();
+
+        own.unwrap_or_else(|| generations::is_marked(state, deployment, volume, node))
+    }
+
+    /// Records the generation that is marked next to a volume. The state must be from before the
+    /// mark was read, since a copy may have advanced both.
+    pub fn record_mark(
+        &mut self,
+        before: &ClusterState,
+        (deployment, volume): &OwnedVolume,
+        mark: Timestamp,
+    ) {
+        let generation = self.generations.entry(volume.clone()).or_insert(mark);
+
+        if generations::is_behind(before, deployment, volume, mark) {
+            *generation = mark.min(*generation);
+        }
+    }
+
+    /// Returns the finding if the state has forgotten the backup in a receipt.
+    pub fn record_receipt(
+        &mut self,
+        state: &ClusterState,
+        (deployment, volume): &OwnedVolume,
+        receipt: &VolumeSnapshot,
+    ) -> Option<CopyFinding> {
+        if !generations::is_forgotten(state, deployment, volume, receipt) {
+            return None;
         }
 
-        let generation = self.generations.entry(volume.to_owned()).or_default();
+        // Data of unknown age must not pass for that of this backup.
+        let known = generations::newest(state, deployment, volume);
+        self.generations.entry(volume.clone()).or_insert(known);
+        Some(CopyFinding::BackupFound(receipt.clone()))
+    }
+
+    /// Returns true if neither the state nor a volume has had the backup in a receipt.
+    pub fn lacks_backup(
+        &self,
+        state: &ClusterState,
+        (deployment, volume): &OwnedVolume,
+        receipt: &VolumeSnapshot,
+    ) -> bool {
+        generations::is_forgotten(state, deployment, volume, receipt)
+            && self.generations.get(volume) < Some(&receipt.at)
+    }
+
+    /// Records a copy of a volume, after it is marked and before the cluster records it. Returns
+    /// the finding if the cluster does not know of the mark yet.
+    pub fn record_copy(
+        &mut self,
+        state: &ClusterState,
+        node: &NodeName,
+        (deployment, volume): &OwnedVolume,
+        at: Timestamp,
+    ) -> Option<CopyFinding> {
+        let generation = self.generations.entry(volume.clone()).or_default();
         *generation = at.max(*generation);
+        self.marked.insert(volume.clone(), true);
+
+        (!generations::is_marked(state, deployment, volume, node))
+            .then_some(CopyFinding::VolumeMarked)
     }
 
     /// Returns true if the cluster has a copy of a volume that this disk has never taken.
     pub fn is_behind(&self, state: &ClusterState, (deployment, volume): &OwnedVolume) -> bool {
-        let newest = generations::newest(state, deployment, volume);
-
         self.generations
             .get(volume)
-            .is_some_and(|own| *own < newest)
-            && state.holders(deployment, volume).count() == 1
-            && GenerationRecord::of(state, deployment).adopted.get(volume) < Some(&newest)
+            .is_some_and(|own| generations::is_behind(state, deployment, volume, *own))
     }
 
     /// Returns true if a volume was lost with an earlier member of this name. Without its
@@ -237,6 +314,7 @@ impl VolumeLedger {
     pub fn forget_contents(&mut self, (owner, volume): &OwnedVolume) {
         self.retain(|deployment, name| deployment != owner || name != volume);
         self.generations.remove(volume);
+        self.marked.insert(volume.clone(), false);
     }
 
     /// Drops the volumes that the state no longer assigns to `node`.
@@ -259,6 +337,8 @@ impl VolumeLedger {
                     .keys()
                     .any(|owner| state.holders(owner, name).eq([node]))
         });
+        self.marked
+            .retain(|name, _| state.volumes.keys().any(|owner| is_here(owner, name)));
     }
 
     fn retain(&mut self, stays: impl Fn(&DeploymentName, &str) -> bool) {
@@ -267,6 +347,18 @@ impl VolumeLedger {
             !volumes.is_empty()
         });
     }
+}
+
+/// Returns true if a volume of `node` has a copy with which it can be compared.
+pub fn is_comparable(
+    state: &ClusterState,
+    node: &NodeName,
+    (deployment, volume): &OwnedVolume,
+) -> bool {
+    generations::newest(state, deployment, volume) > Timestamp::default()
+        && state.holders(deployment, volume).eq([node])
+        && state.volume_copies.transfer(deployment, volume).is_none()
+        && state.has_generations()
 }
 
 /// Returns the time at which a copy found data in a volume of `node`, if one did.

@@ -72,6 +72,13 @@ impl StoreRequest {
         }
     }
 
+    /// Returns true if it names the place of the cluster's store.
+    pub fn is_current(&self, state: &ClusterState) -> bool {
+        let current = state.volume_copies.store.as_ref();
+
+        current.is_some_and(|store| store.destination.to_string() == self.destination.to_string())
+    }
+
     /// Checks the request against the store. `expects_backups` is true if the cluster has recorded
     /// backups at this destination.
     ///

@@ -23,6 +23,8 @@ use crate::time::Timestamp;
 
 /// A time further than this in the future was recorded by a wrong clock.
 const MAX_FUTURE: Duration = Duration::from_secs(3_600);
+/// Maximum time from an apply to the first backup, in which a service can set up its data.
+const FIRST_BACKUP_AFTER: Duration = Duration::from_secs(600);
 /// Maximum interval of a standby copy that was taken without a lease. Only a new copy turns
 /// automatic promotion on again.
 const UNFENCED_INTERVAL: Duration = Duration::from_secs(60);
@@ -397,14 +399,14 @@ pub fn next_backup(
     record: Option<&CopyRecord>,
     now: Timestamp,
 ) -> Option<Timestamp> {
-    let last = record
-        .and_then(|record| record.backup.as_ref())
-        .map_or(deployment.revision().at, |backup| backup.at);
+    let backup = record.and_then(|record| record.backup.as_ref());
+    let last = backup.map_or(deployment.revision().at, |backup| backup.at);
     if last > now + MAX_FUTURE {
         return Some(now);
     }
 
-    policy.schedule.next(last)
+    let first = backup.is_none().then(|| last + FIRST_BACKUP_AFTER);
+    policy.schedule.next(last).into_iter().chain(first).min()
 }
 
 /// Returns the key, backup policy and record of each volume of a group that is backed up.

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use jaco_core::cluster::ClusterState;
-use jaco_core::cluster::backup::BackupMeta;
 use jaco_core::cluster::backup::catalog::{SavedState, choose, fingerprint, retain};
+use jaco_core::cluster::backup::{BackupMeta, conflicts};
+use jaco_core::cluster::node_findings::{NodeFinding, StoreConflict};
 use jaco_core::time::Timestamp;
 
 use crate::support::copies::{COMPOSE, wait, with_store};
@@ -67,4 +68,50 @@ fn restore_takes_the_only_successor_or_asks() {
 
     let refusal = choose(&all, "", None).unwrap_err();
     assert!(refusal.message.contains("--epoch"), "{refusal}");
+}
+
+#[test]
+fn cluster_that_went_backwards_saves_into_a_new_epoch() {
+    let (mut cluster, node) = with_store("", COMPOSE);
+    let old_disk = cluster.state.clone();
+    cluster.must(scale("db", 0));
+    let newest = [saved(&cluster.state, cluster.now.0)];
+    assert_eq!(conflicts::find(&cluster.state, &newest, cluster.now), None);
+
+    // Another command gets the index of the forgotten one.
+    cluster.state = old_disk;
+    wait(&mut cluster, 60);
+    cluster.must(scale("db", 0));
+    let conflict = conflicts::find(&cluster.state, &newest, cluster.now);
+    assert!(matches!(conflict, Some(StoreConflict::Ahead { .. })));
+
+    cluster.must(
+        NodeFinding::ComparedStore(conflict.clone())
+            .command(&cluster.state, &node)
+            .unwrap(),
+    );
+    assert_ne!(cluster.state.epoch(), newest[0].epoch);
+    assert_eq!(
+        conflicts::find(&cluster.state, &newest, cluster.now),
+        conflict
+    );
+
+    wait(&mut cluster, 86_401);
+    assert_eq!(conflicts::find(&cluster.state, &newest, cluster.now), None);
+}
+
+#[test]
+fn copy_supersedes_a_cluster_only_while_it_runs() {
+    let (cluster, _) = with_store("", COMPOSE);
+    let mut copy = cluster.state.clone();
+    copy.begin_epoch(cluster.now);
+    let all = [saved(&copy, HOUR), saved(&cluster.state, 3 * HOUR)];
+    let conflict_at = |at| conflicts::find(&cluster.state, &all, Timestamp(at));
+
+    assert!(matches!(
+        conflict_at(2 * HOUR),
+        Some(StoreConflict::Superseded(_))
+    ));
+    assert_eq!(conflict_at(3 * HOUR), None);
+    assert!(choose(&all, "", None).is_err());
 }

@@ -1,6 +1,7 @@
 //! Integration tests of the module `jaco_core::volumes`.
 
 mod binds;
+mod generations;
 mod homes;
 mod identities;
 mod losses;

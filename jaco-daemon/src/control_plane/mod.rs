@@ -105,7 +105,13 @@ impl LocalControlPlane {
             is_only_member,
         )
         .await?;
-        let node = NodeComponents::new(&self.ports, &self.config, &identity, &storage.link)?;
+        let node = NodeComponents::new(
+            &self.ports,
+            &self.config,
+            &identity,
+            &storage.link,
+            Some(&storage.backups.media),
+        )?;
         let daemon = self.this.upgrade().context("the daemon is stopping")?;
         let supervisor = &self.supervisor;
 

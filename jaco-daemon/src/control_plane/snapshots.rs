@@ -80,7 +80,7 @@ impl LocalControlPlane {
             .probe(&request.destination, &password, &recorded)
             .await;
         let mut contents = probed.map_err(|reason| unusable("read", reason))?;
-        let is_same = current.is_some_and(|store| store.destination.to_string() == place);
+        let is_same = request.is_current(&state);
         if contents == StoreContents::Empty && !is_same {
             let states = store.states_at(&request.destination, &password)?;
             contents = states
@@ -89,13 +89,7 @@ impl LocalControlPlane {
                 .map_err(|reason| unusable("read", reason))?;
         }
         request.check(contents, is_same && !recorded.is_empty())?;
-
-        let is_replaced = current.is_some() && (request.is_new || !is_same);
-        let refill = if is_replaced && contents == StoreContents::Empty && !request.is_read_only {
-            backups::plan_refill(&state)?
-        } else {
-            Vec::new()
-        };
+        let refill = backups::plan_refill(&state, &request, contents)?;
 
         if !request.is_read_only {
             let written = write_settings(store, &request).await;

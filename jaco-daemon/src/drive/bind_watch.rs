@@ -11,6 +11,7 @@ use jaco_core::node::containers::bind_copies::{BindCopies, WATCH_INTERVAL};
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_copies::VolumeWorker;
+use jaco_core::ports::volume_worker::WorkerJob;
 
 use crate::services::single_job;
 use crate::services::volumes::VolumeService;
@@ -66,7 +67,9 @@ impl Reconciler for BindWatchLoop {
 
         // A worker that fails is dropped, and the next pass starts another.
         for volume in &mounted {
-            let stamp = single_job::stamp(&mut *worker, volume).await?;
+            let stamp = single_job::on_mounted(&mut *worker, volume, WorkerJob::Stamp)
+                .await?
+                .stamp;
             if self.stamps.insert(volume.clone(), stamp) != Some(stamp) {
                 without_deadline(binds.check_now(volume)).await;
             }

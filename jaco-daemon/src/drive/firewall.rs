@@ -81,7 +81,13 @@ impl Reconciler for FirewallLoop {
         };
         let inputs = (basis, forwards(state, &self.member.name));
         if std::mem::take(&mut self.is_suspect) || self.inputs.as_ref() != Some(&inputs) {
-            let wanted = self.with_forwards(inputs.0.table(), state);
+            let table = match (&self.inputs, &self.verified) {
+                (Some((basis, _)), Some(verified)) if *basis == inputs.0 => {
+                    verified.clone().without_forwards()
+                }
+                _ => inputs.0.table(),
+            };
+            let wanted = self.with_forwards(table, state);
             let isolation = firewall::isolation(&self.load(&wanted).await);
             self.signals.set_isolation(isolation.clone());
             if let Isolation::Unavailable { reason, .. } = isolation {

@@ -472,6 +472,7 @@ fn start_copy_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage
         node: Arc::clone(&node.api),
         dial: Arc::clone(&storage.link.dial),
         slots: volume_copies::WorkerSlots::new(&member.executor),
+        idle_workers: Default::default(),
         overdue: Default::default(),
         creating: Default::default(),
     };

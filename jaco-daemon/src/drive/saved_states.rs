@@ -52,7 +52,7 @@ impl Reconciler for SavedStateLoop {
             }
 
             let saved =
-                without_deadline(timeout(BACKUP_TIMEOUT, self.saver.save(state, is_refresh))).await;
+                without_deadline(timeout(BACKUP_TIMEOUT, self.saver.save(is_refresh))).await;
             let outcome = saved.unwrap_or(Err(BackupError::Timeout.into()));
             if let Err(error) = &outcome {
                 tracing::warn!(subsystem = "cluster", %error, "failed to save the state");

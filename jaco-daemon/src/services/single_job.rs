@@ -6,7 +6,7 @@ use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_copies::{
     FileCall, RepositoryFiles, VolumeHelpers, VolumeWorker, WorkerMounts,
 };
-use jaco_core::ports::volume_worker::{JobRequest, WorkerJob};
+use jaco_core::ports::volume_worker::{JobOutcome, JobRequest, WorkerJob};
 use jaco_core::ports::{BackupStoreError, RuntimeError};
 use tokio::sync::Mutex;
 
@@ -38,16 +38,15 @@ pub(super) async fn run(
         .map_err(|failure| RuntimeError::Refused(failure.message))
 }
 
-/// Returns the stamp of a volume that `worker` has mounted.
-pub(crate) async fn stamp(
+/// Runs a job that needs no repository, on a volume that `worker` has mounted.
+pub(crate) async fn on_mounted(
     worker: &mut dyn VolumeWorker,
     volume: &str,
-) -> Result<u64, RuntimeError> {
-    let request = JobRequest::new(NAME, volume, "", WorkerJob::Stamp);
-    let outcome = worker.perform(&request, &JobInput(None)).await;
-
-    outcome
-        .map(|outcome| outcome.stamp)
+    job: WorkerJob,
+) -> Result<JobOutcome, RuntimeError> {
+    worker
+        .perform(&JobRequest::new(NAME, volume, "", job), &JobInput(None))
+        .await
         .map_err(|failure| RuntimeError::Refused(failure.message))
 }
 

@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::backup::catalog::{self, CheckRound, SavedState};
-use jaco_core::cluster::backup::{BackupMeta, reseal_all};
+use jaco_core::cluster::backup::{BackupMeta, conflicts, reseal_all};
 use jaco_core::cluster::images::{ClusterImage, in_use};
+use jaco_core::cluster::node_findings::NodeFinding;
 use jaco_core::hash::sha256_hex;
 use jaco_core::node::containers::blobs::named;
+use jaco_core::node::health::intervals::COPY_INTERVAL;
 use jaco_core::volumes::{OwnedVolume, backups};
 
 use super::blobs::BlobService;
@@ -37,15 +39,12 @@ struct ChunkWriter {
 }
 
 impl StateSaver {
-    /// Saves a state and removes expired ones. If an image is missing, saves the rest and fails.
-    pub(crate) async fn save(
-        &mut self,
-        state: &ClusterState,
-        is_refresh: bool,
-    ) -> Result<(), CopyError> {
+    /// Saves the state and removes expired ones. If an image is missing, saves the rest and fails.
+    pub(crate) async fn save(&mut self, is_refresh: bool) -> Result<(), CopyError> {
         let member = &self.copies.member.clone();
         let store = self.copies.store.states()?;
         StoreFiles(&*store.files).require_mounted(member).await?;
+        let state = &*self.compared_state(&store).await?;
 
         let epoch = state.epoch();
         let mut damaged = Vec::new();
@@ -91,6 +90,28 @@ impl StateSaver {
         match saved.missing_images.pop_first() {
             Some((image, reason)) => Err(CopyError::Failed(format!("image {image}: {reason}"))),
             None => self.require_backups(store, state, is_refresh).await,
+        }
+    }
+
+    /// Returns the state once it records its conflict with the store, if it has one.
+    async fn compared_state(&self, store: &StateStore) -> Result<Arc<ClusterState>, CopyError> {
+        let member = &self.copies.member;
+        let newest = store.list_newest().await?;
+
+        loop {
+            member
+                .consensus
+                .catch_up()
+                .await
+                .map_err(io::Error::other)?;
+            let state = member.state();
+            let conflict = conflicts::find(&state, &newest, member.clock.now());
+            if conflict == conflicts::recorded(&state) {
+                return Ok(state);
+            }
+
+            member.report(NodeFinding::ComparedStore(conflict)).await;
+            tokio::time::sleep(COPY_INTERVAL).await;
         }
     }
 

@@ -3,10 +3,11 @@
 //! ```text
 //! jaco_cluster/<key>/<epoch>/states/<time>    a `SavedState`
 //! jaco_cluster/<key>/<epoch>/chunks/<name>    a part of a state or an image, or a blob
+//! jaco_cluster/<key>/<epoch>/receipts/<name>  the last backup of a volume that was recorded
 //! ```
 //!
 //! Every file is compressed, and encrypted under its path with a key from the store's password.
-//! Only the leader of an epoch writes to its folder, and it writes a state after all its chunks.
+//! Only the leader of an epoch writes its states, each after all its chunks.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -15,11 +16,14 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use jaco_core::cluster::backup::catalog::SavedState;
 use jaco_core::cluster::keys::state_key_name;
+use jaco_core::cluster::volume_copies::VolumeSnapshot;
 use jaco_core::hash::sha256_hex;
 use jaco_core::ports::Sealer;
 use jaco_core::ports::container_runtime::{Archive, ExportedImage};
 use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles};
+use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::store::StoreContents;
+use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
@@ -84,6 +88,61 @@ impl StateStore {
             states.extend(self.list(&epoch, &mut damaged).await?);
         }
         Ok((states, damaged))
+    }
+
+    /// Returns the newest intact state of each epoch.
+    pub(super) async fn list_newest(&self) -> Result<Vec<SavedState>, CopyError> {
+        let mut states = Vec::new();
+
+        for epoch in StoreFiles(&*self.files).folders(&self.root()).await? {
+            for path in self.paths(&epoch, "states").await?.iter().rev() {
+                if let Some(saved) = self.read_intact(path).await? {
+                    states.push(saved);
+                    break;
+                }
+            }
+        }
+        Ok(states)
+    }
+
+    /// Returns the last backup of a volume that an epoch has recorded.
+    pub(super) async fn receipt(
+        &self,
+        epoch: &str,
+        id: &OwnedVolume,
+    ) -> Result<Option<VolumeSnapshot>, CopyError> {
+        let path = self.receipt_path(epoch, id);
+
+        if self.paths(epoch, "receipts").await?.contains(&path) {
+            self.read_intact(&path).await
+        } else {
+            Ok(None)
+        }
+    }
+
+    pub(crate) async fn write_receipt(
+        &self,
+        id: &OwnedVolume,
+        backup: &VolumeSnapshot,
+    ) -> Result<(), CopyError> {
+        self.write(
+            &self.receipt_path(&backup.origin, id),
+            serde_json::to_vec(backup)?,
+        )
+        .await
+    }
+
+    fn receipt_path(&self, epoch: &str, (deployment, volume): &OwnedVolume) -> String {
+        let name = sha256_hex(format!("{deployment}/{volume}").as_bytes());
+
+        format!("{}/{epoch}/receipts/{name}", self.root())
+    }
+
+    async fn read_intact<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, CopyError> {
+        match self.read(path).await {
+            Err(CopyError::Damaged(_)) => Ok(None),
+            json => Ok(Some(serde_json::from_slice(&json?)?)),
+        }
     }
 
     pub(super) async fn list(

@@ -390,6 +390,7 @@ impl NodeVolumes for VolumeService {
         }
 
         let filled = self.unpack(volume, archive).await.and_then(|()| {
+            self.presence.mark_replaced(&owned)?;
             imported.map_or(Ok(()), |found| {
                 self.unnamed.add(&self.member.state(), &found)
             })

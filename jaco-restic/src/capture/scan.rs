@@ -72,7 +72,9 @@ impl VolumeFiles {
         let mut is_equal = true;
         walk(&self.root, |path, stat| {
             let entry = expected.next();
-            is_equal &= entry.is_some_and(|entry| entry.stat == stat && entry.path == path);
+            is_equal &= entry.is_some_and(|entry| {
+                entry.stat == stat && entry.path.as_os_str() == path.as_os_str()
+            });
             Ok(())
         })?;
         Ok(is_equal && expected.next().is_none())

@@ -18,29 +18,42 @@ impl Id {
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let digits: &[u8; 64] = text.as_bytes().try_into().ok()?;
-        let value = |digit: u8| char::from(digit).to_digit(16);
+        let is_valid = digits
+            .iter()
+            .fold(true, |all, digit| all & digit.is_ascii_hexdigit());
+        // Letters and numbers alternate at random, so a branch would often be mispredicted.
+        let value = |digit: u8| (digit & 15) + 9 * (digit >> 6);
 
         let mut bytes = [0; 32];
         for (byte, pair) in bytes.iter_mut().zip(digits.chunks(2)) {
-            *byte = (value(pair[0])? * 16 + value(pair[1])?) as u8;
+            *byte = value(pair[0]) << 4 | value(pair[1]);
         }
-        Some(Self(bytes))
+        is_valid.then_some(Self(bytes))
+    }
+
+    /// Passes the text to `read`. A snapshot has one for each file, so it is not allocated.
+    fn with_text<T>(self, read: impl FnOnce(&str) -> T) -> T {
+        const DIGITS: &[u8; 16] = b"0123456789abcdef";
+
+        let pairs = self.0.map(|byte| {
+            [
+                DIGITS[usize::from(byte >> 4)],
+                DIGITS[usize::from(byte & 15)],
+            ]
+        });
+        read(str::from_utf8(pairs.as_flattened()).expect("the digits are ASCII"))
     }
 }
 
 impl fmt::Display for Id {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const DIGITS: &[u8; 16] = b"0123456789abcdef";
-
-        let nibbles = self.0.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-        let digits = nibbles.map(|nibble| char::from(DIGITS[usize::from(nibble)]));
-        formatter.pad(&digits.collect::<String>())
+        self.with_text(|text| formatter.pad(text))
     }
 }
 
 impl Serialize for Id {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        self.with_text(|text| serializer.serialize_str(text))
     }
 }
 

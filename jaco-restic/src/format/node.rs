@@ -43,7 +43,7 @@ impl TreeEncoder {
         if self.0.ends_with(b"}") {
             self.0.push(b',');
         }
-        self.0.extend(super::to_json(node));
+        serde_json::to_writer(&mut self.0, node).expect("a node can be represented as JSON");
     }
 
     pub(crate) fn finish(mut self) -> Vec<u8> {

@@ -273,6 +273,8 @@ impl Index {
         // The best pack comes last, and replaces the others.
         self.places.clear();
         self.places
+            .reserve(packs.iter().map(|pack| pack.blobs.len()).sum());
+        self.places
             .extend(packs.into_iter().rev().flat_map(places_in));
     }
 }

@@ -1,8 +1,7 @@
 //! Converts between the entries of a volume and the trees of a snapshot.
 
-use std::iter::Peekable;
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::slice;
 
 use jaco_core::ports::volume_worker::JobFailure;
 use rustix::fs::FileType;
@@ -13,7 +12,12 @@ use crate::format::id::Id;
 use crate::format::node::{Node, TreeBlob, TreeEncoder};
 use crate::format::pack::BlobKind;
 use crate::format::snapshot::{DEPLOYMENT, VOLUME};
+use crate::parallel;
 use crate::tree::{Chunk, Entry, FileTime, Stat};
+
+/// The trees of one level are read in at most this many parts, since each needs its own calls.
+const MAX_PARTS: usize = 8;
+const MIN_TREES_PER_PART: usize = 8;
 
 /// The part of a snapshot's volume that could be read.
 #[derive(Default)]
@@ -29,6 +33,12 @@ pub(crate) struct LoadedVolume {
 struct PendingDirectory {
     path: PathBuf,
     tree: Id,
+}
+
+/// The position of a directory among the entries, and those of its children.
+struct ListedDirectory {
+    position: usize,
+    children: Vec<usize>,
 }
 
 impl LoadedVolume {
@@ -95,19 +105,43 @@ pub(crate) fn load_volume(reader: BlobReader<'_>, root: Id) -> JobResult<LoadedV
 
     while !level.is_empty() {
         let directories = std::mem::take(&mut level);
-        let trees: Vec<Id> = directories.iter().map(|pending| pending.tree).collect();
-        volume.read_trees(reader, &trees, |volume, position, nodes| {
-            for node in nodes {
-                let entry = to_entry(reader, &node, &directories[position].path);
-                level.extend(volume.add(entry, &node));
-            }
-        })?;
+        let size = directories
+            .len()
+            .div_ceil(MAX_PARTS)
+            .max(MIN_TREES_PER_PART);
+
+        for (part, below) in parallel::map(directories.chunks(size), |part| {
+            load_directories(reader, part)
+        })? {
+            volume.entries.extend(part.entries);
+            volume.unreadable_trees.extend(part.unreadable_trees);
+            volume.failure = volume.failure.or(part.failure);
+            level.extend(below);
+        }
     }
 
     volume
         .entries
         .sort_by(|left, right| left.path.cmp(&right.path));
     Ok(volume)
+}
+
+/// Returns the entries of some directories, and the directories among those.
+fn load_directories(
+    reader: BlobReader<'_>,
+    directories: &[PendingDirectory],
+) -> JobResult<(LoadedVolume, Vec<PendingDirectory>)> {
+    let trees: Vec<Id> = directories.iter().map(|pending| pending.tree).collect();
+    let mut part = LoadedVolume::default();
+    let mut below = Vec::new();
+
+    part.read_trees(reader, &trees, |part, position, nodes| {
+        for node in nodes {
+            let entry = to_entry(reader, &node, &directories[position].path);
+            below.extend(part.add(entry, &node));
+        }
+    })?;
+    Ok((part, below))
 }
 
 /// Reads the description of the deployment in a snapshot, if it has one.
@@ -142,28 +176,55 @@ pub(crate) fn store_volume(
         root.push(&Node::new(DEPLOYMENT.as_ref(), &entry));
     }
 
-    let mut rest = entries.iter().peekable();
-    let volume = rest.next();
-    let volume = volume.ok_or_else(|| JobFailure::other("the volume has not been read"))?;
-    root.push(&store_entry(writer, volume, &mut rest)?);
+    if entries.is_empty() {
+        return Err(JobFailure::other("the volume has not been read"));
+    }
+
+    // A tree needs the IDs of those below it, so the deepest level comes first.
+    let mut below = HashMap::new();
+    for level in levels(entries).iter().rev() {
+        let stored = parallel::map(level.iter(), |directory| {
+            let mut tree = TreeEncoder::new();
+            for child in &directory.children {
+                tree.push(&to_node(&entries[*child], below.get(child)));
+            }
+            Ok((directory.position, writer.store_tree(&tree.finish())?))
+        })?;
+        below = HashMap::from_iter(stored);
+    }
+
+    root.push(&to_node(&entries[0], below.get(&0)));
     writer.store_tree(&root.finish())
 }
 
-/// Returns the node of an entry. For a directory, it stores the entries in it, which come next.
-fn store_entry(
-    writer: &BlobWriter<'_>,
-    entry: &Entry,
-    rest: &mut Peekable<slice::Iter<'_, Entry>>,
-) -> JobResult<Node> {
-    let mut node = Node::new(entry.path.file_name().unwrap_or(VOLUME.as_ref()), entry);
-    if entry.stat.is_directory() {
-        let mut tree = TreeEncoder::new();
-        while let Some(child) = rest.next_if(|next| next.path.starts_with(&entry.path)) {
-            tree.push(&store_entry(writer, child, rest)?);
+/// Returns the directories at each depth, beginning with the root.
+fn levels(entries: &[Entry]) -> Vec<Vec<ListedDirectory>> {
+    let mut levels: Vec<Vec<ListedDirectory>> = Vec::new();
+
+    for (position, entry) in entries.iter().enumerate() {
+        let depth = entry.path.iter().count();
+        if depth > 0 {
+            let parent = levels[depth - 1]
+                .last_mut()
+                .expect("a directory precedes its contents");
+            parent.children.push(position);
         }
-        node.subtree = Some(writer.store_tree(&tree.finish())?);
+
+        if entry.stat.is_directory() {
+            levels.resize_with(levels.len().max(depth + 1), Vec::new);
+            levels[depth].push(ListedDirectory {
+                position,
+                children: Vec::new(),
+            });
+        }
     }
-    Ok(node)
+    levels
+}
+
+fn to_node(entry: &Entry, subtree: Option<&Id>) -> Node {
+    let mut node = Node::new(entry.path.file_name().unwrap_or(VOLUME.as_ref()), entry);
+    node.subtree = subtree.copied();
+    node
 }
 
 pub(super) fn parse_tree(json: &[u8]) -> JobResult<Vec<Node>> {

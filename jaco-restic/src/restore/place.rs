@@ -3,6 +3,7 @@
 //! ```text
 //! home/                      the engine's directory for the volume
 //!   _data/                   the volume's data
+//!   jaco-generation/         the mark of its generation
 //!   jaco-prepared.json       the record, which exists only while its tree is verified
 //!   jaco-prepared/tree/      the prepared tree, and after a switch the old data
 //!   jaco-prepared/earlier/   the tree that was prepared before, while the next one is unpacked

@@ -10,10 +10,14 @@ use rustix::io::Errno;
 
 use super::Stat;
 use crate::failure::{IoContext, JobResult};
+use crate::parallel;
 
 /// The directory in which a snapshot is unpacked if it cannot be next to the volume. It is not part
 /// of the volume's data.
 pub(crate) const STAGE_IN_VOLUME: &str = ".jaco-prepared";
+
+/// The number of names in a directory that justifies another thread.
+const NAMES_PER_THREAD: usize = 128;
 
 /// Calls `visit` with the relative path and the metadata of `root` and of everything below it, in
 /// the order of the paths. A directory is listed after its visit.
@@ -32,12 +36,7 @@ pub(crate) fn walk(
         let Some(directory) = directory else {
             continue;
         };
-        let children = match list(&root.join(&directory), root_device) {
-            Err(error) if has_vanished(&error) => continue,
-            children => children.or_cannot("list", &directory)?,
-        };
-
-        let children = children.into_iter().rev();
+        let children = list(root, &directory, root_device)?.into_iter().rev();
         let children = children.map(|(name, stat)| (directory.join(name), stat));
         stack.extend(children.filter(|(path, _)| path.as_os_str() != STAGE_IN_VOLUME));
     }
@@ -61,15 +60,25 @@ pub(crate) fn has_vanished(error: &io::Error) -> bool {
     Errno::from_io_error(error).is_some_and(|errno| causes.contains(&errno))
 }
 
-fn list(directory: &Path, root_device: u64) -> io::Result<Vec<(OsString, Stat)>> {
-    let mut children = Vec::new();
-    for child in fs::read_dir(directory)? {
-        let child = child?;
-        match child.metadata() {
-            Err(error) if has_vanished(&error) => {}
-            metadata => children.push((child.file_name(), Stat::new(&metadata?, root_device))),
+fn list(root: &Path, directory: &Path, root_device: u64) -> JobResult<Vec<(OsString, Stat)>> {
+    let names: Vec<fs::DirEntry> =
+        match fs::read_dir(root.join(directory)).and_then(Iterator::collect) {
+            Err(error) if has_vanished(&error) => return Ok(Vec::new()),
+            names => names.or_cannot("list", directory)?,
+        };
+
+    let parts = parallel::map(names.chunks(NAMES_PER_THREAD), |part| {
+        let mut children = Vec::with_capacity(part.len());
+        for child in part {
+            let metadata = match child.metadata() {
+                Err(error) if has_vanished(&error) => continue,
+                metadata => metadata.or_cannot("list", directory)?,
+            };
+            children.push((child.file_name(), Stat::new(&metadata, root_device)));
         }
-    }
+        Ok(children)
+    })?;
+    let mut children: Vec<_> = parts.into_iter().flatten().collect();
 
     // A name that is replaced during the listing can appear twice.
     children.sort_unstable_by(|(left, _), (right, _)| left.cmp(right));

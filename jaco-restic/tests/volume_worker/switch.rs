@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use jaco_core::ports::volume_worker::{JobFailureKind, WorkerJob};
+use jaco_core::time::Timestamp;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::support::disk::{Disk, bind};
@@ -137,4 +138,19 @@ fn mount_point_is_filled_if_empty_or_else_overwritten() {
 
     target.job(WorkerJob::Overwrite(id));
     assert_same(&target.list(), &source.list());
+}
+
+#[test]
+fn mark_only_advances_and_ends_with_its_data() {
+    let disk = Disk::in_memory("");
+    let mut volume = Volume::new(&disk, &MemoryStore::on_node());
+    let id = volume.back_up();
+
+    for (given, marked) in [(9, 9), (10, 10), (8, 10)] {
+        let outcome = volume.job(WorkerJob::Mark(Some(Timestamp(given))));
+        assert_eq!(outcome.generation, Some(Timestamp(marked)));
+    }
+
+    volume.restore(&id);
+    assert_eq!(volume.job(WorkerJob::Mark(None)).generation, None);
 }

@@ -116,6 +116,12 @@ impl FakeWorker {
             WorkerJob::Switch(id) => self.switch(name, id)?,
             WorkerJob::Overwrite(id) => self.overwrite(folder, id).await?,
             WorkerJob::DropPrepared => self.change(name, |volume| volume.prepared = None)?,
+            WorkerJob::Mark(to) => {
+                outcome.generation = self.with_mount(name, |volume| {
+                    volume.mark = volume.mark.max(*to);
+                    volume.mark
+                })?;
+            }
             WorkerJob::RequireRemovable => {}
             WorkerJob::Verify(id) => drop(folder.load(id).await?),
             WorkerJob::Repair => {
@@ -213,6 +219,7 @@ impl FakeWorker {
             let missing = || JobFailure::new(JobFailureKind::NotPrepared, "nothing is prepared");
             if let Some(data) = prepared.ok_or_else(missing)?.data.take() {
                 volume.data = data;
+                volume.mark = None;
             }
             Ok(())
         })?
@@ -222,6 +229,7 @@ impl FakeWorker {
         let data = folder.load(id).await?.data;
         self.change(&folder.request.volume, |volume| {
             volume.data = data;
+            volume.mark = None;
             volume.prepared = None;
         })
     }

@@ -21,6 +21,7 @@ pub(super) struct FakeVolume {
     pub(super) labels: BTreeMap<String, String>,
     pub(super) data: Vec<u8>,
     pub(super) modified_at: Timestamp,
+    pub(super) mark: Option<Timestamp>,
     pub(super) prepared: Option<PreparedData>,
     /// Each worker that mounts the volume holds a weak reference.
     pub(super) mount: Arc<()>,
@@ -60,6 +61,16 @@ impl FakeVolumes {
         let volume = volumes.entry(name.to_owned()).or_default();
         volume.data = data;
         volume.modified_at = self.clock.now();
+    }
+
+    /// Returns the generation that is marked next to a volume.
+    pub fn mark(&self, name: &str) -> Option<Timestamp> {
+        self.by_name.lock().get(name)?.mark
+    }
+
+    /// Replaces that mark, as an old disk does.
+    pub fn set_mark(&self, name: &str, mark: Option<Timestamp>) {
+        let _ = self.with(name, |volume| volume.mark = mark);
     }
 
     /// Removes a volume without going through the engine.

@@ -1,17 +1,18 @@
-//! Continues a lost volume with the data that a node has.
+//! Records the volumes that have gone backwards, and the older data that operators have chosen.
 
 use std::sync::Arc;
 
-use super::copy_records::change;
+use super::copy_records::{change, holds};
 use super::events::record;
 use super::{replaced_data, volumes};
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::event_kind::EventKind;
 use crate::cluster::generations::{self, GenerationRecord};
 use crate::cluster::state::ClusterState;
+use crate::cluster::volume_copies::{Transfer, TransferKind};
 use crate::cluster::volumes::VolumeId;
 use crate::error::Error;
-use crate::id::Identity;
+use crate::id::{DeploymentName, Identity};
 
 /// Accepts a node's volume, however old it is.
 pub(super) fn adopt(state: &mut ClusterState, by: &Identity, id: &VolumeId) -> Applied {
@@ -19,10 +20,10 @@ pub(super) fn adopt(state: &mut ClusterState, by: &Identity, id: &VolumeId) -> A
     replaced_data::after_hold(state, id, true);
 
     let newest = generations::newest(state, &id.deployment, &id.volume);
-    let mut generations = GenerationRecord::of(state, &id.deployment);
-    generations.outdated.remove(&id.volume);
-    generations.adopted.insert(id.volume.clone(), newest);
-    state.store_record(id.deployment.as_str(), &generations);
+    change_generations(state, &id.deployment, |generations| {
+        generations.outdated.remove(&id.volume);
+        generations.adopted.insert(id.volume.clone(), newest);
+    });
 
     record(
         state,
@@ -75,14 +76,71 @@ pub(super) fn take_back(state: &mut ClusterState, id: &VolumeId) -> Result<(), E
 
 /// Records whether a lost volume is still on its node, with old data.
 pub(super) fn mark_outdated(state: &mut ClusterState, id: &VolumeId, is_outdated: bool) {
-    let mut generations = GenerationRecord::of(state, &id.deployment);
-    let has_changed = if is_outdated {
-        generations.outdated.insert(id.volume.clone())
-    } else {
-        generations.outdated.remove(&id.volume)
-    };
+    change_generations(state, &id.deployment, |generations| {
+        if is_outdated {
+            generations.outdated.insert(id.volume.clone());
+        } else {
+            generations.outdated.remove(&id.volume);
+        }
+    });
+}
 
-    if has_changed {
-        state.store_record(id.deployment.as_str(), &generations);
+pub(super) fn record_mark(state: &mut ClusterState, id: &VolumeId) {
+    change_generations(state, &id.deployment, |generations| {
+        generations
+            .marked
+            .insert(id.volume.clone(), id.node.clone());
+    });
+}
+
+/// Forgets the mark of a volume that an operator has removed, or filled from an archive.
+pub(super) fn after_hold(state: &mut ClusterState, id: &VolumeId) {
+    let marker = GenerationRecord::of(state, &id.deployment)
+        .marked
+        .remove(&id.volume);
+
+    if marker
+        .is_some_and(|node| node == id.node || !holds(state, &id.deployment, &id.volume, &node))
+    {
+        change_generations(state, &id.deployment, |generations| {
+            generations.marked.remove(&id.volume);
+        });
+    }
+}
+
+/// Forgets the marks of replaced data. The snapshots of a restore outrank all backups up to now.
+pub(super) fn after_transfer(state: &mut ClusterState, transfer: &Transfer) {
+    if !transfer.deployment.is_ordinary() || !state.has_generations() {
+        return;
+    }
+
+    let now = state.clock;
+    change_generations(state, &transfer.deployment, |generations| {
+        for volume in transfer.names() {
+            generations.marked.remove(volume);
+        }
+
+        if transfer.kind == TransferKind::Restore {
+            for (volume, snapshot) in &transfer.snapshots {
+                generations
+                    .restored
+                    .insert(volume.clone(), (snapshot.clone(), now));
+            }
+        }
+    });
+}
+
+fn change_generations(
+    state: &mut ClusterState,
+    name: &DeploymentName,
+    change: impl FnOnce(&mut GenerationRecord),
+) {
+    let mut generations = GenerationRecord::of(state, name);
+    change(&mut generations);
+
+    if generations == GenerationRecord::default() {
+        state.remove_record::<GenerationRecord>(name.as_str());
+    } else {
+        state.store_record(name.as_str(), &generations);
     }
 }

@@ -10,6 +10,7 @@ use super::volumes::record_written_bind;
 use crate::cluster::audit::EventType;
 use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::event_kind::EventKind;
+use crate::cluster::generations::is_forgotten;
 use crate::cluster::lost_volumes::{display_key, is_missing};
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{CopyKind, FormerCopy};
@@ -71,6 +72,18 @@ pub(super) fn apply(
                 copy.fenced_after = None;
             }
         }),
+        CopyFinding::VolumeMarked => {
+            require_settled(state, id)?;
+            adoption::record_mark(state, id);
+        }
+        CopyFinding::BackupFound(snapshot) => {
+            require_settled(state, id)?;
+            if is_forgotten(state, deployment, volume, snapshot) {
+                change(state, deployment, volume, |record| {
+                    record.backup = Some(snapshot.clone());
+                });
+            }
+        }
         CopyFinding::BackupsGone => change(state, deployment, volume, |record| {
             (record.backup, record.tested, record.answered) = (None, None, None);
         }),

@@ -45,7 +45,6 @@ pub(crate) fn detach(state: &mut ClusterState) -> Result<(), Error> {
     lose_volumes(state);
     lose_host_data(state);
     state.remove_records::<ConsoleLogin>();
-    state.remove_records::<GenerationRecord>();
     state.remove_records::<ImageGaps>();
     state.store_record(OF_CLUSTER, &StoreRecord::default());
     Ok(())
@@ -68,6 +67,13 @@ fn former(node: &NodeName) -> NodeName {
 }
 
 fn lose_volumes(state: &mut ClusterState) {
+    for (name, mut record) in state.records::<GenerationRecord>() {
+        record.outdated.clear();
+        record.adopted.clear();
+        record.marked.clear();
+        state.store_record(&name, &record);
+    }
+
     for (name, records) in std::mem::take(&mut state.volume_copies).records {
         for (volume, old) in records {
             change(state, &name, &volume, |record| {

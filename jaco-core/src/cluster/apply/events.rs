@@ -61,11 +61,9 @@ pub(super) fn record_limited(
 /// Returns the position of the event to drop if such events have filled their share of the audit
 /// log: the oldest of the token that has the most.
 fn surplus_event(state: &ClusterState) -> Option<usize> {
-    use EventKind::{CallRefused, ConsoleLinkIssue, ConsoleLogin, ConsoleLogout};
-
     let mut by_token: BTreeMap<Identity, Vec<usize>> = BTreeMap::new();
     for (position, event) in state.audit.iter().enumerate() {
-        if let CallRefused | ConsoleLinkIssue | ConsoleLogin | ConsoleLogout = event.exact_kind() {
+        if event.exact_kind().is_limited() {
             by_token
                 .entry(event.identity.origin())
                 .or_default()

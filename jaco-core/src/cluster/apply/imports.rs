@@ -21,7 +21,7 @@ pub(super) fn step(state: &mut ClusterState, by: &Identity, step: StoreStep) -> 
                 OF_CLUSTER,
                 &StoreRecord {
                     is_read_only,
-                    failure: None,
+                    ..StoreRecord::default()
                 },
             );
         }

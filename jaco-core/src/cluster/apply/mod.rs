@@ -429,6 +429,7 @@ fn run_basic(state: &mut ClusterState, caller: &EntryCaller, command: &Command) 
         Command::VolumeCopies(step) => volume_copies::step(state, identity, step),
         Command::VolumeHeld { id, is_held } => {
             let held = volumes::hold(state, id, *is_held);
+            adoption::after_hold(state, id);
             replaced_data::after_hold(state, id, *is_held);
             volume_copies::after_replacement(state, id);
             held

@@ -8,7 +8,7 @@ use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::epoch::OF_CLUSTER;
 use crate::cluster::event_kind::EventKind;
 use crate::cluster::images::{ImageGaps, reported_lacking};
-use crate::cluster::node_findings::{LackingImages, NodeFinding};
+use crate::cluster::node_findings::{LackingImages, NodeFinding, StoreConflict};
 use crate::cluster::state::ClusterState;
 use crate::cluster::store_record::StoreRecord;
 use crate::error::Error;
@@ -25,6 +25,17 @@ pub(super) fn apply(state: &mut ClusterState, node: &NodeName, finding: NodeFind
     match finding {
         NodeFinding::Moved(api, cluster) => return change_address(state, node, api, cluster),
         NodeFinding::LacksImages(lacking) => record_gaps(state, node, lacking),
+        NodeFinding::ComparedStore(conflict) => {
+            if let Some(StoreConflict::Ahead { epoch, .. }) = &conflict
+                && *epoch == state.epoch()
+            {
+                state.begin_epoch(state.clock);
+            }
+
+            let mut store = StoreRecord::of(state);
+            store.conflict = conflict;
+            state.store_record(OF_CLUSTER, &store);
+        }
         NodeFinding::SavedState(outcome) => {
             if outcome.is_ok() {
                 state.backed_up_at = Some(state.clock);

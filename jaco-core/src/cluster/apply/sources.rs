@@ -66,6 +66,7 @@ pub(super) fn add(
         source,
         step: state.index,
         is_overtaken: false,
+        is_skipped: false,
         commit: None,
         failure: None,
         ..existing.unwrap_or_default()
@@ -145,6 +146,10 @@ pub(super) fn record_poll(
 
     match outcome {
         Ok(commit) => {
+            if record.commit.as_ref() != Some(&commit) {
+                record.is_skipped = record.is_overtaken
+                    && record.running_commit(state, name).as_ref() != Some(&commit);
+            }
             record.commit = Some(commit);
             record.is_overtaken = false;
         }
@@ -194,6 +199,7 @@ pub(super) fn apply(
     let record = SourceRecord {
         is_forced: false,
         is_overtaken: false,
+        is_skipped: false,
         commit,
         applied: Some((fingerprint, state.deployment(name)?.current)),
         failure: None,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::copy_records::{URGENT_BACKOFF, change, failure, holds, outdated};
 use super::events::record;
 use super::records::{change_replica, forget_replica, retire_replica};
-use super::{replaced_data, update_data, volumes};
+use super::{adoption, replaced_data, update_data, volumes};
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::{Phase, Replica};
 use crate::cluster::lost_volumes::is_missing;
@@ -375,6 +375,7 @@ fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
     }
     state.volume_copies.transfers.remove(&id);
     state.ground = state.index;
+    adoption::after_transfer(state, transfer);
     replaced_data::after_transfer(state, transfer);
     update_data::after_transfer(state, transfer);
     audit(state, &Identity::system(), transfer, "completed");

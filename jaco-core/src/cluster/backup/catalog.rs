@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::BackupMeta;
 use crate::cluster::deleted::DeletionRecord;
 use crate::cluster::epoch::EpochRecord;
+use crate::cluster::generations::GenerationRecord;
 use crate::cluster::images::{ClusterImage, in_use};
 use crate::cluster::state::ClusterState;
 use crate::cluster::store_record::StoreRecord;
@@ -20,6 +21,8 @@ use crate::time::Timestamp;
 
 /// The interval at which a state is saved even if nothing of note has changed.
 pub const REFRESH_INTERVAL: Duration = Duration::from_secs(3_600);
+/// The time without a saved state after which a cluster counts as shut down.
+pub(super) const ABANDONED_AFTER: Duration = Duration::from_secs(5_400);
 /// The number of the latest states that are kept.
 const KEPT_LATEST: usize = 3;
 /// The last state of each hour is kept for a day, and the last of each day for this many.
@@ -36,6 +39,9 @@ pub struct SavedState {
     pub meta: BackupMeta,
     pub epoch: String,
     pub ancestors: BTreeSet<String>,
+    /// The log index and the time of the last command in the audit log.
+    #[serde(default)]
+    pub last_command: Option<(u64, Timestamp)>,
     pub nodes: BTreeSet<NodeName>,
     pub deployments: BTreeSet<DeploymentName>,
     /// The chunks of the state's JSON, in order.
@@ -82,6 +88,7 @@ impl SavedState {
             meta,
             epoch: state.epoch(),
             ancestors: EpochRecord::of(state).ancestors.into_keys().collect(),
+            last_command: last_command(state),
             nodes: state.nodes.keys().cloned().collect(),
             deployments: restorable(state).cloned().collect(),
             state: Vec::new(),
@@ -89,6 +96,13 @@ impl SavedState {
             images: images.collect(),
             missing_images: BTreeMap::new(),
         }
+    }
+
+    /// Returns true if another cluster has continued from its epoch, unless this one has outlived
+    /// that cluster.
+    pub(crate) fn is_superseded_by(&self, other: &Self) -> bool {
+        other.ancestors.contains(&self.epoch)
+            && self.meta.taken_at.since(other.meta.taken_at) < ABANDONED_AFTER
     }
 
     /// Returns the hashes of all chunks that it needs.
@@ -99,6 +113,16 @@ impl SavedState {
             .chain(&self.state)
             .chain(&self.blobs)
     }
+}
+
+fn last_command(state: &ClusterState) -> Option<(u64, Timestamp)> {
+    let system = Identity::system();
+
+    state
+        .audit
+        .iter()
+        .rfind(|event| event.identity != system && !event.exact_kind().is_limited())
+        .map(|event| (event.index, event.at))
 }
 
 /// Returns the deployments that a restore brings back.
@@ -120,12 +144,6 @@ pub fn fingerprint(state: &ClusterState) -> Option<String> {
         return None;
     }
 
-    let system = Identity::system();
-    let last_command = state
-        .audit
-        .iter()
-        .rfind(|event| event.identity != system)
-        .map(|event| event.index);
     let revisions = state
         .deployments
         .values()
@@ -138,7 +156,9 @@ pub fn fingerprint(state: &ClusterState) -> Option<String> {
 
     let facts = (
         store,
-        last_command,
+        last_command(state),
+        state.epoch(),
+        state.records::<GenerationRecord>(),
         Vec::from_iter(revisions),
         Vec::from_iter(volumes),
         Vec::from_iter(certificates),
@@ -235,11 +255,9 @@ pub fn choose<'a>(
         // Times are shown and typed in whole seconds.
         .filter(|saved| at.is_none_or(|at| saved.meta.taken_at.0 / 1_000 <= at.0 / 1_000))
         .collect();
-    let latest = candidates.iter().filter(|saved| {
-        !candidates
-            .iter()
-            .any(|other| other.ancestors.contains(&saved.epoch))
-    });
+    let latest = candidates
+        .iter()
+        .filter(|saved| !candidates.iter().any(|other| saved.is_superseded_by(other)));
 
     let epochs = BTreeSet::from_iter(latest.clone().map(|saved| saved.epoch.as_str()));
     if epochs.len() > 1 {

@@ -4,6 +4,7 @@
 //! every deployment keeps its revision.
 
 pub mod catalog;
+pub mod conflicts;
 pub mod destination;
 pub mod job;
 mod restore;

@@ -32,6 +32,17 @@ pub(super) fn conditions(
             Blocker::Stage(open) => stage(state, deployment, open),
             Blocker::Canary(share) => canary(deployment, name, *share),
             Blocker::Migration(id) => (ConditionKind::AwaitsStage, awaits_migration(id)),
+            Blocker::NoNode
+                if state
+                    .nodes
+                    .values()
+                    .all(|node| node.status() == NodeStatus::Joining) =>
+            {
+                (
+                    ConditionKind::AwaitsReplicas,
+                    "waiting for a node that is still joining".to_owned(),
+                )
+            }
             Blocker::NoNode => no_node(state, deployment, name),
             Blocker::LostNode => lost_node(state, deployment, name),
             Blocker::Turn(other) => turn(deployment, other),

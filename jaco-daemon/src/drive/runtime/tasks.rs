@@ -317,6 +317,10 @@ impl ReplicaTasks {
             self.shared.wake.notify_one();
         };
 
+        // The clean-up would remove the helpers that check the volumes.
+        if !named.is_empty() {
+            without_deadline(self.volumes.cleaned_up()).await;
+        }
         self.volumes.presence.distrust(named);
 
         let mut has_waited = false;

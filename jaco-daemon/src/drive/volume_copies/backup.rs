@@ -13,7 +13,7 @@ use jaco_core::volumes::store::TestResult;
 use jaco_core::volumes::tasks::{BackupRun, CopyTask};
 use jaco_core::volumes::{OwnedVolume, undo};
 
-use super::capture::{CopySession, Writers};
+use super::capture::{CopySession, TakenSnapshots};
 use super::commands::{check_exit, timed_out};
 use super::copier::Copier;
 use super::work::{CopyResult, check_exact, volume_ids};
@@ -42,44 +42,22 @@ impl Copier {
             self.pin_repositories(&mut session).await?;
             session.repositories.rate_limit = run.rate_limit;
             session.deployment = Some(self.describe(&task.deployment).await?);
-            let taken = session
-                .capture(Writers::Running { pause: run.pause })
-                .await?;
+            let taken = session.capture_generation(run.pause).await?;
 
             let _own_share = slot.into_own_share();
             needs_after = false;
             let after = self
                 .run_commands(&task.deployment, "after", &run.after, limit)
                 .await;
-            let outcome = after.and(history);
+            let mut outcome = after.and(history);
 
-            self.volumes
-                .presence
-                .record_copies(&task.deployment, &taken)?;
             let snapshots = taken.clone();
             if self
                 .commit(task, CopyEvent::BackedUp { snapshots, index })
                 .await
             {
-                for (volume, snapshot) in &taken {
-                    let bytes = snapshot.bytes;
-                    let added_bytes = snapshot.added_bytes;
-                    tracing::info!(
-                        subsystem = "runtime",
-                        volume,
-                        bytes,
-                        added_bytes,
-                        "volume backed up"
-                    );
-
-                    let expired =
-                        self.expire(&mut session, volume, snapshot, &run.retention[volume]);
-                    if let Err(error) = expired.await {
-                        // A database that stayed locked, or lost backups, matter more.
-                        let message = format!("cannot remove old snapshots: {error}");
-                        return outcome.and(Err(CopyError::Failed(message)));
-                    }
-                }
+                // A database that stayed locked, or lost backups, matter more.
+                outcome = outcome.and(self.conclude(&mut session, run, &taken).await);
             }
             outcome.and(check_exact(&session))
         };
@@ -93,6 +71,42 @@ impl Copier {
             );
         }
         done
+    }
+
+    /// Writes the receipts of backups that the cluster has recorded, and removes the expired ones.
+    async fn conclude(
+        &self,
+        session: &mut CopySession<'_>,
+        run: &BackupRun,
+        taken: &TakenSnapshots,
+    ) -> CopyResult {
+        for (volume, snapshot) in taken {
+            let bytes = snapshot.bytes;
+            let added_bytes = snapshot.added_bytes;
+            tracing::info!(
+                subsystem = "runtime",
+                volume,
+                bytes,
+                added_bytes,
+                "volume backed up"
+            );
+
+            if self.member.state().has_generations() {
+                let id = (session.task.deployment.clone(), volume.clone());
+                let states = self.store.states()?;
+                StoreFiles(&*states.files)
+                    .require_mounted(&self.member)
+                    .await?;
+                states.write_receipt(&id, snapshot).await?;
+            }
+
+            self.expire(session, volume, snapshot, &run.retention[volume])
+                .await
+                .map_err(|error| {
+                    CopyError::Failed(format!("cannot remove old snapshots: {error}"))
+                })?;
+        }
+        Ok(())
     }
 
     /// Fails if a backup would go to the wrong disk, or displace those of an earlier volume. The
@@ -118,6 +132,11 @@ impl Copier {
                 let spec = state.deployment(&task.deployment)?.spec();
                 return Err(CopyError::Failed(backups::earlier_backups(spec, &id.1)));
             }
+
+            self.volumes
+                .presence
+                .compare_with_store(&self.store, &id)
+                .await?;
         }
         Ok(history)
     }

@@ -100,6 +100,29 @@ impl CopySession<'_> {
         Ok(snapshots)
     }
 
+    /// Takes the snapshots that become the next generation of the volumes, unless one is outdated.
+    pub(super) async fn capture_generation(
+        &mut self,
+        pause: Option<Duration>,
+    ) -> Result<TakenSnapshots, CopyError> {
+        let presence = &self.copier.volumes.presence;
+        let task = self.task;
+        let id = |volume: &str| (task.deployment.clone(), volume.to_owned());
+        for volume in task.names() {
+            presence
+                .compare_mark(&mut *self.worker, &id(volume))
+                .await?;
+        }
+
+        let snapshots = self.capture(Writers::Running { pause }).await?;
+        for (volume, snapshot) in &snapshots {
+            presence
+                .record_copy(&mut *self.worker, &id(volume), snapshot.at)
+                .await?;
+        }
+        Ok(snapshots)
+    }
+
     /// Removes the snapshots of a volume that have expired since `new` was taken.
     pub(super) async fn expire(
         &mut self,

@@ -8,6 +8,7 @@ use jaco_core::ports::volume_copies::{VolumeHelpers, WorkerMounts};
 use jaco_core::ports::volume_guard::VolumeGuard;
 use parking_lot::Mutex;
 
+use super::idle_workers::IdleWorkers;
 use super::overdue::OverdueCommands;
 use super::slots::WorkerSlots;
 use crate::member::LocalMember;
@@ -32,6 +33,7 @@ pub(crate) struct Copier {
     pub(crate) node: Arc<dyn NodeApi>,
     pub(crate) dial: Dial<dyn NodeApi>,
     pub(crate) slots: WorkerSlots,
+    pub(crate) idle_workers: IdleWorkers,
     pub(crate) overdue: OverdueCommands,
     /// The mounts of the workers that are starting, and may create their volumes.
     pub(crate) creating: Mutex<Vec<Weak<WorkerMounts>>>,

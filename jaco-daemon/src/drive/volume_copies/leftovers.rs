@@ -17,6 +17,8 @@ use crate::services::snapshot_store::DeploymentRepositories;
 impl Copier {
     /// Settles the volumes of transfers that have ended. `busy` names those that a task still uses.
     pub(super) async fn settle_transfers(&self, state: &ClusterState, busy: &[&str]) -> CopyResult {
+        self.idle_workers.prune(state);
+
         for (volume, (deployment, transfer)) in self.locks.incoming.read(Clone::clone) {
             let is_idle = !busy.contains(&volume.as_str()) && !self.is_creating(&volume);
             let id = (deployment, volume);

@@ -4,6 +4,7 @@ mod backup;
 mod capture;
 mod commands;
 mod copier;
+mod idle_workers;
 mod leftovers;
 mod overdue;
 mod scrub;

@@ -141,23 +141,24 @@ impl Copier {
         }
 
         let store = self.in_store(&task)?;
-        let mut session = self
-            .session(&task, &self.mounts(&task, true), store)
-            .await?;
+        let mounts = self.mounts(&task, true);
+        let mut session = self.session(&task, &mounts, store).await?;
         self.pin_repositories(&mut session).await?;
         session.is_replaced = true;
         session.worker.set_urgent(true).await;
 
-        match save_verified(&mut session).await {
+        let saved = match save_verified(&mut session).await {
             // The snapshot refers to damaged data of earlier ones.
             Err(CopyError::Damaged(_)) => {
                 for volume in task.names() {
                     session.perform(volume, WorkerJob::Repair).await?;
                 }
-                save_verified(&mut session).await
+                save_verified(&mut session).await?
             }
-            saved => saved,
-        }
+            saved => saved?,
+        };
+        self.idle_workers.keep(id, session.worker, mounts);
+        Ok(saved)
     }
 
     /// Unpacks and verifies the snapshots. In the last stage, also makes them the volumes.
@@ -192,7 +193,9 @@ impl Copier {
         };
         let mut session = self.session(task, &mounts, repositories).await?;
         let is_last = transfer.stage == TransferStage::Finishing;
-        session.worker.set_urgent(is_last).await;
+        if is_last {
+            session.worker.set_urgent(true).await;
+        }
 
         // Verify every snapshot before any volume is replaced.
         for load in &loads {
@@ -227,6 +230,11 @@ impl Copier {
         }
 
         self.report_warnings(task, &session.warnings).await;
+
+        // The disk of a missing volume can return, and this worker would not see it.
+        if !is_last && !task.names().any(|name| self.locks.is_incoming(name)) {
+            self.idle_workers.keep(id, session.worker, mounts);
+        }
         Ok(())
     }
 
@@ -262,7 +270,7 @@ impl Copier {
                 }
             } else {
                 if exists {
-                    self.remove_empty(&owned, volume).await?;
+                    self.remove_empty(&owned, volume, transfer).await?;
                 }
                 let record = (deployment.clone(), id);
                 self.locks
@@ -301,7 +309,12 @@ impl Copier {
     }
 
     /// Removes a volume that is in the way of a transfer, provided that it is empty.
-    async fn remove_empty(&self, id: &OwnedVolume, volume: &VolumeSpec) -> CopyResult {
+    async fn remove_empty(
+        &self,
+        id: &OwnedVolume,
+        volume: &VolumeSpec,
+        transfer: &Transfer,
+    ) -> CopyResult {
         if self.volumes.is_empty(id, volume).await? {
             return self.discard(id).await;
         }
@@ -309,6 +322,14 @@ impl Copier {
         let node = &self.member.name;
         let key = volume.labels.get(VOLUME_LABEL).unwrap_or(&id.1);
         let target = format!("{}/{key}", id.0);
+        if transfer.kind != TransferKind::Move {
+            return Err(CopyError::Failed(format!(
+                "{node} has other data in volume {target}; run `jaco volume cancel {target}`, then \
+                 take that data with `jaco volume adopt {target} --node {node}`, or restore a \
+                 backup with another --node"
+            )));
+        }
+
         Err(CopyError::Failed(format!(
             "{node} has other data in volume {target}; save it with `jaco volume backup {target} \
              <file> --node {node}`, then run `jaco volume remove {target} --node {node}`"

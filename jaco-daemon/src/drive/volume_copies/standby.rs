@@ -8,7 +8,6 @@ use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles};
 use jaco_core::volumes::snapshots::Retention;
 use jaco_core::volumes::tasks::CopyTask;
 
-use super::capture::Writers;
 use super::copier::Copier;
 use super::work::{CopyResult, check_exact, volume_ids};
 use crate::services::copy_error::CopyError;
@@ -28,7 +27,7 @@ impl Copier {
         let mut session = self
             .session(task, &self.mounts(task, false), repositories)
             .await?;
-        let captured = session.capture(Writers::Running { pause }).await;
+        let captured = session.capture_generation(pause).await;
 
         // The password of a standby copy never changes, so its `config` is damaged. The next
         // attempt writes a new one with the same key.
@@ -40,9 +39,6 @@ impl Copier {
             return Err(CopyError::Failed(format!("the copy on {to} was damaged")));
         }
         let snapshots = captured?;
-        self.volumes
-            .presence
-            .record_copies(&task.deployment, &snapshots)?;
 
         let is_fenced = volume_ids(task).iter().all(|id| self.locks.has_lease(id));
         let copies = snapshots.iter().map(|(volume, snapshot)| {

@@ -159,10 +159,18 @@ impl Copier {
         mounts: &WorkerMounts,
         repositories: DeploymentRepositories,
     ) -> Result<CopySession<'a>, CopyError> {
+        let worker = if let CopyWork::Stage { id, .. } = &task.work
+            && let Some(idle) = self.idle_workers.take(*id, mounts).await
+        {
+            idle
+        } else {
+            self.start_worker(mounts).await?
+        };
+
         Ok(CopySession {
             copier: self,
             task,
-            worker: self.start_worker(mounts).await?,
+            worker,
             repositories,
             deployment: None,
             is_replaced: false,

@@ -18,6 +18,7 @@ pub(crate) use data_sets::DataSet;
 use data_sets::MB;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(300);
 /// The request to the kernel to forget the peak memory of a process.
 const RESET_PEAK: &str = "5";
 
@@ -181,7 +182,15 @@ fn our_backup(host: &Host, store: &Path) -> Result<BackupCost> {
     let count = || fs::read_dir(&snapshots).map_or(0, Iterator::count);
 
     let before = count();
-    ours(host, store, "volume snapshot big", || count() > before)
+    let cost = ours(host, store, "volume snapshot big", || count() > before)?;
+
+    // The command returns before the scratch volume of that test is removed.
+    let deadline = Instant::now() + CLEAN_UP_TIMEOUT;
+    while host.docker_text(&["volume", "ls", "--quiet"])? != "jaco_big_db" {
+        ensure!(Instant::now() < deadline, "a scratch volume remains");
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(cost)
 }
 
 /// Runs a command of `jaco`, and measures until it ends or `is_done`.

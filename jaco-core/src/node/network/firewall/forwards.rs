@@ -54,7 +54,8 @@ impl Ruleset {
     }
 
     /// Removes what [`Self::with_forwards`] and [`Self::with_masqueraded_forwards`] add.
-    pub(in crate::node) fn without_forwards(mut self) -> Self {
+    #[must_use]
+    pub fn without_forwards(mut self) -> Self {
         self.chains.remove(CHAIN);
         self.rules.remove(CHAIN);
 

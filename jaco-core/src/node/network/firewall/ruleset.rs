@@ -1,18 +1,20 @@
 //! An nftables table as data, in the JSON form that `nft -j list` prints.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 
 pub use super::expression::TABLE;
 use super::expression::{object, sorted};
 
-/// The contents of the table: sets and chains by name, and the rules of each chain in order.
+/// The contents of the table: sets and chains by name, and the rules of each chain in order. Clones
+/// share these objects, and so are quick to make and to compare.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ruleset {
-    sets: BTreeMap<String, Value>,
-    pub(super) chains: BTreeMap<String, Value>,
-    pub(super) rules: BTreeMap<String, Vec<Value>>,
+    sets: BTreeMap<String, Arc<Value>>,
+    pub(super) chains: BTreeMap<String, Arc<Value>>,
+    pub(super) rules: BTreeMap<String, Vec<Arc<Value>>>,
 }
 
 impl Ruleset {
@@ -40,7 +42,8 @@ impl Ruleset {
         if !elements.is_empty() {
             set.insert("elem".to_owned(), sorted(elements.to_vec()));
         }
-        self.sets.insert(name.to_owned(), Value::Object(set));
+        self.sets
+            .insert(name.to_owned(), Arc::new(Value::Object(set)));
     }
 
     pub(super) fn chain(&mut self, name: &str, kind: &str, hook: &str, priority: i32) {
@@ -49,7 +52,8 @@ impl Ruleset {
         chain.insert("hook".to_owned(), json!(hook));
         chain.insert("prio".to_owned(), json!(priority));
         chain.insert("policy".to_owned(), json!("accept"));
-        self.chains.insert(name.to_owned(), Value::Object(chain));
+        self.chains
+            .insert(name.to_owned(), Arc::new(Value::Object(chain)));
     }
 
     pub(super) fn rule(
@@ -71,7 +75,7 @@ impl Ruleset {
         self.rules
             .entry(chain.to_owned())
             .or_default()
-            .push(Value::Object(rule));
+            .push(Arc::new(Value::Object(rule)));
     }
 
     /// Returns the input for `nft -j -f -` that replaces the entire table in one transaction.
@@ -116,12 +120,12 @@ impl Ruleset {
                     .rules
                     .entry(chain)
                     .or_default()
-                    .push(Value::Object(body)),
+                    .push(Arc::new(Value::Object(body))),
                 "chain" => {
-                    ruleset.chains.insert(name, Value::Object(body));
+                    ruleset.chains.insert(name, Arc::new(Value::Object(body)));
                 }
                 _ => {
-                    ruleset.sets.insert(name, Value::Object(body));
+                    ruleset.sets.insert(name, Arc::new(Value::Object(body)));
                 }
             }
         }
@@ -131,19 +135,23 @@ impl Ruleset {
     /// Describes how `found` differs from this table, one line per object. Missing objects (`-`)
     /// are listed by name, and unexpected ones (`+`) in full.
     pub fn differences(&self, found: &Self) -> Vec<String> {
+        if self == found {
+            return Vec::new();
+        }
+
         let (ours, theirs) = (self.objects(), found.objects());
         let missing = ours.iter().filter(|object| !theirs.contains(object));
         let extra = theirs.iter().filter(|object| !ours.contains(object));
         let mut differences: Vec<String> = missing.map(|(name, _)| format!("- {name}")).collect();
         differences.extend(extra.map(|(name, body)| format!("+ {name}: {body}")));
-        if differences.is_empty() && self != found {
+        if differences.is_empty() {
             differences.push("~ rules are in a different order".to_owned());
         }
         differences
     }
 
     /// Returns every object with a human-readable name.
-    fn objects(&self) -> Vec<(String, &Value)> {
+    fn objects(&self) -> Vec<(String, &Arc<Value>)> {
         let sets = self.sets.iter();
         let sets = sets.map(|(name, set)| (format!("set {name}"), set));
         let chains = self.chains.iter();

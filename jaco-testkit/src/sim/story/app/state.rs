@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use jaco_core::id::{NodeName, ReplicaId};
 use jaco_core::ports::container_runtime::ContainerStatus;
+use jaco_core::time::Timestamp;
 use jaco_daemon::ports::FileSystem;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -42,6 +43,7 @@ struct DiskImage {
     host: NodeName,
     container: String,
     database: DatabaseFile,
+    mark: Option<Timestamp>,
     ledger: Vec<u8>,
 }
 
@@ -111,7 +113,8 @@ impl AppState {
         found.cloned()
     }
 
-    /// Puts back an earlier disk of a host, if the database has run there since.
+    /// Puts back an earlier disk of a host, if the database has run there since. Half of the time,
+    /// that is only the disk of Docker.
     pub(crate) fn revert_disk(&self, host: &SimHost) {
         let Some((database, old)) = self.find(AppRole::Db, false).zip(self.disk_images.front())
         else {
@@ -123,6 +126,14 @@ impl AppState {
             && old.container == database.id
         {
             store(host, &database.volume, old.database);
+            host.machine
+                .runtime
+                .volumes
+                .set_mark(&database.volume, old.mark);
+            if self.transcript.writes.len().is_multiple_of(2) {
+                return;
+            }
+
             <dyn FileSystem>::replace(&*host.files, &SimHost::data_path(LEDGER), &old.ledger)
                 .expect("files in memory can be written");
         }
@@ -158,6 +169,7 @@ impl AppState {
                     host: database.host.name.clone(),
                     container: database.id.clone(),
                     database: left,
+                    mark: database.host.machine.runtime.volumes.mark(&database.volume),
                     ledger,
                 });
             }

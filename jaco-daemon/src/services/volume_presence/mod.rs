@@ -1,14 +1,15 @@
 //! Checks that this node's volumes still exist and whose they are. See
 //! `jaco_core::volumes::presence`.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod generations;
+mod witnesses;
+
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use jaco_core::cluster::copy_findings::CopyFinding;
-use jaco_core::cluster::volume_copies::VolumeSnapshot;
-use jaco_core::id::DeploymentName;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
 use jaco_core::volumes::OwnedVolume;
@@ -21,8 +22,10 @@ use jaco_core::volumes::tasks::{IncomingVolume, incoming};
 use parking_lot::Mutex;
 
 use super::durable_file::DurableFile;
+use super::snapshot_store::StoreService;
 use super::volume_locks::VolumeLocks;
 use crate::member::LocalMember;
+use witnesses::Witnesses;
 
 /// The file in the data directory that holds the ledger.
 const LEDGER: &str = "seen-volumes.json";
@@ -35,6 +38,7 @@ pub(crate) struct VolumePresence {
     changes: Arc<Mutex<VolumeChanges>>,
     /// The volumes whose directories have been checked since their last container started.
     checked: Mutex<BTreeSet<String>>,
+    witnesses: Witnesses,
 }
 
 /// The volumes that the node itself is filling or removing. Docker's answers about them prove
@@ -68,6 +72,7 @@ impl VolumePresence {
         data_dir: &Path,
         store: Arc<dyn VolumeStore>,
         locks: Arc<VolumeLocks>,
+        backups: Option<StoreService>,
     ) -> io::Result<Self> {
         Ok(Self {
             ledger: DurableFile::open(&member.files, data_dir.join(LEDGER))?,
@@ -76,6 +81,7 @@ impl VolumePresence {
             locks,
             changes: Arc::default(),
             checked: Mutex::default(),
+            witnesses: Witnesses::new(backups),
         })
     }
 
@@ -131,11 +137,12 @@ impl VolumePresence {
         Ok(volumes)
     }
 
-    /// Includes the directories of these volumes in their next check.
+    /// Includes the directories and marks of these volumes in their next check.
     pub(crate) fn distrust(&self, volumes: &[OwnedVolume]) {
         let mut checked = self.checked.lock();
         for (_, name) in volumes {
             checked.remove(name);
+            self.witnesses.read_marks.lock().remove(name);
         }
     }
 
@@ -156,6 +163,10 @@ impl VolumePresence {
 
     /// Returns true if a volume has held data and is gone. Reports its loss or its return.
     async fn is_lost(&self, id: &OwnedVolume) -> Result<bool, RuntimeError> {
+        if Box::pin(self.ask_witnesses(id)).await? {
+            return Ok(true);
+        }
+
         let member = &self.member;
         let volume = id.1.as_str();
         let finding = loop {
@@ -243,7 +254,11 @@ impl VolumePresence {
             let is_known = self.ledger.read(|ledger| {
                 ledger.seen(&id) == Some(Presence::Labelled) && !ledger.is_behind(&state, &id)
             });
-            if !is_known || !labelled.contains(&id) || is_recorded_missing(&state, &id) {
+            if !is_known
+                || self.awaits_witnesses(&id)
+                || !labelled.contains(&id)
+                || is_recorded_missing(&state, &id)
+            {
                 self.is_lost(&id).await?;
             }
         }
@@ -268,29 +283,7 @@ impl VolumePresence {
         Ok(change)
     }
 
-    /// Advances the generations of volumes to those of their new copies.
-    pub(crate) fn record_copies(
-        &self,
-        owner: &DeploymentName,
-        copies: &BTreeMap<String, VolumeSnapshot>,
-    ) -> Result<(), RuntimeError> {
-        let state = self.member.state();
-
-        self.update(|ledger| {
-            for (volume, snapshot) in copies {
-                // A VM that resumes from a snapshot of its memory can be in the middle of a copy.
-                if ledger.is_behind(&state, &(owner.clone(), volume.clone())) {
-                    return Err(RuntimeError::Refused(format!(
-                        "volume {volume} is outdated"
-                    )));
-                }
-                ledger.record_copy(&state, volume, snapshot.at);
-            }
-            Ok(())
-        })?
-    }
-
-    /// Records that a transfer has replaced the data of a volume.
+    /// Records that a transfer or an archive has replaced the data of a volume.
     pub(crate) fn mark_replaced(&self, id: &OwnedVolume) -> Result<(), RuntimeError> {
         let _change = self.begin_change(&id.1);
         self.update(|ledger| ledger.forget_contents(id))
