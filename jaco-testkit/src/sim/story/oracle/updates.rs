@@ -24,13 +24,20 @@ fn code_follows_its_migration(story: &Transcript, process: &ProcessRecord) -> Ob
         .iter()
         .any(|write| write.at < process.began && write.left.schema >= release);
 
+    // The containers of a deleted deployment may still be stopping.
+    let is_first_deploy = story.running(AppRole::Web, process.began).all(|web| {
+        story.happened(web.began..process.began, |action| {
+            action == UserAction::Delete
+        })
+    });
+
     match process.role {
         AppRole::Web if was_migrated => {
             Some("a release starts on data that has lost its migration")
         }
         AppRole::Web => Some("a release starts before its migration has passed"),
         // In a first deploy, only the service with the step waits for it.
-        _ if was_migrated || story.count(AppRole::Web, process.began) == 0 => None,
+        _ if was_migrated || is_first_deploy => None,
         AppRole::Worker | AppRole::Api => Some("a worker starts before its migration has passed"),
         AppRole::Report if story.has(ProjectFeature::PreStart) => {
             Some("a scheduled job starts before its migration has passed")
