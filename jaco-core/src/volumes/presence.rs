@@ -179,10 +179,12 @@ impl VolumeLedger {
         }
 
         // The copy covers volumes that vanish before a node of an earlier version has a ledger.
+        // The mark covers a ledger from before the volume was created.
         let copy = record.and_then(|record| record.standby.as_ref());
         let has_existed = seen.is_some()
             || copy.is_some_and(|copy| copy.from == *node)
-            || self.is_marked(state, node, id);
+            || !self.marked.contains_key(volume)
+                && generations::is_marked(state, deployment, volume, node);
 
         let deployment = state.deployments.get(deployment)?;
         let is_loss = has_existed && is_only_copy(deployment, volume, holders, node);
@@ -195,20 +197,12 @@ impl VolumeLedger {
         &self,
         state: &ClusterState,
         node: &NodeName,
-        id: &OwnedVolume,
-    ) -> Option<Timestamp> {
-        self.is_marked(state, node, id).then(Timestamp::default)
-    }
-
-    fn is_marked(
-        &self,
-        state: &ClusterState,
-        node: &NodeName,
         (deployment, volume): &OwnedVolume,
-    ) -> bool {
+    ) -> Option<Timestamp> {
         let own = self.marked.get(volume).copied();
 
         own.unwrap_or_else(|| generations::is_marked(state, deployment, volume, node))
+            .then(Timestamp::default)
     }
 
     /// Records the generation that is marked next to a volume. The state must be from before the
