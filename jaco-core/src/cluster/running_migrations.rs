@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::deployment::{Deployment, Replica};
 use super::state::ClusterState;
+use super::volume_copies::{Transfer, TransferKind, TransferStage};
 use super::volumes::of_service;
 use crate::id::ServiceName;
 use crate::manifest::spec::{Condition, DeploymentSpec, ServiceKind};
@@ -74,6 +75,18 @@ impl DeploymentSpec {
             .filter(|(name, service)| !needed.contains(name) && service.extras().group.is_none())
             .map(|(name, _)| name.clone())
             .collect()
+    }
+}
+
+impl Transfer {
+    /// Returns true if the next stage would interrupt a migration that began after the transfer.
+    pub(crate) fn awaits_migration(&self, state: &ClusterState) -> bool {
+        self.stage == TransferStage::Loading
+            && (self.kind == TransferKind::Move || self.is_in_place())
+            && state
+                .deployments
+                .get(&self.deployment)
+                .is_some_and(|deployment| !deployment.running_migrations(state).is_empty())
     }
 }
 

@@ -300,8 +300,14 @@ impl VolumeLedger {
 
     /// Drops a volume that the node is about to remove.
     pub fn forget(&mut self, id: &OwnedVolume) {
-        self.forget_contents(id);
-        self.places.remove(&id.1);
+        // The volume of another deployment stays, and so must its generation.
+        let is_foreign =
+            self.seen(id).is_none() && self.seen.values().any(|seen| seen.contains_key(&id.1));
+
+        if !is_foreign {
+            self.forget_contents(id);
+            self.places.remove(&id.1);
+        }
     }
 
     /// Drops how a volume was seen, because a transfer has replaced its data.

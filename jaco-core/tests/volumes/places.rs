@@ -8,7 +8,7 @@ use jaco_core::cluster::{Command, precheck};
 use jaco_core::id::NodeName;
 use jaco_core::view::replica::why_target;
 use jaco_core::volumes::places::VolumePlace;
-use jaco_core::volumes::presence::VolumeLedger;
+use jaco_core::volumes::presence::{Presence, VolumeLedger};
 use jaco_testkit::builders::Cluster;
 
 use crate::support::copies::{COMPOSE, VOLUME, find, volume, with_standby, with_store};
@@ -104,6 +104,20 @@ fn removed_volume_leaves_no_outdated_place() {
 
     node.ledger.forget(&volume());
     assert!(!node.is_hidden(Some(&old)));
+}
+
+#[test]
+fn removal_by_another_deployment_keeps_the_place() {
+    let mut node = Node::with_volume_at(&place(None, Some("own")));
+    node.ledger.observe(
+        &node.cluster.state,
+        &node.name,
+        &volume(),
+        Presence::Labelled,
+    );
+
+    node.ledger.forget(&("other".into(), VOLUME.to_owned()));
+    assert!(node.ledger.lacks_disk(VOLUME, &place(None, None)));
 }
 
 #[test]

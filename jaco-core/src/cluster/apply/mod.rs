@@ -560,6 +560,7 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
         }
         rollouts::settle_jobs(changed);
         releases::record_upgrade(state, changed, &replica);
+        releases::record_late_job(changed, &before, &replica);
         state
             .deployments
             .insert(seen.deployment.clone(), deployment);

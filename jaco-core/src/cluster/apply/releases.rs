@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::cluster::deployment::{Deployment, Replica, RevisionCause};
+use crate::cluster::deployment::{Deployment, Replica, Revision, RevisionCause};
 use crate::cluster::files::bind_secrets;
 use crate::cluster::kept_data::keeps_data;
 use crate::cluster::releases::{ReleaseEntry, ReleaseOutcome, ServiceSizes};
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
-use crate::id::DeploymentName;
+use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, MountSource, VolumeSpec};
+use crate::time::Timestamp;
 
 /// Records whether the current revision has served, before another takes its place.
 pub(super) fn conclude(deployment: &mut Deployment) {
@@ -58,11 +59,36 @@ fn record_jobs(deployment: &mut Deployment) {
         .filter(|name| !deployment.is_overtaken(name))
         .map(|name| Some((name.clone(), deployment.completed_job(name)?.seen_at)))
         .collect();
-    let Some(passed) = passed.filter(|passed| !passed.is_empty()) else {
-        return;
-    };
+    if let Some(passed) = passed.filter(|passed| !passed.is_empty()) {
+        record_passed(deployment, deployment.current, &passed);
+    }
+}
 
-    let release = deployment.release().release;
+/// Records a migration job that has passed after another revision replaced its own.
+pub(super) fn record_late_job(deployment: &mut Deployment, before: &Replica, job: &Replica) {
+    let is_recorded = |revision: &Arc<Revision>| revision.stored_release().is_some();
+
+    if job.has_completed()
+        && !before.has_completed()
+        && !deployment.is_up_to_date(job)
+        && deployment.spec_of(job).is_migration_job(&job.service)
+        && deployment
+            .revisions
+            .get(&job.revision)
+            .is_some_and(is_recorded)
+    {
+        let passed = [(job.service.clone(), job.seen_at)].into();
+        record_passed(deployment, job.revision, &passed);
+    }
+}
+
+fn record_passed(
+    deployment: &mut Deployment,
+    revision: u64,
+    passed: &BTreeMap<ServiceName, Timestamp>,
+) {
+    let release = deployment.release_of(revision).release;
+
     for (number, earlier) in deployment.releases() {
         deployment.change_release(number, |record| {
             record.lacks_jobs &= earlier.release > release;

@@ -267,6 +267,8 @@ pub(super) fn end_stage(
         (Ok(sent), TransferStage::Sending) => {
             (transfer.stage, transfer.snapshots) = (TransferStage::Loading, sent.clone());
         }
+        // The stage is repeated after the migration, and then has nothing left to load.
+        (Ok(_), _) if transfer.awaits_migration(state) && state.enter_format_3() => {}
         (Ok(_), TransferStage::Loading) => {
             transfer.stage = TransferStage::Stopping;
             stop_users(state, &transfer);
