@@ -18,7 +18,9 @@ const TEXT_FIELDS: &[&str] = &[
 
 /// The messages that can gain fields.
 const OPEN_MESSAGES: &[&str] = &[
+    "BuildingSourceRequest",
     "ClusterRestoreRequest",
+    "CommitRequest",
     "PromoteRequest",
     "ReleaseRollbackRequest",
     "RollbackPlanRequest",

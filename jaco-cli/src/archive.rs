@@ -4,29 +4,18 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-use async_trait::async_trait;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+pub(crate) use jaco_client::packing::produce;
 use jaco_client::platform;
 use jaco_core::images::push::{MIN_KEPT_BYTES, PART_BYTES};
 use jaco_core::ports::container_runtime::Archive;
 use tar::{Builder, Header, PaxExtensions};
-use tokio::sync::mpsc;
 
 use crate::exit::{self, Failure};
 
 /// Size of a tar block, in bytes.
 const BLOCK: usize = 512;
-
-/// An archive that a background thread reads or builds.
-struct ThreadArchive(mpsc::Receiver<Result<Vec<u8>, String>>);
-
-#[async_trait]
-impl Archive for ThreadArchive {
-    async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
-        self.0.recv().await
-    }
-}
 
 /// Opens the archive at `path`, or standard input if `path` is `-`.
 pub(crate) fn read(path: &Path) -> Result<Box<dyn Archive>, Failure> {
@@ -117,36 +106,6 @@ pub(crate) fn split_by_file(archive: &mut dyn Read, output: &mut dyn Write) -> i
         if is_large {
             output.flush()?;
         }
-    }
-}
-
-/// Runs `write` on a new thread and returns its output as an archive.
-pub(crate) fn produce(
-    write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
-) -> Box<dyn Archive> {
-    let (sender, receiver) = mpsc::channel(1);
-    std::thread::spawn(move || {
-        let mut output = io::BufWriter::with_capacity(PART_BYTES, ChannelWriter(sender.clone()));
-        let written = write(&mut output).and_then(|()| output.flush());
-        if let Err(error) = written {
-            let _ = sender.blocking_send(Err(error.to_string()));
-        }
-    });
-    Box::new(ThreadArchive(receiver))
-}
-
-/// A writer that sends each write to the archive's reader as one message.
-struct ChannelWriter(mpsc::Sender<Result<Vec<u8>, String>>);
-
-impl Write for ChannelWriter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = self.0.blocking_send(Ok(bytes.to_vec()));
-        sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }
 

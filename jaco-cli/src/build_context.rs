@@ -1,30 +1,36 @@
-//! Packs the context of a build for a node.
+//! Packs the context of a build for a node, and identifies its files.
 
-use std::fs::{self, File};
+use std::collections::BTreeMap;
+use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
+use jaco_client::packing::begin_context;
+use jaco_core::cluster::builds::BuildTrace;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::images::building::MAX_CONTEXT_BYTES;
+use jaco_core::hash::sha256_hex;
+use jaco_core::images::build_inputs::ADDED_DOCKERFILE;
+use jaco_core::images::building::{BuildOptions, MAX_CONTEXT_BYTES};
+use jaco_core::images::dockerignore::DockerIgnore;
 use jaco_core::manifest::Build;
 use jaco_core::ports::container_runtime::Archive;
-use tar::{Builder, EntryType, Header};
+use tar::{Builder, Header};
 
-use crate::dockerignore::DockerIgnore;
 use crate::{Failure, archive, exit};
 
-/// The path in the archive of a Dockerfile that is inline, ignored, a link, or outside the context.
-const ADDED_DOCKERFILE: &str = ".jaco.Dockerfile";
 /// Size of a tar block, in bytes.
 const BLOCK: u64 = 512;
+/// The number of bytes that are hashed at a time.
+const HASHED_BYTES: u64 = 1 << 20;
 
 /// The files that a build can see.
 pub(crate) struct BuildContext {
     root: PathBuf,
     /// The paths below the root. Each directory precedes its entries.
     paths: Vec<PathBuf>,
-    /// The text of the Dockerfile, unless that is one of the paths.
-    added_dockerfile: Option<Vec<u8>>,
+    /// The same entries as they were when listed, by their paths with slashes.
+    listed: BTreeMap<String, Metadata>,
+    dockerfile_text: Vec<u8>,
     /// The path of the Dockerfile in the archive.
     pub(crate) dockerfile: String,
     /// The approximate size of the archive, in bytes.
@@ -48,7 +54,8 @@ impl BuildContext {
         let mut context = Self {
             root: root.clone(),
             paths: Vec::new(),
-            added_dockerfile: Some(text),
+            listed: BTreeMap::new(),
+            dockerfile_text: text,
             dockerfile: ADDED_DOCKERFILE.to_owned(),
             size: 0,
         };
@@ -62,7 +69,6 @@ impl BuildContext {
                 .find(|path| root.join(path) == dockerfile)
         {
             context.dockerfile = with_slashes(path);
-            context.added_dockerfile = None;
         }
         Ok(context)
     }
@@ -89,6 +95,10 @@ impl BuildContext {
                 self.size += BLOCK + entry.metadata().map_err(unreadable)?.len();
             }
 
+            if is_included {
+                self.listed
+                    .insert(name.clone(), entry.metadata().map_err(unreadable)?);
+            }
             if self.size > MAX_CONTEXT_BYTES {
                 return Err(invalid(format!(
                     "the build context exceeds 4 GiB at {name}; exclude files in .dockerignore"
@@ -98,24 +108,50 @@ impl BuildContext {
         Ok(())
     }
 
+    /// Returns the hash of the inputs of a build that began after this listing, or `None` if one of
+    /// them has changed since.
+    pub(crate) fn fingerprint(
+        &self,
+        build: &Build,
+        options: &BuildOptions,
+        trace: &BuildTrace,
+    ) -> Option<String> {
+        let mut files = BTreeMap::new();
+        for (name, metadata) in trace.select(&self.listed, Metadata::is_symlink) {
+            let mut header = Header::new_gnu();
+            header.set_metadata(metadata);
+            files.insert(
+                name,
+                (
+                    header.mode().ok()?,
+                    hash(&self.root.join(name), metadata).ok()?,
+                ),
+            );
+        }
+
+        let stamps = |context: &Self| -> Vec<_> {
+            let used = trace
+                .select(&context.listed, Metadata::is_symlink)
+                .into_iter();
+            used.map(|(name, file)| (name.clone(), file.len(), file.modified().ok()))
+                .collect()
+        };
+        let now = Self::list(build).ok()?;
+
+        (stamps(&now) == stamps(self) && now.dockerfile_text == self.dockerfile_text)
+            .then(|| trace.fingerprint(options, &self.dockerfile_text, &files))
+    }
+
     /// Returns the files as a tar archive.
     pub(crate) fn pack(self) -> Box<dyn Archive> {
         archive::produce(move |output| {
-            let mut archive = Builder::new(output);
-
-            // Docker recognizes an archive by its first entry, but not by one with a long name.
-            let mut root = plain_header(EntryType::Directory, 0o755, 0);
-            archive.append_data(&mut root, ".", io::empty())?;
+            let added = (self.dockerfile == ADDED_DOCKERFILE).then_some(&*self.dockerfile_text);
+            let mut archive = begin_context(output, added)?;
 
             for path in &self.paths {
                 let source = self.root.join(path);
                 append(&mut archive, &source, path)
                     .map_err(|error| io::Error::other(format!("{}: {error}", source.display())))?;
-            }
-
-            if let Some(text) = &self.added_dockerfile {
-                let mut header = plain_header(EntryType::Regular, 0o644, text.len());
-                archive.append_data(&mut header, ADDED_DOCKERFILE, text.as_slice())?;
             }
             archive.finish()
         })
@@ -129,22 +165,26 @@ fn read_patterns(files: &[PathBuf]) -> Result<DockerIgnore, Failure> {
     };
 
     let bytes = fs::read(file).map_err(|error| exit::file("read", file, &error))?;
-    if bytes.contains(&0) {
-        // No pattern of a UTF-16 file would match, so the ignored files would be uploaded.
-        return Err(invalid(format!(
-            "{} has NUL bytes; save it as UTF-8",
-            file.display()
-        )));
+    Ok(DockerIgnore::read(&file.display().to_string(), &bytes)?)
+}
+
+fn hash(path: &Path, metadata: &Metadata) -> io::Result<String> {
+    if metadata.is_symlink() {
+        return Ok(with_slashes(&fs::read_link(path)?));
+    }
+    if !metadata.is_file() {
+        return Ok(String::new());
     }
 
-    // Like Docker, accept other encodings, which are common in comments.
-    let text = String::from_utf8_lossy(&bytes);
-    DockerIgnore::parse(&text).map_err(|mistakes| {
-        let lines = mistakes
-            .iter()
-            .map(|mistake| format!("{}:{mistake}", file.display()));
-        invalid(lines.collect::<Vec<_>>().join("\n"))
-    })
+    let file = File::open(path)?;
+    let mut hash = sha256_hex(&[]);
+    loop {
+        let mut chunk = hash.clone().into_bytes();
+        if (&file).take(HASHED_BYTES).read_to_end(&mut chunk)? == 0 {
+            return Ok(hash);
+        }
+        hash = sha256_hex(&chunk);
+    }
 }
 
 fn append(archive: &mut Builder<impl Write>, source: &Path, path: &Path) -> io::Result<()> {
@@ -171,14 +211,6 @@ fn append(archive: &mut Builder<impl Write>, source: &Path, path: &Path) -> io::
         return Err(io::Error::other("the file has changed during the upload"));
     }
     Ok(())
-}
-
-fn plain_header(kind: EntryType, mode: u32, size: usize) -> Header {
-    let mut header = Header::new_gnu();
-    header.set_entry_type(kind);
-    header.set_mode(mode);
-    header.set_size(size as u64);
-    header
 }
 
 fn with_slashes(path: &Path) -> String {

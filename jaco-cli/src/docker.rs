@@ -1,10 +1,13 @@
 //! Runs the local `docker` CLI to build images and export them to registries and nodes.
 
 use std::io;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use jaco_client::saved_image::{SavedImage, temporary_file};
+use jaco_core::cluster::builds::BuildTrace;
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::images::build_inputs::FULL_METADATA;
 use jaco_core::images::building::{BuildOptions, NO_ATTESTATIONS};
 use jaco_core::images::layers::{ImageOffer, LayeredImage};
 use jaco_core::manifest::Build;
@@ -14,21 +17,37 @@ use serde_json::Value;
 use crate::{Failure, archive};
 
 /// Builds an image and tags it as `name`. Docker prints its progress to standard error.
-pub(crate) fn build(build: &Build, name: &str) -> Result<(), Failure> {
-    let mut docker = Command::new("docker");
-    docker.args(["build", "--tag", name]);
-    docker.env(NO_ATTESTATIONS, "1");
-    docker.args(BuildOptions::new(build, |_| None).flags());
+pub(crate) fn build(
+    build: &Build,
+    options: &BuildOptions,
+    name: &str,
+) -> Result<Option<BuildTrace>, Failure> {
+    let folder = tempfile::tempdir()
+        .map_err(|error| failed(format!("cannot create a temporary folder: {error}")))?;
+    let metadata = folder.path().join("metadata.json");
 
-    // The builder reads these from its environment, which keeps them out of the process list.
-    for (key, _) in build.args.iter().filter(|(_, value)| value.is_empty()) {
-        docker.args(["--build-arg", key]);
+    let mut docker = Command::new("docker");
+    docker.env(NO_ATTESTATIONS, "1").envs(options.environment());
+    if has_buildx() {
+        // Unlike `docker build`, this uses the selected builder, as docker compose does.
+        docker
+            .envs([FULL_METADATA])
+            .args(["buildx", "build", "--load", "--metadata-file"])
+            .arg(&metadata);
+    } else {
+        docker.arg("build");
     }
+    docker.args(["--tag", name]).args(
+        options
+            .flags()
+            .iter()
+            .map(|flag| without_inherited_value(flag)),
+    );
 
     if build.dockerfile_inline.is_some() {
         docker.args(["--file", "-"]).stdin(Stdio::piped());
     } else if let Some(file) = &build.dockerfile {
-        let is_below = !file.starts_with('/') && !build.context.contains("://");
+        let is_below = !file.starts_with('/') && Path::new(&build.context).is_dir();
         let file = if is_below {
             format!("{}/{file}", build.context)
         } else {
@@ -38,7 +57,38 @@ pub(crate) fn build(build: &Build, name: &str) -> Result<(), Failure> {
     }
 
     docker.arg(&build.context);
-    run(docker, build.dockerfile_inline.as_deref())
+    run(docker, build.dockerfile_inline.as_deref())?;
+
+    Ok(BuildTrace::parse(
+        &std::fs::read(metadata).unwrap_or_default(),
+    ))
+}
+
+fn has_buildx() -> bool {
+    let is_off =
+        std::env::var("DOCKER_BUILDKIT").is_ok_and(|value| ["0", "false"].contains(&&*value));
+    let version = Command::new("docker").args(["buildx", "version"]).output();
+
+    // Podman answers this command too, but lacks the flags.
+    !is_off && version.is_ok_and(|version| version.stdout.starts_with(b"github.com/docker/buildx"))
+}
+
+/// Lets the builder read an argument from its environment, which keeps it out of the process list.
+fn without_inherited_value(flag: &str) -> String {
+    match flag
+        .strip_prefix("--build-arg=")
+        .and_then(|pair| pair.split_once('='))
+    {
+        Some((name, value)) if std::env::var(name).is_ok_and(|own| own == value) => {
+            format!("--build-arg={name}")
+        }
+        _ => flag.to_owned(),
+    }
+}
+
+/// Removes one of several names of an image. A name that stays does no harm.
+pub(crate) fn untag(name: &str) {
+    let _ = Command::new("docker").args(["image", "rm", name]).output();
 }
 
 /// Tags `image` as `name`.
@@ -140,7 +190,7 @@ fn run(mut docker: Command, input: Option<&str>) -> Result<(), Failure> {
     } else {
         let command = docker
             .get_args()
-            .next()
+            .find(|word| *word != "buildx")
             .unwrap_or_default()
             .to_string_lossy();
         Err(failed(format!("`docker {command}` failed: see above")))

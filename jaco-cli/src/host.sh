@@ -4,6 +4,7 @@ set -eu
 unset JACO_COMPAT
 
 has() { command -v "$1" >/dev/null; }
+has_buildx() { docker buildx version >/dev/null 2>&1; }
 fail() { echo "$1" >&2; exit 1; }
 
 # Prints `key=value` on one line, even if the value contains newlines.
@@ -84,6 +85,20 @@ engine() {
         quietly apt install --no-install-recommends docker.io ca-certificates "$@"
     # Since Debian 13, the docker command is in a separate package.
     has docker || quietly apt install --no-install-recommends docker-cli
+}
+
+# Installs what git sources and builds need, and prints what is still missing. An engine from
+# Docker's own repository has its plugin there, and Debian 12 has none.
+tools() {
+    has git && has ssh || ! has apt-get ||
+        quietly apt install --no-install-recommends git openssh-client || true
+    if ! has_buildx && has apt-get; then
+        plugin=docker-buildx
+        ! dpkg --status docker-ce-cli >/dev/null 2>&1 || plugin=docker-buildx-plugin
+        quietly apt install --no-install-recommends --no-remove $plugin || true
+    fi
+    has git || echo git
+    has_buildx || echo buildx
 }
 
 # Opens JACO's ports under the name "jaco", so that a purge leaves the operator's rules alone.

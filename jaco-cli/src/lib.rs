@@ -12,7 +12,6 @@ mod connection;
 mod context;
 mod diagnostics;
 mod docker;
-mod dockerignore;
 mod exit;
 #[cfg(target_os = "linux")]
 #[doc(hidden)]

@@ -153,6 +153,14 @@ calls! {
         pause_source = SourceClient::pause(NameRequest) -> view::sources::SourceList;
         /// Applies the commits of a deployment again.
         resume_source = SourceClient::resume(NameRequest) -> view::sources::SourceList;
+        /// Adds a source with a node that builds its commits.
+        add_building_source = CommitsClient::add_source(BuildingSourceRequest)
+            -> view::sources::SourceList;
+        /// Lets a held commit run.
+        approve_commit = CommitsClient::approve(CommitRequest) -> view::sources::SourceList;
+        /// Also notifies a receiver of successful deploys.
+        subscribe_to_deploys = ReleasesClient::subscribe(NameRequest)
+            -> view::receiver::ReceiverList;
         /// Serves the API on a public domain.
         expose_api = ExposureClient::expose(ExposeRequest) -> view::exposure::ExposureStatus;
         /// Stops serving the API on its public domain.
@@ -242,6 +250,18 @@ calls! {
         previews = PreviewClient::list(NameRequest) -> view::previews::PreviewList;
         /// Lists the git sources of one or all deployments.
         sources = SourceClient::list(NameRequest) -> view::sources::SourceList;
+        /// Lists the latest commits of a source.
+        commits = CommitsClient::list(NameRequest) -> view::source_commits::CommitList;
+        /// Returns the output of a commit's builds.
+        build_output = CommitsClient::output(CommitRequest) -> view::source_commits::BuildOutput;
+        /// Predicts a sync of a source.
+        plan_head = CommitsClient::plan(NameRequest) -> view::source_commits::CommitPlan;
+        /// Predicts the apply of the stored variables.
+        plan_variables = ReleasesClient::plan_variables(ChangeVariablesRequest)
+            -> view::changes::AppliedRevision;
+        /// Predicts the update of one image.
+        plan_image = ReleasesClient::plan_image(UpdateImageRequest)
+            -> view::changes::AppliedRevision;
         /// Returns the public domain of the API.
         exposure = ExposureClient::status(ReadRequest) -> view::exposure::ExposureStatus;
         /// Returns the usage of up to a week.

@@ -33,6 +33,8 @@ mod local_files;
 #[doc(hidden)]
 pub mod openapi;
 #[doc(hidden)]
+pub mod packing;
+#[doc(hidden)]
 #[cfg_attr(unix, path = "platform/unix.rs")]
 #[cfg_attr(windows, path = "platform/windows.rs")]
 pub mod platform;

@@ -11,8 +11,8 @@ use jaco_core::manifest::inputs::{ProjectInputs, RequiredInputs, ValueCommand};
 use jaco_core::manifest::project_files::COMPOSE_NAMES;
 use jaco_core::manifest::resolve::{commands_of_secrets, named_deployment, required_inputs};
 use jaco_core::manifest::{
-    Build, Builds, Bundle, ResolveRequest, Resolved, Source, Starter, builds, compose_files,
-    decode_text, deployment_name, resolve, starter,
+    Build, Builds, Bundle, ResolveRequest, Resolved, ServiceBuild, Source, Starter, builds,
+    compose_files, decode_text, deployment_name, resolve, service_builds, starter,
 };
 
 use crate::files::file_error;
@@ -329,6 +329,11 @@ impl Manifests {
     /// Returns the image builds that the services define.
     pub fn builds(&self, profiles: &[String]) -> Result<Vec<Build>, Report> {
         builds(&self.request(profiles, false), &self.files())
+    }
+
+    /// Works like [`Self::builds`], and adds the platforms, secrets and values of arguments.
+    pub fn service_builds(&self, profiles: &[String]) -> Result<Vec<ServiceBuild>, Report> {
+        service_builds(&self.request(profiles, false), &self.files())
     }
 
     /// Generates an initial `jaco.yaml`. See [`starter`].

@@ -17,6 +17,7 @@ macro_rules! calls {
         use crate::transport::proto::v1::host_data_client::HostDataClient;
         use crate::transport::proto::v1::imports_client::ImportsClient;
         use crate::transport::proto::v1::cluster_client::ClusterClient;
+        use crate::transport::proto::v1::commits_client::CommitsClient;
         use crate::transport::proto::v1::containers_client::ContainersClient;
         use crate::transport::proto::v1::deploy_client::DeployClient;
         use crate::transport::proto::v1::disasters_client::DisastersClient;

@@ -45,6 +45,7 @@ const CORE_CLOSURE: &[&str] = &[
     "rand_xoshiro",
     "ref-cast",
     "ref-cast-impl",
+    "regex-lite",
     "safe_arch",
     "schemars",
     "schemars_derive",

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::stream::{self, BoxStream, StreamExt};
 use jaco_client::transport::archive::{ReceivedArchive, send};
 use jaco_client::transport::convert::root_cause;
+use jaco_core::cluster::builds::BuildTrace;
 use jaco_core::images::building::NodeBuild;
 use jaco_core::images::layers::ImageOffer;
 use jaco_core::ports::container_runtime::{Archive, ExportedImage, ImageEvents};
@@ -31,6 +32,18 @@ impl ImageEvents for MemberEvents {
     async fn send(&self, event: ImageEvent) {
         let _ = self.0.send(Ok(encode(&event))).await;
     }
+
+    async fn trace(&self, trace: BuildTrace) {
+        let _ = self.0.send(Ok(encode(&trace))).await;
+    }
+}
+
+/// A message from the member that builds.
+#[derive(serde::Deserialize)]
+#[serde(untagged)]
+enum BuilderMessage {
+    Event(ImageEvent),
+    Trace(BuildTrace),
 }
 
 /// Runs a build until it ends or the caller disconnects.
@@ -77,8 +90,9 @@ pub(super) async fn build(
         let mut answers = response.into_inner();
         loop {
             match decode_next(&mut answers).await? {
-                ImageEvent::Built(offer) => return Ok(offer),
-                event => events.send(event).await,
+                BuilderMessage::Event(ImageEvent::Built(offer)) => return Ok(offer),
+                BuilderMessage::Event(event) => events.send(event).await,
+                BuilderMessage::Trace(trace) => events.trace(trace).await,
             }
         }
     });

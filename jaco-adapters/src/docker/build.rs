@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Stdio;
+use std::time::Duration;
 use std::{env, io};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bollard::query_parameters::TagImageOptionsBuilder;
 use futures::future::try_join3;
+use jaco_core::cluster::builds::{BuildLimits, BuildTrace};
+use jaco_core::images::build_inputs::FULL_METADATA;
 use jaco_core::images::building::{MAX_CONTEXT_BYTES, NO_ATTESTATIONS, NodeBuild};
 use jaco_core::images::layers::ImageOffer;
 use jaco_core::ports::RuntimeError;
@@ -19,17 +22,33 @@ use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdin, Command};
 
-use super::engine::{DockerEngine, SHORT_TIMEOUT};
+use super::engine::{ApiVersion, DockerEngine, SHORT_TIMEOUT};
 use super::files::FileStore;
-use super::{images, layers};
+use super::launch::HelperLauncher;
+use super::{build_limits, images, layers};
 
 /// Maximum length of a line of output, in bytes. Longer ones are split.
 const MAX_LINE: u64 = 16 << 10;
+/// The API of Engine 23, whose BuildKit is the first to honour `--cgroup-parent`.
+const LIMITS_SINCE: ApiVersion = ApiVersion(1, 42);
+/// The time that the engine needs to release the files of a cancelled step.
+const CANCEL_DELAY: Duration = Duration::from_secs(2);
+/// The words of both builders for a step that the kernel has killed.
+const KILLED: [&str; 2] = ["code: 137", "cannot allocate memory"];
+
+/// The `docker` of this node, with a private folder for its settings.
+struct DockerProgram<'a> {
+    engine: &'a DockerEngine,
+    launcher: Option<&'a HelperLauncher>,
+    socket: &'a str,
+    home: &'a Path,
+}
 
 /// Builds an image, and names it after its ID.
 pub(super) async fn build(
     engine: &DockerEngine,
     files: &FileStore,
+    launcher: Option<&HelperLauncher>,
     build: &NodeBuild,
     logins: &[RegistryLogin],
     context: Box<dyn Archive>,
@@ -45,8 +64,18 @@ pub(super) async fn build(
         .await
         .map_err(failed)?;
 
-    let command = command(build, engine.socket()?, home.path());
-    run(command, context, events).await.map_err(failed)?;
+    let program = DockerProgram {
+        engine,
+        launcher,
+        socket: engine.socket()?,
+        home: home.path(),
+    };
+    let command = program.build_command(build);
+    let built = match build.options.limits() {
+        Some(limits) => program.run_limited(command, &limits, context, events).await,
+        None => run(command, context, events).await,
+    };
+    built.map_err(failed)?;
 
     let image = layers::inspect(engine, &temporary).await?;
     let name = build.image_name(&image.id);
@@ -79,26 +108,98 @@ fn settings(logins: &[RegistryLogin]) -> String {
     settings.to_string()
 }
 
-fn command(build: &NodeBuild, socket: &str, home: &Path) -> Command {
-    let mut command = Command::new("docker");
+impl DockerProgram<'_> {
+    fn command(&self) -> Command {
+        let mut command = Command::new("docker");
 
-    // The daemon's environment can hold the state key.
-    command
-        .env_clear()
-        .envs(env::var_os("PATH").map(|path| ("PATH", path)))
-        .env("HOME", home)
-        .env("DOCKER_CONFIG", home)
-        .env("DOCKER_HOST", format!("unix://{socket}"))
-        .env(NO_ATTESTATIONS, "1")
-        .current_dir(home);
+        // The daemon's environment can hold the state key.
+        command
+            .env_clear()
+            .envs(env::var_os("PATH").map(|path| ("PATH", path)))
+            .env("HOME", self.home)
+            .env("DOCKER_CONFIG", self.home)
+            .env("DOCKER_HOST", format!("unix://{}", self.socket))
+            .current_dir(self.home)
+            .kill_on_drop(true);
+        command
+    }
 
-    command
-        .args(["build", "--force-rm"])
-        .arg(format!("--tag={}", build.temporary_name()))
-        .arg(format!("--file={}", build.dockerfile))
-        .args(build.options.flags())
-        .arg("-");
-    command
+    fn build_command(&self, build: &NodeBuild) -> Command {
+        let mut command = self.command();
+
+        command
+            .env(NO_ATTESTATIONS, "1")
+            .envs(build.options.environment())
+            .args(["build", "--force-rm"])
+            .arg(format!("--tag={}", build.temporary_name()))
+            .arg(format!("--file={}", build.dockerfile))
+            .args(build.options.flags())
+            .arg("-");
+        command
+    }
+
+    async fn succeeds(&self, arguments: &[&str]) -> bool {
+        let output = self.command().args(arguments).output().await;
+
+        output.is_ok_and(|output| output.status.success())
+    }
+
+    async fn run_limited(
+        &self,
+        mut command: Command,
+        limits: &BuildLimits,
+        context: Box<dyn Archive>,
+        events: &dyn ImageEvents,
+    ) -> io::Result<()> {
+        let memory = build_limits::memory(limits)?;
+        let metadata = self.home.join("metadata.json");
+        let client = self.engine.client().await;
+
+        if let Some(launcher) = self.launcher
+            && client.is_ok_and(|client| client.version >= LIMITS_SINCE)
+            && self.succeeds(&["buildx", "version"]).await
+        {
+            let group = build_limits::ensure_group(launcher, memory).await?;
+            command
+                .envs([FULL_METADATA])
+                .args(["--cgroup-parent", &group, "--metadata-file"])
+                .arg(&metadata);
+        } else {
+            let notice = "Using the classic builder; BuildKit needs buildx and Docker Engine 23";
+            events.send(ImageEvent::Output(notice.to_owned())).await;
+            command
+                .env("DOCKER_BUILDKIT", "0")
+                .args(build_limits::classic_flags(memory));
+        }
+
+        let built = tokio::select! {
+            built = run(command, context, events) => built,
+            error = build_limits::exceeded(self.engine, limits) => Err(error),
+        };
+        let is_full = built
+            .as_ref()
+            .is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
+        let kept = format!(
+            "--keep-storage={}",
+            if is_full { 0 } else { limits.cache_size() }
+        );
+        if is_full {
+            tokio::time::sleep(CANCEL_DELAY).await;
+        }
+        self.succeeds(&["builder", "prune", "--force", &kept]).await;
+
+        if let Some(trace) = BuildTrace::parse(&tokio::fs::read(metadata).await.unwrap_or_default())
+        {
+            events.trace(trace).await;
+        }
+        built.map_err(|error| match error.kind() {
+            io::ErrorKind::OutOfMemory => io::Error::other(format!(
+                "a step was killed at the limit of {} MiB of memory; see --build-memory",
+                memory >> 20
+            )),
+            _ => error,
+        })
+    }
 }
 
 /// A running `docker build`. Dropping it kills the command and its plugin, which cancels the build.
@@ -133,10 +234,19 @@ async fn run(
     let stdout = child.stdout.take().expect("stdout was configured as piped");
     let stderr = child.stderr.take().expect("stderr was configured as piped");
     let input = feed(context, &mut child.stdin);
-    try_join3(input, forward(stdout, events), forward(stderr, events)).await?;
+    let ((), _, last) = try_join3(input, forward(stdout, events), forward(stderr, events)).await?;
 
     if !child.wait().await?.success() {
-        return Err(io::Error::other("`docker build` failed: see above"));
+        let is_killed = KILLED.iter().any(|words| last.contains(words));
+        let kind = if is_killed {
+            io::ErrorKind::OutOfMemory
+        } else {
+            io::ErrorKind::Other
+        };
+        return Err(io::Error::new(
+            kind,
+            format!("`docker build` failed: {last}"),
+        ));
     }
     Ok(())
 }
@@ -162,7 +272,9 @@ async fn feed(mut context: Box<dyn Archive>, input: &mut Option<ChildStdin>) -> 
     Ok(())
 }
 
-async fn forward(output: impl AsyncRead + Unpin, events: &dyn ImageEvents) -> io::Result<()> {
+/// Passes on each line, and returns the last with any text.
+async fn forward(output: impl AsyncRead + Unpin, events: &dyn ImageEvents) -> io::Result<String> {
+    let mut last = String::new();
     let mut output = BufReader::new(output);
     let mut line = Vec::new();
     while (&mut output)
@@ -172,8 +284,11 @@ async fn forward(output: impl AsyncRead + Unpin, events: &dyn ImageEvents) -> io
         > 0
     {
         let text = String::from_utf8_lossy(&line).trim_end().to_owned();
+        if !text.is_empty() {
+            last.clone_from(&text);
+        }
         events.send(ImageEvent::Output(text)).await;
         line.clear();
     }
-    Ok(())
+    Ok(last)
 }

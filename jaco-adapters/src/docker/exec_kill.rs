@@ -15,7 +15,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::engine::SHORT_TIMEOUT;
-use super::launch::{DockerHelpers, unique_name};
+use super::helper_set::DockerHelpers;
+use super::launch::unique_name;
 
 /// The argument with which `jaco` kills a command. A container's ID and a PID follow it.
 pub const KILL_COMMAND: &str = "kill-command";
@@ -41,7 +42,7 @@ impl ContainerExec for DockerHelpers {
             return Ok(());
         };
 
-        let (mut body, mut host) = self.body(KILL_COMMAND, Vec::new()).await?;
+        let (mut body, mut host) = self.launcher.body(KILL_COMMAND, Vec::new()).await?;
         body.cmd
             .get_or_insert_default()
             .extend([container, pid.to_string()]);
@@ -54,6 +55,7 @@ impl ContainerExec for DockerHelpers {
             .push("apparmor=unconfined".to_owned());
 
         let helper = self
+            .launcher
             .start_temporary(unique_name("kill"), body, host)
             .await?;
         match helper.ended().await? {

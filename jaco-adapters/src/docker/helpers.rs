@@ -12,8 +12,9 @@ use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_copies::{VolumeCheck, VolumeHelpers, VolumeWorker, WorkerMounts};
 use jaco_core::ports::volume_store::VolumeStore;
 
+use super::helper_set::DockerHelpers;
 use super::idle_helper::{mount, remove};
-use super::launch::{DockerHelpers, confined, local_error, unique_name};
+use super::launch::{confined, local_error, unique_name};
 use super::worker::ContainerWorker;
 use super::{guard_folder, roles};
 
@@ -123,6 +124,7 @@ impl DockerHelpers {
         host.cpu_shares = Some(CHECK_CPU_SHARES);
         host.cap_drop = Some(vec!["NET_RAW".to_owned(), "MKNOD".to_owned()]);
         let container = self
+            .launcher
             .start_temporary(unique_name("check"), body, host)
             .await?;
         let ended = container.ended().await;

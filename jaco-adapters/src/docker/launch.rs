@@ -16,11 +16,10 @@ use jaco_core::node::containers::labels::{HELPER_IMAGE, HELPER_LABEL, helper_nam
 use jaco_core::ports::volume_copies::COMMAND_TIMEOUT;
 use jaco_core::ports::{Ids, RuntimeError};
 
+use super::attached;
 use super::engine::{DockerEngine, LONG_TIMEOUT};
 use super::error::DockerFailure;
-use super::guard_folder::{GuardFolder, GuardLink};
 use super::idle_helper::{ensure_image, remove};
-use super::{DockerRuntime, attached};
 use crate::system::SystemIds;
 
 /// The directories with the libraries that `jaco` needs.
@@ -28,15 +27,11 @@ const LIBRARIES: [&str; 3] = ["/usr", "/lib", "/lib64"];
 /// Number of lines of a helper's output that are reported.
 const LAST_LINES: &str = "5";
 
-/// The helper containers of one engine.
-pub struct DockerHelpers {
-    pub(super) runtime: Arc<DockerRuntime>,
+#[derive(Clone, Debug)]
+pub(super) struct HelperLauncher {
+    pub(super) engine: Arc<DockerEngine>,
     /// The path of `jaco` on the host.
-    program: PathBuf,
-    /// A directory in memory, which the engine sees at the same path.
-    pub(super) directory: PathBuf,
-    pub(super) engine_socket: PathBuf,
-    pub(super) guard: GuardLink,
+    pub(super) program: PathBuf,
 }
 
 /// A container that is removed when this is dropped.
@@ -110,33 +105,7 @@ pub(super) fn unique_name(kind: &str) -> String {
     helper_name(kind, &SystemIds.secret())
 }
 
-impl DockerHelpers {
-    /// Creates the adapter. `program` is the path of `jaco`, and `directory` is created on first
-    /// use.
-    pub fn new(
-        runtime: Arc<DockerRuntime>,
-        docker_host: &str,
-        program: PathBuf,
-        directory: PathBuf,
-    ) -> Self {
-        runtime
-            .lifecycle
-            .guard
-            .get_or_init(|| GuardFolder::below(&directory));
-
-        Self {
-            guard: GuardLink::default(),
-            runtime,
-            program,
-            directory,
-            engine_socket: docker_host.trim_start_matches("unix://").into(),
-        }
-    }
-
-    pub(super) fn engine(&self) -> &Arc<DockerEngine> {
-        self.runtime.engine()
-    }
-
+impl HelperLauncher {
     /// Returns the settings of a container that runs `jaco <command>` as root.
     pub(super) async fn body(
         &self,
@@ -150,7 +119,7 @@ impl DockerHelpers {
             );
             return Err(RuntimeError::Refused(message));
         }
-        ensure_image(self.engine()).await?;
+        ensure_image(&self.engine).await?;
         let libraries = LIBRARIES.into_iter().filter(|it| Path::new(it).exists());
         mounts.extend(libraries.map(|it| bind(Path::new(it), it)));
         mounts.push(bind(&self.program, "/jaco"));
@@ -171,7 +140,8 @@ impl DockerHelpers {
         mut body: ContainerCreateBody,
         host: HostConfig,
     ) -> Result<(), DockerFailure> {
-        let (engine, docker) = (self.engine(), self.engine().client().await?.docker);
+        let engine = &self.engine;
+        let docker = engine.client().await?.docker;
         body.host_config = Some(host);
         let options = CreateContainerOptionsBuilder::new().name(name).build();
         let created = docker.create_container(Some(options), body);
@@ -187,7 +157,7 @@ impl DockerHelpers {
         mut body: ContainerCreateBody,
         host: HostConfig,
     ) -> Result<HelperContainer, DockerFailure> {
-        let engine = Arc::clone(self.engine());
+        let engine = Arc::clone(&self.engine);
         let container = HelperContainer { engine, name };
         let labels = body.labels.get_or_insert_default();
         labels.insert(HELPER_LABEL.to_owned(), String::new());

@@ -8,6 +8,7 @@
 mod archives;
 mod attached;
 mod build;
+mod build_limits;
 mod convert;
 mod disks;
 mod engine;
@@ -18,6 +19,7 @@ mod files;
 mod forward;
 mod guard;
 mod guard_folder;
+mod helper_set;
 mod helpers;
 mod hooks;
 mod idle_helper;
@@ -70,9 +72,10 @@ use files::FileStore;
 use inspections::InspectionCache;
 use lifecycle::Lifecycle;
 
+pub use build_limits::{LIMIT_COMMAND, run_limit};
 pub use exec_kill::{KILL_COMMAND, run_kill};
 pub use guard::{GUARD_COMMAND, run_guard};
-pub use launch::DockerHelpers;
+pub use helper_set::DockerHelpers;
 pub use worker_container::WORKER_COMMAND;
 
 /// A client for one Docker Engine, with API 1.41 or later.
@@ -81,6 +84,8 @@ pub struct DockerRuntime {
     lifecycle: Lifecycle,
     /// The cache of the current event stream.
     inspections: Mutex<Weak<InspectionCache>>,
+    /// Set by [`DockerHelpers::new`].
+    launcher: OnceLock<launch::HelperLauncher>,
 }
 
 impl DockerRuntime {
@@ -96,6 +101,7 @@ impl DockerRuntime {
                 guard: OnceLock::new(),
             },
             inspections: Mutex::default(),
+            launcher: OnceLock::new(),
         }
     }
 
@@ -189,7 +195,16 @@ impl ContainerRuntime for DockerRuntime {
         events: &dyn ImageEvents,
     ) -> Result<ImageOffer, RuntimeError> {
         let files = &self.lifecycle.files;
-        build::build(self.engine(), files, build, logins, context, events).await
+        build::build(
+            self.engine(),
+            files,
+            self.launcher.get(),
+            build,
+            logins,
+            context,
+            events,
+        )
+        .await
     }
 
     async fn start(&self, request: &ContainerRequest) -> Result<String, RuntimeError> {

@@ -18,8 +18,9 @@ use tokio::net::{UnixListener, UnixStream};
 
 use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::error::DockerFailure;
+use super::helper_set::DockerHelpers;
 use super::idle_helper::{check_plain, mount};
-use super::launch::{DockerHelpers, HelperContainer, bind, local_error, unique_name};
+use super::launch::{HelperContainer, bind, local_error, unique_name};
 use super::{guard_folder, volumes, worker_privileges};
 
 /// The argument with which `jaco` runs as a worker.
@@ -69,13 +70,16 @@ impl DockerHelpers {
             .map_err(|error| local_error(&error))?;
         mounts.push(bind(&socket.0, WORKER_SOCKET));
 
-        let (mut body, mut host) = self.body(WORKER_COMMAND, mounts).await?;
+        let (mut body, mut host) = self.launcher.body(WORKER_COMMAND, mounts).await?;
         body.env = root_ids.map(|ids| vec![format!("{ROOT_IDS_VARIABLE}={ids}")]);
         host.binds = Some(binds);
         host.memory = Some(MEMORY_GIB << 30);
         host.cpu_shares = Some(CPU_SHARES);
         worker_privileges::restrict(&mut host, wanted);
-        let helper = self.start_temporary(name.clone(), body, host).await?;
+        let helper = self
+            .launcher
+            .start_temporary(name.clone(), body, host)
+            .await?;
 
         let connected = tokio::select! {
             accepted = tokio::time::timeout(LONG_TIMEOUT, listener.accept()) => {

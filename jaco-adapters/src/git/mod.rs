@@ -1,20 +1,25 @@
 //! Reads branches with the program `git`. Each fetch gets a new bare repository, so a damaged one
 //! cannot stop later updates.
 
+mod commit;
 mod session;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use async_trait::async_trait;
+use jaco_client::packing::produce;
 use jaco_core::cluster::sources::{GitSource, SourceFailure};
-use jaco_core::ports::FileError;
+use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::git::GitClient;
-use jaco_core::sources::{CommitFiles, TreeEntry};
-use tempfile::TempDir;
+use jaco_core::sources::{CommitContext, CommitFiles};
 use tokio::sync::OnceCell;
 
-use session::{GitSession, failure, git};
+use commit::FetchedCommit;
+use session::{GitSession, failure};
+
+/// The number of commits in which [`GitClient::fetch_between`] looks for the known one.
+const HISTORY_DEPTH: usize = 12;
 
 /// The `git` of this host.
 pub struct GitProgram {
@@ -58,6 +63,34 @@ impl GitProgram {
 
         GitSession::new(&self.downloads, &self.keys, source, credential).map_err(failure)
     }
+
+    /// Downloads the last `depth` commits of the branch as `FETCH_HEAD`.
+    async fn download(
+        &self,
+        source: &GitSource,
+        credential: Option<&[u8]>,
+        depth: usize,
+    ) -> Result<GitSession, SourceFailure> {
+        let session = self.session(source, credential).await?;
+        let branch = format!("refs/heads/{}", source.branch);
+        let depth = format!("--depth={depth}");
+
+        session
+            .run(&["init", "--quiet", "--bare", "--template="])
+            .await?;
+        session
+            .run(&[
+                "fetch",
+                "--quiet",
+                &depth,
+                "--no-tags",
+                "--",
+                &source.url,
+                &branch,
+            ])
+            .await?;
+        Ok(session)
+    }
 }
 
 #[async_trait]
@@ -85,72 +118,37 @@ impl GitClient for GitProgram {
         source: &GitSource,
         credential: Option<&[u8]>,
     ) -> Result<Box<dyn CommitFiles>, SourceFailure> {
-        let session = self.session(source, credential).await?;
-        let branch = format!("refs/heads/{}", source.branch);
-        session
-            .run(&["init", "--quiet", "--bare", "--template="])
-            .await?;
-        session
-            .run(&[
-                "fetch",
-                "--quiet",
-                "--depth=1",
-                "--no-tags",
-                "--",
-                &source.url,
-                &branch,
-            ])
-            .await?;
+        let session = self.download(source, credential, 1).await?;
 
-        let id = session.run(&["rev-parse", "FETCH_HEAD"]).await?;
-        let listing = session
-            .run(&["ls-tree", "-r", "-l", "-z", "FETCH_HEAD"])
-            .await?;
-        Ok(Box::new(FetchedCommit {
-            id: id.trim().to_owned(),
-            entries: listing.split('\0').filter_map(tree_entry).collect(),
-            repository: session.repository,
-        }))
-    }
-}
-
-/// Parses `<mode> <type> <object> <size>\t<path>`. A submodule has no size.
-fn tree_entry(line: &str) -> Option<(String, TreeEntry)> {
-    let (fields, path) = line.split_once('\t')?;
-    let mut fields = fields.split_whitespace();
-    let mode = u32::from_str_radix(fields.next()?, 8).ok()?;
-    let size = fields.next_back()?.parse().unwrap_or_default();
-
-    Some((path.to_owned(), TreeEntry::new(mode, size)))
-}
-
-struct FetchedCommit {
-    id: String,
-    entries: BTreeMap<String, TreeEntry>,
-    repository: TempDir,
-}
-
-impl CommitFiles for FetchedCommit {
-    fn id(&self) -> &str {
-        &self.id
+        Ok(Box::new(FetchedCommit::list(&session, "FETCH_HEAD").await?))
     }
 
-    fn entries(&self) -> &BTreeMap<String, TreeEntry> {
-        &self.entries
-    }
+    async fn fetch_between(
+        &self,
+        source: &GitSource,
+        credential: Option<&[u8]>,
+        known: &str,
+    ) -> Result<Vec<Box<dyn CommitFiles>>, SourceFailure> {
+        let session = self.download(source, credential, HISTORY_DEPTH).await?;
+        let history = session
+            .run(&["rev-list", "--first-parent", "FETCH_HEAD"])
+            .await?;
+        let newer = history.lines().position(|id| id == known).unwrap_or(0);
 
-    fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
-        let output = git(self.repository.path())
-            .args(["cat-file", "blob", &format!("{}:{path}", self.id)])
-            .output()
-            .map_err(|error| FileError::Other(error.to_string()))?;
-
-        if !output.status.success() {
-            return Err(FileError::Other(format!(
-                "git ended with {}",
-                output.status
-            )));
+        let mut commits: Vec<Box<dyn CommitFiles>> = Vec::new();
+        for id in history.lines().take(newer).skip(1) {
+            commits.push(Box::new(FetchedCommit::list(&session, id).await?));
         }
-        Ok(output.stdout)
+        Ok(commits)
+    }
+
+    fn pack(
+        &self,
+        commit: Arc<dyn CommitFiles>,
+        context: CommitContext,
+    ) -> Option<Box<dyn Archive>> {
+        Some(produce(move |output| {
+            commit.write_context(&context, output)
+        }))
     }
 }

@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -45,7 +46,7 @@ const INHERITED: [&str; 7] = [
 ];
 
 pub(super) struct GitSession {
-    pub(super) repository: TempDir,
+    pub(super) repository: Arc<TempDir>,
     /// The files for SSH, by the variable that names each.
     files: Vec<(&'static str, NamedTempFile)>,
     authorization: Option<String>,
@@ -70,7 +71,7 @@ impl GitSession {
         credential: Option<&[u8]>,
     ) -> io::Result<Self> {
         let mut session = Self {
-            repository: TempDir::new_in(downloads)?,
+            repository: Arc::new(TempDir::new_in(downloads)?),
             files: Vec::new(),
             authorization: None,
         };

@@ -3,7 +3,9 @@
 
 use std::ffi::OsString;
 
-use jaco_adapters::docker::{GUARD_COMMAND, KILL_COMMAND, WORKER_COMMAND, run_guard, run_kill};
+use jaco_adapters::docker::{
+    GUARD_COMMAND, KILL_COMMAND, LIMIT_COMMAND, WORKER_COMMAND, run_guard, run_kill, run_limit,
+};
 use jaco_core::ports::volume_worker::tree_stream;
 
 /// Runs the helper that the arguments name, if any, and returns its exit code.
@@ -25,6 +27,9 @@ pub(super) fn run(arguments: &[OsString]) -> Option<u8> {
         KILL_COMMAND => {
             let pid = arguments.get(3)?.to_str()?.parse().ok()?;
             run_kill(arguments[2].to_str()?, pid)
+        }
+        LIMIT_COMMAND => {
+            run_limit(arguments.get(2)?.to_str()?.parse().ok()?).map(|group| println!("{group}"))
         }
         _ => return None,
     };

@@ -188,6 +188,15 @@ fn django_goes_from_a_branch_to_production() {
 
 #[test]
 #[ignore = "run by `make test-apps`"]
+fn django_is_built_from_a_push() {
+    jaco_testkit::bed::install("openssh-server").unwrap();
+    let bed = crate::support::builder("djangopush", 3).engine("28");
+
+    Team::form(bed.build().unwrap()).run("django", "push_to_deploy");
+}
+
+#[test]
+#[ignore = "run by `make test-apps`"]
 fn django_is_undone_after_ten_failed_retries() {
     Team::form(bed("djangoundo", 3)).run("django", "incident");
 }

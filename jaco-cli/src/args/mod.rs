@@ -376,6 +376,9 @@ pub(crate) struct DeployArgs {
     /// Build on this node instead of with the local Docker
     #[arg(long, value_name = "NODE")]
     pub(crate) on: Option<String>,
+    /// Build every step again, and replace the images even if their inputs are unchanged
+    #[arg(long)]
+    pub(crate) no_cache: bool,
     /// Deploy for the first time without the data that the project has on this machine
     #[arg(long)]
     pub(crate) start_empty: bool,
@@ -425,6 +428,9 @@ pub(crate) struct Apply {
     /// Build on this node instead of with the local Docker
     #[arg(long, value_name = "NODE", requires = "build")]
     pub(crate) on: Option<String>,
+    /// Build every step again, and replace the images even if their inputs are unchanged
+    #[arg(long, requires = "build")]
+    pub(crate) no_cache: bool,
     /// Resolve image tags again and update to the images that they now point to
     #[arg(long, conflicts_with = "images_from")]
     pub(crate) pull: bool,
@@ -621,6 +627,9 @@ pub(crate) enum NotifyCommand {
         kind: String,
         /// Receiver name, such as ops
         name: String,
+        /// Also send a message for each successful deploy
+        #[arg(long)]
+        deploys: bool,
     },
     /// List receivers, without their URLs
     List,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::values::seconds;
+use super::values::{bytes, seconds};
 use super::waiting::WaitArgs;
 
 #[derive(Debug, Subcommand)]
@@ -13,6 +13,33 @@ pub(crate) enum SourceCommand {
     Add(Box<AddSource>),
     /// List the sources with their latest commits
     List,
+    /// List the latest commits of a source, each with its state
+    Commits {
+        /// Deployment name
+        deployment: String,
+    },
+    /// Print the output of a commit's builds
+    Logs {
+        /// Deployment name
+        deployment: String,
+        /// The start of the commit's ID (default: the latest that was built)
+        commit: Option<String>,
+    },
+    /// Show what a sync would build and change
+    Plan {
+        /// Deployment name
+        deployment: String,
+    },
+    /// Deploy a commit that is held because it leaves data behind or loses variables
+    Approve {
+        #[command(flatten)]
+        followed: FollowedSource,
+        /// The start of the commit's ID (default: the one that is held)
+        commit: Option<String>,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
     /// Apply the branch now, even if its files failed or were rolled back, and wait for the rollout
     Sync(FollowedSource),
     /// Stop applying new commits
@@ -70,4 +97,16 @@ pub(crate) struct AddSource {
     /// Allow services that access their host: bind mounts, devices, added capabilities
     #[arg(long)]
     pub(crate) allow_host: bool,
+    /// Node that builds the services with `build:`, or '' for none (default: as before)
+    #[arg(long, value_name = "NODE")]
+    pub(crate) build_on: Option<String>,
+    /// Memory of a build (default: as before, or half of the node's)
+    #[arg(long, value_name = "SIZE", value_parser = bytes)]
+    pub(crate) build_memory: Option<u64>,
+    /// Disk space of a build, and of the build cache (default: as before, or 10g)
+    #[arg(long, value_name = "SIZE", value_parser = bytes)]
+    pub(crate) build_disk: Option<u64>,
+    /// Maximum time of a build (default: as before, or 30m)
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    pub(crate) build_timeout: Option<u64>,
 }

@@ -16,6 +16,8 @@ pub(crate) enum InvalidArgument {
     Scaling(String),
     #[error("\"{0}\" is not a duration like 90s, 10m or 24h")]
     Duration(String),
+    #[error("\"{0}\" is not a size like 512m or 2g")]
+    Size(String),
     #[error("\"{0}\" is not a domain name like shop.example.com, or shop.example.com=web:8080")]
     Domain(String),
     #[error("\"{0}\" is not a revision like 3, or two like 2..5")]
@@ -31,6 +33,10 @@ pub(crate) enum InvalidArgument {
     Host,
     #[error("\"{0}\" is not <deployment>/<volume>")]
     Volume(String),
+}
+
+pub(super) fn bytes(text: &str) -> Result<u64, InvalidArgument> {
+    jaco_core::manifest::settings::bytes(text).ok_or_else(|| InvalidArgument::Size(text.to_owned()))
 }
 
 /// A label to set (`<key>=<value>`) or to remove (`<key>-`).

@@ -13,6 +13,7 @@ use jaco_core::view::status::Status;
 use jaco_core::view::verdict::ConditionKind;
 
 use super::build::{self, BuildSettings, ImageReuse};
+use super::change_line::describe;
 use super::inputs::{BundlePurpose, LoadedProject, print_notices};
 use super::moving::inbound::StackMove;
 use super::waiting::conclude;
@@ -47,6 +48,7 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
             let settings = BuildSettings {
                 if_revision: args.inputs.if_revision,
                 on: args.on.as_deref(),
+                no_cache: args.no_cache,
                 ..BuildSettings::local(&args.files, args.strict)
             };
             build::images(context, manifests, settings).await?
@@ -148,28 +150,6 @@ pub(super) fn revision_line(applied: &AppliedRevision) -> String {
     } else {
         format!("Applied revision: {} (unchanged)\n", applied.revision)
     }
-}
-
-/// Formats a change as one line.
-pub(super) fn describe(change: &Change) -> String {
-    let sign = match change.action {
-        ChangeAction::Added => '+',
-        ChangeAction::Changed => '~',
-        ChangeAction::Removed => '-',
-    };
-
-    let key = |key: &String| match change.replicas {
-        Some([old, new]) if key == "replicas" => format!("replicas {old} -> {new}"),
-        _ => key.clone(),
-    };
-    let keys: Vec<String> = change.keys.iter().map(key).collect();
-    let keys = if keys.is_empty() {
-        String::new()
-    } else {
-        format!(" ({})", keys.join(", "))
-    };
-
-    format!("{sign} {} {}{keys}", change.kind, change.name)
 }
 
 /// Prints the URL of each route that leads to a service.

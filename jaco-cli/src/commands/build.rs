@@ -1,20 +1,23 @@
 //! `jaco apply --build`: builds images and makes them available to the nodes.
 
 use std::collections::BTreeMap;
+use std::time::SystemTime;
 
 use jaco_client::messages;
 use jaco_client::project::Manifests;
 use jaco_core::cluster::expected_revision;
 use jaco_core::error::ErrorCode;
+use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, NodeName, ServiceName};
-use jaco_core::images::building::{BuildOptions, NodeBuild, check_for_node};
+use jaco_core::images::build_inputs::FinishedBuild;
+use jaco_core::images::building::{BuildOptions, NodeBuild, check_for_node, rank_architectures};
 use jaco_core::images::push::built_name;
 use jaco_core::images::short;
-use jaco_core::manifest::{Build, Builds};
+use jaco_core::manifest::{Build, Builds, ServiceBuild};
 use jaco_core::view::deployment::RevisionRow;
 use jaco_core::view::image_transfer::ImageEvent;
 
-use super::push;
+use super::{push, source};
 use crate::args::ComposeFiles;
 use crate::build_context::BuildContext;
 use crate::connection::{client, with_retries};
@@ -63,6 +66,7 @@ pub(super) struct BuildSettings<'a> {
     pub(super) if_revision: Option<u64>,
     /// The node that builds, or `None` for the local Docker.
     pub(super) on: Option<&'a str>,
+    pub(super) no_cache: bool,
 }
 
 impl<'a> BuildSettings<'a> {
@@ -72,6 +76,7 @@ impl<'a> BuildSettings<'a> {
             strict,
             if_revision: None,
             on: None,
+            no_cache: false,
         }
     }
 }
@@ -88,9 +93,12 @@ pub(super) async fn images(
     let Some(spec) = resolved.spec else {
         return Err(diagnostics::refused(context, manifests, resolved.report));
     };
-    let builds = manifests
-        .builds(profiles)
+    let mut services = manifests
+        .service_builds(profiles)
         .map_err(|report| diagnostics::refused(context, manifests, report))?;
+    for service in &mut services {
+        service.build.no_cache |= args.no_cache;
+    }
 
     // The log decides this later. Checking now saves an outdated pipeline its build.
     if let Some(expected @ 1..) = args.if_revision {
@@ -101,24 +109,29 @@ pub(super) async fn images(
     // Find the mistakes of all builds before the first one starts.
     let mut on_node = BTreeMap::new();
     if let Some(node) = args.on {
-        check_for_node(&builds)?;
-        for build in &builds {
+        check_for_node(&Vec::from_iter(
+            services.iter().map(|service| service.build.clone()),
+        ))?;
+        for ServiceBuild { build, .. } in &services {
             on_node.insert(&build.service, (node, BuildContext::list(build)?));
         }
     }
 
     let mut images: BTreeMap<String, String> = BTreeMap::new();
-    for build in &builds {
-        let earlier = builds
+    for service in &services {
+        let build = &service.build;
+        let options = BuildOptions::of(service, &architectures(context, args.on).await?);
+        let earlier = services
             .iter()
-            .filter(|other| other.is_same_image(build))
-            .find_map(|other| images.get(&other.service));
+            .filter(|other| other.is_same_image(service))
+            .find_map(|other| images.get(&other.build.service));
+
         let name = match (earlier, on_node.remove(&build.service)) {
             (Some(name), _) => name.clone(),
             (None, Some((node, files))) => {
-                build_on_node(context, &spec.name, build, node, files).await?
+                build_on_node(context, &spec.name, build, options, node, files).await?
             }
-            (None, None) => build_and_publish(context, &spec.name, build).await?,
+            (None, None) => build_and_publish(context, &spec.name, build, &options).await?,
         };
         images.insert(build.service.clone(), name);
     }
@@ -146,12 +159,18 @@ pub(super) async fn current_images(
     };
 
     let revision = current_revision(context, &spec.name).await?;
+    let has_builder = source::has_builder(&client(&context.global)?, spec.name.as_str()).await;
+
     for build in builds {
         let service = ServiceName::new(&build.service);
+
+        // A source names its images as if the service had no `image`.
+        let is_built =
+            |image: &str| build.produces(image) || has_builder && Build::default().produces(image);
         let current = revision
             .as_ref()
             .and_then(|revision| revision.images.get(&service))
-            .filter(|current| build.produces(&current.image));
+            .filter(|current| is_built(&current.image));
 
         if let Some(current) = current {
             let image = &current.image;
@@ -185,31 +204,97 @@ async fn current_revision(
     }
 }
 
+/// Returns the architectures to build for, best first: that of the node `on`, or those of all.
+async fn architectures(context: &Context, on: Option<&str>) -> Result<Vec<String>, Failure> {
+    let client = client(&context.global)?;
+    let nodes = with_retries(|| client.nodes(messages::ReadRequest::default()))
+        .await?
+        .nodes;
+    let of_nodes: Vec<String> = nodes
+        .into_iter()
+        .filter(|row| on.is_none_or(|on| row.node.hostname.as_str() == on))
+        .filter_map(|row| row.arch)
+        .collect();
+
+    let chosen = std::env::var("DOCKER_DEFAULT_PLATFORM").unwrap_or_default();
+    let native = format!("linux/{}", std::env::consts::ARCH);
+    Ok(rank_architectures(&of_nodes, &[chosen, native]))
+}
+
 /// Builds an image, sends it to its registry or to the nodes, and returns its name.
 async fn build_and_publish(
     context: &Context,
     deployment: &DeploymentName,
     build: &Build,
+    options: &BuildOptions,
 ) -> Result<String, Failure> {
     let service = ServiceName::new(&build.service);
     context.printer.note(&format!("Building {service}"));
 
-    let latest = built_name(deployment, &service, "latest");
-    docker::build(build, &latest)?;
-    let id = docker::inspect(&latest)?.id;
+    // Under a fixed name, a builder that loads nothing would leave the last image to be deployed.
+    let unique = format!("{:?} {}", SystemTime::now(), std::process::id());
+    let temporary = built_name(deployment, &service, &sha256_hex(unique.as_bytes()));
+    let files = BuildContext::list(build)
+        .ok()
+        .filter(|_| options.allows_reuse());
+    let trace = docker::build(build, options, &temporary)?;
 
-    // Tag by content, so that an unchanged image causes no rollout.
-    if let Some(repository) = build.repository() {
-        let name = format!("{repository}:{}", short(&id));
-        docker::tag(&latest, &name)?;
-        docker::publish(&name)?;
-        return Ok(name);
+    let image = docker::inspect(&temporary)?;
+    docker::tag(&temporary, &built_name(deployment, &service, "latest"))?;
+    docker::untag(&temporary);
+
+    let named = |hash: &str| match build.repository() {
+        Some(repository) => format!("{repository}:{}", short(hash)),
+        None => built_name(deployment, &service, hash),
+    };
+    let inputs = trace
+        .zip(files)
+        .and_then(|(trace, files)| files.fingerprint(build, options, &trace));
+
+    // The token of a preview cannot read a history before the preview exists.
+    let revision = current_revision(context, deployment).await.ok().flatten();
+    let running = revision.and_then(|mut revision| revision.images.remove(&service));
+    let built = FinishedBuild::new(&image.id, inputs.as_deref(), running, named);
+    if let Some(name) = built.equivalent()
+        && is_available(context, deployment, &service).await
+    {
+        context.printer.note(&format!(
+            "{service} has the same inputs as {name}, and keeps it"
+        ));
+        return Ok(name.to_owned());
     }
 
-    let name = built_name(deployment, &service, &id);
-    docker::tag(&latest, &name)?;
-    push::from_local(context, &name, &[]).await?;
+    let name = built.name();
+    docker::tag(&image.id, &name)?;
+    if build.repository().is_some() {
+        docker::publish(&name)?;
+    } else {
+        push::from_local(context, &name, &[]).await?;
+    }
     Ok(name)
+}
+
+/// Returns false if the service's image may be gone from the nodes, so that it needs a new one.
+async fn is_available(
+    context: &Context,
+    deployment: &DeploymentName,
+    service: &ServiceName,
+) -> bool {
+    let Ok(client) = client(&context.global) else {
+        return false;
+    };
+    let request = messages::StatusRequest {
+        deployment: deployment.to_string(),
+        ..Default::default()
+    };
+
+    let report = client.sent_report(request).await;
+    report.is_ok_and(|report| {
+        !report
+            .verdicts
+            .iter()
+            .any(|verdict| verdict.has_trouble_with(service))
+    })
 }
 
 /// Builds an image on a node, sends it from there to the others, and returns its name.
@@ -217,6 +302,7 @@ async fn build_on_node(
     context: &Context,
     deployment: &DeploymentName,
     build: &Build,
+    options: BuildOptions,
     node: &str,
     files: BuildContext,
 ) -> Result<String, Failure> {
@@ -225,7 +311,7 @@ async fn build_on_node(
         deployment: deployment.clone(),
         service: ServiceName::new(&build.service),
         dockerfile: files.dockerfile.clone(),
-        options: BuildOptions::new(build, |key| std::env::var(key).ok()),
+        options: options.for_node(),
     };
     let size = archive::size(files.size as usize);
     context.printer.note(&format!(

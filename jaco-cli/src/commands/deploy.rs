@@ -47,6 +47,7 @@ pub(crate) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
         strict: false,
         build: true,
         on: args.on,
+        no_cache: args.no_cache,
         pull: false,
         dry_run: false,
         project_data,

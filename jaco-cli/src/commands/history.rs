@@ -9,7 +9,7 @@ use jaco_core::view::revision_diff::{FileDiff, RevisionDiff};
 use serde_json::{Value, json};
 use similar::TextDiff;
 
-use super::apply;
+use super::change_line;
 use super::target::deployment_or_local;
 use crate::args::HistoryArgs;
 use crate::connection::{client, poll, with_retries};
@@ -94,7 +94,7 @@ fn render(diff: &RevisionDiff, show_secrets: bool) -> String {
     let from = diff.from;
     let to = diff.to;
     let mut lines = vec![format!("{name} from revision {from} to {to}:")];
-    lines.extend(diff.changes.iter().map(apply::describe));
+    lines.extend(diff.changes.iter().map(change_line::describe));
     if diff.changes.is_empty() && diff.files.is_empty() {
         lines.push("  no differences".to_owned());
     }
@@ -120,7 +120,7 @@ pub(super) async fn redacted_changes(
     };
     let diff = poll(|| client.diff(request.clone())).await?;
 
-    let changes: Vec<String> = diff.changes.iter().map(apply::describe).collect();
+    let changes: Vec<String> = diff.changes.iter().map(change_line::describe).collect();
     let lines: Vec<String> = diff
         .files
         .iter()

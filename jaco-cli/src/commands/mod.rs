@@ -6,6 +6,7 @@ pub(crate) mod audit;
 pub(crate) mod backup;
 mod build;
 pub(crate) mod cert;
+mod change_line;
 pub(crate) mod cluster;
 mod confirm;
 pub(crate) mod console;
@@ -54,6 +55,7 @@ pub(crate) mod rotate;
 #[cfg(target_os = "linux")]
 pub(crate) mod self_upgrade;
 pub(crate) mod source;
+mod source_commits;
 pub(crate) mod status;
 pub(crate) mod stop;
 mod target;

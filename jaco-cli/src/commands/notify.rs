@@ -16,7 +16,11 @@ pub(crate) async fn run(context: &Context, command: NotifyCommand) -> Result<(),
     let named = |name: String| messages::NameRequest { name, consistent };
 
     match command {
-        NotifyCommand::Add { kind, name } => {
+        NotifyCommand::Add {
+            kind,
+            name,
+            deploys,
+        } => {
             // Never accept the URL as an argument, which other users could read.
             let url = file::read_secret("URL (not shown): ")?;
             let request = messages::ReceiverRequest {
@@ -25,6 +29,10 @@ pub(crate) async fn run(context: &Context, command: NotifyCommand) -> Result<(),
                 name,
             };
             let done = with_retries(|| client.add_receiver(request.clone())).await?;
+            if deploys {
+                with_retries(|| client.subscribe_to_deploys(named(request.name.clone()))).await?;
+            }
+
             context.printer.document(&done, |done| {
                 format!(
                     "Sent a test message; {} will receive notifications\n",

@@ -17,9 +17,10 @@ use jaco_core::view::verdict::DeploymentCondition;
 use serde::Serialize;
 
 use super::build::{self, BuildSettings, ImageReuse};
+use super::change_line;
 use super::inputs::{BundlePurpose, LoadedProject, print_notices};
+use super::plan_markdown;
 use super::rehearsal::{self, RehearsedUpdate};
-use super::{apply, plan_markdown};
 use crate::args::{Format, PlanArgs};
 use crate::connection::{client, with_retries};
 use crate::printer::upper;
@@ -173,7 +174,7 @@ fn format_plan(plan: &DetailedForecast) -> String {
 }
 
 fn format_forecast(forecast: &Forecast) -> String {
-    let mut lines: Vec<String> = forecast.changes.iter().map(apply::describe).collect();
+    let mut lines: Vec<String> = forecast.changes.iter().map(change_line::describe).collect();
     let applied = forecast
         .deployment
         .iter()

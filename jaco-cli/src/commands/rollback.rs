@@ -6,7 +6,7 @@ use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::rollback::RollbackPlan;
 use jaco_core::view::rollout::SavedData;
 
-use super::apply::describe;
+use super::change_line::describe;
 use super::confirm::{confirm, is_asking};
 use super::preview::named;
 use super::revisions::revision;

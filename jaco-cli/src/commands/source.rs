@@ -9,11 +9,13 @@ use jaco_core::cluster::sources::GitSource;
 use jaco_core::error::Error;
 use jaco_core::id::short_id;
 use jaco_core::view::changes::AppliedRevision;
+use jaco_core::view::source_commits::CommitState;
 use jaco_core::view::sources::{SourceList, SourceRow, SourceState};
 use jaco_core::view::verdict::ChangeState;
 
 use super::file::read_secret;
 use super::follow::require_converged;
+use super::source_commits::{self, named};
 use super::waiting::known_revision;
 use crate::args::{AddSource, FollowedSource, SourceCommand};
 use crate::connection::{client, with_retries};
@@ -37,6 +39,23 @@ pub(crate) async fn run(context: &Context, command: SourceCommand) -> Result<(),
             with_retries(|| client.sources(request.clone())).await?
         }
         SourceCommand::Add(args) => add(context, &client, &args).await?,
+        SourceCommand::Commits { deployment } => {
+            return source_commits::list(context, &client, &deployment).await;
+        }
+        SourceCommand::Logs { deployment, commit } => {
+            return source_commits::logs(context, &client, deployment, commit).await;
+        }
+        SourceCommand::Plan { deployment } => {
+            return source_commits::plan(context, &client, &deployment).await;
+        }
+        SourceCommand::Approve {
+            followed,
+            commit,
+            yes,
+        } => {
+            source_commits::approve(context, &client, &followed.deployment, commit, yes).await?;
+            require_applied(follow(context, &client, &followed, None).await?, &followed)?
+        }
         SourceCommand::Sync(args) => {
             with_retries(|| client.sync_source(named(&args.deployment))).await?;
             follow(context, &client, &args, None).await?
@@ -72,7 +91,10 @@ async fn add(context: &Context, client: &Client, args: &AddSource) -> Result<Sou
     let before = before.sources.pop();
 
     let request = request(args, before.as_ref()).await?;
-    with_retries(|| client.add_source(request.clone())).await?;
+    match with_builder(&request, args, before.as_ref())? {
+        Some(request) => with_retries(|| client.add_building_source(request.clone())).await?,
+        None => with_retries(|| client.add_source(request.clone())).await?,
+    };
     context.printer.note(&format!("Added the source of {name}"));
     if args.url.starts_with("http://") || args.url.starts_with("git://") {
         context
@@ -106,6 +128,58 @@ async fn add(context: &Context, client: &Client, args: &AddSource) -> Result<Sou
     }
 }
 
+/// Adds the builder to a request, if the flags or the current settings name one.
+fn with_builder(
+    source: &messages::SourceRequest,
+    args: &AddSource,
+    current: Option<&SourceRow>,
+) -> Result<Option<messages::BuildingSourceRequest>, Error> {
+    let mut request = messages::BuildingSourceRequest::default();
+    request.source = Some(source.clone());
+    request.node = args
+        .build_on
+        .clone()
+        .or_else(|| Some(current?.build_on.as_ref()?.to_string()))
+        .unwrap_or_default();
+    request.memory_bytes = args.build_memory;
+    request.disk_bytes = args.build_disk;
+    request.timeout_seconds = args.build_timeout;
+
+    if request.node.is_empty()
+        && args
+            .build_memory
+            .or(args.build_disk)
+            .or(args.build_timeout)
+            .is_some()
+    {
+        return Err(Error::invalid(
+            "source",
+            "the limits of a build need --build-on",
+        ));
+    }
+    Ok(Some(request).filter(|request| !request.node.is_empty()))
+}
+
+/// Fails if a pause, a stop or maintenance keeps an approved commit from running.
+fn require_applied(list: SourceList, args: &FollowedSource) -> Result<SourceList, Failure> {
+    let head = list.sources.first().and_then(|row| row.head.as_ref());
+
+    match head.filter(|head| head.state == CommitState::Waiting && !args.waiting.is_declined()) {
+        Some(head) => Err(Failure::NotConverged(format!(
+            "the commit is approved, but waits: {}",
+            head.reason.as_deref().unwrap_or_default()
+        ))),
+        None => Ok(list),
+    }
+}
+
+/// Returns true if the deployment has a source that builds its images.
+pub(super) async fn has_builder(client: &Client, deployment: &str) -> bool {
+    let list = client.sources(named(deployment)).await;
+
+    list.is_ok_and(|list| list.sources.iter().any(|row| row.build_on.is_some()))
+}
+
 /// Prints a notice if the deployment's source is paused, as it is after a rollback.
 pub(super) async fn note_pause(context: &Context, client: &Client, deployment: &str) {
     // An older daemon lacks this call.
@@ -115,13 +189,6 @@ pub(super) async fn note_pause(context: &Context, client: &Client, deployment: &
         context.printer.note(&format!(
             "notice: no commit is deployed until `jaco source resume {deployment}`"
         ));
-    }
-}
-
-fn named(deployment: &str) -> messages::NameRequest {
-    messages::NameRequest {
-        name: deployment.to_owned(),
-        consistent: true,
     }
 }
 
@@ -258,7 +325,17 @@ fn render(list: &SourceList) -> String {
     }
 
     let rows = list.sources.iter().map(|source| {
+        let head = source.head.as_ref().filter(|head| {
+            use CommitState::{Building, Failed, Held, Waiting};
+
+            matches!(head.state, Building | Failed | Held | Waiting)
+                && !matches!(
+                    source.state,
+                    SourceState::Paused | SourceState::Stuck | SourceState::Syncing
+                )
+        });
         let state = match (source.state, source.change) {
+            _ if let Some(head) = head => upper(&head.state),
             (SourceState::Applied, Some(change)) if change != ChangeState::Complete => {
                 "ROLLING_OUT".to_owned()
             }
@@ -269,7 +346,9 @@ fn render(list: &SourceList) -> String {
             source.deployment,
             source.url,
             source.branch,
-            source.commit.as_deref().map_or("-", short_id),
+            head.map(|head| head.id.as_str())
+                .or(source.commit.as_deref())
+                .map_or("-", short_id),
             state,
             source.detail.as_deref().unwrap_or_default()
         ]

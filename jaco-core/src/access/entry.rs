@@ -55,6 +55,8 @@ impl<'a> Operation<'a> {
             Self::FollowTags(..)
             | Self::DoubtCanaries { .. }
             | Self::ExpirePreviews
+            | Self::ReportCommit(..)
+            | Self::DeploysNotified(..)
             | Self::SourcePolled { .. } => EntryRequirement::Leader,
             Self::LogIn { .. }
             | Self::LogOut { .. }
@@ -64,11 +66,13 @@ impl<'a> Operation<'a> {
             | Self::SteerSource(_, SourceAction::Remove)
             | Self::Expose(_)
             | Self::UseStore(_)
+            | Self::SubscribeToDeploys(_)
             | Self::KeepHistory(_) => EntryRequirement::Role(Role::Admin, None),
             Self::SteerUpdate(deployment, _)
             | Self::SteerSource(deployment, _)
             | Self::RestartInPlace(deployment, _)
             | Self::ScaleTogether(deployment, _)
+            | Self::ApproveCommit(deployment, _)
             | Self::Undelete(deployment)
             | Self::AdoptVolume(deployment, ..)
             | Self::ForgetHostData(deployment, _) => {

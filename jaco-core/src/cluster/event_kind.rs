@@ -45,6 +45,7 @@ event_kinds! {
     CallRefused = "call_refused",
     HistorySet = "history_set",
     SourceAdd = "source_add",
+    SourceApprove = "source_approve",
     SourceSync = "source_sync",
     SourcePause = "source_pause",
     SourceResume = "source_resume",

@@ -9,8 +9,10 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::command::Command;
+use super::commit_log::CommitReport;
 use super::console_logins::{ConsoleSession, LoginProof};
 use super::copy_findings::CopyFinding;
+use super::deploy_news::NotifiedReleases;
 use super::exposure::ApiExposure;
 use super::image_updates::TagCommand;
 use super::node_findings::NodeFinding;
@@ -19,7 +21,7 @@ use super::store_record::StoreStep;
 use super::update_action::UpdateAction;
 use super::variables::VariablesBasis;
 use crate::access::Role;
-use crate::id::{DeploymentName, Identity, NodeName, ServiceName};
+use crate::id::{DeploymentName, Identity, NodeName, ReceiverName, ServiceName};
 
 /// A change to the replicated state.
 #[derive(Clone, Debug, PartialEq)]
@@ -60,6 +62,11 @@ pub(crate) enum Operation<'a> {
     },
     /// Syncs, pauses, resumes or removes a git source.
     SteerSource(&'a DeploymentName, SourceAction),
+    ReportCommit(&'a DeploymentName, CommitReport),
+    /// Accepts the warnings of the commit with this ID.
+    ApproveCommit(&'a DeploymentName, String),
+    SubscribeToDeploys(ReceiverName),
+    DeploysNotified(ReceiverName, NotifiedReleases),
     /// Records a poll that led to no apply: the commit that needs none, or the failure.
     SourcePolled {
         deployment: &'a DeploymentName,
@@ -81,7 +88,9 @@ pub(crate) enum Operation<'a> {
         session: ConsoleSession,
     },
     /// Ends a session of the shared console.
-    LogOut { cookie_hash: String },
+    LogOut {
+        cookie_hash: String,
+    },
     /// Turns the history of usage on or off.
     KeepHistory(bool),
     /// Drops the recorded nodes of a path of the host, or of an external volume.

@@ -106,7 +106,7 @@ impl ResizedSpec {
             let adds_writers = running.replicas > own.replicas.max(1)
                 && own.is_stateful()
                 && !(running.is_stateful() && own.volume_keys().eq(running.volume_keys()));
-            let is_scalable = own.placement != Placement::Global && own.schedule.is_none();
+            let is_scalable = own.placement != Placement::Global && !own.is_triggered();
 
             if is_scalable && !adds_writers && is_kept(own, size) {
                 let declared = self

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::builds::SourceBuilder;
+use super::state::ClusterState;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity, MAX_DEPLOYMENT_NAME, is_dns_label};
 use crate::time::Timestamp;
@@ -32,6 +34,9 @@ pub struct GitSource {
     /// The server's lines of a `known_hosts` file.
     pub host_keys: String,
     pub allow_host: bool,
+    /// The node that builds the services with `build:`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub builder: Option<SourceBuilder>,
 }
 
 /// A change to a source.
@@ -86,6 +91,9 @@ pub enum SourceFailure {
     /// The files are invalid, or the cluster rejected them.
     #[error("commit {commit:.12} was rejected: {reason}")]
     Rejected { commit: String, reason: String },
+    /// The commit would leave data behind or lose variables.
+    #[error("commit {commit:.12} is held until `jaco source approve`: {reason}")]
+    Held { commit: String, reason: String },
 }
 
 /// The first change since the last apply from git.
@@ -104,6 +112,17 @@ pub(crate) struct SourceApply {
     pub(crate) fingerprint: String,
     #[serde(default)]
     pub(crate) notices: Vec<String>,
+}
+
+impl SourceRecord {
+    pub(crate) fn find(state: &ClusterState, name: &DeploymentName) -> Result<Self, Error> {
+        state.record(name.as_str()).ok_or_else(|| {
+            Error::invalid(
+                "source",
+                format!("\"{name:.80}\" has no source; see `jaco source list`"),
+            )
+        })
+    }
 }
 
 impl GitSource {
@@ -194,6 +213,7 @@ impl GitSource {
                 "a key or password must have at most 16 KiB",
             ),
         ];
-        Error::unless_all_hold("source", &rules)
+        Error::unless_all_hold("source", &rules)?;
+        self.builder.as_ref().map_or(Ok(()), SourceBuilder::check)
     }
 }

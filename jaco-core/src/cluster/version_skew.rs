@@ -74,12 +74,9 @@ fn check_reported(state: &ClusterState, feature: &str, needed: Version) -> Resul
 fn replicated_feature(operation: &Operation<'_>) -> Option<(&'static str, Version)> {
     match operation {
         Operation::Basic(Command::Apply { spec, .. })
-            if spec
-                .services
-                .values()
-                .any(|service| service.extras().hook_timeout.is_some()) =>
+            if let Some(key) = spec.services.values().find_map(format_3_key) =>
         {
-            Some(("`hook_timeout`", FORMAT_3_SINCE))
+            Some((key, FORMAT_3_SINCE))
         }
         Operation::Basic(Command::Apply { spec, .. }) if has_scrub_from(spec) => {
             Some(("`scrub_from`", FORMAT_3_SINCE))
@@ -88,6 +85,19 @@ fn replicated_feature(operation: &Operation<'_>) -> Option<(&'static str, Versio
         Operation::SetVariables { .. } => Some(("`jaco env`", operation.since()?)),
         _ => Some(("this command", operation.since()?)),
     }
+}
+
+fn format_3_key(service: &ServiceSpec) -> Option<&'static str> {
+    let extras = service.extras();
+    let has_step_keys = extras.pre_start.iter().any(|step| step.container.is_some());
+    let keys = [
+        ("`hook_timeout`", extras.hook_timeout.is_some()),
+        ("`jobs`", extras.triggers.is_some()),
+        ("a container key in `pre_start`", has_step_keys),
+    ];
+
+    keys.into_iter()
+        .find_map(|(key, is_used)| is_used.then_some(key))
 }
 
 fn has_scrub_from(spec: &DeploymentSpec) -> bool {

@@ -14,7 +14,7 @@ use crate::images::reference::Digest;
 use crate::manifest::annotations::{ReleaseEdit, SourceCommit};
 use crate::manifest::bind_facts::{ComposeOrigin, LastingBinds, OwnersByBind};
 use crate::manifest::bundle::Bundle;
-use crate::manifest::variable_uses::VariableUses;
+use crate::manifest::variable_uses::{AbsentEnvFiles, VariableUses};
 
 /// The start of every reserved key.
 const RESERVED_PREFIX: &str = "jaco=";
@@ -25,6 +25,7 @@ const SECRET_VALUES: &str = "jaco=secret-values";
 const PLACEHOLDERS: &str = "jaco=placeholders";
 pub(super) const EDIT: &str = "jaco=edit";
 const VARIABLE_USES: &str = "jaco=variable-uses";
+const ABSENT_ENV_FILES: &str = "jaco=absent-env-files";
 const REOPEN: &str = "jaco=reopen";
 const BIND_OWNERS: &str = "jaco=bind-owners";
 const LASTING_BINDS: &str = "jaco=lasting-binds";
@@ -34,11 +35,12 @@ type PromotedDigests = BTreeMap<ServiceName, Digest>;
 
 payloads! {
     u64, (0, 2), "the expected revision";
-    SourceCommit, (0, 2), "the commit of the apply";
+    SourceCommit, (0, 3), "the commit of the apply";
     PromotedDigests, (0, 2), "the list of promoted images";
     Vec<String>, (0, 2), "the list of values to redact";
     ReleaseEdit, (0, 3), "the kind of the change";
     VariableUses, (0, 3), "the list of used variables";
+    AbsentEnvFiles, (0, 3), "the list of absent env files";
     bool, (0, 2), "a flag of the apply";
     OwnersByBind, (0, 3), "the list of owners in binds";
     LastingBinds, (0, 3), "the list of binds";
@@ -57,6 +59,7 @@ pub(super) fn check(key: &str, json: &str) -> Result<(), DecodeError> {
         COMPOSE_ORIGIN => check_as::<ComposeOrigin>(json),
         EDIT => check_as::<ReleaseEdit>(json),
         VARIABLE_USES => check_as::<VariableUses>(json),
+        ABSENT_ENV_FILES => check_as::<AbsentEnvFiles>(json),
         PLACEHOLDERS | REOPEN => check_as::<bool>(json),
         _ if key.starts_with(RESERVED_PREFIX) => Err(DecodeError("an entry of the bundle")),
         _ => Ok(()),
@@ -198,6 +201,19 @@ impl Bundle {
 
     pub(crate) fn variable_uses(&self) -> Option<VariableUses> {
         self.annotation(VARIABLE_USES).ok()?
+    }
+
+    pub(crate) fn set_absent_env_files(&mut self, files: &AbsentEnvFiles) {
+        if !files.is_empty() {
+            self.annotate(ABSENT_ENV_FILES, files);
+        }
+    }
+
+    pub(crate) fn absent_env_files(&self) -> AbsentEnvFiles {
+        self.annotation(ABSENT_ENV_FILES)
+            .ok()
+            .flatten()
+            .unwrap_or_default()
     }
 
     /// Returns the hash of each variable that is the source of a secret or config.

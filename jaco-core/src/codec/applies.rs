@@ -76,6 +76,10 @@ impl Bundle {
         self.annotate(SOURCE_KEY, apply);
     }
 
+    pub(crate) fn is_from_source(&self) -> bool {
+        self.variables.contains_key(SOURCE_KEY)
+    }
+
     pub(crate) fn take_source_apply(&mut self) -> Result<Option<SourceApply>, DecodeError> {
         self.take_annotation(SOURCE_KEY)
     }

@@ -9,8 +9,10 @@ use super::payload::{DecodeError, Payload, UnknownFields, decode, encode, payloa
 use super::{applies, restores};
 use crate::access::Role;
 use crate::cluster::command::Command;
+use crate::cluster::commit_log::CommitReport;
 use crate::cluster::console_logins::{ConsoleSession, LoginProof};
 use crate::cluster::copy_findings::CopyFinding;
+use crate::cluster::deploy_news::NotifiedReleases;
 use crate::cluster::exposure::ApiExposure;
 use crate::cluster::image_updates::TagCommand;
 use crate::cluster::node_findings::NodeFinding;
@@ -22,7 +24,7 @@ use crate::cluster::update_action::UpdateAction;
 use crate::cluster::variables::VariablesBasis;
 use crate::cluster::volume_copies::{CopyEvent, CopyKind, CopyStep};
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, NodeName, ServiceName};
+use crate::id::{DeploymentName, NodeName, ReceiverName, ServiceName};
 use crate::manifest::spec::FileKind;
 use crate::release::Version;
 
@@ -76,6 +78,10 @@ enum OperationEnvelope {
     ReportOfNode(NodeName, NodeFinding),
     UseStore(StoreStep),
     AdoptVolume(String, NodeName),
+    ReportCommit(CommitReport),
+    ApproveCommit(String),
+    SubscribeToDeploys(ReceiverName),
+    DeploysNotified(ReceiverName, NotifiedReleases),
 }
 
 payloads! {
@@ -114,7 +120,18 @@ impl<'a> Operation<'a> {
                 _,
                 UpdateAction::PromoteRevision(_) | UpdateAction::RollBackRelease { .. },
             ) => Some(UpdateAction::SINCE),
+            Self::AddSource { source, .. } if source.builder.is_some() => {
+                Some(OperationEnvelope::SINCE)
+            }
             Self::DoubtCanaries { .. }
+            | Self::ReportCommit(..)
+            | Self::ApproveCommit(..)
+            | Self::SubscribeToDeploys(_)
+            | Self::DeploysNotified(..)
+            | Self::SourcePolled {
+                outcome: Err(SourceFailure::Held { .. }),
+                ..
+            }
             | Self::RecordRefusal(_)
             | Self::ForgetHostData(..)
             | Self::ScaleTogether(..)
@@ -212,6 +229,18 @@ impl<'a> Operation<'a> {
             Self::Undelete(deployment) => OperationEnvelope::Undelete.about(deployment),
             Self::ReportOfNode(node, finding) => {
                 OperationEnvelope::ReportOfNode(node, finding).about_cluster()
+            }
+            Self::ReportCommit(deployment, report) => {
+                OperationEnvelope::ReportCommit(report).about(deployment)
+            }
+            Self::ApproveCommit(deployment, id) => {
+                OperationEnvelope::ApproveCommit(id).about(deployment)
+            }
+            Self::SubscribeToDeploys(name) => {
+                OperationEnvelope::SubscribeToDeploys(name).about_cluster()
+            }
+            Self::DeploysNotified(name, releases) => {
+                OperationEnvelope::DeploysNotified(name, releases).about_cluster()
             }
             Self::UseStore(step) => OperationEnvelope::UseStore(step).about_cluster(),
             Self::AdoptVolume(deployment, volume, node) => {
@@ -353,6 +382,10 @@ impl OperationEnvelope {
             Self::ScaleTogether(sizes) => Operation::ScaleTogether(deployment, sizes),
             Self::Undelete => Operation::Undelete(deployment),
             Self::ReportOfNode(node, finding) => Operation::ReportOfNode(node, finding),
+            Self::ReportCommit(report) => Operation::ReportCommit(deployment, report),
+            Self::ApproveCommit(id) => Operation::ApproveCommit(deployment, id),
+            Self::SubscribeToDeploys(name) => Operation::SubscribeToDeploys(name),
+            Self::DeploysNotified(name, releases) => Operation::DeploysNotified(name, releases),
             Self::UseStore(step) => Operation::UseStore(step),
             Self::AdoptVolume(volume, node) => Operation::AdoptVolume(deployment, volume, node),
             Self::RecordRefusal(call) => Operation::RecordRefusal(call),

@@ -52,7 +52,7 @@ impl EventKind {
             Self::ConfigRemove => (ConfigSet, &[("removed", "true")]),
             Self::VolumeMissing => (EventType::VolumeRemove, &[("outcome", "missing")]),
             // A node would take `VolumeRemove` as the permission to remove the volume.
-            Self::VolumeForget | Self::VolumeAdopt | Self::NodeMove => {
+            Self::VolumeForget | Self::VolumeAdopt | Self::NodeMove | Self::SourceApprove => {
                 (ConfigSet, &[(EXACT_TYPE, self.as_str())])
             }
             Self::VolumeFound => (EventType::VolumeRestore, &[("outcome", "found")]),

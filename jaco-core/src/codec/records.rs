@@ -5,8 +5,10 @@
 
 use super::file_keys::FileKey;
 use super::payload::{DecodeError, Payload, UnknownFields, decode, encode, payloads};
+use crate::cluster::commit_log::{BuildOutputs, CommitLog};
 use crate::cluster::console_logins::ConsoleLogin;
 use crate::cluster::deleted::{DeletedHistory, DeletionRecord};
+use crate::cluster::deploy_news::DeploySubscribers;
 use crate::cluster::epoch::{DrillRecord, EpochRecord};
 use crate::cluster::exposure::ApiExposure;
 use crate::cluster::files::{ClusterFile, FileVersion};
@@ -58,6 +60,9 @@ macro_rules! records {
 }
 
 records! {
+    BuildOutputs: BuildOutputs = "build_outputs";
+    Commits: CommitLog = "commits";
+    DeploySubscribers: DeploySubscribers = "deploy_subscribers";
     Deletion: DeletionRecord = "deletion";
     DeletedHistory: DeletedHistory = "deleted_history";
     Drill: DrillRecord = "drill";
@@ -85,6 +90,9 @@ payloads! {
     ConsoleLogin, (0, 2), "the record of a console session";
     PreviewRecord, (0, 2), "the record of the preview";
     SourceRecord, (0, 3), "the record of the git source";
+    BuildOutputs, (0, 3), "the output of builds";
+    CommitLog, (0, 3), "the list of commits";
+    DeploySubscribers, (0, 3), "the list of receivers of deploys";
     DrillRecord, (0, 3), "the record of the drill";
     EpochRecord, (0, 3), "the record of the epoch";
     GenerationRecord, (0, 3), "the record of outdated volumes";
@@ -158,10 +166,10 @@ impl ClusterState {
     pub(crate) fn unreadable_records(
         &self,
     ) -> impl Iterator<Item = (RecordKind, &str, DecodeError)> {
-        // A history is large, and only `jaco undelete` depends on it.
+        // These are large, and only one command depends on each.
         let kinds = RecordKind::ALL
             .iter()
-            .filter(|kind| **kind != RecordKind::DeletedHistory);
+            .filter(|kind| !matches!(kind, RecordKind::DeletedHistory | RecordKind::BuildOutputs));
 
         kinds.flat_map(|&kind| {
             self.entries(kind)

@@ -10,6 +10,7 @@ use super::records::ClusterRecord;
 use crate::access::{Rights, Role, TokenScope};
 use crate::cluster::addresses::AddressKeeper;
 use crate::cluster::audit::Event;
+use crate::cluster::commit_log::{CommitNews, CommitReport};
 use crate::cluster::console_logins::{ConsoleLogin, ConsoleSession, LoginProof};
 use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::deployment::RevisionCause;
@@ -53,6 +54,17 @@ fn for_each_operation(check: impl FnMut(Operation<'_>)) {
             }),
             credential: Some((text(), 7)),
         },
+        Operation::ApproveCommit(deployment, text()),
+        Operation::ReportCommit(
+            deployment,
+            CommitReport {
+                step: 1,
+                commit: text(),
+                news: CommitNews::Printed(vec![text()]),
+            },
+        ),
+        Operation::SubscribeToDeploys("ops".into()),
+        Operation::DeploysNotified("ops".into(), [(deployment.clone(), 1)].into()),
         Operation::Expose(None),
         Operation::Expose(Some(ApiExposure {
             sign_on: Some(SingleSignOn::default()),

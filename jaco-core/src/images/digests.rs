@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::reference::{image_owner, is_malformed};
+use super::registries::RegistryFault;
 use super::{Digest, LocalImage, short};
 use crate::cluster::deployment::Deployment;
 use crate::error::{Error, ErrorCode};
@@ -248,7 +249,7 @@ fn unknown_image(
                 "its name is malformed"
             } else {
                 let is_unknown =
-                    |reason: &&String| UNKNOWN_IMAGE.iter().any(|words| reason.contains(words));
+                    |reason: &&String| RegistryFault::of(reason) == RegistryFault::Missing;
                 answer.registry.as_ref().err().filter(is_unknown)?.as_str()
             };
             answer.nodes.is_empty().then(|| {
@@ -258,13 +259,6 @@ fn unknown_image(
             })
         })
 }
-
-/// Error texts of registries and engines for an unknown tag or repository, or an impossible name.
-const UNKNOWN_IMAGE: [&str; 3] = [
-    "manifest unknown",
-    "name unknown",
-    "invalid reference format",
-];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Choice {

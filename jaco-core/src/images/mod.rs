@@ -2,11 +2,15 @@
 //! directly to nodes ([`push`]) and registry credentials ([`registries`]).
 
 #[doc(hidden)]
+pub mod build_inputs;
+#[doc(hidden)]
 pub mod building;
 #[doc(hidden)]
 pub mod contents;
 pub mod copies;
 pub mod digests;
+#[doc(hidden)]
+pub mod dockerignore;
 #[doc(hidden)]
 pub mod layers;
 pub mod pruning;

@@ -113,9 +113,12 @@ pub(crate) fn is_malformed(image: &str) -> bool {
 
 /// Returns the repository of an image if its name starts with a registry host.
 pub fn repository_with_registry(image: &str) -> Option<String> {
-    let (host, _) = image.split_once('/')?;
+    let (host, rest) = image.split_once('/')?;
     let is_host = host.contains(['.', ':']) || host == "localhost";
-    is_host.then(|| Reference::parse(image).repository)
+
+    // Keep the host as written, since `Reference` drops that of Docker Hub.
+    let path = rest.split([':', '@']).next()?;
+    is_host.then(|| format!("{host}/{path}"))
 }
 
 /// Returns the deployment of a name of the form `jaco/<deployment>/<service>:<tag>`.

@@ -1,6 +1,7 @@
 //! Credentials for private registries: registry names, and the choice of credentials for an image.
 
 use std::fmt;
+use std::time::Duration;
 
 use imbl::OrdMap;
 use schemars::JsonSchema;
@@ -170,6 +171,58 @@ const PRIVATE: [&str; 4] = [
     "authentication required",
     "no basic auth",
 ];
+
+/// Error texts of registries and engines for an unknown tag or repository, or an impossible name.
+const UNKNOWN_IMAGE: [&str; 3] = [
+    "manifest unknown",
+    "name unknown",
+    "invalid reference format",
+];
+const RATE_LIMIT: [&str; 3] = ["toomanyrequests", "too many requests", "rate limit"];
+
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30 * 60);
+
+/// The reason why a registry did not resolve a tag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum RegistryFault {
+    Missing,
+    Denied,
+    /// The cluster has used up its quota.
+    Limited,
+    #[serde(other)]
+    Unreachable,
+}
+
+impl RegistryFault {
+    /// Classifies the error of an engine, which passes on only the registry's text.
+    pub(crate) fn of(error: &str) -> Self {
+        let error = error.to_ascii_lowercase();
+        let has = |phrases: &[&str]| phrases.iter().any(|phrase| error.contains(phrase));
+
+        if has(&UNKNOWN_IMAGE) {
+            Self::Missing
+        } else if has(&RATE_LIMIT) {
+            Self::Limited
+        } else if has(&PRIVATE) || has(&["forbidden"]) {
+            Self::Denied
+        } else {
+            Self::Unreachable
+        }
+    }
+
+    /// Returns the time between two lookups, once the fault has lasted for `age`.
+    pub(crate) fn retry_delay(self, age: Duration) -> Duration {
+        let delay = match self {
+            Self::Missing | Self::Unreachable => age / 10,
+            Self::Denied => age / 2,
+            Self::Limited => age.max(MAX_RETRY_DELAY / 6),
+        };
+
+        delay.min(MAX_RETRY_DELAY)
+    }
+}
 
 /// Appends a login hint to a pull error if it suggests that the image is private.
 pub fn with_login_hint(image: &str, reason: &str) -> String {

@@ -28,6 +28,11 @@ pub struct SourceCommit {
     /// The URL of the remote `origin`, without credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repository: Option<String>,
+    /// The first line of the message, if a git source has applied the commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author: Option<String>,
 }
 
 impl SourceCommit {
@@ -37,6 +42,8 @@ impl SourceCommit {
             id,
             dirty,
             repository: remote.map(without_credentials),
+            subject: None,
+            author: None,
         }
     }
 

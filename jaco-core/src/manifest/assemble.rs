@@ -393,8 +393,12 @@ fn service(
     let own_replicas = entry.as_ref().and_then(|entry| entry.replicas.as_ref());
     let composed_replicas = composed.deploy.replicas.map(|(replicas, _)| replicas);
     let deploy = composed.deploy;
-    let schedule = entry.as_ref().and_then(|entry| entry.schedule.clone());
-    let is_job = deploy.mode.is_job() || jobs.contains(&composed.name) || schedule.is_some();
+    let schedule = entry
+        .as_ref()
+        .and_then(|entry| Some(entry.schedule.clone()?.value))
+        .or_else(|| composed.job.as_ref()?.schedule.clone());
+    let is_triggered = schedule.is_some() || composed.job.is_some();
+    let is_job = deploy.mode.is_job() || jobs.contains(&composed.name) || is_triggered;
     let constraints = constraints(&deploy, composed.container.platform.as_deref());
     let disposable = entry.as_ref().map(|entry| entry.disposable.clone());
     let disposable = disposable.unwrap_or_default();
@@ -406,14 +410,15 @@ fn service(
         } else {
             ServiceKind::Service
         },
-        replicas: match schedule {
-            Some(_) => 0,
-            None => own_replicas
-                .map(|r| r.value)
+        replicas: if is_triggered {
+            0
+        } else {
+            own_replicas
+                .map(|own| own.value)
                 .or(composed_replicas)
-                .unwrap_or(1),
+                .unwrap_or(1)
         },
-        schedule: schedule.map(|schedule| schedule.value),
+        schedule,
         placement: placement(&deploy, entry),
         constraints,
         spread_over: deploy.spread_over,
@@ -467,6 +472,7 @@ fn extras(service: &ComposeService, entry: Option<&Override>) -> ServiceExtras {
         backup_timeouts: BTreeMap::new(),
         backup_on_update: false,
         previews: None,
+        triggers: service.job.as_ref().map(|job| job.triggers),
         image_update: entry.and_then(|entry| Some(entry.update.clone()?.value)),
         pre_start: service.pre_start.clone(),
         verify: entry

@@ -225,6 +225,7 @@ fn service_class(key: &str) -> KeyHandling {
         (IGNORED_SERVICE_KEYS, KeyClass::Ignored),
         (LEGACY_SERVICE_KEYS, KeyClass::Legacy),
         (REFUSED_SERVICE_KEYS, KeyClass::Refused),
+        (&[("triggers", "an entry of `jobs`")], KeyClass::Honoured),
     ];
     class(key, &tables)
 }

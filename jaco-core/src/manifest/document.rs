@@ -41,6 +41,22 @@ impl Document {
             }
             normalize_modes(&mut service.value);
         }
+
+        let jobs: Mapping = services(&mut document)
+            .into_iter()
+            .flat_map(|services| {
+                services
+                    .entries
+                    .extract_if(.., |entry| entry.value.get("triggers").is_some())
+            })
+            .collect();
+        let at = document.at;
+        if let Some(sections) = document
+            .as_mapping_mut()
+            .filter(|_| !jobs.entries.is_empty())
+        {
+            sections.set("jobs", at, YamlNode::new(yaml::Value::Mapping(jobs), at));
+        }
         Self(document)
     }
 

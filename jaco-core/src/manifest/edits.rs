@@ -7,7 +7,7 @@ use super::bounds::MAX_EXPANDED;
 use super::bundle::Bundle;
 use super::findings::Findings;
 use super::placeholders::is_opaque;
-use super::variable_uses::{StoredValues, ValueTemplate, needs_files};
+use super::variable_uses::{EnvStandIn, StoredValues, ValueTemplate, needs_files};
 use super::yaml::{self, Value, YamlNode};
 use crate::error::Error;
 use crate::hash::sha256_hex;
@@ -68,6 +68,23 @@ impl Bundle {
         }
 
         let mut bytes = 0;
+        let mut count = |added: usize| {
+            bytes += added;
+            if bytes > MAX_EXPANDED {
+                let message = format!("the files expand to more than {MAX_EXPANDED} bytes");
+                return Err(Error::invalid("variables", message));
+            }
+            Ok(())
+        };
+
+        for (service, stand_in) in &uses.stand_ins {
+            for name in pending.difference(&stand_in.overridden) {
+                let value = values.get(name);
+                count(name.len() + value.map_or(0, String::len))?;
+                supply(&mut document, service, stand_in, name, value)
+                    .ok_or_else(|| needs_files(name))?;
+            }
+        }
         for template in &uses.templates {
             let Some(name) = template
                 .fallbacks
@@ -78,11 +95,7 @@ impl Bundle {
             };
             let text = uses.evaluate(template, values)?;
 
-            bytes += text.as_ref().map_or(0, String::len);
-            if bytes > MAX_EXPANDED {
-                let message = format!("the files expand to more than {MAX_EXPANDED} bytes");
-                return Err(Error::invalid("variables", message));
-            }
+            count(text.as_ref().map_or(0, String::len))?;
             replace(&mut document, template, text).ok_or_else(|| refusal(name, template))?;
         }
         self.set_document(&document);
@@ -133,6 +146,21 @@ impl Bundle {
             .collect()
     }
 
+    /// Returns the services that have `build`.
+    pub(crate) fn services_with_build(&self) -> Vec<ServiceName> {
+        self.document()
+            .iter()
+            .flat_map(|document| document.section("services"))
+            .filter(|entry| {
+                entry
+                    .value
+                    .get("build")
+                    .is_some_and(|build| !build.is_null())
+            })
+            .map(|entry| ServiceName::new(&entry.key))
+            .collect()
+    }
+
     fn document(&self) -> Option<YamlNode> {
         let findings = Findings::default();
 
@@ -143,6 +171,29 @@ impl Bundle {
         self.compose.clear();
         yaml::write_json(document, &mut self.compose);
     }
+}
+
+/// Sets or removes a variable of a service. Fails if a file's value would take its place.
+fn supply(
+    document: &mut YamlNode,
+    service: &str,
+    stand_in: &EnvStandIn,
+    name: &str,
+    value: Option<&String>,
+) -> Option<()> {
+    let node = find(
+        document,
+        &["services", service, "environment"].map(str::to_owned),
+    )?;
+    let at = node.at;
+    let environment = node.as_mapping_mut()?;
+
+    match value {
+        Some(value) => environment.set(name, at, YamlNode::text(value, at)),
+        None if stand_in.with_default.contains(name) => return None,
+        None => drop(environment.remove(name)),
+    }
+    Some(())
 }
 
 fn refusal(name: &str, template: &ValueTemplate) -> Error {

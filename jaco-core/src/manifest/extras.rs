@@ -50,6 +50,20 @@ pub struct ServiceExtras {
     /// The `previews` key of the deployment. Only its first service has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previews: Option<PreviewPolicy>,
+    /// Set for an entry of the compose file's `jobs`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub triggers: Option<JobTriggers>,
+}
+
+/// The `triggers` of a job, apart from its schedule.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct JobTriggers {
+    pub forbids_manual: bool,
+    /// True if a run that is due waits for the previous one.
+    pub queues: bool,
+    /// True if a run that was due during an outage is dropped.
+    pub skips_missed: bool,
 }
 
 /// The rules for the previews of a deployment.
@@ -99,6 +113,13 @@ impl PreviewData {
     }
 }
 
+impl ServiceSpec {
+    /// Returns true if the service has a container for each run, and no replicas.
+    pub(crate) fn is_triggered(&self) -> bool {
+        self.schedule.is_some() || self.extras().triggers.is_some()
+    }
+}
+
 impl DeploymentSpec {
     /// Returns the rules for previews, if the deployment allows any.
     pub fn preview_policy(&self) -> Option<PreviewPolicy> {
@@ -128,6 +149,26 @@ pub struct PreStartStep {
     pub image: Option<String>,
     /// The digest that `image` resolved to at apply time.
     pub digest: Option<Digest>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) container: Option<StepContainer>,
+}
+
+/// The container keys that a step sets for itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StepContainer {
+    pub(super) entrypoint: Option<Vec<String>>,
+    pub(super) cap_drop: Vec<String>,
+    pub(super) read_only: bool,
+    pub(super) extra_hosts: Vec<String>,
+    pub(super) volumes: Vec<StepVolume>,
+}
+
+/// A volume of the service, as a step mounts it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct StepVolume {
+    pub(super) key: String,
+    pub(super) target: String,
+    pub(super) read_only: bool,
 }
 
 /// The `rollout` key of a service.

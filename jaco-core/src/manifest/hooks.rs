@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::extras::PreStartStep;
+use super::extras::{PreStartStep, StepVolume};
 use super::spec::{
-    DeploymentSpec, Mount, MountSource, NetworkMode, PullPolicy, ServiceSpec, UpdateOrder,
+    ContainerSpec, DeploymentSpec, Mount, MountSource, NetworkMode, PullPolicy, ServiceSpec,
+    UpdateOrder,
 };
 use crate::hash::sha256_hex;
 use crate::id::{ServiceName, SpecHash};
@@ -26,16 +27,34 @@ impl DeploymentSpec {
         }
 
         let process = step.process.clone();
-        container.entrypoint = None;
         container.command = Some(process.command).filter(|command| !command.is_empty());
         container.user = process.user.or(container.user.take());
         container.working_dir = process.working_dir.or(container.working_dir.take());
         container.environment.extend(process.environment);
         container.privileged = process.privileged;
 
-        // docker compose does not restrict a step, whose purpose is often a `chown`.
-        container.cap_drop.clear();
-        container.read_only = false;
+        // Up to docker compose 5.5, a step inherits none of these. Its purpose is often a `chown`.
+        let own = step.container.clone().unwrap_or_default();
+        container.entrypoint = own.entrypoint;
+        container.cap_drop = own.cap_drop;
+        container.read_only = own.read_only;
+
+        container.extra_hosts.extend(own.extra_hosts);
+        for StepVolume {
+            key,
+            target,
+            read_only,
+        } in own.volumes
+        {
+            if let Some(mount) = service.container.mount_of(&key) {
+                container.mounts.retain(|mount| mount.target != target);
+                container.mounts.push(Mount {
+                    target,
+                    read_only,
+                    ..mount.clone()
+                });
+            }
+        }
         spec
     }
 
@@ -103,6 +122,14 @@ impl DeploymentSpec {
         }
 
         needed
+    }
+}
+
+impl ContainerSpec {
+    pub(super) fn mount_of(&self, volume: &str) -> Option<&Mount> {
+        self.mounts
+            .iter()
+            .find(|mount| matches!(&mount.source, MountSource::Volume { key, .. } if key == volume))
     }
 }
 

@@ -62,13 +62,15 @@ pub use crate::id::is_domain;
 pub use blob_source::{BindKind, CarriedFile};
 pub use bundle::{Bundle, parse};
 pub use classify::{KeyClass, KeyUse};
+pub(crate) use compose::platform_architecture;
 pub use document::Document;
 pub use encoding::{TextError, decode_text};
 pub use findings::Notice;
 pub use paths::is_same_path;
 pub use redact::{redact_message, redacted, unredacted};
 pub use resolve::{
-    Build, Builds, ResolveRequest, Resolved, Source, builds, compose_files, resolve, starter,
+    Build, Builds, ResolveRequest, Resolved, ServiceBuild, Source, builds, compose_files, resolve,
+    service_builds, starter,
 };
 #[doc(hidden)]
 pub use starter::DomainChoice;

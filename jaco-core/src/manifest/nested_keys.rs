@@ -53,7 +53,11 @@ pub const SECTIONS: &[Section] = &[
         "path rate",
     ),
     honoured(
-        &["services.*.configs", "services.*.secrets"],
+        &[
+            "services.*.configs",
+            "services.*.secrets",
+            "services.*.build.secrets",
+        ],
         "source target uid gid mode",
     ),
     honoured(&["services.*.devices"], "source target permissions"),
@@ -83,7 +87,10 @@ pub const SECTIONS: &[Section] = &[
         &["services.*.pre_start"],
         "command image user privileged working_dir environment per_replica",
     ),
-    honoured(&["services.*.ulimits.*"], "soft hard"),
+    honoured(
+        &["services.*.ulimits.*", "services.*.build.ulimits.*"],
+        "soft hard",
+    ),
     honoured(&["services.*.volumes.tmpfs"], "size mode"),
     honoured(
         &["services.*.deploy.placement"],
@@ -112,7 +119,6 @@ pub const SECTIONS: &[Section] = &[
     ),
 ];
 
-const BUILD_ELSEWHERE: &str = "run `docker compose build --push`, and apply without --build";
 const OWN_NETWORK: &str = "JACO creates the network and assigns its subnet";
 
 pub(crate) const ATTACHMENT: Section = Section {
@@ -191,28 +197,15 @@ pub(crate) const RESTART_POLICY: Section = Section {
 pub(crate) const BUILD: Section = Section {
     paths: &["services.*.build"],
     honoured: "context dockerfile dockerfile_inline args labels target network cache_from \
-               extra_hosts pull no_cache",
+               extra_hosts pull no_cache platforms cache_to additional_contexts entitlements \
+               no_cache_filter privileged secrets shm_size ssh ulimits",
     ignored: &[
         ("tags", "the image is tagged by its content"),
-        ("cache_to", "the builder's own cache is used"),
-        (
-            "platforms",
-            "the image is built for this machine's platform",
-        ),
         ("provenance", "JACO does not use it"),
         ("sbom", "JACO does not use it"),
         ("isolation", "it is for Windows containers"),
     ],
-    refused: &[
-        ("additional_contexts", BUILD_ELSEWHERE),
-        ("entitlements", BUILD_ELSEWHERE),
-        ("no_cache_filter", BUILD_ELSEWHERE),
-        ("privileged", BUILD_ELSEWHERE),
-        ("secrets", BUILD_ELSEWHERE),
-        ("shm_size", BUILD_ELSEWHERE),
-        ("ssh", BUILD_ELSEWHERE),
-        ("ulimits", BUILD_ELSEWHERE),
-    ],
+    refused: &[],
 };
 
 pub(crate) const NETWORK: Section = Section {

@@ -9,6 +9,11 @@ pub(crate) fn parent(path: &str) -> &str {
     }
 }
 
+/// Returns true for a build context that the builder fetches itself.
+pub(crate) fn is_url(context: &str) -> bool {
+    context.contains("://") || context.starts_with("git@")
+}
+
 /// Returns true if a path starts at the user's home directory.
 pub(crate) fn is_in_home(path: &str) -> bool {
     path == "~" || path.starts_with("~/")

@@ -43,6 +43,11 @@ pub fn read(text: &str, name: &str) -> (Vec<Setting>, Report) {
     (settings, findings.into_parts().0)
 }
 
+/// Parses a size as a compose file has it, such as `512m`.
+pub fn bytes(text: &str) -> Option<u64> {
+    super::read::parse_bytes(text)
+}
+
 /// Parses a duration such as `500ms`, `1m30s` or `0`.
 pub fn duration(text: &str) -> Option<std::time::Duration> {
     super::read::parse_duration(text)

@@ -7,10 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::interpolate::interpolate;
+use super::spec::ServiceSpec;
 use crate::error::Error;
 use crate::hash::sha256_hex;
 
 pub(super) type StoredValues = BTreeMap<String, String>;
+
+/// The names of the env files that were not read, by service.
+pub(crate) type AbsentEnvFiles = BTreeMap<String, BTreeSet<String>>;
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VariableUses {
@@ -24,6 +28,21 @@ pub(crate) struct VariableUses {
     /// Those that also go into a build, an env file or a path.
     pub(super) need_files: BTreeSet<String>,
     pub(super) templates: Vec<ValueTemplate>,
+    /// The services that get all stored variables in place of an env file.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) stand_ins: BTreeMap<String, EnvStandIn>,
+    /// The hash of each value that those services got.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) supplied: BTreeMap<String, String>,
+}
+
+/// The rank of the stored variables among the other variables of a service.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct EnvStandIn {
+    /// The names that `environment` or a later file sets.
+    pub(super) overridden: BTreeSet<String>,
+    /// The names that an earlier file sets.
+    pub(super) with_default: BTreeSet<String>,
 }
 
 /// A value as it was written.
@@ -50,11 +69,28 @@ pub(super) enum FallbackValue {
 impl VariableUses {
     /// Returns the variables whose stored value is not the one in the document.
     pub(crate) fn pending(&self, values: &StoredValues) -> BTreeSet<String> {
+        let of_stand_ins = values.keys().chain(self.supplied.keys()).filter(|name| {
+            self.is_supplied(name) && hash_of(values, name).as_ref() != self.supplied.get(*name)
+        });
+
         self.read
             .iter()
             .filter(|(name, used)| hash_of(values, name) != **used)
-            .map(|(name, _)| name.clone())
+            .map(|(name, _)| name)
+            .chain(of_stand_ins)
+            .cloned()
             .collect()
+    }
+
+    /// Returns true if a stored variable of this name has an effect.
+    pub(crate) fn reads(&self, name: &str) -> bool {
+        self.read.contains_key(name) || self.is_supplied(name)
+    }
+
+    fn is_supplied(&self, name: &str) -> bool {
+        self.stand_ins
+            .values()
+            .any(|stand_in| !stand_in.overridden.contains(name))
     }
 
     /// Records that the document has these values.
@@ -67,6 +103,11 @@ impl VariableUses {
         for (name, hash) in &mut self.read {
             *hash = hash_of(values, name);
         }
+        self.supplied = values
+            .iter()
+            .filter(|(name, _)| self.is_supplied(name))
+            .map(|(name, value)| (name.clone(), sha256_hex(value.as_bytes())))
+            .collect();
     }
 
     /// Returns the text of a template, or `None` for a bare name without a value.
@@ -101,6 +142,22 @@ impl VariableUses {
             )
         })?;
         Ok((!template.is_bare || filled.unset.is_empty()).then_some(filled.text))
+    }
+}
+
+impl ServiceSpec {
+    /// Returns the variables that have a value in `old`, and are now unset or empty.
+    pub(crate) fn lost_variables<'a>(&self, old: &'a Self) -> Vec<&'a str> {
+        let kept = &self.container.environment;
+
+        old.container
+            .environment
+            .iter()
+            .filter(|(name, value)| {
+                !value.is_empty() && kept.get(*name).is_none_or(String::is_empty)
+            })
+            .map(|(name, _)| name.as_str())
+            .collect()
     }
 }
 

@@ -3,6 +3,7 @@
 use serde::Serialize;
 use serde_json::json;
 
+use super::deploys::FinishedDeploy;
 use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{Incident, NotifiedState, ReceiverKind};
 use crate::cluster::state::ClusterState;
@@ -20,6 +21,8 @@ struct Message<'a> {
     sent_at: Timestamp,
     text: String,
     incidents: Vec<Row<'a>>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    deploys: &'a [FinishedDeploy],
 }
 
 #[derive(Serialize)]
@@ -45,7 +48,18 @@ struct Row<'a> {
 /// Returns the body of a test message, which checks that a receiver is reachable.
 pub fn test(state: &ClusterState, kind: ReceiverKind, now: Timestamp) -> String {
     let text = "test message; notifications from this cluster will arrive here";
-    body(state, kind, text, text, Vec::new(), now)
+    body(state, kind, text, text, Vec::new(), &[], now)
+}
+
+pub(super) fn deploy_report(
+    state: &ClusterState,
+    kind: ReceiverKind,
+    deploys: &[FinishedDeploy],
+    now: Timestamp,
+) -> String {
+    let text = Vec::from_iter(deploys.iter().map(ToString::to_string)).join("\n");
+
+    body(state, kind, &text, &text, Vec::new(), deploys, now)
 }
 
 /// Returns the body of a message that reports these incidents.
@@ -85,6 +99,7 @@ pub(super) fn incident_report(
         &first.unwrap_or_default(),
         &lines.join("\n"),
         rows.collect(),
+        &[],
         now,
     )
 }
@@ -95,6 +110,7 @@ fn body(
     headline: &str,
     text: &str,
     incidents: Vec<Row<'_>>,
+    deploys: &[FinishedDeploy],
     now: Timestamp,
 ) -> String {
     let cluster = state.cluster.as_ref();
@@ -127,6 +143,7 @@ fn body(
                 sent_at: now,
                 text,
                 incidents,
+                deploys,
             };
             serde_json::to_string(&message).expect("strings and numbers always serialize")
         }

@@ -6,18 +6,22 @@
 //! is lost between sending and recording it.
 
 pub mod alone;
+mod deploys;
 mod message;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::command::Command;
+use crate::cluster::deploy_news::{DeploySubscribers, NotifiedReleases};
 use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{NotifiedState, Receiver};
+use crate::cluster::operation::Operation;
 use crate::cluster::state::ClusterState;
 use crate::id::ReceiverName;
 use crate::time::Timestamp;
 
+pub use deploys::subscribe_to_deploys;
 pub use message::test;
 pub use watch::{OPEN_AFTER, RESOLVE_AFTER, Watch};
 
@@ -53,6 +57,7 @@ pub struct Delivery {
     pub body: String,
     of: Timestamp,
     notified: BTreeMap<u64, NotifiedState>,
+    releases: NotifiedReleases,
 }
 
 /// Returns the messages to send now, at most one per receiver. `busy` lists the receivers with a
@@ -75,9 +80,37 @@ pub fn due(state: &ClusterState, busy: &BTreeSet<ReceiverName>, now: Timestamp) 
                 .iter()
                 .map(|(number, _, state)| (*number, *state))
                 .collect(),
+            releases: NotifiedReleases::new(),
         })
     };
-    ready.filter_map(delivery).collect()
+    ready
+        .filter_map(|(name, receiver)| {
+            delivery((name, receiver)).or_else(|| of_deploys(state, name, now))
+        })
+        .collect()
+}
+
+fn of_deploys(state: &ClusterState, name: &ReceiverName, now: Timestamp) -> Option<Delivery> {
+    let receiver = state.notifications.receivers.get(name)?;
+    let known = DeploySubscribers::of(state).0.remove(name)?;
+    let finished: Vec<_> = state
+        .deployments
+        .values()
+        .filter_map(|deployment| deploys::finished(state, deployment, &known, now))
+        .take(MAX_INCIDENTS_PER_MESSAGE)
+        .collect();
+
+    (!finished.is_empty()).then(|| Delivery {
+        receiver: name.clone(),
+        address_sealed: receiver.address_sealed.clone(),
+        body: message::deploy_report(state, receiver.kind, &finished, now),
+        of: receiver.updated_at,
+        notified: BTreeMap::new(),
+        releases: finished
+            .into_iter()
+            .map(|deploy| (deploy.deployment, deploy.release))
+            .collect(),
+    })
 }
 
 fn has_new_outage(state: &ClusterState, receiver: &ReceiverName) -> bool {
@@ -94,6 +127,10 @@ fn has_new_outage(state: &ClusterState, receiver: &ReceiverName) -> bool {
 impl Delivery {
     /// Returns the command that records the result of this delivery.
     pub fn outcome(self, sent: Result<(), String>) -> Command {
+        if sent.is_ok() && !self.releases.is_empty() {
+            return Operation::DeploysNotified(self.receiver, self.releases).into_command();
+        }
+
         Command::Notified {
             receiver: self.receiver,
             of: self.of,

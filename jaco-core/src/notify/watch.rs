@@ -13,6 +13,7 @@ use crate::id::DeploymentName;
 use crate::time::Timestamp;
 use crate::view::doctor::{self, Finding};
 use crate::view::verdict::{ChangeState, Verdict, verdict};
+use crate::view::{source_commits, source_problems};
 
 /// Time for which a problem must persist before it opens an incident. Daemon restarts and leader
 /// changes stay below it.
@@ -104,6 +105,17 @@ fn is_visible(state: &ClusterState, topic: &Topic) -> bool {
             return judge(state, &name).is_none_or(|verdict| {
                 !matches!(verdict.change, ChangeState::Blocked | ChangeState::Stalled)
             });
+        }
+        // Another change has replaced the failed rollout, but the branch is still broken.
+        (IncidentKind::Basic(RolloutFailed), name)
+            if source_problems::rolled_back_head(state, &name.as_str().into()).is_some() =>
+        {
+            return false;
+        }
+        (IncidentKind::SourceFailing, name)
+            if source_commits::is_in_progress(state, &name.as_str().into()) =>
+        {
+            return false;
         }
         _ => {}
     }

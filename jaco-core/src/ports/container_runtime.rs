@@ -5,6 +5,7 @@ use std::pin::Pin;
 
 use async_trait::async_trait;
 
+use crate::cluster::builds::BuildTrace;
 use crate::cluster::node::Engine;
 use crate::id::ClusterId;
 use crate::images::LocalImage;
@@ -201,6 +202,9 @@ pub type ExportedImage = (ImageContents, Box<dyn Archive>);
 pub trait ImageEvents: Send + Sync {
     /// Passes on an event, and waits if the reader is slow.
     async fn send(&self, event: ImageEvent);
+
+    /// Passes on the inputs of a source's build, just before its end.
+    async fn trace(&self, _trace: BuildTrace) {}
 }
 
 /// A subscription to engine events.

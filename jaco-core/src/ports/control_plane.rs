@@ -39,6 +39,7 @@ use crate::view::image_transfer::PushPlan;
 use crate::view::receipt::CertificateImported;
 use crate::view::receiver::ReceiverTests;
 use crate::view::recovery::{ClusterRestore, StoreListing};
+use crate::view::source_commits::CommitPlan;
 use crate::view::usage_history::UsageHistory;
 use crate::view::volume::{VolumeList, VolumeRow};
 use crate::view::volume_copies::SnapshotList;
@@ -252,6 +253,15 @@ pub trait DeploymentCalls: Send + Sync + 'static {
         _source: GitSource,
         _credential: Option<Secret>,
     ) -> Result<(), Error> {
+        Err(Error::internal("this control plane cannot read git"))
+    }
+
+    /// Predicts the effect of a sync of a deployment's source.
+    async fn plan_head(
+        &self,
+        _caller: &Caller,
+        _name: &DeploymentName,
+    ) -> Result<CommitPlan, Error> {
         Err(Error::internal("this control plane cannot read git"))
     }
 

@@ -1,9 +1,12 @@
 //! The git servers that sources follow.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 
+use super::container_runtime::Archive;
 use crate::cluster::sources::{GitSource, SourceFailure};
-use crate::sources::CommitFiles;
+use crate::sources::{CommitContext, CommitFiles};
 
 /// Reads branches, with a deadline. `credential` is the source's key or password.
 #[async_trait]
@@ -21,4 +24,24 @@ pub trait GitClient: Send + Sync + 'static {
         source: &GitSource,
         credential: Option<&[u8]>,
     ) -> Result<Box<dyn CommitFiles>, SourceFailure>;
+
+    /// Downloads the commits between `known` and the head, along first parents and newest first.
+    /// Returns none unless `known` is a recent ancestor of the head.
+    async fn fetch_between(
+        &self,
+        _source: &GitSource,
+        _credential: Option<&[u8]>,
+        _known: &str,
+    ) -> Result<Vec<Box<dyn CommitFiles>>, SourceFailure> {
+        Ok(Vec::new())
+    }
+
+    /// Streams [`CommitFiles::write_context`], or returns `None` if this client cannot.
+    fn pack(
+        &self,
+        _commit: Arc<dyn CommitFiles>,
+        _context: CommitContext,
+    ) -> Option<Box<dyn Archive>> {
+        None
+    }
 }

@@ -171,6 +171,7 @@ pub(super) fn services(spec: &mut DeploymentSpec, policy: Option<&PreviewPolicy>
         service.set_extras(&ServiceExtras {
             pre_start: own.pre_start,
             verify: own.verify,
+            triggers: own.triggers,
             restarts_with: own.restarts_with,
             ..ServiceExtras::default()
         });

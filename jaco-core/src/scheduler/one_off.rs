@@ -11,6 +11,7 @@ use crate::cluster::one_off::{OneOff, RunKind};
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::runs_behind_slow_engine;
 use crate::id::ServiceName;
+use crate::manifest::spec::ServiceSpec;
 use crate::time::Timestamp;
 
 /// Time for which an attached one-off container is kept after it exits, if its client has
@@ -137,7 +138,7 @@ fn is_over(
         RunKind::Scheduled => {
             let service = name.base();
             let spec = deployment.spec().services.get(&service);
-            let is_scheduled = spec.is_some_and(|spec| spec.schedule.is_some());
+            let is_scheduled = spec.is_some_and(ServiceSpec::is_triggered);
             !is_scheduled || is_superseded(deployment, &service, one_off)
         }
     };

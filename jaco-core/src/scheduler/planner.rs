@@ -113,7 +113,11 @@ impl Planner {
                 !found.deleting && !found.scheduled.is_empty() && !state.is_drill()
             };
             match deployment.filter(is_scheduled) {
-                Some(deployment) => self.scheduled.entry(name).or_default().follow(deployment),
+                Some(deployment) => self
+                    .scheduled
+                    .entry(name)
+                    .or_default()
+                    .follow(state, deployment),
                 None => drop(self.scheduled.remove(&name)),
             }
         }

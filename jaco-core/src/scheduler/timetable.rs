@@ -9,12 +9,15 @@ use std::time::Duration;
 
 use crate::cluster::command::Step;
 use crate::cluster::deployment::Deployment;
+use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::DeploymentSpec;
 use crate::time::Timestamp;
 
 /// A record further than this in the future was written by a leader with a wrong clock.
 const MAX_FUTURE_RECORD: Duration = Duration::from_secs(3_600);
+/// The delay from which a run counts as missed.
+const MISSED_AFTER: Duration = Duration::from_secs(60);
 
 /// The next run of each scheduled service of a deployment. Cached between plans, since evaluating
 /// cron expressions is slow.
@@ -30,11 +33,16 @@ struct ScheduledRun {
     /// The time up to which runs have been started.
     begun: Timestamp,
     next: Option<Timestamp>,
+    skips_missed: bool,
+    /// True while a run that is due would wait for the previous one.
+    is_blocked: bool,
+    /// True from such a wait until the next run, which is then late but not missed.
+    was_blocked: bool,
 }
 
 impl Timetable {
     /// Updates the timetable from a deployment, recomputing only the entries that changed.
-    pub(super) fn follow(&mut self, deployment: &Deployment) {
+    pub(super) fn follow(&mut self, state: &ClusterState, deployment: &Deployment) {
         let spec = deployment.spec();
         let is_same = self.spec.as_ref().is_some_and(|it| Arc::ptr_eq(it, spec));
         let known = std::mem::take(&mut self.runs);
@@ -44,8 +52,22 @@ impl Timetable {
                 Some(run) => run.next,
                 None => spec.services.get(service)?.schedule.as_ref()?.next(*begun),
             };
-            let begun = *begun;
-            Some((service.clone(), ScheduledRun { begun, next }))
+
+            let triggers = spec
+                .services
+                .get(service)?
+                .extras()
+                .triggers
+                .unwrap_or_default();
+            let is_blocked = triggers.queues && has_open_run(state, deployment, service);
+            let run = ScheduledRun {
+                begun: *begun,
+                next,
+                skips_missed: triggers.skips_missed,
+                is_blocked,
+                was_blocked: is_blocked || known.is_some_and(|run| run.was_blocked),
+            };
+            Some((service.clone(), run))
         };
         self.runs = deployment.scheduled.iter().filter_map(run).collect();
         self.spec = Some(Arc::clone(spec));
@@ -63,7 +85,7 @@ impl Timetable {
             deployment: deployment.clone(),
             service: service.clone(),
             until: now,
-            begins: !run.is_wrong(now),
+            begins: !run.is_wrong(now) && !run.is_skipped(now),
         })
     }
 
@@ -78,11 +100,32 @@ impl ScheduledRun {
         if self.is_wrong(now) {
             Some(now)
         } else {
-            self.next
+            self.next.filter(|_| !self.is_blocked)
         }
+    }
+
+    fn is_skipped(&self, now: Timestamp) -> bool {
+        self.skips_missed
+            && !self.was_blocked
+            && self.next.is_some_and(|due| now.since(due) >= MISSED_AFTER)
     }
 
     fn is_wrong(&self, now: Timestamp) -> bool {
         self.begun.since(now) > MAX_FUTURE_RECORD
     }
+}
+
+/// Returns true if a run has not ended. One on a lost node holds no queue up.
+fn has_open_run(state: &ClusterState, deployment: &Deployment, service: &ServiceName) -> bool {
+    deployment
+        .runs_of(service)
+        .filter(|run| !run.is_over)
+        .any(|run| {
+            deployment
+                .replicas
+                .get(&run.replica)
+                .map_or(!run.is_placed, |replica| {
+                    !replica.has_ended() && !state.is_lost(&replica.node)
+                })
+        })
 }

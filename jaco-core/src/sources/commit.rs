@@ -2,64 +2,25 @@
 
 use std::collections::BTreeMap;
 
+use super::files::{CommitFiles, reject_lfs_pointer};
 use crate::cluster::sources::GitSource;
 use crate::error::{Error, Span, Violation};
 use crate::hash::sha256_hex;
+use crate::images::Reference;
 use crate::manifest::bounds::MAX_CONTENTS;
 use crate::manifest::inputs::ProjectInputs;
 use crate::manifest::project_files::{COMPOSE_NAMES, FileError, ListedFile, ProjectFiles};
 use crate::manifest::redact::fingerprinted_variables;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{
-    self, Builds, Bundle, Notice, ResolveRequest, Resolved, Source, decode_text, paths,
+    self, Builds, Bundle, Notice, ResolveRequest, Resolved, ServiceBuild, Source, decode_text,
+    paths,
 };
-
-const LINK_MODE: u32 = 0o120_000;
-const SUBMODULE_MODE: u32 = 0o160_000;
-const LFS_POINTER: &[u8] = b"version https://git-lfs";
 
 const MAX_NOTICES: usize = 20;
 const MAX_NOTICE_LENGTH: usize = 300;
 /// A value that is valid in most places: as a number, a port, a tag or a name.
 const STAND_IN_VALUE: &str = "1";
-
-/// The files of one commit. The methods block.
-pub trait CommitFiles: Send + Sync {
-    /// Returns the ID of the commit.
-    fn id(&self) -> &str;
-
-    /// Returns all files, links and submodules, by their path from the repository's root.
-    fn entries(&self) -> &BTreeMap<String, TreeEntry>;
-
-    /// Returns the contents of one of the entries.
-    fn read(&self, path: &str) -> Result<Vec<u8>, FileError>;
-}
-
-/// A file, link or submodule of a commit.
-#[derive(Clone, Copy, Debug)]
-pub struct TreeEntry {
-    mode: u32,
-    size: u64,
-}
-
-impl TreeEntry {
-    /// Creates an entry with git's mode, such as `0o100644`, and its size in bytes.
-    pub fn new(mode: u32, size: u64) -> Self {
-        Self { mode, size }
-    }
-
-    fn require_file(self, path: &str) -> Result<(), FileError> {
-        match self.mode {
-            LINK_MODE => Err(unsupported(path, "a symbolic link")),
-            SUBMODULE_MODE => Err(unsupported(path, "a submodule")),
-            _ => Ok(()),
-        }
-    }
-}
-
-fn unsupported(path: &str, kind: &str) -> FileError {
-    FileError::Other(format!("{path} is {kind}, which a source cannot read"))
-}
 
 /// The manifests of a commit, ready to apply.
 pub(crate) struct ResolvedCommit {
@@ -70,6 +31,8 @@ pub(crate) struct ResolvedCommit {
     pub(crate) fingerprint: String,
     /// The notices with their places. None quotes the value of a variable.
     pub(crate) notices: Vec<String>,
+    /// The images that the source's builder must provide. Only [`Builds::Assumed`] has any.
+    pub(crate) builds: Vec<ServiceBuild>,
 }
 
 /// Resolves the manifests of a commit. `variables` are those of `jaco env`.
@@ -77,10 +40,12 @@ pub(crate) fn resolve(
     source: &GitSource,
     commit: &dyn CommitFiles,
     variables: &BTreeMap<String, String>,
+    builds: Builds<'_>,
 ) -> Result<ResolvedCommit, Error> {
     let has_secrets = !variables.is_empty();
     let mut project = CommitProject {
         commit,
+        builds,
         inputs: ProjectInputs {
             commit: Some(commit.id().to_owned()),
             cluster: Some(variables.clone()),
@@ -88,14 +53,19 @@ pub(crate) fn resolve(
         },
     };
 
-    let mut resolved = project.resolve(source)?;
+    let (mut resolved, builds) = project.resolve(source)?;
     if let Some((bundle, spec)) = resolved.bundle.zip(resolved.spec) {
+        if source.builder.is_none() {
+            require_versioned_images(&bundle, &spec)?;
+        }
+
         let notices = project.public_notices(source, &resolved.notices)?;
         return Ok(ResolvedCommit {
             fingerprint: fingerprint(&bundle, variables),
             bundle,
             spec,
             notices,
+            builds,
         });
     }
 
@@ -104,13 +74,38 @@ pub(crate) fn resolve(
     if has_secrets {
         project.inputs.cluster = None;
         project.inputs.is_offline = true;
-        resolved.report = project.resolve(source)?.report;
+        resolved.report = project.resolve(source)?.0.report;
     }
     let mut mistakes: Vec<String> = resolved.report.violations.iter().map(located).collect();
     if mistakes.is_empty() {
         mistakes = masked;
     }
     Err(Error::invalid("source", mistakes.join("; ")))
+}
+
+/// Rejects a service with `build:` whose image has nothing to do with the commit. With `update`,
+/// the files have chosen to follow its tag.
+fn require_versioned_images(bundle: &Bundle, spec: &DeploymentSpec) -> Result<(), Error> {
+    let stale = bundle.services_with_build().into_iter().find(|name| {
+        spec.services.get(name).is_some_and(|service| {
+            let image = &service.container.image;
+            let reference = Reference::parse(image);
+
+            reference.digest.is_none()
+                && reference.tag.as_deref() == Some("latest")
+                && spec
+                    .services_with_image(image)
+                    .all(|(_, user)| user.extras().image_update.is_none())
+        })
+    });
+
+    stale.map_or(Ok(()), |name| {
+        let message = format!(
+            "{name} has `build`, and this source builds nothing; repeat `jaco source add` with \
+             `--build-on <node>`, or let CI push an `image` with the tag ${{JACO_COMMIT}}"
+        );
+        Err(Error::invalid("source", message))
+    })
 }
 
 fn fingerprint(bundle: &Bundle, cluster: &BTreeMap<String, String>) -> String {
@@ -148,11 +143,12 @@ fn place(file: &str, span: Option<Span>) -> String {
 
 struct CommitProject<'a> {
     commit: &'a dyn CommitFiles,
+    builds: Builds<'a>,
     inputs: ProjectInputs,
 }
 
 impl CommitProject<'_> {
-    fn resolve(&mut self, source: &GitSource) -> Result<Resolved, Error> {
+    fn resolve(&mut self, source: &GitSource) -> Result<(Resolved, Vec<ServiceBuild>), Error> {
         let jaco = self.manifest(&paths::join(&source.path, "jaco.yaml"))?;
         if let Some(environment) = &source.environment {
             let usual = paths::join(&source.path, &format!("jaco.{environment}.yaml"));
@@ -179,9 +175,24 @@ impl CommitProject<'_> {
             compose_has_base_dir: true,
             profiles: &[],
             strict: false,
-            builds: Builds::Done(&BTreeMap::new()),
+            builds: self.builds,
         };
-        Ok(manifest::resolve(&request, self))
+
+        let mut resolved = manifest::resolve(&request, self);
+        let has_builds = source.builder.is_some() && matches!(self.builds, Builds::Assumed);
+        if has_builds && resolved.report.is_empty() {
+            match manifest::service_builds(&request, self) {
+                Ok(builds) => return Ok((resolved, builds)),
+                Err(report) => {
+                    resolved = Resolved {
+                        report,
+                        bundle: None,
+                        ..resolved
+                    }
+                }
+            }
+        }
+        Ok((resolved, Vec::new()))
     }
 
     /// Returns the notices as every reader may see them. One that is the same with other values of
@@ -203,7 +214,7 @@ impl CommitProject<'_> {
         {
             STAND_IN_VALUE.clone_into(value);
         }
-        let independent = self.resolve(source)?.notices;
+        let independent = self.resolve(source)?.0.notices;
 
         let shown = notices.iter().take(MAX_NOTICES).map(|notice| {
             let message = if independent.contains(notice) {
@@ -277,9 +288,7 @@ impl ProjectFiles for CommitProject<'_> {
         }
 
         let bytes = self.commit.read(&paths::join("", path))?;
-        if bytes.starts_with(LFS_POINTER) {
-            return Err(unsupported(path, "stored with Git LFS"));
-        }
+        reject_lfs_pointer(path, &bytes)?;
         Ok(bytes)
     }
 
@@ -326,6 +335,7 @@ impl ProjectFiles for CommitProject<'_> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::files::TreeEntry;
     use super::*;
 
     struct OneCommit(BTreeMap<String, TreeEntry>, String);
@@ -360,6 +370,7 @@ mod tests {
                 &GitSource::default(),
                 &OneCommit(entries.into(), compose),
                 &cluster.into(),
+                Builds::Assumed,
             )
             .unwrap()
         });

@@ -4,30 +4,36 @@
 //! Invariant (`source_follows_git_and_keeps_rollbacks`): the files that were applied last are not
 //! applied again unless an operator asks for it. A rollback therefore stays until they change.
 
+pub(crate) mod builds;
 mod commit;
+mod files;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::access::Caller;
+use crate::cluster::commit_log::{CommitLog, CommitNews, CommitReport, CommitStage, LoggedCommit};
 use crate::cluster::operation::Operation;
 use crate::cluster::sources::{GitSource, SourceApply, SourceFailure, SourceRecord};
 use crate::cluster::{ClusterState, Command, variables};
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity};
+use crate::images::registries::{RegistryCredentials, RegistryFault};
 use crate::manifest::Bundle;
 use crate::manifest::annotations::SourceCommit;
 use crate::time::Timestamp;
 
-pub use commit::{CommitFiles, TreeEntry};
 pub(crate) use commit::{ResolvedCommit, resolve};
+pub use files::{CommitContext, CommitFiles, TreeEntry, reject_lfs_pointer};
 
 /// The interval at which the leader looks for polls that are due.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of polls at a time.
+/// Maximum number of polls at a time, without those that build.
 pub const MAX_POLLS: usize = 4;
 /// The time after which a rejected commit is fetched again. The cluster may have changed.
 const REJECTION_STANDS_FOR: Duration = Duration::from_secs(900);
+/// The number of failed builds after which a commit waits for a sync or for new variables.
+const MAX_BUILDS: u32 = 2;
 
 /// The leader's memory of its polls. A new leader polls every source at once.
 #[derive(Default)]
@@ -38,17 +44,31 @@ pub struct PollTimes {
 struct PollStart {
     at: Timestamp,
     step: u64,
-    /// The last poll that was to fetch a rejected commit again.
+    /// The last poll that was to try a failed commit again.
     retried_at: Timestamp,
     /// The hash of the deployment's variables. A commit may be valid with new ones.
     variables: Option<String>,
+    /// The same for the logins of registries.
+    registries: RegistryCredentials,
+    is_on_hold: bool,
+}
+
+/// The reason to try a failed commit again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RetryCause {
+    Time,
+    /// The variables, the logins or the leader have changed.
+    NewInputs,
 }
 
 /// One poll of a source.
 pub struct SourcePoll {
     deployment: DeploymentName,
     record: SourceRecord,
-    retries_rejected: bool,
+    log: CommitLog,
+    retry: Option<RetryCause>,
+    /// True if a new commit is only listed, because of a stop or maintenance.
+    pub(crate) is_on_hold: bool,
     /// The commit whose unchanged files run.
     running: Option<String>,
 }
@@ -68,44 +88,136 @@ impl PollTimes {
         let (deployment, record) = records
             .into_iter()
             .map(|(name, record)| (DeploymentName::new(name), record))
-            .filter(|(name, record)| !is_busy(name) && self.is_due(name, record, now))
-            .filter(|(name, record)| record.is_overtaken || record.hold(state, name).is_none())
+            .filter(|(name, record)| !is_busy(name) && self.is_due(state, name, record, now))
             .min_by_key(|(name, _)| self.began.get(name).map(|start| start.at))?;
+        let mut poll = SourcePoll::new(state, deployment, record);
+        let name = &poll.deployment;
 
-        let variables = variables::stored(&state.files, &deployment).map(|blob| blob.hash.clone());
-        let retried_at = self
-            .began
-            .get(&deployment)
-            .filter(|start| start.variables == variables)
-            .map(|start| start.retried_at)
-            .filter(|at| now.since(*at) < REJECTION_STANDS_FOR);
-        let start = PollStart {
+        let mut start = PollStart {
             at: now,
-            step: record.step,
-            retried_at: retried_at.unwrap_or(now),
-            variables,
+            step: poll.record.step,
+            retried_at: now,
+            variables: variables::stored(&state.files, name).map(|blob| blob.hash.clone()),
+            registries: state.registries.clone(),
+            is_on_hold: poll.is_on_hold,
         };
-        self.began.insert(deployment.clone(), start);
+        if let Some(last) = self.began.get(name)
+            && last.variables == start.variables
+            && last.registries == start.registries
+            && last.is_on_hold == start.is_on_hold
+        {
+            let is_time = poll
+                .retry_delay(now)
+                .is_some_and(|delay| now.since(last.retried_at) >= delay);
+            poll.retry = is_time.then_some(RetryCause::Time);
+            if !is_time {
+                start.retried_at = last.retried_at;
+            }
+        }
 
-        Some(SourcePoll {
-            running: record.running_commit(state, &deployment),
-            deployment,
-            record,
-            retries_rejected: retried_at.is_none(),
-        })
+        self.began.insert(name.clone(), start);
+        Some(poll)
     }
 
-    fn is_due(&self, name: &DeploymentName, record: &SourceRecord, now: Timestamp) -> bool {
+    fn is_due(
+        &self,
+        state: &ClusterState,
+        name: &DeploymentName,
+        record: &SourceRecord,
+        now: Timestamp,
+    ) -> bool {
         let is_time = self.began.get(name).is_none_or(|start| {
             let has_changed = start.step != record.step && record.failure.is_none();
-            has_changed || now.since(start.at) >= record.source.every
+            let is_released = start.is_on_hold && record.hold(state, name).is_none();
+            has_changed || is_released || now.since(start.at) >= record.source.every
         });
 
         is_time && (record.is_forced || !record.is_paused)
     }
 }
 
+/// Returns true if another poll may begin next to those of the `busy` sources.
+pub fn has_room(state: &ClusterState, busy: &BTreeSet<DeploymentName>) -> bool {
+    let builds = |name: &DeploymentName| {
+        let record = state.record::<SourceRecord>(name.as_str());
+        record.is_some_and(|record| CommitLog::of(state, name).is_building(record.step))
+    };
+
+    busy.iter().filter(|name| !builds(name)).count() < MAX_POLLS
+}
+
 impl SourcePoll {
+    pub(crate) fn new(
+        state: &ClusterState,
+        deployment: DeploymentName,
+        record: SourceRecord,
+    ) -> Self {
+        Self {
+            running: record.running_commit(state, &deployment),
+            log: CommitLog::of(state, &deployment),
+            retry: Some(RetryCause::NewInputs),
+            is_on_hold: !record.is_overtaken && record.hold(state, &deployment).is_some(),
+            deployment,
+            record,
+        }
+    }
+
+    fn retry_delay(&self, now: Timestamp) -> Option<Duration> {
+        match self.log.head() {
+            Some(LoggedCommit {
+                stage: CommitStage::AwaitsImage { fault, .. },
+                seen_at,
+                ..
+            }) => Some(fault.retry_delay(now.since(*seen_at))),
+            Some(head) if head.builds >= MAX_BUILDS => None,
+            _ => Some(REJECTION_STANDS_FOR),
+        }
+    }
+
+    pub(crate) fn record(&self) -> &SourceRecord {
+        &self.record
+    }
+
+    /// Returns true if the log has this commit as its head, with its message.
+    pub(crate) fn has_listed(&self, head: &str) -> bool {
+        self.log
+            .head()
+            .is_some_and(|listed| listed.id == head && !listed.author.is_empty())
+    }
+
+    /// Returns true if a person has accepted all these warnings for a commit.
+    pub(crate) fn is_approved(&self, commit: &str, warnings: &[String]) -> bool {
+        let approved = self.log.find(commit).map(|commit| &commit.approved);
+
+        warnings
+            .iter()
+            .all(|warning| approved.is_some_and(|approved| approved.contains(warning)))
+    }
+
+    /// Returns the images that the head waits for, if nothing else could let it run now.
+    pub(crate) fn awaited_images(&self, head: &str) -> Option<(RegistryFault, &BTreeSet<String>)> {
+        let listed = self.log.head().filter(|listed| listed.id == head)?;
+
+        match (&listed.stage, &self.record.failure) {
+            (
+                CommitStage::AwaitsImage { fault, images },
+                Some((SourceFailure::AwaitsImage(_), _)),
+            ) if self.retry != Some(RetryCause::NewInputs) => Some((*fault, images)),
+            _ => None,
+        }
+    }
+
+    /// Returns the command that records the progress of a commit.
+    pub(crate) fn progress(&self, commit: &str, news: CommitNews) -> Command {
+        let report = CommitReport {
+            step: self.record.step,
+            commit: commit.to_owned(),
+            news,
+        };
+
+        Operation::ReportCommit(&self.deployment, report).into_command()
+    }
+
     /// Returns the deployment of the source.
     pub fn deployment(&self) -> &DeploymentName {
         &self.deployment
@@ -130,11 +242,22 @@ impl SourcePoll {
             return Some(Ok(head.to_owned()));
         }
 
-        if let Some((failure @ SourceFailure::Rejected { commit, .. }, _)) = &self.record.failure
-            && commit == head
-            && !self.retries_rejected
+        if let Some((failure, _)) = self
+            .record
+            .failure
+            .as_ref()
+            .filter(|_| self.retry.is_none())
         {
-            return Some(Err(failure.clone()));
+            let stands = match failure {
+                SourceFailure::Rejected { commit, .. } | SourceFailure::Held { commit, .. } => {
+                    commit == head
+                }
+                SourceFailure::AwaitsImage(_) => self.awaited_images(head).is_some(),
+                SourceFailure::Unreachable(_) => false,
+            };
+            if stands {
+                return Some(Err(failure.clone()));
+            }
         }
 
         let known = self.record.commit.clone().filter(|known| known == head);
@@ -144,27 +267,28 @@ impl SourcePoll {
     /// Completes the bundle of a commit, or returns `None` if these files were applied last.
     pub(crate) fn bundle_to_apply(
         &self,
-        mut bundle: Bundle,
-        fingerprint: String,
-        commit: &str,
-        notices: Vec<String>,
+        resolved: &ResolvedCommit,
+        commit: &dyn CommitFiles,
     ) -> Option<Bundle> {
         let applied = self.record.applied.as_ref();
-        if !self.record.is_forced && applied.is_some_and(|(known, _)| *known == fingerprint) {
+        if !self.record.is_forced
+            && applied.is_some_and(|(known, _)| *known == resolved.fingerprint)
+        {
             return None;
         }
 
         let apply = SourceApply {
             step: self.record.step,
-            fingerprint,
-            notices,
+            fingerprint: resolved.fingerprint.clone(),
+            notices: resolved.notices.clone(),
         };
+        let mut bundle = resolved.bundle.clone();
         bundle.set_source_apply(&apply);
-        bundle.set_commit(&SourceCommit::new(
-            commit.to_owned(),
-            false,
-            Some(&self.source().url),
-        ));
+
+        let mut origin = SourceCommit::new(commit.id().to_owned(), false, Some(&self.source().url));
+        origin.subject = Some(commit.subject()).filter(|subject| !subject.is_empty());
+        origin.author = Some(commit.author()).filter(|author| !author.is_empty());
+        bundle.set_commit(&origin);
         Some(bundle)
     }
 
@@ -175,15 +299,25 @@ impl SourcePoll {
             None => self.record.commit.clone().map(Ok),
         };
         let ends_overtaking = self.record.is_overtaken && outcome.is_ok();
-        if recorded.as_ref() == Some(&outcome) && !ends_overtaking {
-            return None;
-        }
+        let is_listed = match (&outcome, self.log.head()) {
+            (Ok(commit), Some(head)) => {
+                head.id == *commit
+                    && matches!(head.stage, CommitStage::Applied(_) | CommitStage::Skipped)
+            }
+            _ => true,
+        };
 
+        let is_known = recorded.as_ref() == Some(&outcome) && is_listed && !ends_overtaking;
+        (!is_known && !self.is_on_hold).then(|| self.conclude(outcome))
+    }
+
+    /// Returns the command that records an outcome.
+    pub(crate) fn conclude(&self, outcome: Result<String, SourceFailure>) -> Command {
         let polled = Operation::SourcePolled {
             deployment: &self.deployment,
             step: self.record.step,
             outcome,
         };
-        Some(polled.into_command())
+        polled.into_command()
     }
 }

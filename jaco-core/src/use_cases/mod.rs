@@ -101,6 +101,8 @@ pub trait UseCases: StateCalls + DeploymentCalls {
 
             digests::pin_promoted(&bundle, &mut spec)?;
             notices = self.pin_images(caller, &state, &mut spec, query.pull).await;
+            notices.extend(view::losses::warnings(&state, &spec));
+
             // The images of a reader's plan are not looked up.
             if caller.rights.has(Role::Deploy, Some(&spec.name)) {
                 precheck::check_inputs(&complete, &bundle, &spec, &caller.rights)?;

@@ -177,6 +177,32 @@ pub async fn apply_variables(
     Ok(applied)
 }
 
+/// Predicts [`apply_variables`]. Stores nothing.
+///
+/// # Errors
+///
+/// Those of [`apply_variables`].
+pub async fn plan_variables(
+    plane: &dyn ControlPlane,
+    caller: &Caller,
+    name: &DeploymentName,
+    change: &VariableChange,
+) -> Result<AppliedRevision, Error> {
+    let state = plane.state(true).await?;
+    let mut edit = EditedRelease::of(&state, caller, name, ReleaseEdit::Variables)?;
+
+    let mut values = variables::read(plane, &state, name).await?;
+    if change.set.len() + change.remove.len() > 0 {
+        change.apply_to(&mut values)?;
+    }
+    let notices = check_reach(&edit.running, &values, change)?;
+    edit.bundle.set_stored_variables(&values)?;
+
+    let mut planned = edit.plan(plane, caller).await?;
+    planned.notices.extend(notices);
+    Ok(planned)
+}
+
 /// Checks that new values would reach the containers that serve. Returns notices.
 fn check_reach(
     running: &Deployment,
@@ -200,7 +226,7 @@ fn check_reach(
         .variable_uses()
         .unwrap_or_default();
     let mut notices = Vec::new();
-    for name in values.keys().filter(|name| !uses.read.contains_key(*name)) {
+    for name in values.keys().filter(|name| !uses.reads(name)) {
         let overridden = format!("a source after `cluster` in `environment` overrides {name}");
 
         match (
@@ -215,7 +241,10 @@ fn check_reach(
     }
 
     let pending = uses.pending(values);
-    for name in pending.iter().filter(|name| !values.contains_key(*name)) {
+    for name in pending
+        .iter()
+        .filter(|name| !values.contains_key(*name) && uses.read.contains_key(*name))
+    {
         notices.push(format!(
             "{name} is still in use, and is now empty or has its default"
         ));
@@ -246,6 +275,37 @@ pub async fn update_image(
     service: &ServiceName,
     image: Option<&str>,
 ) -> Result<AppliedRevision, Error> {
+    with_image(plane, caller, name, service, image)
+        .await?
+        .commit(plane, caller)
+        .await
+}
+
+/// Predicts [`update_image`].
+///
+/// # Errors
+///
+/// Those of [`update_image`].
+pub async fn plan_image(
+    plane: &dyn ControlPlane,
+    caller: &Caller,
+    name: &DeploymentName,
+    service: &ServiceName,
+    image: Option<&str>,
+) -> Result<AppliedRevision, Error> {
+    with_image(plane, caller, name, service, image)
+        .await?
+        .plan(plane, caller)
+        .await
+}
+
+async fn with_image(
+    plane: &dyn ControlPlane,
+    caller: &Caller,
+    name: &DeploymentName,
+    service: &ServiceName,
+    image: Option<&str>,
+) -> Result<EditedRelease, Error> {
     let state = plane.state(true).await?;
     let mut edit = EditedRelease::of(&state, caller, name, ReleaseEdit::Image)?;
     let spec = Arc::clone(edit.running.spec());
@@ -263,7 +323,7 @@ pub async fn update_image(
         edit.digests
             .extend(users.map(|(user, _)| (user.clone(), latest.clone())));
     }
-    edit.commit(plane, caller).await
+    Ok(edit)
 }
 
 async fn latest_digest(plane: &dyn ControlPlane, image: &str) -> Result<Digest, Error> {
@@ -326,6 +386,29 @@ impl EditedRelease {
             running,
             bundle,
         })
+    }
+
+    async fn plan(
+        mut self,
+        plane: &dyn ControlPlane,
+        caller: &Caller,
+    ) -> Result<AppliedRevision, Error> {
+        let mut planned = self.deploy(plane, caller, true).await?;
+
+        // The dry run has compared the sizes of the files, but the scales would stay.
+        let scaled = self.running.release().sizes;
+        planned.changes.retain_mut(|change| {
+            if change
+                .replicas
+                .take_if(|_| scaled.contains_key(change.name.as_str()))
+                .is_none()
+            {
+                return true;
+            }
+            change.keys.retain(|key| key != "replicas");
+            !change.keys.is_empty()
+        });
+        Ok(planned)
     }
 
     async fn commit(

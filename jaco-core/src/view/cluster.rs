@@ -87,6 +87,9 @@ pub struct InventoryRow {
     /// The JACO version that the node last reported, or `None` before its first report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
+    /// The architecture of its engine, such as `amd64`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arch: Option<String>,
 }
 
 /// The state and resources of all nodes.
@@ -292,8 +295,13 @@ pub fn inventory(state: &ClusterState) -> NodeInventory {
         let node = state.nodes.get(&row.hostname);
         let report = node.and_then(|node| node.report.as_ref());
         let version = report.map(|report| report.version.clone());
+        let arch = node.and_then(|node| Some(node.engine()?.arch.clone()));
 
-        InventoryRow { node: row, version }
+        InventoryRow {
+            node: row,
+            version,
+            arch,
+        }
     });
 
     NodeInventory {

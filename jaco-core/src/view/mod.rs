@@ -24,6 +24,7 @@ pub mod image_updates;
 pub mod keys;
 pub mod log_sources;
 pub mod logs;
+pub mod losses;
 pub mod network;
 #[doc(hidden)]
 pub mod node_loss;
@@ -45,6 +46,7 @@ pub mod route;
 mod route_rules;
 mod service_progress;
 pub mod slow_paths;
+pub mod source_commits;
 pub(crate) mod source_problems;
 pub mod sources;
 pub mod status;

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use crate::cluster::ClusterState;
+use crate::cluster::commit_log::{CommitLog, CommitStage};
 use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::Topic;
 use crate::cluster::sources::{SourceDrift, SourceFailure, SourceRecord};
 use crate::id::{DeploymentName, Identity};
+use crate::images::registries::RegistryFault;
 
 /// The subject of a source's entry in the details of a deployment's status.
 pub(crate) const LABEL: &str = "git source";
@@ -21,10 +23,20 @@ pub(super) fn describe(
     name: &DeploymentName,
     record: &SourceRecord,
 ) -> Option<String> {
-    let failure = record
-        .failure
-        .iter()
-        .map(|(failure, _)| failure.to_string());
+    let log = CommitLog::of(state, name);
+    let building = log
+        .head()
+        .filter(|_| log.is_building(record.step))
+        .map(|head| {
+            format!(
+                "building commit {:.12}; see `jaco source logs {name}`",
+                head.id
+            )
+        });
+    let failure = building
+        .or_else(|| Some(record.failure.as_ref()?.0.to_string()))
+        .or_else(|| rolled_back_head(state, name))
+        .into_iter();
     let paused = record
         .is_paused
         .then(|| "paused until `jaco source resume`".to_owned());
@@ -45,6 +57,62 @@ pub(super) fn describe(
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 
+/// Describes the failed rollout of the branch's head, unless its files run after all.
+pub(crate) fn rolled_back_head(state: &ClusterState, name: &DeploymentName) -> Option<String> {
+    let log = CommitLog::of(state, name);
+    let head = log.head()?;
+    let CommitStage::Applied(applied) = &head.stage else {
+        return None;
+    };
+
+    let failure = applied.failure.as_ref()?;
+    let is_older = state.deployments.get(name)?.release().files < applied.files;
+    is_older.then(|| format!("commit {:.12} has failed: {failure}", head.id))
+}
+
+/// Returns the time for which a failure is not a problem yet, and the advice for it.
+fn treatment(failure: &SourceFailure, log: &CommitLog, name: &str) -> (Duration, String) {
+    let stage = log.head().map(|head| &head.stage);
+    let (tolerance, advice) = match (failure, stage) {
+        (SourceFailure::Unreachable(_), _) => (
+            UNREACHABLE_TOLERANCE,
+            "check the server; `jaco source add` replaces the settings",
+        ),
+        (
+            SourceFailure::AwaitsImage(_),
+            Some(CommitStage::AwaitsImage {
+                fault: RegistryFault::Denied | RegistryFault::Limited,
+                ..
+            }),
+        ) => (
+            Duration::ZERO,
+            "check the image's name, and run `jaco registry login`",
+        ),
+        (SourceFailure::AwaitsImage(_), _) => (
+            IMAGE_TOLERANCE,
+            "check the pipeline that builds it, and `jaco registry list`",
+        ),
+        (SourceFailure::Rejected { .. }, _) => {
+            (Duration::ZERO, "push a fix, or correct the variables")
+        }
+        (SourceFailure::Held { .. }, _) => {
+            return (
+                Duration::ZERO,
+                format!("push a fix; if this is intended, run `jaco source approve {name}`"),
+            );
+        }
+    };
+
+    (tolerance, advice.to_owned())
+}
+
+/// Returns true if the deployment's own finding has the failure of its last rollout.
+fn shows_rollback(state: &ClusterState, name: &DeploymentName) -> bool {
+    let deployment = state.deployments.get(name);
+
+    deployment.is_some_and(|found| found.rollouts.values().any(|rollout| rollout.is_rollback))
+}
+
 fn drift(SourceDrift { cause, by, at }: &SourceDrift) -> String {
     format!("differs from git since {at} ({cause} by {by})")
 }
@@ -54,7 +122,8 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
     let mut problems = Vec::new();
 
     for (name, record) in state.records::<SourceRecord>() {
-        let token = Identity::of_source(&name.as_str().into());
+        let deployment = DeploymentName::new(&name);
+        let token = Identity::of_source(&deployment);
         if state.active_token(&token).is_none() && !record.is_paused {
             problems.push((
                 IncidentKind::SourceFailing.topic(&name),
@@ -64,28 +133,20 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
         } else if let Some((failure, since)) = &record.failure
             && !record.is_paused
         {
-            let (tolerance, advice) = match failure {
-                SourceFailure::Unreachable(_) => (
-                    UNREACHABLE_TOLERANCE,
-                    "check the server; `jaco source add` replaces the settings",
-                ),
-                SourceFailure::AwaitsImage(_) => (
-                    IMAGE_TOLERANCE,
-                    "check the pipeline that builds it, and `jaco registry list`",
-                ),
-                SourceFailure::Rejected { .. } => (
-                    Duration::ZERO,
-                    "run `jaco plan` on that commit, and push a fix",
-                ),
-            };
+            let (tolerance, advice) = treatment(failure, &CommitLog::of(state, &deployment), &name);
             if state.clock.since(*since) >= tolerance {
                 let problem = format!("{name} is not updated from git: {failure}");
-                problems.push((
-                    IncidentKind::SourceFailing.topic(&name),
-                    problem,
-                    advice.to_owned(),
-                ));
+                problems.push((IncidentKind::SourceFailing.topic(&name), problem, advice));
             }
+        } else if let Some(failure) = rolled_back_head(state, &deployment)
+            && !record.is_paused
+            && !shows_rollback(state, &deployment)
+        {
+            problems.push((
+                IncidentKind::SourceFailing.topic(&name),
+                format!("{name} is not updated from git: {failure}"),
+                format!("push a fix, or correct the cause and run `jaco source sync {name}`"),
+            ));
         }
 
         if let Some(change) = record.drift

@@ -3,11 +3,12 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::source_commits::{self, CommitRow, CommitState};
 use super::source_problems::describe;
 use super::verdict::{ChangeState, Severity, verdict};
 use crate::cluster::ClusterState;
 use crate::cluster::sources::{SourceFailure, SourceRecord};
-use crate::id::DeploymentName;
+use crate::id::{DeploymentName, NodeName};
 
 /// The sources that the caller can see.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -38,6 +39,12 @@ pub struct SourceRow {
     /// The notices about the files that were applied last, such as a variable that is not set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<String>,
+    /// The newest commit that a poll has found.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub head: Option<CommitRow>,
+    /// The node that builds the commits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build_on: Option<NodeName>,
 }
 
 /// The relation of a deployment to its branch. `change` has the progress of its rollout.
@@ -47,14 +54,14 @@ pub struct SourceRow {
 pub enum SourceState {
     /// The first poll, or a requested sync, has not ended.
     Syncing,
-    /// An image of the newest commit does not exist yet.
+    /// An image of the newest commit does not exist yet, or is being built.
     Waiting,
     Applied,
     /// The deployment was rolled back, scaled or applied by hand.
     Differs,
     /// An operator has paused the source, or has stopped a service or begun maintenance.
     Paused,
-    /// The branch could not be read, or its files were rejected.
+    /// The branch could not be read, or its files were rejected or held.
     Failing,
     /// The files were applied, but the deployment is blocked or makes no progress.
     Stuck,
@@ -77,11 +84,16 @@ fn row(state: &ClusterState, deployment: DeploymentName, record: SourceRecord) -
     let current = state.deployments.get(&deployment);
     let verdict = current.map(|current| verdict(state, current));
 
+    let head = source_commits::list(state, &deployment)
+        .commits
+        .into_iter()
+        .next();
+
     let mut row = SourceRow {
         change: verdict.as_ref().map(|verdict| verdict.change),
         state: match record.hold(state, &deployment) {
             Some(_) => SourceState::Paused,
-            None => source_state(&record),
+            None => source_state(&record, head.as_ref().map(|head| head.state)),
         },
         is_paused: record.is_paused,
         detail: describe(state, &deployment, &record),
@@ -93,6 +105,8 @@ fn row(state: &ClusterState, deployment: DeploymentName, record: SourceRecord) -
         commit: record.commit,
         revision: record.applied.map(|(_, revision)| revision),
         notices: record.notices,
+        head,
+        build_on: record.source.builder.map(|builder| builder.node),
     };
 
     // A first rollout that fails has no revision to go back to, so it causes no drift.
@@ -107,13 +121,16 @@ fn row(state: &ClusterState, deployment: DeploymentName, record: SourceRecord) -
     row
 }
 
-fn source_state(record: &SourceRecord) -> SourceState {
+fn source_state(record: &SourceRecord, head: Option<CommitState>) -> SourceState {
     match &record.failure {
+        _ if head == Some(CommitState::Building) => SourceState::Waiting,
         Some((SourceFailure::AwaitsImage(_), _)) if !record.is_paused => SourceState::Waiting,
         Some(_) => SourceState::Failing,
         None if record.is_forced => SourceState::Syncing,
         None if record.is_paused => SourceState::Paused,
-        None if record.commit.is_none() => SourceState::Syncing,
+        None if record.commit.is_none() || head == Some(CommitState::Waiting) => {
+            SourceState::Syncing
+        }
         None if record.drift.is_some() || record.is_skipped => SourceState::Differs,
         None => SourceState::Applied,
     }

@@ -34,6 +34,8 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
             RecordKind::Lineage => (name, "restart"),
             RecordKind::Login => ("cluster", "console --link"),
             RecordKind::Preview => (name, "preview down"),
+            RecordKind::BuildOutputs | RecordKind::Commits => (name, "source sync"),
+            RecordKind::DeploySubscribers => ("cluster", "notify add --deploys"),
             RecordKind::Source => (name, "source add"),
         };
 

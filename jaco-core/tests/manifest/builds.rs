@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use jaco_core::error::ErrorCode;
 use jaco_core::id::NodeName;
+use jaco_core::images::building::{BuildOptions, rank_architectures};
 use jaco_core::images::push::{self, PushedImage};
 use jaco_core::manifest::spec::PullPolicy;
-use jaco_core::manifest::{Build, Builds, ResolveRequest, Source, builds, resolve};
+use jaco_core::manifest::{Build, Builds, ResolveRequest, Source, builds, resolve, service_builds};
 use jaco_core::view::image::ImageList;
 use jaco_testkit::builders::Cluster;
 
@@ -181,5 +182,47 @@ fn strict_build_reads_only_the_project() {
 
         let report = lines(&resolve(&strict, &project).report);
         assert_eq!(report.contains("--strict"), is_rejected, "{build}");
+    }
+}
+
+#[test]
+fn image_for_docker_hub_keeps_its_host_and_is_pulled() {
+    let sources = sources("services: {web: {build: ., image: 'docker.io/team/web:dev'}}");
+    let found = builds(&request(&sources, Builds::Assumed), &Project::default()).unwrap();
+    let built = [(
+        "web".to_owned(),
+        found[0].repository().unwrap() + ":0123456789ab",
+    )]
+    .into();
+
+    let spec = resolve(
+        &request(&sources, Builds::Done(&built)),
+        &Project::default(),
+    )
+    .spec;
+    assert_eq!(
+        spec.unwrap().services["web"].pull_policy,
+        PullPolicy::Missing
+    );
+}
+
+#[test]
+fn arm_client_builds_for_the_nodes_or_the_platform() {
+    let nodes = ["s390x", "amd64", "amd64"].map(str::to_owned);
+    let ranked = rank_architectures(&nodes, &["linux/aarch64".to_owned()]);
+
+    for (keys, platform) in [
+        ("build: .", "linux/amd64"),
+        ("build: ., platform: linux/arm/v7", "linux/arm/v7"),
+        (
+            "build: {platforms: [linux/arm64, linux/s390x]}",
+            "linux/s390x",
+        ),
+    ] {
+        let sources = sources(&format!("services: {{web: {{{keys}}}}}"));
+        let found = service_builds(&request(&sources, Builds::Assumed), &Project::default());
+
+        let flags = BuildOptions::of(&found.unwrap()[0], &ranked).flags();
+        assert_eq!(flags, [format!("--platform={platform}")]);
     }
 }

@@ -91,6 +91,62 @@ fn begun(cluster: &Cluster) -> u64 {
     shown(cluster).last_one_off
 }
 
+fn with_job(triggers: &str) -> Cluster {
+    let compose = format!(
+        "{{services: {{web: {{image: w}}}}, jobs: {{backup: {{image: b, triggers: {triggers}}}}}}}"
+    );
+    let mut cluster = Cluster::of(2);
+    cluster.now = at("2026-03-28T12:05:00Z");
+    cluster.must(crate::support::shop::command("", &compose));
+    work(&mut cluster);
+    cluster
+}
+
+fn run_by_hand(cluster: &mut Cluster) -> bool {
+    let command = Command::RunNow {
+        deployment: "shop".into(),
+        service: "backup".into(),
+    };
+
+    cluster.apply(command).is_ok()
+}
+
+#[test]
+fn manual_job_runs_only_by_hand() {
+    let mut cluster = with_job("{manual: true}");
+    assert_eq!(shown(&cluster).replicas.len(), 1);
+
+    assert!(run_by_hand(&mut cluster));
+    work(&mut cluster);
+    assert_eq!(shown(&cluster).replicas.len(), 2);
+    assert!(!run_by_hand(&mut with_job(
+        "{manual: false, schedule: ['0 0 * * *']}"
+    )));
+}
+
+#[test]
+fn queued_job_runs_once_after_the_previous_run() {
+    let mut cluster = with_job("{schedule: [{cron: '*/10 * * * *', concurrency: queue}]}");
+    for _ in 0..3 {
+        pass(&mut cluster, 10 * MINUTE);
+    }
+    assert_eq!(begun(&cluster), 1);
+
+    finish(&mut cluster, ReplicaState::Failed);
+    pass(&mut cluster, MINUTE);
+    assert_eq!(begun(&cluster), 2);
+}
+
+#[test]
+fn job_can_skip_its_missed_runs() {
+    let mut cluster = with_job("{schedule: [{cron: '*/10 * * * *', missed_fires: skip}]}");
+    pass(&mut cluster, 30 * MINUTE);
+    assert_eq!(begun(&cluster), 0);
+
+    pass(&mut cluster, 5 * MINUTE);
+    assert_eq!(begun(&cluster), 1);
+}
+
 #[test]
 fn schedule_respects_time_zone_and_daylight_saving() {
     let next = |cron, zone, after| {

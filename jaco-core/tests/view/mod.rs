@@ -5,6 +5,7 @@ mod exposure;
 mod failing_routes;
 mod failure_reasons;
 mod json_shapes;
+mod losses;
 mod lost_nodes;
 mod receipts;
 mod redaction;

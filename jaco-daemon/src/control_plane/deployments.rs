@@ -21,15 +21,17 @@ use jaco_core::node::ingress::{htpasswd, login_servers};
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_runtime::{Archive, ImageEvents};
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
+use jaco_core::ports::git::GitClient;
 use jaco_core::previews;
 use jaco_core::scheduler::update_notices;
 use jaco_core::secret::Secret;
 use jaco_core::time::Timestamp;
-use jaco_core::use_cases::sources;
+use jaco_core::use_cases::{Offload, sources};
 use jaco_core::view;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::image::ImagePush;
 use jaco_core::view::image_transfer::PushPlan;
+use jaco_core::view::source_commits::CommitPlan;
 use jaco_core::volumes::bind_layout;
 
 use super::LocalControlPlane;
@@ -201,8 +203,7 @@ impl DeploymentCalls for LocalControlPlane {
         let size = bytes.map(|bytes| bytes.len() as u64);
         source.check(name, size)?;
 
-        let git = self.ports.git.as_ref();
-        git.ok_or_else(|| Error::invalid("source", "this daemon has no git client"))?
+        self.git()?
             .head(&source, bytes)
             .await
             .map_err(|failure| Error::invalid("url", format!("{} {failure}", self.node())))?;
@@ -221,6 +222,10 @@ impl DeploymentCalls for LocalControlPlane {
             .write(caller, sources::add(name, source, hash.zip(size)))
             .await
             .map(drop)
+    }
+
+    async fn plan_head(&self, caller: &Caller, name: &DeploymentName) -> Result<CommitPlan, Error> {
+        sources::plan_head(self, self.git()?, self, caller, name).await
     }
 
     async fn uploaded(&self) -> Result<BTreeSet<String>, Error> {
@@ -284,7 +289,23 @@ impl DeploymentCalls for LocalControlPlane {
     }
 }
 
+#[async_trait]
+impl Offload for LocalControlPlane {
+    async fn offload<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        self.ports.compute.run(work).await
+    }
+}
+
 impl LocalControlPlane {
+    fn git(&self) -> Result<&dyn GitClient, Error> {
+        let git = self.ports.git.as_deref();
+
+        git.ok_or_else(|| Error::invalid("source", "this daemon has no git client"))
+    }
+
     /// Parses manifests on a blocking thread, because large ones would delay heartbeats.
     pub(super) async fn parse(&self, bundle: Bundle) -> Result<(Bundle, DeploymentSpec), Error> {
         let read = move || {

@@ -13,6 +13,7 @@ use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, StateCalls, VolumeCalls};
 use jaco_core::secret::Secret;
 use jaco_core::use_cases::{recovery, variables};
+use jaco_core::view::losses;
 use jaco_core::volumes::restores::{self, RestoreRequest};
 use jaco_core::volumes::store::{StoreContents, StoreRequest};
 use jaco_core::volumes::{backups, transfers, unprotected};
@@ -142,7 +143,7 @@ impl LocalControlPlane {
         state: &ClusterState,
         spec: &DeploymentSpec,
     ) -> Vec<String> {
-        let mut notices = unprotected::replaced_volumes(state, spec);
+        let mut notices = losses::warnings(state, spec);
         notices.extend(unprotected::fragile_lease(state, spec));
         let unprotected = unprotected::unprotected(state, spec);
         notices.extend(unprotected.iter().map(unprotected::UnprotectedData::notice));

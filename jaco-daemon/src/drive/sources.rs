@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use jaco_core::cluster::ClusterState;
+use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::ports::ControlPlane;
 use jaco_core::ports::git::GitClient;
-use jaco_core::sources::{CHECK_INTERVAL, MAX_POLLS, PollTimes};
+use jaco_core::sources::{CHECK_INTERVAL, PollTimes, has_room};
 use jaco_core::use_cases::{Offload, sources};
 
 use crate::member::LocalMember;
 use crate::ports::Compute;
-use crate::supervisor::{LoopSpec, Reconciler, TaskSet};
+use crate::supervisor::{LoopSpec, Reconciler, TaskSet, report_progress};
 
 pub(super) struct SourceLoop {
     pub(super) poller: Arc<SourcePoller>,
@@ -41,6 +41,19 @@ impl Offload for SourcePoller {
 }
 
 #[async_trait]
+impl sources::PollHost for SourcePoller {
+    async fn write(&self, command: Command) -> bool {
+        self.member.write_as_leader(command).await
+    }
+
+    async fn sleep(&self, duration: Duration) {
+        // The builder enforces the deadline of a build.
+        report_progress();
+        tokio::time::sleep(duration).await;
+    }
+}
+
+#[async_trait]
 impl Reconciler for SourceLoop {
     const SPEC: LoopSpec = LoopSpec {
         // `jaco source sync` changes the state, and waits for the poll.
@@ -58,14 +71,15 @@ impl Reconciler for SourceLoop {
         let now = member.clock.now();
 
         while member.consensus.status().is_leader()
-            && self.tasks.busy().len() < MAX_POLLS
+            && has_room(state, self.tasks.busy())
             && let Some(poll) = self
                 .times
                 .next(state, now, |name| self.tasks.busy().contains(name))
         {
             let poller = Arc::clone(&self.poller);
             self.tasks.spawn(poll.deployment().clone(), async move {
-                let report = sources::poll(&*poller.control_plane, &*poller.git, &*poller, &poll);
+                let report =
+                    sources::poll_on(&*poller.control_plane, &*poller.git, &*poller, &poll);
                 if let Some(command) = report.await {
                     poller.member.write_as_leader(command).await;
                 }

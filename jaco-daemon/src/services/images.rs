@@ -52,7 +52,7 @@ pub(crate) struct ImageService {
     record: Mutex<Record>,
     /// Held while pruning, so that only one prune runs at a time.
     prune_lock: tokio::sync::Mutex<()>,
-    /// Held during a build, since builds have no limits and share a temporary name.
+    /// Held during a build, since builds share their limits and a temporary name.
     build_lock: tokio::sync::Mutex<()>,
 }
 

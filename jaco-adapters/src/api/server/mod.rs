@@ -43,6 +43,7 @@ use crate::system::SystemClock;
 use crate::transport::proto::v1::audit_server::AuditServer;
 use crate::transport::proto::v1::canary_server::CanaryServer;
 use crate::transport::proto::v1::cluster_server::ClusterServer;
+use crate::transport::proto::v1::commits_server::CommitsServer;
 use crate::transport::proto::v1::containers_server::ContainersServer;
 use crate::transport::proto::v1::deploy_server::DeployServer;
 use crate::transport::proto::v1::disasters_server::DisastersServer;
@@ -118,6 +119,7 @@ pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
         .add_service(ImportsServer::new(api.clone()))
         .add_service(DisastersServer::new(api.clone()))
         .add_service(HostDataServer::new(api.clone()))
+        .add_service(CommitsServer::new(api.clone()))
         .add_service(SourceServer::new(api.clone()))
         .add_service(LogsServer::new(api));
 

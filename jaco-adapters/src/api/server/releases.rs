@@ -2,8 +2,11 @@
 
 use jaco_client::transport::convert::{JsonReply, answer};
 use jaco_core::cluster::variables::VariableChange;
+use jaco_core::id::DeploymentName;
+use jaco_core::notify::subscribe_to_deploys;
 use jaco_core::use_cases::releases;
 use jaco_core::view::changes::AppliedRevision;
+use jaco_core::view::receiver::{self, ReceiverList};
 use jaco_core::view::rollback::{self, RollbackPlan, RollbackScope};
 use tonic::{Request, async_trait};
 
@@ -69,11 +72,7 @@ impl Releases for Api {
         request: Request<proto::ChangeVariablesRequest>,
     ) -> JsonReply<AppliedRevision> {
         let (caller, request) = self.authenticated(request)?;
-        let name = request.deployment.into();
-        let change = VariableChange::new(
-            request.set.into_iter().collect(),
-            request.remove.into_iter().collect(),
-        );
+        let (name, change) = change_of(request);
 
         let applied = releases::apply_variables(&*self.control_plane, &caller, &name, &change);
         answer(&applied.await.map_err(refuse)?)
@@ -92,6 +91,38 @@ impl Releases for Api {
         answer(&applied.await.map_err(refuse)?)
     }
 
+    async fn plan_variables(
+        &self,
+        request: Request<proto::ChangeVariablesRequest>,
+    ) -> JsonReply<AppliedRevision> {
+        let (caller, request) = self.authenticated(request)?;
+        let (name, change) = change_of(request);
+
+        let planned = releases::plan_variables(&*self.control_plane, &caller, &name, &change);
+        answer(&planned.await.map_err(refuse)?)
+    }
+
+    async fn plan_image(
+        &self,
+        request: Request<proto::UpdateImageRequest>,
+    ) -> JsonReply<AppliedRevision> {
+        let (caller, request) = self.authenticated(request)?;
+        let name = request.deployment.into();
+        let service = request.service.into();
+        let image = Some(request.image.as_str()).filter(|image| !image.is_empty());
+
+        let planned = releases::plan_image(&*self.control_plane, &caller, &name, &service, image);
+        answer(&planned.await.map_err(refuse)?)
+    }
+
+    async fn subscribe(&self, request: Request<proto::NameRequest>) -> JsonReply<ReceiverList> {
+        let (caller, request) = self.authenticated(request)?;
+
+        self.write(&caller, subscribe_to_deploys(request.name.into()))
+            .await?;
+        answer(&receiver::list(&*self.state_after_write().await?))
+    }
+
     async fn undelete(&self, request: Request<proto::NameRequest>) -> JsonReply<AppliedRevision> {
         let (caller, request) = self.authenticated(request)?;
         let name = request.name.into();
@@ -99,4 +130,13 @@ impl Releases for Api {
         let applied = releases::undelete(&*self.control_plane, &caller, &name);
         answer(&applied.await.map_err(refuse)?)
     }
+}
+
+fn change_of(request: proto::ChangeVariablesRequest) -> (DeploymentName, VariableChange) {
+    let change = VariableChange::new(
+        request.set.into_iter().collect(),
+        request.remove.into_iter().collect(),
+    );
+
+    (request.deployment.into(), change)
 }

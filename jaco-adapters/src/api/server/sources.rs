@@ -1,16 +1,20 @@
-//! The `Source` service: the git branches that deployments follow.
+//! The `Source` and `Commits` services: the git branches that deployments follow.
 
 use std::time::Duration;
 
 use jaco_client::transport::convert::{JsonReply, answer};
+use jaco_core::access::{Caller, Role};
+use jaco_core::cluster::builds::{BuildLimits, SourceBuilder};
 use jaco_core::cluster::sources::{GitSource, SourceAction};
 use jaco_core::id::DeploymentName;
 use jaco_core::use_cases;
+use jaco_core::view::source_commits::{self, BuildOutput, CommitList, CommitPlan};
 use jaco_core::view::sources::{self, SourceList};
 use tonic::{Request, async_trait};
 
 use super::{Api, non_empty, refuse};
 use crate::transport::proto::v1 as proto;
+use crate::transport::proto::v1::commits_server::Commits;
 use crate::transport::proto::v1::source_server::Source;
 
 #[async_trait]
@@ -24,25 +28,8 @@ impl Source for Api {
 
     async fn add(&self, request: Request<proto::SourceRequest>) -> JsonReply<SourceList> {
         let (caller, request) = self.authenticated(request)?;
-        let name = DeploymentName::new(request.deployment);
-        let mut source = GitSource::default();
-        source.url = request.url;
-        source.branch = request.branch;
-        source.path = request.path;
-        source.environment = non_empty(request.environment);
-        source.every = Duration::from_secs(request.every_seconds);
-        source.username = non_empty(request.username);
-        source.host_keys = request.host_keys;
-        source.allow_host = request.allow_host;
 
-        self.control_plane
-            .add_source(&caller, &name, source, non_empty(request.credential))
-            .await
-            .map_err(refuse)?;
-        answer(&sources::list(
-            &*self.state_after_write().await?,
-            Some(&name),
-        ))
+        self.store_source(&caller, request, None).await
     }
 
     async fn remove(&self, request: Request<proto::NameRequest>) -> JsonReply<SourceList> {
@@ -62,7 +49,101 @@ impl Source for Api {
     }
 }
 
+#[async_trait]
+impl Commits for Api {
+    async fn list(&self, request: Request<proto::NameRequest>) -> JsonReply<CommitList> {
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
+
+        answer(&source_commits::list(&state, &request.name.into()))
+    }
+
+    async fn output(&self, request: Request<proto::CommitRequest>) -> JsonReply<BuildOutput> {
+        let (caller, request) = self.authenticated(request)?;
+        let name = DeploymentName::new(request.deployment);
+        let state = self.control_plane.state(false).await.map_err(refuse)?;
+        caller
+            .require(&state, Role::Deploy, Some(&name))
+            .map_err(refuse)?;
+
+        answer(&source_commits::output(&state, &name, &request.commit).map_err(refuse)?)
+    }
+
+    async fn plan(&self, request: Request<proto::NameRequest>) -> JsonReply<CommitPlan> {
+        let (caller, request) = self.authenticated(request)?;
+        let name = DeploymentName::new(request.name);
+
+        // Each plan downloads a commit.
+        let _permit = self.deployment_pushes.acquire().await;
+        answer(
+            &self
+                .control_plane
+                .plan_head(&caller, &name)
+                .await
+                .map_err(refuse)?,
+        )
+    }
+
+    async fn approve(&self, request: Request<proto::CommitRequest>) -> JsonReply<SourceList> {
+        let (caller, request) = self.authenticated(request)?;
+        let name = DeploymentName::new(request.deployment);
+
+        self.write(&caller, use_cases::sources::approve(&name, request.commit))
+            .await?;
+        answer(&sources::list(
+            &*self.state_after_write().await?,
+            Some(&name),
+        ))
+    }
+
+    async fn add_source(
+        &self,
+        request: Request<proto::BuildingSourceRequest>,
+    ) -> JsonReply<SourceList> {
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, true).await?;
+        let source = request.source.unwrap_or_default();
+
+        let mut limits = BuildLimits::default();
+        limits.memory = request.memory_bytes;
+        limits.disk = request.disk_bytes;
+        limits.time = request.timeout_seconds.map(Duration::from_secs);
+
+        let name = DeploymentName::new(&source.deployment);
+        let builder = use_cases::sources::builder(&state, &name, request.node.into(), limits);
+        self.store_source(&caller, source, Some(builder)).await
+    }
+}
+
 impl Api {
+    async fn store_source(
+        &self,
+        caller: &Caller,
+        request: proto::SourceRequest,
+        builder: Option<SourceBuilder>,
+    ) -> JsonReply<SourceList> {
+        let name = DeploymentName::new(request.deployment);
+        let mut source = GitSource::default();
+        source.url = request.url;
+        source.branch = request.branch;
+        source.path = request.path;
+        source.environment = non_empty(request.environment);
+        source.every = Duration::from_secs(request.every_seconds);
+        source.username = non_empty(request.username);
+        source.host_keys = request.host_keys;
+        source.allow_host = request.allow_host;
+        source.builder = builder;
+
+        self.control_plane
+            .add_source(caller, &name, source, non_empty(request.credential))
+            .await
+            .map_err(refuse)?;
+        answer(&sources::list(
+            &*self.state_after_write().await?,
+            Some(&name),
+        ))
+    }
+
     async fn steer_source(
         &self,
         request: Request<proto::NameRequest>,

@@ -27,8 +27,9 @@ use tokio::time::Instant;
 
 use super::engine::SHORT_TIMEOUT;
 use super::guard_folder::{GuardFolder, PauseOrder, uptime};
+use super::helper_set::DockerHelpers;
 use super::idle_helper::remove;
-use super::launch::{DockerHelpers, bind, local_error};
+use super::launch::{bind, local_error};
 use super::roles;
 
 pub use watch::run_guard;
@@ -199,7 +200,7 @@ impl DockerHelpers {
             bind(&self.engine_socket, ENGINE_SOCKET),
         ];
 
-        let (body, mut host) = self.body(GUARD_COMMAND, mounts).await?;
+        let (body, mut host) = self.launcher.body(GUARD_COMMAND, mounts).await?;
         host.auto_remove = Some(true);
         host.pid_mode = Some("host".to_owned());
         host.cgroupns_mode = Some(HostConfigCgroupnsModeEnum::HOST);
@@ -209,7 +210,7 @@ impl DockerHelpers {
         (host.security_opt.get_or_insert_default()).push("apparmor=unconfined".to_owned());
 
         remove(self.engine(), CONTAINER).await?;
-        Ok(self.start(CONTAINER, body, host).await?)
+        Ok(self.launcher.start(CONTAINER, body, host).await?)
     }
 
     /// Records the volumes of the containers that exist, and drops those that are gone.

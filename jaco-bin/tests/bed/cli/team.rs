@@ -1,7 +1,7 @@
 //! Previews, rehearsals, git sources and the exposed API. The steps are in `tests/team/`.
 
-use crate::support::bed;
 use crate::support::team::Team;
+use crate::support::{bed, builder};
 
 #[test]
 fn preview_is_scrubbed_isolated_and_removed() {
@@ -19,6 +19,27 @@ fn rehearsal_leaves_production_untouched() {
 #[test]
 fn source_follows_git_and_keeps_rollbacks() {
     Team::form(bed("source", 1)).run("source", "main");
+}
+
+#[test]
+fn source_builds_holds_and_lists_its_commits() {
+    Team::form(builder("pushed", 2).engine("28").build().unwrap()).run("pushed", "main");
+}
+
+#[test]
+fn only_changed_inputs_replace_a_built_service() {
+    Team::form(builder("inputs", 1).engine("28").build().unwrap()).run("builds", "main");
+}
+
+#[test]
+#[ignore = "run by `make parity-builds`"]
+fn builds_get_the_inputs_of_docker_compose() {
+    let team = Team::form(builder("shapes", 1).engine("28").build().unwrap());
+    let compose =
+        std::env::var("JACO_COMPOSE").expect("JACO_COMPOSE is the path of docker-compose");
+    std::os::unix::fs::symlink(compose, team.home.path("docker-compose")).unwrap();
+
+    team.run("builds", "compare_with_compose");
 }
 
 #[test]

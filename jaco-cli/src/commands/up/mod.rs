@@ -82,7 +82,7 @@ impl CandidateHost<'_> {
     fn plan(&self, target: &TargetCluster) -> Option<String> {
         let installs = [
             (self.facts.engine.is_none(), "install Docker Engine"),
-            (self.facts.jaco.is_none(), "install JACO"),
+            (self.facts.jaco.is_none(), "install JACO, git and buildx"),
         ];
         let needed = installs.into_iter().filter(|(is_needed, _)| *is_needed);
         let mut steps: Vec<String> = needed.map(|(_, step)| step.to_owned()).collect();
@@ -122,6 +122,12 @@ impl CandidateHost<'_> {
             let arguments = ["install", package.hash(), package.extension()];
             self.host.run(&arguments, package.bytes()).await?;
             print_step("installed JACO");
+
+            for tool in String::from_utf8_lossy(&self.host.run(&["tools"], &[]).await?).lines() {
+                print_step(&format!(
+                    "cannot install {tool}, which git sources and their builds use"
+                ));
+            }
         }
 
         if let Some(firewall) = self.closed_firewall() {

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::command::{Applied, OpenedIncident, Outcome};
+use crate::cluster::deploy_news::{DeploySubscribers, NotifiedReleases};
 use crate::cluster::incidents::{Incident, MAX_RECEIVERS, NotifiedState, Receiver, ReceiverKind};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
-use crate::id::{Identity, ReceiverName};
+use crate::id::{DeploymentName, Identity, ReceiverName};
 use crate::time::Timestamp;
 
 /// Adds or updates a receiver. Changing the address preserves the delivery state.
@@ -44,6 +45,8 @@ pub(super) fn set_receiver(
 
 /// Removes a receiver if it exists.
 pub(super) fn remove_receiver(state: &mut ClusterState, name: &ReceiverName) -> Applied {
+    DeploySubscribers::change(state, |subscribers| drop(subscribers.remove(name)));
+
     let notifications = &mut state.notifications;
     if notifications.receivers.remove(name).is_some() {
         let incidents = std::mem::take(&mut notifications.incidents).into_iter();
@@ -127,4 +130,50 @@ pub(super) fn record_delivery(
         receiver.paced_until = limit;
     }
     Ok(Outcome::Done)
+}
+
+/// Lets a receiver hear of each release that serves from now on.
+pub(super) fn subscribe_to_deploys(state: &mut ClusterState, name: ReceiverName) -> Applied {
+    if !state.notifications.receivers.contains_key(&name) {
+        let message = format!("no receiver is named \"{name:.80}\"; see `jaco notify list`");
+        return Err(Error::invalid("name", message));
+    }
+
+    let deployments = state
+        .deployments
+        .values()
+        .filter(|found| found.name.is_ordinary());
+    let known = deployments
+        .map(|found| (found.name.clone(), found.release().release))
+        .collect();
+    DeploySubscribers::change(state, |subscribers| {
+        subscribers.entry(name).or_insert(known);
+    });
+    Ok(Outcome::Done)
+}
+
+/// Records a message about deploys. It leaves the receiver's burst to incidents.
+pub(super) fn record_deploys(
+    state: &mut ClusterState,
+    name: &ReceiverName,
+    releases: NotifiedReleases,
+) -> Applied {
+    DeploySubscribers::change(state, |subscribers| {
+        if let Some(known) = subscribers.get_mut(name) {
+            known.extend(releases);
+        }
+    });
+    if let Some(receiver) = state.notifications.receivers.get_mut(name) {
+        receiver.failure = None;
+    }
+    Ok(Outcome::Done)
+}
+
+/// Drops a deleted deployment, whose successor counts its releases from 1 again.
+pub(super) fn after_delete(state: &mut ClusterState, name: &DeploymentName) {
+    DeploySubscribers::change(state, |subscribers| {
+        for known in subscribers.values_mut() {
+            known.remove(name);
+        }
+    });
 }

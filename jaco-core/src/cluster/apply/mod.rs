@@ -38,6 +38,7 @@ mod addresses;
 mod adoption;
 mod backups;
 mod certs;
+mod commit_log;
 mod compose_origin;
 mod console_logins;
 mod copy_findings;
@@ -251,6 +252,12 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, operation: Operation<'_>)
             step,
             outcome,
         } => sources::record_poll(state, deployment, step, outcome),
+        Operation::ReportCommit(name, report) => sources::record_progress(state, name, report),
+        Operation::ApproveCommit(name, id) => sources::approve(state, by, name, &id),
+        Operation::SubscribeToDeploys(name) => incidents::subscribe_to_deploys(state, name),
+        Operation::DeploysNotified(name, releases) => {
+            incidents::record_deploys(state, &name, releases)
+        }
         Operation::Expose(Some(exposure)) => settings::expose(state, caller, &exposure),
         Operation::Expose(None) => settings::hide(state, by),
         Operation::IssueLink { hash, person, role } => {
@@ -317,6 +324,7 @@ fn delete(state: &mut ClusterState, by: &Identity, name: &DeploymentName) -> App
         DeploymentKind::Preview | DeploymentKind::Rehearsal => previews::close(state, by, name),
         DeploymentKind::Ordinary | DeploymentKind::Api => {
             sources::after_delete(state, name);
+            incidents::after_delete(state, name);
             deploy::delete(state, by, name)
         }
     }

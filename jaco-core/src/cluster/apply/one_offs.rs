@@ -92,6 +92,14 @@ fn runnable(
     if !spec.services.contains_key(service) {
         return Err(service_not_found(spec, service));
     }
+    if spec.services[service]
+        .extras()
+        .triggers
+        .is_some_and(|job| job.forbids_manual)
+    {
+        let message = format!("{service} has `manual: false`, and runs only on its schedule");
+        return Err(Error::invalid("service", message));
+    }
     may_run(state, spec, service, &caller.rights)?;
     Ok(deployment)
 }
@@ -163,7 +171,11 @@ fn add_run(
 ) -> Result<ReplicaId, Error> {
     let invalid = |message: String| Err(Error::new(ErrorCode::ValidationFailed, message));
     let spec = deployment.spec().services.get(service);
-    let Some(schedule) = spec.and_then(|spec| spec.schedule.clone()) else {
+    let concurrency = spec.and_then(|spec| match &spec.schedule {
+        Some(schedule) => Some(schedule.concurrency),
+        None => spec.extras().triggers.map(|_| Concurrency::Forbid),
+    });
+    let Some(concurrency) = concurrency else {
         return invalid(format!(
             "service \"{service}\" has no schedule; use `jaco run` without --now"
         ));
@@ -189,10 +201,10 @@ fn add_run(
     let lost = ids(&mut open.iter().filter(|run| is_lost(run)));
     let running = ids(&mut open.iter().filter(|run| !is_lost(run)));
     let unplaced = open.iter().find(|run| !run.is_placed);
-    if let (Concurrency::Allow, Some(run)) = (schedule.concurrency, unplaced) {
+    if let (Concurrency::Allow, Some(run)) = (concurrency, unplaced) {
         return invalid(format!("{} has not started yet", run.replica));
     }
-    match schedule.concurrency {
+    match concurrency {
         Concurrency::Forbid if !running.is_empty() => {
             let id = &running[0];
             return invalid(format!("{id} is still running, and runs must not overlap"));

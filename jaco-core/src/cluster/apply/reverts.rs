@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use super::commit_log;
 use super::deploy::{check, create_revision};
 use super::rollouts;
 use crate::access::entry::EntryCaller;
@@ -51,6 +52,8 @@ pub(super) fn run(
         }
         if restore(&mut tried, healthy, target, &cause).is_some() {
             *state = tried;
+            let culprit = deployment.failed_service(&cause).unwrap_or(service);
+            commit_log::after_revert(state, &deployment, &format!("{culprit}: {}", cause.message));
             return;
         }
     }

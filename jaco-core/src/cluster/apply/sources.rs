@@ -3,10 +3,11 @@
 use std::mem::discriminant;
 use std::sync::Arc;
 
-use super::{deploy, events, releases};
+use super::{commit_log, deploy, events, releases};
 use crate::access::Rights;
 use crate::access::entry::EntryCaller;
 use crate::cluster::command::{Applied, Outcome};
+use crate::cluster::commit_log::{CommitLog, CommitReport, CommitStage};
 use crate::cluster::event_kind::EventKind;
 use crate::cluster::files::FileVersion;
 use crate::cluster::sources::{GitSource, SourceAction, SourceApply, SourceFailure, SourceRecord};
@@ -29,6 +30,11 @@ pub(super) fn add(
     credential: Option<(String, u64)>,
 ) -> Applied {
     source.check(name, credential.as_ref().map(|(_, size)| *size))?;
+    if let Some(builder) = &source.builder {
+        state.node(&builder.node)?;
+        state.enter_format_3();
+    }
+
     let existing = state.record::<SourceRecord>(name.as_str());
     if existing.is_none() && state.records::<SourceRecord>().len() >= MAX_SOURCES {
         let message = format!("the cluster already has {MAX_SOURCES} sources, the maximum");
@@ -81,7 +87,7 @@ pub(super) fn steer(
     name: &DeploymentName,
     action: SourceAction,
 ) -> Applied {
-    let mut record = find(state, name)?;
+    let mut record = SourceRecord::find(state, name)?;
     let event = match action {
         SourceAction::Sync => EventKind::SourceSync,
         SourceAction::Pause => EventKind::SourcePause,
@@ -102,6 +108,7 @@ pub(super) fn steer(
         SourceAction::Remove => {
             state.tokens.remove(Identity::of_source(name).as_str());
             state.remove_record::<SourceRecord>(name.as_str());
+            commit_log::remove(state, name);
             return Ok(Outcome::Done);
         }
     }
@@ -122,6 +129,7 @@ pub(super) fn after_delete(state: &mut ClusterState, name: &DeploymentName) {
             is_paused: true,
             ..SourceRecord::default()
         };
+        commit_log::remove(state, name);
         state.store_record(name.as_str(), &record);
     }
 }
@@ -167,7 +175,63 @@ pub(super) fn record_poll(
         }
     }
 
+    commit_log::after_poll(state, name, &record);
     state.store_record(name.as_str(), &record);
+    Ok(Outcome::Done)
+}
+
+/// Records the progress of a poll, which continues with the same step.
+pub(super) fn record_progress(
+    state: &mut ClusterState,
+    name: &DeploymentName,
+    report: CommitReport,
+) -> Applied {
+    advance(state, name, report.step)?;
+
+    commit_log::record(state, name, &report.commit, report.news);
+    Ok(Outcome::Done)
+}
+
+/// Accepts the warnings of the held head. The next poll holds it again if it finds others.
+pub(super) fn approve(
+    state: &mut ClusterState,
+    by: &Identity,
+    name: &DeploymentName,
+    id: &str,
+) -> Applied {
+    let mut record = SourceRecord::find(state, name)?;
+    let mut log = CommitLog::of(state, name);
+    let refusal = || {
+        let message = format!("commit {id:.12} is not held; see `jaco source commits {name}`");
+        Error::invalid("commit", message)
+    };
+
+    let head = log
+        .commits
+        .first_mut()
+        .filter(|head| head.id == id)
+        .ok_or_else(refusal)?;
+    let CommitStage::Held {
+        warnings,
+        is_forced,
+        ..
+    } = std::mem::replace(&mut head.stage, CommitStage::Seen)
+    else {
+        return Err(refusal());
+    };
+    head.approved = warnings.into_iter().collect();
+    events::record(
+        state,
+        by,
+        EventKind::SourceApprove,
+        &[("deployment", name), ("commit", &id)],
+    );
+
+    record.is_forced |= is_forced;
+    record.failure = None;
+    record.step = state.index;
+    state.store_record(name.as_str(), &record);
+    state.store_record(name.as_str(), &log);
     Ok(Outcome::Done)
 }
 
@@ -195,6 +259,8 @@ pub(super) fn apply(
 
     let keeps_sizes = bundle.edit().is_some();
     let outcome = deploy::apply(state, caller, &Arc::new(bundle), spec)?;
+    commit_log::after_apply(state, name, commit.as_ref());
+
     let is_scaled = keeps_sizes && !state.deployment(name)?.release().sizes.is_empty();
     let record = SourceRecord {
         is_forced: false,
@@ -213,7 +279,7 @@ pub(super) fn apply(
 
 /// Returns the record for the outcome of a poll, unless it has changed since the poll began.
 fn advance(state: &ClusterState, name: &DeploymentName, step: u64) -> Result<SourceRecord, Error> {
-    let mut record = find(state, name)?;
+    let mut record = SourceRecord::find(state, name)?;
     if record.step != step {
         return Err(Error::invalid(
             "source",
@@ -223,13 +289,4 @@ fn advance(state: &ClusterState, name: &DeploymentName, step: u64) -> Result<Sou
 
     record.step = state.index;
     Ok(record)
-}
-
-fn find(state: &ClusterState, name: &DeploymentName) -> Result<SourceRecord, Error> {
-    state.record::<SourceRecord>(name.as_str()).ok_or_else(|| {
-        Error::invalid(
-            "source",
-            format!("\"{name:.80}\" has no source; see `jaco source list`"),
-        )
-    })
 }

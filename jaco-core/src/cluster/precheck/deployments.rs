@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use super::env_files;
 use super::images::HexNames;
 use super::{data, domains, host, images, variables};
 use crate::access::{Rights, Role};
@@ -132,12 +133,12 @@ fn check_store(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error>
 /// Rejects the restart of a scheduled service, which has no replicas.
 fn check_unscheduled(spec: &DeploymentSpec, name: &ServiceName) -> Result<(), Error> {
     let service = spec.services.get(name);
-    if service.is_none_or(|service| service.schedule.is_none()) {
+    if service.is_none_or(|service| !service.is_triggered()) {
         return Ok(());
     }
 
     let message = format!(
-        "{name} runs on a schedule; start a run with `jaco run --now {}/{name}`",
+        "{name} runs on a schedule or by hand; start a run with `jaco run --now {}/{name}`",
         spec.name
     );
     Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "service"))
@@ -183,6 +184,7 @@ pub fn check_inputs(
     spec: &DeploymentSpec,
     rights: &Rights,
 ) -> Result<(), Error> {
+    env_files::check(state, bundle, spec)?;
     images::check(state, bundle, spec, rights, HexNames::Refused)?;
     variables::check_apply(state, bundle, spec)
 }

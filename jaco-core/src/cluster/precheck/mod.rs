@@ -6,6 +6,7 @@
 mod data;
 mod deployments;
 mod domains;
+mod env_files;
 mod host;
 mod images;
 mod migrations;
@@ -154,6 +155,10 @@ fn check_arguments(
         | Operation::AddSource { .. }
         | Operation::SteerSource(..)
         | Operation::SourcePolled { .. }
+        | Operation::ReportCommit(..)
+        | Operation::ApproveCommit(..)
+        | Operation::SubscribeToDeploys(_)
+        | Operation::DeploysNotified(..)
         | Operation::Expose(_)
         | Operation::IssueLink { .. }
         | Operation::LogIn { .. }

@@ -9,10 +9,11 @@ mod file_mounts;
 mod health;
 mod mount_request;
 mod mounts;
-mod parts;
+pub(super) mod parts;
 mod ports;
 mod pre_start;
 mod tmpfs;
+mod triggers;
 mod tuning;
 pub(super) mod words;
 
@@ -69,6 +70,8 @@ pub(crate) struct ComposeService {
     pub(crate) pull_policy: PullPolicy,
     pub(crate) pre_start: Vec<PreStartStep>,
     pub(crate) pre_start_at: At,
+    /// Set for an entry of `jobs`.
+    pub(crate) job: Option<triggers::ComposeJob>,
 }
 
 /// Decodes a compose document.
@@ -180,6 +183,7 @@ fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Compos
         pull_policy: fields.take_or_default("pull_policy", pull_policy),
         pre_start,
         pre_start_at: fields.at("pre_start"),
+        job: triggers::job(&mut fields),
         deploy,
     };
     reject_unresolved_keys(&mut fields);

@@ -6,7 +6,7 @@ use crate::manifest::spec::{Device, GpuRequest, Logging, Ulimit};
 use crate::manifest::yaml::Value;
 
 /// Decodes a single limit, or separate soft and hard limits. -1 means unlimited.
-pub(super) fn ulimit(view: View<'_>) -> Option<Ulimit> {
+pub(crate) fn ulimit(view: View<'_>) -> Option<Ulimit> {
     let limit = integer(-1, i64::MAX);
     if view.node.as_mapping().is_none() {
         let both = limit(view)?;
@@ -114,7 +114,7 @@ fn gpu_count(view: View<'_>) -> Option<i64> {
 
 /// Decodes a list of `host:address` or `host=address` entries, or a mapping. The result is sorted
 /// by host, so all forms produce the same spec.
-pub(super) fn extra_hosts(view: View<'_>) -> Option<Vec<String>> {
+pub(crate) fn extra_hosts(view: View<'_>) -> Option<Vec<String>> {
     let mut hosts: Vec<(String, String)> = Vec::new();
     if view.node.as_mapping().is_some() {
         view.each_entry(|host, _, value| {

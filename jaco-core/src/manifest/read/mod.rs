@@ -435,7 +435,11 @@ pub(crate) fn environment(view: View<'_>) -> Option<BTreeMap<String, String>> {
     Some(variables)
 }
 
-fn each_pair(view: View<'_>, mut visit: impl FnMut(&str, Option<&str>, View<'_>)) -> Option<()> {
+/// Visits the pairs of a mapping or of a list. A name without a value has `None`.
+pub(crate) fn each_pair(
+    view: View<'_>,
+    mut visit: impl FnMut(&str, Option<&str>, View<'_>),
+) -> Option<()> {
     match &view.node.value {
         Value::Mapping(_) => view.each_entry(|key, _, value| {
             if value.node.is_null() {

@@ -32,7 +32,7 @@ pub(in crate::manifest) fn schedule(view: View<'_>) -> Option<Schedule> {
     })
 }
 
-fn cron(view: View<'_>) -> Option<String> {
+pub(in crate::manifest) fn cron(view: View<'_>) -> Option<String> {
     let text = string(view)?;
     match check(&text) {
         Ok(()) => Some(text),
@@ -40,7 +40,7 @@ fn cron(view: View<'_>) -> Option<String> {
     }
 }
 
-fn timezone(view: View<'_>) -> Option<String> {
+pub(in crate::manifest) fn timezone(view: View<'_>) -> Option<String> {
     let text = string(view)?;
     match time_zone(&text) {
         Some(_) => Some(text),

@@ -20,7 +20,7 @@ use super::variable_sources::reads_cluster;
 use credentials::{credentials_in, is_credential_name, is_introduced};
 use values::{SecretIndex, SecretValues};
 
-pub(super) use values::{REDACTED, is_distinctive};
+pub(crate) use values::{REDACTED, is_distinctive};
 
 /// Service keys whose entries have their own `environment`.
 const HOOKS: [&str; 3] = ["pre_start", "post_start", "pre_stop"];

@@ -2,16 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::recording::RecordingFiles;
 use crate::images::reference::repository_with_registry;
-use crate::manifest::findings::Findings;
 use crate::manifest::position::At;
-use crate::manifest::project_files::ProjectFiles;
-use crate::manifest::read::{
-    Fields, Path, View, boolean, key_values, list, non_empty, string, strings,
-};
-use crate::manifest::yaml::{Mapping, Value, YamlEntry, YamlNode};
-use crate::manifest::{nested_keys, paths};
+use crate::manifest::read::Path;
+use crate::manifest::yaml::{Mapping, Value, YamlNode};
 
 /// The image of a service that has only `build`, under [`Builds::Assumed`].
 pub(crate) const ASSUMED_IMAGE: &str = "built-by-apply";
@@ -40,7 +34,7 @@ pub struct Build {
     pub dockerfile: Option<String>,
     /// The text of a Dockerfile, used instead of a file.
     pub dockerfile_inline: Option<String>,
-    /// The build arguments. For an empty value, the builder uses its own environment.
+    /// The build arguments as written. One without a value is empty here.
     pub args: BTreeMap<String, String>,
     pub labels: BTreeMap<String, String>,
     pub target: Option<String>,
@@ -109,88 +103,6 @@ pub(super) fn is_built(builds: Builds<'_>, path: &str) -> bool {
     images
         .keys()
         .any(|service| Path::Key(&Path::Key(&services, service), "build").to_string() == path)
-}
-
-/// Decodes every `build:` in a document. Relative contexts are resolved against `base`.
-pub(super) fn decode(document: &YamlNode, base: &str, findings: &Findings) -> Vec<Build> {
-    let mut builds = Vec::new();
-    for YamlEntry { key, value, .. } in document.section("services") {
-        let Some(node) = value.get("build").filter(|node| !node.is_null()) else {
-            continue;
-        };
-        let (root, service) = (Path::Key(&Path::Root, "services"), key.as_str());
-        let (service_path, path);
-        service_path = Path::Key(&root, service);
-        path = Path::Key(&service_path, "build");
-        let view = View {
-            node,
-            path: &path,
-            findings,
-        };
-        let image = value.get("image").and_then(YamlNode::as_text);
-        let build = build(view).map(|build| Build {
-            service: service.to_owned(),
-            image: image.filter(|image| !image.is_empty()).map(str::to_owned),
-            context: if build.context.contains("://") {
-                build.context
-            } else {
-                paths::join(base, &build.context)
-            },
-            ..build
-        });
-        builds.extend(build);
-    }
-    builds
-}
-
-/// Records the paths and the variables of this machine that the builds would read.
-pub(super) fn record_inputs(document: &YamlNode, base: &str, files: &RecordingFiles<'_>) {
-    // Mistakes in `build:` are reported when the images are built.
-    for build in decode(document, base, &Findings::default()) {
-        for (name, value) in &build.args {
-            if value.is_empty() {
-                files.variable(name);
-            }
-        }
-        if build.context.contains("://") {
-            continue;
-        }
-
-        files.record(&build.context);
-        if build.dockerfile_inline.is_none() {
-            let dockerfile = build.dockerfile.as_deref().unwrap_or("Dockerfile");
-            files.record(&paths::join(&build.context, dockerfile));
-        }
-    }
-}
-
-fn build(view: View<'_>) -> Option<Build> {
-    if view.node.as_text().is_some() {
-        let context = non_empty(view)?;
-        return Some(Build {
-            context,
-            ..Build::default()
-        });
-    }
-    let mut fields: Fields<'_> = view.fields()?;
-    let build = Build {
-        context: fields
-            .take("context", string)
-            .unwrap_or_else(|| ".".to_owned()),
-        dockerfile: fields.take("dockerfile", non_empty),
-        dockerfile_inline: fields.take("dockerfile_inline", non_empty),
-        args: fields.take_or_default("args", key_values),
-        labels: fields.take_or_default("labels", key_values),
-        target: fields.take("target", non_empty),
-        network: fields.take("network", non_empty),
-        cache_from: fields.take_or_default("cache_from", list(string)),
-        extra_hosts: fields.take_or_default("extra_hosts", strings),
-        pull: fields.take_or_default("pull", boolean),
-        no_cache: fields.take_or_default("no_cache", boolean),
-        ..Build::default()
-    };
-    fields.close_section(&nested_keys::BUILD);
-    Some(build)
 }
 
 /// Sets `image:` to the built image for each service with `build:`, and for other services that

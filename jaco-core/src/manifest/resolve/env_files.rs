@@ -1,19 +1,25 @@
 //! Reads `env_file` into `environment`, and `label_file` into `labels`. Values in the compose file
 //! take precedence, followed by later files.
+//!
+//! If `jaco.yaml` lists `cluster`, the stored variables stand in for an env file that is absent, as
+//! `.env` is in a fresh checkout.
 
 use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
 
-use super::env_text::EnvText;
+use super::env_text::{EnvText, STORE_ADVICE};
 use super::loader::Loader;
 use super::overlay::BaseDeployment;
 use super::preview_secrets;
 use super::variables::FileVariables;
 use crate::manifest::dotenv::Variables;
-use crate::manifest::merge;
+use crate::manifest::project_files::FileError;
 use crate::manifest::read::{Path, View, boolean, choice, non_empty};
+use crate::manifest::size::Size;
+use crate::manifest::variable_uses::EnvStandIn;
 use crate::manifest::yaml::{Mapping, Value, YamlEntry, YamlNode};
+use crate::manifest::{merge, paths};
 
 /// Replaces the `env_file` and `label_file` of each service.
 pub(super) fn resolve(
@@ -43,7 +49,8 @@ pub(super) fn resolve(
             );
             // Any other type is reported during decoding.
             if let Some(own) = own.as_mapping_mut() {
-                let read = read_all(view, own, loader, variables, base).into_iter();
+                let owner = (files == "env_file").then_some(key.as_str());
+                let read = read_all(view, owner, own, loader, variables, base).into_iter();
                 let read = read.map(|(name, value)| YamlEntry::new(name, value));
                 *own = read.chain(own.entries.drain(..)).collect();
             }
@@ -53,22 +60,47 @@ pub(super) fn resolve(
 }
 
 /// Reads the files in order. Each may refer to the project's variables, the service's own values
-/// and earlier files.
+/// and earlier files. `service` is `None` for labels.
 fn read_all(
     view: View<'_>,
+    service: Option<&str>,
     own: &Mapping,
     loader: &Loader<'_>,
     variables: &FileVariables,
     base: Option<&BaseDeployment>,
 ) -> IndexMap<String, YamlNode> {
-    let own: BTreeMap<&str, &YamlNode> =
-        own.entries.iter().map(|it| (&*it.key, &it.value)).collect();
+    let own: BTreeMap<&str, &YamlNode> = own
+        .entries
+        .iter()
+        .map(|entry| (&*entry.key, &entry.value))
+        .collect();
     let mut values: IndexMap<String, YamlNode> = IndexMap::new();
     let key = view.path.to_string();
+    let mut stand_in: Option<EnvStandIn> = None;
+
     let mut read = |item: View<'_>| {
         let Some(file) = env_file(item, &key, loader) else {
             return;
         };
+        if let Some(service) = service
+            && is_absent(&file, loader, variables, base)
+        {
+            let mut uses = variables.uses.borrow_mut();
+            let absent = uses.absent_files.entry(service.to_owned()).or_default();
+            absent.insert(paths::file_name(&file.path).to_owned());
+
+            if let Some(stored) = stored_in_place_of(&file, loader, variables) {
+                stand_in = Some(EnvStandIn {
+                    overridden: own.keys().map(ToString::to_string).collect(),
+                    with_default: values.keys().cloned().collect(),
+                });
+                for (name, value) in stored {
+                    values.insert(name.clone(), YamlNode::text(value, file.at));
+                }
+            }
+            return;
+        }
+
         let outer = |name: &str| {
             variables
                 .get_or_assume(name)
@@ -80,6 +112,9 @@ fn read_all(
             .unwrap_or_default();
         report_other_environment(&file, &read, loader, variables, base);
 
+        if let Some(stand_in) = &mut stand_in {
+            stand_in.overridden.extend(read.keys().cloned());
+        }
         for (name, value) in read {
             values.insert(name, YamlNode::text(value, file.at));
         }
@@ -89,7 +124,72 @@ fn read_all(
     } else if !view.node.is_empty() {
         read(view);
     }
+
+    let stand_in = service.map(str::to_owned).zip(stand_in);
+    variables.uses.borrow_mut().stand_ins.extend(stand_in);
     values
+}
+
+/// Returns true if a file does not exist, or is the `.env` of production in an environment that has
+/// stored variables.
+fn is_absent(
+    file: &EnvText,
+    loader: &Loader<'_>,
+    variables: &FileVariables,
+    base: Option<&BaseDeployment>,
+) -> bool {
+    let is_foreign = is_usual(file)
+        && variables.of_cluster.is_some()
+        && base.is_some_and(|base| base.owns_env_file(&file.path));
+
+    file.charge_opening(loader.findings).is_some()
+        && (is_foreign || matches!(loader.files.read(&file.path), Err(FileError::NotFound)))
+}
+
+fn is_usual(file: &EnvText) -> bool {
+    paths::file_name(&file.path) == ".env"
+}
+
+/// Returns the variables that stand in for an absent file, or reports a required one. An optional
+/// file such as `.env.local` is meant to be absent.
+fn stored_in_place_of<'a>(
+    file: &EnvText,
+    loader: &Loader<'_>,
+    variables: &'a FileVariables,
+) -> Option<&'a Variables> {
+    let findings = loader.findings;
+    let path = &file.path;
+    let stored = variables
+        .of_cluster
+        .as_deref()
+        .filter(|_| file.is_required || is_usual(file));
+
+    let mistake = match stored {
+        None => format!(
+            "load environment file {path}: {}{STORE_ADVICE}",
+            FileError::NotFound
+        ),
+        Some(stored) if file.is_required && stored.is_empty() && variables.are_known() => format!(
+            "no variables are stored that could stand in for {path}; store them with `jaco env set`"
+        ),
+        Some(stored) => {
+            if !is_usual(file) {
+                let message = format!("{path} does not exist, so all stored variables replace it");
+                findings.notice(file.at, &file.key, message);
+            }
+            let bytes = stored
+                .iter()
+                .map(|(name, value)| name.len() + value.len())
+                .sum();
+            findings.charge_budget(Size::items(stored.len()) + Size::bytes(bytes), file.at)?;
+            return Some(stored);
+        }
+    };
+
+    if file.is_required {
+        findings.invalid(file.at, &file.key, mistake);
+    }
+    None
 }
 
 /// Reports an env file that probably has the values of another environment.

@@ -11,6 +11,10 @@ use crate::manifest::{decode_text, dotenv};
 /// Bytes charged for opening a file, so that a long list of empty files is limited too.
 const OPEN_COST: usize = 512;
 
+/// The advice for an env file that does not exist.
+pub(super) const STORE_ADVICE: &str = "; to deploy without it, store its variables with `jaco env \
+    set`, and write `environment: [cluster]` in jaco.yaml";
+
 /// An env file, and the location that refers to it.
 pub(super) struct EnvText {
     /// The path to pass to [`ProjectFiles`].
@@ -32,6 +36,10 @@ impl EnvText {
         }
     }
 
+    pub(super) fn charge_opening(&self, findings: &Findings) -> Option<()> {
+        findings.charge_budget(Size::bytes(OPEN_COST), self.at)
+    }
+
     /// Returns the variables, or `None` after a violation. References that the file does not
     /// define are looked up in `outer`.
     pub(super) fn load<'v>(
@@ -40,13 +48,17 @@ impl EnvText {
         findings: &Findings,
         outer: &dyn Fn(&str) -> Option<&'v str>,
     ) -> Option<dotenv::Variables> {
-        let report = |reason: &dyn std::error::Error| {
+        let report = |reason: &dyn std::fmt::Display| {
             let message = format!("load environment file {}: {reason}", self.path);
             findings.invalid(self.at, &self.key, message);
         };
-        findings.charge_budget(Size::bytes(OPEN_COST), self.at)?;
+        self.charge_opening(findings)?;
         let bytes = match files.read(&self.path) {
             Err(FileError::NotFound) if !self.is_required => Vec::new(),
+            Err(error @ FileError::NotFound) if self.key.starts_with("environment") => {
+                report(&format!("{error}{STORE_ADVICE}"));
+                return None;
+            }
             read => read.inspect_err(|error| report(error)).ok()?,
         };
         let size = Size::bytes(bytes.len());

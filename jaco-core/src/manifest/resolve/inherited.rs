@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use super::loader::Loader;
 use super::overlay::BaseDeployment;
 use super::preview_secrets::is_in_own_file;
+use crate::manifest::findings::Findings;
 use crate::manifest::paths;
-use crate::manifest::yaml::{self, YamlEntry, YamlNode};
+use crate::manifest::yaml::{self, MergeTag, YamlEntry, YamlNode};
 
 /// Paths of the host that hold no application's data.
 const SYSTEM_PATHS: [&str; 6] = ["/dev", "/etc", "/proc", "/run", "/sys", "/var/run"];
@@ -60,6 +61,10 @@ pub(super) fn check(
         }
     }
 
+    if !is_preview {
+        reject_partial_secrets(&common, &own, base, findings);
+    }
+
     for volume in not_replaced(&common, &own, "volumes", |_| true) {
         if has_fixed_storage(&volume.value) {
             report(volume, "volumes", "is also the volume");
@@ -75,6 +80,42 @@ pub(super) fn check(
             .filter_map(writable_host_path)
         {
             report(service, "services", &format!("mounts {path}, also a path"));
+        }
+    }
+}
+
+/// Rejects an entry that looks like the environment's own secret, but keeps production's source in
+/// the merge. A command does not replace a source of another kind.
+fn reject_partial_secrets(
+    common: &[&YamlNode],
+    own: &[&YamlNode],
+    base: &BaseDeployment,
+    findings: &Findings,
+) {
+    for secret in own.iter().flat_map(|document| document.section("secrets")) {
+        let sets = |key: &str| secret.value.get(key).is_some_and(|value| !value.is_null());
+        let inherited = common
+            .iter()
+            .rev()
+            .find_map(|document| document.get("secrets")?.get(&secret.key))
+            .filter(|inherited| secret.value.merge == MergeTag::None && !has_variable(inherited));
+        let is_kept = |key: &&str| {
+            let own = secret.value.get(key);
+            inherited.is_some_and(|inherited| inherited.get(key).is_some())
+                && own.is_none_or(|own| own.is_null() && own.merge == MergeTag::None)
+                && !(*key == "external" && sets("name"))
+        };
+
+        if !["file", "environment", "external"].into_iter().any(sets)
+            && let Some(key) = ["file", "external", "x-command"].into_iter().find(is_kept)
+        {
+            let path = format!("secrets.{}", secret.key);
+            let message = format!(
+                "{path} keeps the `{key}` of {}; write `{}: !override {{...}}` with a source of \
+                 its own, or repeat that `{key}` if this environment may read it",
+                base.name, secret.key
+            );
+            findings.invalid(secret.key_at, path, message);
         }
     }
 }

@@ -4,13 +4,13 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use super::fill;
 use super::variables::FileVariables;
+use super::{fill, jobs};
 use crate::manifest::findings::Findings;
 use crate::manifest::project_files::ProjectFiles;
 use crate::manifest::read::Path;
 use crate::manifest::size::Size;
-use crate::manifest::yaml::{self, At, YamlNode};
+use crate::manifest::yaml::{At, YamlNode};
 use crate::manifest::{decode_text, paths};
 
 /// An additional compose file, parsed but not interpolated yet.
@@ -83,7 +83,7 @@ impl<'a> Loader<'a> {
             })
             .ok()?;
         let file = self.findings.open(&located);
-        let document = yaml::parse(&text, file, self.findings)?;
+        let document = jobs::parse(&text, file, self.findings)?;
         Some(Loaded {
             text,
             document,

@@ -5,6 +5,7 @@
 //! an error, so one run reports all violations.
 
 mod binds;
+mod build_keys;
 mod builds;
 mod env_files;
 mod env_text;
@@ -13,6 +14,7 @@ mod fill;
 mod fixed_addresses;
 mod include;
 mod inherited;
+mod jobs;
 mod loader;
 mod normalize;
 mod overlay;
@@ -46,6 +48,7 @@ use crate::error::{Error, ErrorCode, Report};
 use crate::id::{DeploymentName, PREVIEW_ENVIRONMENT};
 use crate::manifest::project_files::ProjectFiles;
 use binds::BindOverrides;
+use build_keys::BuildReader;
 use loader::Loader;
 use overlay::MergedJaco;
 use reading::ProjectReader;
@@ -54,6 +57,8 @@ use secret_commands::CommandSecret;
 use variables::FileVariables;
 
 pub use super::inputs::Source;
+pub use build_keys::ServiceBuild;
+pub(crate) use build_keys::{BuildExtras, is_secret_id};
 pub(crate) use builds::ASSUMED_IMAGE;
 pub use builds::{Build, Builds};
 
@@ -288,7 +293,13 @@ pub fn starter(
             };
             let head = &super::starter::named(&request.jaco.text, variables.project_name());
 
-            let builds = builds::decode(&compose, "", &findings);
+            let builds = BuildReader {
+                document: &compose,
+                base: "",
+                variables: &variables,
+                files,
+            }
+            .decode(&findings);
             let binds = |path: &str| {
                 let bind = paths::join_explicit("", path);
                 let suggested = reading.suggested_kind(&bind)?;
@@ -297,7 +308,7 @@ pub fn starter(
                 let is_source = !paths::is_in_home(&bind)
                     && builds
                         .iter()
-                        .any(|build| paths::join_explicit("", &build.context) == bind);
+                        .any(|service| paths::join_explicit("", &service.build.context) == bind);
                 Some((
                     bind,
                     if is_source {
@@ -330,14 +341,35 @@ pub fn builds(
     request: &ResolveRequest<'_>,
     files: &dyn ProjectFiles,
 ) -> Result<Vec<Build>, Report> {
+    let builds = service_builds(request, files)?;
+
+    Ok(builds.into_iter().map(|service| service.build).collect())
+}
+
+/// Works like [`builds()`], and adds the platforms, the secrets and the values of arguments.
+///
+/// # Errors
+///
+/// Returns the violations found while reading the compose files.
+pub fn service_builds(
+    request: &ResolveRequest<'_>,
+    files: &dyn ProjectFiles,
+) -> Result<Vec<ServiceBuild>, Report> {
     let findings = Findings::default();
     let builds = Builds::Refused;
     let request = ResolveRequest { builds, ..*request };
     let files = &RecordingFiles::new(files, &request.jaco.name, &request.compose.name);
     let documents = documents(&request, files, &findings, &mut Vec::new());
-    let compose = documents.and_then(|documents| documents.compose);
-    let base = paths::parent(&request.compose.name);
-    let builds = compose.map(|compose| builds::decode(&compose, base, &findings));
+    let builds = documents.and_then(|documents| {
+        let reader = BuildReader {
+            document: documents.compose.as_ref()?,
+            base: paths::parent(&request.compose.name),
+            variables: &documents.variables,
+            files,
+        };
+        Some(reader.decode(&findings))
+    });
+
     let (report, _) = findings.into_parts();
     builds.filter(|_| report.is_empty()).ok_or(report)
 }
@@ -383,7 +415,7 @@ fn documents(
     let loader = Loader::new(files, findings, paths::parent(&request.compose.name));
     let parsed = sources
         .iter()
-        .map(|(file, source)| yaml::parse(&source.text, *file, findings));
+        .map(|(file, source)| jobs::parse(&source.text, *file, findings));
     let parsed: Vec<Option<YamlNode>> = parsed.collect();
     if let Some(base) = &mut base {
         inherited::check(base, &parsed, &loader);
@@ -467,8 +499,15 @@ fn resolve_parts(
     if let Some(compose) = &documents.compose {
         fixed_addresses::check(compose, findings);
 
+        let builds = BuildReader {
+            document: compose,
+            base: paths::parent(&request.compose.name),
+            variables,
+            files,
+        };
+        builds.note_variables(findings);
         if request.strict && matches!(request.builds, Builds::Assumed) {
-            builds::record_inputs(compose, paths::parent(&request.compose.name), files);
+            builds.check_strictly(findings);
         }
     }
     let spec = assemble(
@@ -510,6 +549,7 @@ fn resolve_parts(
     let mut bundle = reading.into_bundle(jaco, text, inactive);
     let secrets = variables.secret_values_in(&bundle.compose, compose.at);
     bundle.set_secret_values(&secrets.iter().map(String::as_str).collect());
+    bundle.set_absent_env_files(&variables.uses.borrow().absent_files);
     if inputs.is_some_and(|inputs| inputs.current_compose.is_some()) {
         bundle.mark_placeholders();
     } else if let Some(values) = inputs.and_then(|inputs| inputs.cluster.as_ref()) {

@@ -1,6 +1,7 @@
 //! Rebases the relative paths of an included file onto the including file.
 
 use crate::manifest::findings::Findings;
+use crate::manifest::merge;
 use crate::manifest::paths;
 use crate::manifest::size::Size;
 use crate::manifest::yaml::{Value, YamlNode};
@@ -56,12 +57,28 @@ pub(super) fn rebase_service(service: &mut YamlNode, directory: BaseDirectory<'_
     }
     if let Some(build) = service.get_mut("build") {
         match build.as_mapping() {
-            Some(_) => rebase_key(build, "context", directory),
+            Some(_) => rebase_build(build, directory),
             None => rebase_text(build, directory, |path| rebased(path, directory)),
         }
     }
     if let Some(volumes) = service.get_mut("volumes") {
         each_item(volumes, |volume| rebase_volume(volume, directory));
+    }
+}
+
+fn rebase_build(build: &mut YamlNode, directory: BaseDirectory<'_>) {
+    rebase_key(build, "context", directory);
+
+    if let Some(contexts) = build.get_mut("additional_contexts") {
+        *contexts = merge::pairs(contexts.clone());
+    }
+    for context in build.section_mut("additional_contexts") {
+        let is_path = |text: &str| !text.contains(':');
+        if context.value.as_text().is_some_and(is_path) {
+            rebase_text(&mut context.value, directory, |path| {
+                rebased(path, directory)
+            });
+        }
     }
 }
 

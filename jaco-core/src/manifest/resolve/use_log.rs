@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::manifest::variable_uses::{StoredValues, ValueTemplate, VariableUses};
+use crate::manifest::variable_uses::{
+    AbsentEnvFiles, EnvStandIn, StoredValues, ValueTemplate, VariableUses,
+};
 use crate::manifest::yaml::{At, Value, YamlNode};
 
 /// The keys that the client acts on itself.
@@ -24,6 +26,8 @@ pub(super) struct UseLog {
     filled: BTreeMap<(u32, u32), Vec<FilledValue>>,
     /// The variables that were read outside the compose files.
     pub(super) need_files: BTreeSet<String>,
+    pub(super) stand_ins: BTreeMap<String, EnvStandIn>,
+    pub(super) absent_files: AbsentEnvFiles,
 }
 
 struct FilledValue {
@@ -105,6 +109,7 @@ impl UseLog {
             }
         }
         uses.need_files = self.need_files;
+        uses.stand_ins = self.stand_ins;
         uses.set_values(values);
         uses
     }

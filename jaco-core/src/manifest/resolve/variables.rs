@@ -39,8 +39,10 @@ pub(super) struct FileVariables {
     used_values: Rc<RefCell<BTreeSet<String>>>,
     /// The layer with the variables of the cluster.
     stored: Option<Rc<dotenv::Variables>>,
+    /// The same variables, also in a preview. They stand in for an absent env file.
+    pub(super) of_cluster: Option<Rc<dotenv::Variables>>,
     /// The places that depend on that layer. All files share this log.
-    uses: Rc<RefCell<UseLog>>,
+    pub(super) uses: Rc<RefCell<UseLog>>,
     are_unknown: bool,
 }
 
@@ -102,6 +104,9 @@ impl FileVariables {
             if !matches!(source, VariableSource::File(_)) {
                 let secrets = values.iter().flat_map(dotenv::Variables::values);
                 Rc::make_mut(&mut variables.secret_values).extend(secrets.cloned());
+            }
+            if matches!(source, VariableSource::Cluster) {
+                variables.of_cluster = Some(Rc::new(values.clone().unwrap_or_default()));
             }
             let is_stored = matches!(source, VariableSource::Cluster) && values.is_some();
             variables.override_with(values);

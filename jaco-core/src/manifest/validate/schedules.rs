@@ -1,5 +1,7 @@
 //! Rules for scheduled services, which have no replicas and cannot be depended on.
 
+use std::collections::BTreeSet;
+
 use super::{Rules, service_path};
 use crate::manifest::jaco::{Override, PlacementValue};
 use crate::manifest::spec::NetworkMode;
@@ -26,8 +28,16 @@ impl Rules<'_> {
 
     /// Rejects routes to, and dependencies on, scheduled services.
     pub(super) fn nothing_needs_scheduled_services(&self) {
+        let services = self.compose.services.iter();
+        let jobs: BTreeSet<&str> = services
+            .filter_map(|service| service.job.as_ref().map(|_| service.name.as_str()))
+            .collect();
+
         let check = |name: &str, at, path: &str, consequence: &str| {
-            if self
+            if jobs.contains(name) {
+                let message = format!("job {name:?} runs only when triggered; {consequence}");
+                self.findings.invalid(at, path, message);
+            } else if self
                 .overrides
                 .get(name)
                 .is_some_and(|it| it.schedule.is_some())

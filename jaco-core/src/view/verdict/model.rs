@@ -350,6 +350,15 @@ impl Verdict {
             .or_else(|| self.condition(ConditionKind::CrashLoop))
     }
 
+    /// Returns true if a service is down, or one of its replicas or steps has failed.
+    pub fn has_trouble_with(&self, service: &ServiceName) -> bool {
+        self.conditions.iter().any(|condition| {
+            condition.service.as_ref() == Some(service)
+                && condition.severity <= Severity::Failure
+                && condition.kind != ConditionKind::RolledBack
+        })
+    }
+
     pub(crate) fn is_down(&self, service: &ServiceName) -> bool {
         self.conditions.iter().any(|condition| {
             condition.kind == ConditionKind::ServiceDown

@@ -151,8 +151,9 @@ pub(super) fn scale(
         let message = format!("service \"{service}\" uses placement=global; it cannot be scaled");
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "replicas"));
     }
-    if scaled.schedule.is_some() {
-        let message = format!("service \"{service}\" has a schedule; it cannot be scaled");
+    if scaled.is_triggered() {
+        let message =
+            format!("service \"{service}\" has a schedule or a trigger; it cannot be scaled");
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "replicas"));
     }
     if scaled.replicas == replicas {

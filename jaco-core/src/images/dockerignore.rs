@@ -3,9 +3,11 @@
 
 use regex_lite::{Regex, escape};
 
+use crate::error::Error;
+
 /// The patterns of one file, in order.
 #[derive(Default)]
-pub(crate) struct DockerIgnore(Vec<IgnorePattern>);
+pub struct DockerIgnore(Vec<IgnorePattern>);
 
 struct IgnorePattern {
     /// Matches the paths that the pattern names, and everything below them.
@@ -16,8 +18,27 @@ struct IgnorePattern {
 }
 
 impl DockerIgnore {
+    /// Reads the file `name`.
+    ///
+    /// # Errors
+    ///
+    /// `validation_failed`, with each malformed line.
+    pub fn read(name: &str, bytes: &[u8]) -> Result<Self, Error> {
+        let invalid = |message: String| Error::invalid("build.context", message);
+        if bytes.contains(&0) {
+            // No pattern of a UTF-16 file would match, so the ignored files would be uploaded.
+            return Err(invalid(format!("{name} has NUL bytes; save it as UTF-8")));
+        }
+
+        // Like Docker, accept other encodings, which are common in comments.
+        Self::parse(&String::from_utf8_lossy(bytes)).map_err(|mistakes| {
+            let lines = mistakes.iter().map(|mistake| format!("{name}:{mistake}"));
+            invalid(Vec::from_iter(lines).join("\n"))
+        })
+    }
+
     /// Parses a file, or returns each malformed line as `<line>:<column>: <reason>`.
-    pub(crate) fn parse(text: &str) -> Result<Self, Vec<String>> {
+    fn parse(text: &str) -> Result<Self, Vec<String>> {
         let mut patterns = Vec::new();
         let mut mistakes = Vec::new();
         for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
@@ -39,13 +60,13 @@ impl DockerIgnore {
     }
 
     /// Returns true if a path, relative to the context and with slashes, is left out.
-    pub(crate) fn excludes(&self, path: &str) -> bool {
+    pub fn excludes(&self, path: &str) -> bool {
         let last = self.0.iter().rfind(|pattern| pattern.regex.is_match(path));
         last.is_some_and(|pattern| !pattern.is_exception)
     }
 
     /// Returns true if an exception could apply to something in a directory.
-    pub(crate) fn has_exception_below(&self, directory: &str) -> bool {
+    pub fn has_exception_below(&self, directory: &str) -> bool {
         let directory = format!("{directory}/");
         self.0
             .iter()
@@ -74,7 +95,7 @@ impl IgnorePattern {
 }
 
 /// Resolves `.` and `..`, and removes surplus slashes.
-fn normalize(pattern: &str) -> String {
+pub(super) fn normalize(pattern: &str) -> String {
     let mut parts = Vec::new();
     for part in pattern.split(std::path::is_separator) {
         match part {
@@ -86,7 +107,7 @@ fn normalize(pattern: &str) -> String {
     parts.join("/")
 }
 
-fn to_regex(pattern: &str) -> Option<String> {
+pub(super) fn to_regex(pattern: &str) -> Option<String> {
     let mut regex = String::new();
     let mut letters = pattern.chars().peekable();
     let mut is_in_class = false;

@@ -1,0 +1,134 @@
+//! The latest commits of a git source, and how far each has come.
+//!
+//! The log ends at the apply. From there on, `view/source_commits.rs` compares a commit's files
+//! with those of the running release, so that no rollback can leave a stale state behind.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::builds::BuiltImage;
+use super::changes::Change;
+use super::state::ClusterState;
+use crate::id::DeploymentName;
+use crate::images::registries::RegistryFault;
+use crate::time::Timestamp;
+
+pub(super) const KEPT_COMMITS: usize = 20;
+/// Maximum size of the output of one commit's builds. Its end is kept.
+const MAX_OUTPUT_BYTES: usize = 24 << 10;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct CommitLog {
+    /// The head of the branch, followed by earlier commits.
+    pub(crate) commits: Vec<LoggedCommit>,
+    /// The last apply. A commit with the same files shares its outcome.
+    pub(crate) applied: Option<CommitApply>,
+    /// By service.
+    pub(crate) images: BTreeMap<String, BuiltImage>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct LoggedCommit {
+    pub(crate) id: String,
+    pub(crate) subject: String,
+    pub(crate) author: String,
+    pub(crate) seen_at: Timestamp,
+    pub(crate) stage: CommitStage,
+    /// The number of times that its builds have begun.
+    pub(crate) builds: u32,
+    /// The warnings that a person has accepted.
+    pub(crate) approved: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum CommitStage {
+    Seen,
+    AwaitsImage {
+        fault: RegistryFault,
+        /// Its image, and those of earlier commits that could run meanwhile.
+        images: BTreeSet<String>,
+    },
+    /// The build is cancelled when the source's step changes.
+    Building {
+        step: u64,
+    },
+    Held {
+        warnings: Vec<String>,
+        changes: Vec<Change>,
+        /// True if a sync has asked for the commit.
+        is_forced: bool,
+    },
+    Rejected(String),
+    /// An apply by hand has overtaken it.
+    Skipped,
+    Applied(CommitApply),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CommitApply {
+    pub(crate) revision: u64,
+    /// The first release with these files.
+    pub(crate) files: u64,
+    /// The cause of the automatic rollback.
+    pub(crate) failure: Option<String>,
+}
+
+/// The output of the builds, by commit. It has its own record, since most readers do not need it.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct BuildOutputs(pub(crate) BTreeMap<String, Vec<String>>);
+
+/// The progress of a poll.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CommitReport {
+    pub(crate) step: u64,
+    pub(crate) commit: String,
+    pub(crate) news: CommitNews,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum CommitNews {
+    Seen {
+        subject: String,
+        author: String,
+        is_head: bool,
+    },
+    Reached(CommitStage),
+    Printed(Vec<String>),
+    Built(String, BuiltImage),
+}
+
+impl CommitLog {
+    pub(crate) fn of(state: &ClusterState, name: &DeploymentName) -> Self {
+        state.record(name.as_str()).unwrap_or_default()
+    }
+
+    pub(crate) fn head(&self) -> Option<&LoggedCommit> {
+        self.commits.first()
+    }
+
+    /// Finds a commit by its ID, or by at least four of its first digits.
+    pub(crate) fn find(&self, id: &str) -> Option<&LoggedCommit> {
+        self.commits
+            .iter()
+            .find(|commit| commit.id == id || id.len() >= 4 && commit.id.starts_with(id))
+    }
+
+    pub(crate) fn is_building(&self, step: u64) -> bool {
+        self.head()
+            .is_some_and(|head| head.stage == CommitStage::Building { step })
+    }
+}
+
+/// Drops the first lines of an output that is too long to keep.
+pub(crate) fn keep_end(lines: &mut Vec<String>) {
+    let mut bytes = 0;
+    let dropped = lines.iter().rposition(|line| {
+        bytes += line.len() + 1;
+        bytes > MAX_OUTPUT_BYTES
+    });
+
+    lines.drain(..dropped.map_or(0, |last| last + 1));
+}

@@ -1,0 +1,152 @@
+//! The data that a change leaves behind, and the variables that it loses. A git source holds such
+//! a commit, and `plan` and `apply` print the same warnings.
+
+use std::collections::BTreeSet;
+
+use crate::cluster::ClusterState;
+use crate::cluster::deployment::Deployment;
+use crate::id::ServiceName;
+use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec};
+use crate::volumes::unprotected::replaced_volumes;
+
+/// Returns the warnings about a new spec. None quotes the value of a variable.
+pub fn warnings(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
+    let Some(running) = state
+        .deployments
+        .get(&spec.name)
+        .filter(|running| !running.deleting)
+    else {
+        return Vec::new();
+    };
+    let mut warnings = BTreeSet::from_iter(replaced_volumes(state, spec));
+
+    let host_data: BTreeSet<String> = spec
+        .services
+        .values()
+        .flat_map(|service| spec.host_data(service))
+        .collect();
+    for (name, old) in &running.spec().services {
+        warnings.extend(of_volumes(state, running.spec(), spec, name));
+        warnings.extend(of_unnamed_volumes(running, spec, name));
+
+        for path in running.spec().host_data(old).difference(&host_data) {
+            warnings.insert(format!(
+                "{path} is no longer mounted; the data stays on its node"
+            ));
+        }
+
+        let lost = spec
+            .services
+            .get(name)
+            .map(|new| new.lost_variables(old))
+            .unwrap_or_default();
+        if !lost.is_empty() && running.has_ever_served() {
+            warnings.insert(format!(
+                "{name} loses the variables {:.1000}",
+                lost.join(", ")
+            ));
+        }
+    }
+    warnings.into_iter().collect()
+}
+
+/// Describes the volumes of a service that it, or a service of another name, no longer finds at
+/// their paths.
+fn of_volumes(
+    state: &ClusterState,
+    old: &DeploymentSpec,
+    new: &DeploymentSpec,
+    name: &ServiceName,
+) -> Vec<String> {
+    let exists = |volume: &str| state.holders(&old.name, volume).next().is_some();
+    let kept = new.services.get(name);
+    let mounted: BTreeSet<(&str, &str)> = match kept {
+        Some(service) => named_volumes(new, service).collect(),
+        None => new
+            .services
+            .values()
+            .flat_map(|service| named_volumes(new, service))
+            .collect(),
+    };
+
+    let before = &old.services[name];
+    let is_left = |&(target, volume): &(&str, &str)| {
+        let is_written = before
+            .container
+            .mounts
+            .iter()
+            .any(|mount| mount.target == target && !mount.read_only);
+        if kept.is_none() {
+            return exists(volume) && mounted.iter().all(|(_, other)| *other != volume);
+        }
+
+        // `replaced_volumes` has a better warning for a new volume at the same path.
+        let is_new = |other: &str| {
+            !exists(other)
+                && new
+                    .volumes
+                    .values()
+                    .any(|own| own.engine_name == other && !own.external)
+        };
+        exists(volume)
+            && is_written
+            && !mounted
+                .iter()
+                .any(|(path, other)| *path == target && (*other == volume || is_new(other)))
+    };
+
+    named_volumes(old, before)
+        .filter(|(target, _)| !before.disposable.contains(*target))
+        .filter(is_left)
+        .map(|(target, volume)| {
+            format!("{name} no longer has its data at {target}; it stays in {volume}")
+        })
+        .collect()
+}
+
+/// Describes the volumes without a name whose service is removed, or that another mount hides.
+fn of_unnamed_volumes(
+    running: &Deployment,
+    new: &DeploymentSpec,
+    name: &ServiceName,
+) -> Vec<String> {
+    let old = &running.spec().services[name];
+    let source_at = |service: &ServiceSpec, path: &str| {
+        let mount = service
+            .container
+            .mounts
+            .iter()
+            .find(|mount| mount.target == path);
+        mount.map(|mount| mount.source.clone())
+    };
+
+    running
+        .replicas_of(name)
+        .flat_map(|replica| &replica.observed.volumes)
+        .filter(|path| old.keeps(path))
+        .filter(|path| {
+            new.services
+                .get(name)
+                .is_none_or(|new| source_at(new, path) != source_at(old, path))
+        })
+        .map(|path| format!("{name} no longer has the data of its unnamed volume at {path}"))
+        .collect()
+}
+
+/// Returns the path and the Docker name of each named volume.
+fn named_volumes<'a>(
+    spec: &'a DeploymentSpec,
+    service: &'a ServiceSpec,
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    service
+        .container
+        .mounts
+        .iter()
+        .filter_map(|mount| match &mount.source {
+            MountSource::Volume { key, .. } => Some((
+                mount.target.as_str(),
+                spec.volumes.get(key)?.engine_name.as_str(),
+            )),
+            _ => None,
+        })
+}

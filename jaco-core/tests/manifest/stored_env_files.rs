@@ -1,0 +1,121 @@
+//! Stored variables in place of an `env_file`, and production's secrets in other environments.
+
+use jaco_core::manifest::{Builds, ResolveRequest, Source, resolve};
+
+use crate::support::{Project, lines};
+
+const JACO: &str = "deployment: shop\nenvironment: [cluster]\n";
+
+fn source(name: &str, text: &str) -> Source {
+    Source {
+        name: name.to_owned(),
+        text: text.to_owned(),
+    }
+}
+
+fn stored() -> Project {
+    let mut project = Project::default().file("common.env", "A=file\nC=file");
+    project.inputs.cluster = Some(
+        ["A", "B"]
+            .map(|name| (name.to_owned(), "stored".to_owned()))
+            .into(),
+    );
+    project
+}
+
+fn staging() -> Project {
+    let mut project = stored()
+        .file(".env", "A=live\nLIVE=live")
+        .file("key", "live")
+        .file("test", "test");
+    project.inputs.overlay = Some(source("jaco.staging.yaml", "deployment: test"));
+    project
+}
+
+/// Returns the variables of a service with these keys, or the errors.
+fn variables(project: &Project, jaco: &str, keys: &str) -> String {
+    let resolved = project.resolve(jaco, &format!("services: {{web: {{image: w, {keys}}}}}"));
+    let Some(spec) = resolved.spec else {
+        return lines(&resolved.report);
+    };
+
+    let environment = spec.services["web"].container.environment.iter();
+    Vec::from_iter(environment.map(|(name, value)| format!("{name}={value}"))).join(" ")
+}
+
+#[test]
+fn stored_variables_have_the_rank_of_the_absent_file() {
+    for (keys, expected) in [
+        ("env_file: .env", "A=stored B=stored"),
+        ("env_file: .env, environment: [A=own]", "A=own B=stored"),
+        ("env_file: [common.env, .env]", "A=stored B=stored C=file"),
+        ("env_file: [.env, common.env]", "A=file B=stored C=file"),
+        (
+            "env_file: [{path: .env, required: false}]",
+            "A=stored B=stored",
+        ),
+        ("env_file: [{path: .env.local, required: false}]", ""),
+    ] {
+        assert_eq!(variables(&stored(), JACO, keys), expected, "{keys}");
+    }
+}
+
+#[test]
+fn absent_file_without_stored_variables_has_advice() {
+    let unlisted = variables(&stored(), "deployment: shop", "env_file: .env");
+    assert!(unlisted.contains("`environment: [cluster]`"), "{unlisted}");
+
+    let mut project = stored();
+    project.inputs.cluster = Some([].into());
+    assert!(variables(&project, JACO, "env_file: .env").contains("no variables are stored"));
+}
+
+#[test]
+fn other_environments_ignore_the_file_of_production() {
+    assert_eq!(
+        variables(&staging(), JACO, "env_file: .env"),
+        "A=stored B=stored"
+    );
+
+    let mut preview = stored().file(".env", "LIVE=live");
+    preview.inputs.preview = Some("pr-1".to_owned());
+    let jaco = format!("{JACO}previews: {{environment: [cluster]}}");
+    assert_eq!(
+        variables(&preview, &jaco, "env_file: .env"),
+        "A=stored B=stored"
+    );
+}
+
+#[test]
+fn secret_of_staging_needs_a_source_of_its_own() {
+    let compose = "{services: {web: {image: w, secrets: [key]}}, secrets: {key: {file: key}}}";
+
+    for (entry, is_refused) in [
+        ("{}", true),
+        ("null", true),
+        ("{labels: {stage: test}}", true),
+        ("{x-command: vault}", true),
+        ("{file: test}", false),
+        ("!override {environment: A}", false),
+    ] {
+        let request = ResolveRequest {
+            jaco: &source("jaco.yaml", JACO),
+            compose: &source("compose.yaml", compose),
+            overrides: &[source(
+                "compose.staging.yaml",
+                &format!("secrets: {{key: {entry}}}"),
+            )],
+            compose_has_base_dir: true,
+            profiles: &[],
+            strict: false,
+            builds: Builds::Refused,
+        };
+
+        let report = lines(&resolve(&request, &staging()).report);
+        assert_eq!(
+            report.contains("keeps the `file` of shop"),
+            is_refused,
+            "{entry}: {report}"
+        );
+    }
+}
