@@ -61,6 +61,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     for message in OPEN_MESSAGES {
         builder = builder.message_attribute(format!(".jaco.v1.{message}"), "#[non_exhaustive]");
     }
+    builder = builder.message_attribute(".jaco.internal.v1.TunnelChunk", "#[non_exhaustive]");
 
     let public = descriptors
         .file

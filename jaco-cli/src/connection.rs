@@ -104,14 +104,7 @@ fn server_client(global: &Global, addresses: &str) -> Result<Client, Failure> {
     })?;
 
     // The domain of `jaco api expose` has a public certificate, not one of the cluster's CA.
-    let exposed = addresses
-        .strip_prefix("https://")
-        .map(|rest| match rest.trim_end_matches('/') {
-            host if host.contains(':') => host.to_owned(),
-            host => format!("{host}:443"),
-        });
-    let addresses = exposed.as_deref().unwrap_or(addresses);
-
+    let exposed = addresses.strip_prefix("https://");
     let ca = match &global.ca_cert {
         Some(path) => Some(read_ca(path)?),
         None if exposed.is_some() => None,
@@ -121,7 +114,12 @@ fn server_client(global: &Global, addresses: &str) -> Result<Client, Failure> {
             .or_else(|| std::fs::read_to_string(DEFAULT_CA).ok()),
     };
     let trust = ca.as_deref().map_or(Trust::Host, Trust::Certificate);
-    Ok(Client::remote(&context::listed(addresses), trust, token)?)
+    Ok(match exposed {
+        Some(hosts) => {
+            Client::exposed(&context::listed(hosts.trim_end_matches('/')), trust, token)?
+        }
+        None => Client::remote(&context::listed(addresses), trust, token)?,
+    })
 }
 
 /// On a node of the cluster that `--server` names, fills in the flags that are missing: the local

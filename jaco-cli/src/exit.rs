@@ -7,7 +7,10 @@ use jaco_core::error::{Error, Report};
 use serde_json::{Value, json};
 
 /// Hint for when no daemon responds.
-pub(crate) const NO_DAEMON: &str = "check that jacod is running: `systemctl status jaco`";
+const NO_DAEMON: &str = "check that jacod is running: `systemctl status jaco`";
+/// Hint for the domain of `jaco api expose`, where the daemon is the least likely cause.
+const NO_EXPOSED_API: &str = "check the domain's DNS record, any proxy in front of the nodes, and \
+                              the settings of `jaco api expose`, such as --allow";
 
 /// Conventional exit code of a command interrupted by Ctrl-C.
 pub(crate) const INTERRUPTED: u8 = 130;
@@ -44,9 +47,21 @@ impl Failure {
     pub(crate) fn document(&self) -> Value {
         match self {
             Failure::Error(error) => error.document(),
-            Failure::Unreachable(reason) => json!({"message": reason, "hint": NO_DAEMON}),
+            Failure::Unreachable(reason) => {
+                json!({"message": reason, "hint": unreachable_hint(reason)})
+            }
             other => json!({"message": other.to_string()}),
         }
+    }
+}
+
+/// Returns the hint for [`Failure::Unreachable`], whose text has the address that was tried. Only
+/// that of the exposed API is such a URL.
+pub(crate) fn unreachable_hint(reason: &str) -> &'static str {
+    if reason.contains("https://") {
+        NO_EXPOSED_API
+    } else {
+        NO_DAEMON
     }
 }
 

@@ -7,7 +7,7 @@ use jaco_core::error::Error;
 use serde::{Serialize, Serializer};
 
 use crate::args::{Format, Global};
-use crate::exit::{Failure, NO_DAEMON};
+use crate::exit::{Failure, unreachable_hint};
 use crate::go_output;
 
 /// Hint for when a command stops waiting for a rollout.
@@ -107,7 +107,7 @@ impl Printer {
             Failure::Error(error) => explain(error),
             Failure::Unreachable(reason) => {
                 eprintln!("Error: {reason}");
-                eprintln!("hint: {NO_DAEMON}");
+                eprintln!("hint: {}", unreachable_hint(reason));
             }
             Failure::NotConverged(reason) => {
                 eprintln!("Error: not converged: {}", plain(reason));

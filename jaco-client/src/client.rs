@@ -32,7 +32,7 @@ use crate::transport::proto::v1::exec_client::ExecClient;
 use crate::transport::proto::v1::logs_client::LogsClient;
 use crate::transport::proto::v1::volume_client::VolumeClient;
 use crate::transport::spans::{TRACEPARENT, parent_of_calls};
-use crate::transport::{CHUNK_BYTES, MAX_MESSAGE, Reply, connect, tls};
+use crate::transport::{CHUNK_BYTES, MAX_MESSAGE, Reply, connect, exposed, tls};
 use crate::write_ids::WriteIds;
 
 pub use crate::error::CallError;
@@ -212,6 +212,26 @@ impl Client {
         Self::over(channels, &addresses.join(", ")).with_token(token)
     }
 
+    /// Creates a client for the domain of `jaco api expose`, which may be behind a proxy. Each of
+    /// `hosts` is a name with an optional port, and they are tried in order.
+    ///
+    /// # Errors
+    ///
+    /// Returns `validation_failed` if a host, the CA or the token is malformed.
+    pub fn exposed(hosts: &[String], trust: Trust<'_>, token: &str) -> Result<Self, Error> {
+        let config = match trust {
+            Trust::Certificate(pem) => tls::exposed_client(Some(pem)),
+            Trust::KeyHash(hash) => tls::joining_client(hash),
+            Trust::Host => tls::exposed_client(None),
+        };
+        let config =
+            config.map_err(|error| Error::invalid("ca-cert", format!("ca-cert: {error}")))?;
+
+        let channel = exposed::channel(hosts, &config, &bearer(token)?)
+            .map_err(|error| Error::invalid("server", format!("server: {error}")))?;
+        Self::over([channel], &format!("https://{}", hosts.join(", "))).with_token(token)
+    }
+
     /// Creates a client for a server of this process, without TLS.
     #[doc(hidden)]
     pub fn loopback(port: u16) -> Self {
@@ -221,12 +241,8 @@ impl Client {
     /// Returns a client with another token, on the same connections.
     #[doc(hidden)]
     pub fn with_token(&self, token: &str) -> Result<Self, Error> {
-        let bearer = format!("Bearer {token}")
-            .parse()
-            .map_err(|_| Error::invalid("token", "token: may contain only letters and digits"))?;
-
         Ok(Self {
-            bearer: Some(bearer),
+            bearer: Some(bearer(token)?),
             ..self.with_own_writes()
         })
     }
@@ -523,6 +539,13 @@ impl Client {
 
         daemon.messages(output)
     }
+}
+
+/// Returns the value of `Authorization` for a token.
+fn bearer<T: std::str::FromStr>(token: &str) -> Result<T, Error> {
+    format!("Bearer {token}")
+        .parse()
+        .map_err(|_| Error::invalid("token", "token: may contain only letters and digits"))
 }
 
 fn first_piece(request: proto::VolumeRequest) -> proto::VolumePiece {

@@ -117,7 +117,8 @@ impl SelectedDaemon {
     }
 
     fn reason(&self, status: &Status) -> CallError {
-        if let Some(error) = from_status(status) {
+        if let Some(error) = from_status(status).or_else(|| connect::connect_error(status).cloned())
+        {
             return CallError::Refused(error);
         }
 

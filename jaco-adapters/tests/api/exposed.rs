@@ -11,7 +11,7 @@ use tonic::body::Body;
 
 use super::rights::daemon;
 
-struct EmptyPages;
+pub(super) struct EmptyPages;
 
 #[async_trait]
 impl ExposedPages for EmptyPages {
@@ -20,7 +20,7 @@ impl ExposedPages for EmptyPages {
     }
 }
 
-fn request(path: &str, token: &str, body: &Value) -> Request<Body> {
+pub(super) fn request(path: &str, token: &str, body: &Value) -> Request<Body> {
     Request::post(path)
         .header("x-jaco-ingress", "secret")
         .header("x-forwarded-proto", "https")
@@ -29,7 +29,7 @@ fn request(path: &str, token: &str, body: &Value) -> Request<Body> {
         .unwrap()
 }
 
-fn with_header(mut request: Request<Body>, name: &'static str, value: &str) -> Request<Body> {
+pub(super) fn with_header(mut request: Request<Body>, name: &'static str, value: &str) -> Request<Body> {
     request.headers_mut().insert(name, value.parse().unwrap());
     request
 }

@@ -2,5 +2,6 @@
 
 mod exposed;
 mod node;
+mod proxies;
 mod rights;
 pub mod support;

@@ -24,6 +24,7 @@ main() {
 
     jaco api expose ops.example.com --allow 192.0.2.0/24
     eventually fails 403 get $ops/v1/openapi.json
+    expect 3 'HTTP 403.*hint: check the domain' jaco --server $ops --token any status
     fails 'repeat --allow 192.0.2.0/24' jaco api expose ops.example.com --console
     jaco api expose ops.example.com --allow 0.0.0.0/0,::/0
     eventually prints '"openapi"' get $ops/v1/openapi.json

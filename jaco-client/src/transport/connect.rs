@@ -18,14 +18,14 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before also trying the next of several servers.
 const HAPPY_EYEBALLS_DELAY: Duration = Duration::from_millis(200);
 /// Maximum time to wait for the response to a ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
-/// Ping timeout for a channel through `ssh`, which can buffer a lot of data ahead of a ping on a
-/// slow link.
-const PROGRAM_PING_TIMEOUT: Duration = Duration::from_secs(60);
+/// Ping timeout for a channel through `ssh` or a tunnel, which can buffer a lot of data ahead of a
+/// ping on a slow link.
+pub(super) const BUFFERED_PING_TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of bytes buffered for each stream of [`tls_for_streams`].
 const STREAM_WINDOW: u32 = 128 << 10;
 /// The largest flow control window of HTTP/2.
@@ -34,7 +34,7 @@ const MAX_WINDOW: u32 = (1 << 31) - 1;
 /// A failure to connect, which guarantees that no request was sent.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
-struct NotConnected(std::io::Error);
+pub(super) struct NotConnected(pub(super) std::io::Error);
 
 /// Returns true if a server may have received a call that failed.
 pub fn was_reached(status: &tonic::Status) -> bool {
@@ -50,21 +50,23 @@ pub fn was_reached(status: &tonic::Status) -> bool {
 
 /// Returns true if a call failed because this client rejected the server's certificate.
 pub(crate) fn is_untrusted(status: &tonic::Status) -> bool {
+    matches!(
+        connect_error(status),
+        Some(rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented)
+    )
+}
+
+/// Returns the reason why a call got no connection, if it has this type.
+pub(crate) fn connect_error<E: std::error::Error + 'static>(status: &tonic::Status) -> Option<&E> {
     let first = std::error::Error::source(status);
     std::iter::successors(first, |error| (*error).source())
         // `source` skips the error that an `io::Error` wraps.
-        .filter_map(|error| {
+        .find_map(|error| {
             error
                 .downcast_ref::<NotConnected>()?
                 .0
                 .get_ref()?
                 .downcast_ref()
-        })
-        .any(|error| {
-            matches!(
-                error,
-                rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented
-            )
         })
 }
 
@@ -130,7 +132,7 @@ fn tls_to(
     })))
 }
 
-async fn dial(
+pub(super) async fn dial(
     connector: TlsConnector,
     uri: Uri,
 ) -> std::io::Result<TokioIo<tokio_rustls::client::TlsStream<TcpStream>>> {
@@ -140,7 +142,12 @@ async fn dial(
         .trim_matches(['[', ']'])
         .to_owned();
     let name = ServerName::try_from(host.clone()).map_err(std::io::Error::other)?;
-    let tcp = TcpStream::connect((host, uri.port_u16().unwrap_or(7000))).await?;
+    let default_port = if uri.scheme_str() == Some("https") {
+        443
+    } else {
+        7000
+    };
+    let tcp = TcpStream::connect((host, uri.port_u16().unwrap_or(default_port))).await?;
     tcp.set_nodelay(true)?;
     Ok(TokioIo::new(connector.connect(name, tcp).await?))
 }
@@ -198,7 +205,7 @@ pub fn unix(path: PathBuf) -> Channel {
 pub fn program(name: &'static str, commands: Vec<Vec<String>>) -> Channel {
     let endpoint = kept_alive(
         Endpoint::from_static("http://localhost"),
-        PROGRAM_PING_TIMEOUT,
+        BUFFERED_PING_TIMEOUT,
     );
     endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
         let commands = commands.clone();
@@ -243,7 +250,7 @@ async fn start(
 }
 
 /// Enables keep-alive pings, which detect a peer that has disappeared.
-fn kept_alive(endpoint: Endpoint, ping_timeout: Duration) -> Endpoint {
+pub(super) fn kept_alive(endpoint: Endpoint, ping_timeout: Duration) -> Endpoint {
     endpoint
         .http2_keep_alive_interval(Duration::from_secs(10))
         .keep_alive_timeout(ping_timeout)

@@ -7,6 +7,7 @@ pub mod connect;
 pub mod convert;
 #[doc(hidden)]
 pub mod exec;
+pub(crate) mod exposed;
 pub mod json;
 #[doc(hidden)]
 pub mod json_calls;
@@ -15,6 +16,8 @@ mod node_pki;
 pub mod pki;
 pub mod spans;
 pub mod tls;
+#[doc(hidden)]
+pub mod tunnel;
 
 /// Code generated from the files in `jaco-client/proto`.
 #[allow(clippy::all, unreachable_pub)]

@@ -180,6 +180,13 @@ pub fn api_client_of_host() -> Result<Arc<ClientConfig>, TlsError> {
     api_client_of(Arc::new(roots_of_host()))
 }
 
+/// Builds the configuration for the domain of `jaco api expose`, which trusts `ca` or else the
+/// system's CAs. It also allows TLS 1.2, since many balancers offer nothing newer.
+pub(crate) fn exposed_client(ca: Option<&str>) -> Result<Arc<ClientConfig>, TlsError> {
+    let roots = ca.map_or_else(|| Ok(Arc::new(roots_of_host())), roots)?;
+    Ok(http2_only(web_client(roots)))
+}
+
 /// Returns the CAs that this host trusts.
 #[doc(hidden)]
 pub fn roots_of_host() -> RootCertStore {

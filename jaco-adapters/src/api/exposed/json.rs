@@ -120,7 +120,7 @@ async fn decode(response: Response<Body>) -> Result<String, Error> {
     Ok(Document::decode(message).map_err(Error::internal)?.json)
 }
 
-fn error_of(status: &Status) -> Error {
+pub(super) fn error_of(status: &Status) -> Error {
     from_status(status).unwrap_or_else(|| Error::internal(status.message()))
 }
 

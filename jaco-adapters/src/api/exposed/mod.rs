@@ -4,10 +4,12 @@
 //! | request | served by |
 //! |---|---|
 //! | gRPC | the services of the API |
+//! | `/v1/tunnel` | the same services, with gRPC inside plain requests |
 //! | `/v1/…` | the same services, with JSON in place of protobuf |
 //! | any other | the console |
 
 mod json;
+mod tunnels;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -16,6 +18,7 @@ use async_trait::async_trait;
 use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, Version};
 use hyper::body::Body as _;
+use jaco_client::transport::tunnel;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
 use jaco_core::node::ingress::exposed_api::PROOF_HEADER;
@@ -25,9 +28,12 @@ use tonic::body::Body;
 use tonic::service::Routes;
 use tower::{Layer, ServiceExt};
 
+use self::tunnels::TunnelEndpoint;
 use super::server::{self, ApiGate, Authentication, Traced};
 use crate::transport::gate::Gate;
 use crate::transport::incoming::Connection;
+
+pub use tunnels::OpenTunnels;
 
 /// The web pages on the domain.
 #[async_trait]
@@ -42,6 +48,8 @@ pub struct ExposedApi {
     routes: Routes,
     pages: Box<dyn ExposedPages>,
     secret: String,
+    control_plane: Arc<dyn ControlPlane>,
+    tunnels: Arc<OpenTunnels>,
 }
 
 impl ExposedApi {
@@ -53,10 +61,19 @@ impl ExposedApi {
     ) -> Self {
         Self {
             gate: ApiGate::new(Arc::clone(&control_plane), Authentication::Exposed),
-            routes: server::routes(control_plane).prepare(),
+            routes: server::routes(Arc::clone(&control_plane)).prepare(),
             pages,
             secret,
+            control_plane,
+            tunnels: Arc::default(),
         }
+    }
+
+    /// Uses tunnels that other members can reach, for a balancer that alternates between nodes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_tunnels(self, tunnels: Arc<OpenTunnels>) -> Self {
+        Self { tunnels, ..self }
     }
 
     /// Answers a call of the API, or a request for a page.
@@ -101,6 +118,14 @@ impl ExposedApi {
                 Ok(request) => self.call(request).await,
                 Err(status) => status.into_http(),
             }
+        } else if request.uri().path() == tunnel::PATH {
+            let endpoint = TunnelEndpoint {
+                tunnels: &self.tunnels,
+                control_plane: &*self.control_plane,
+                gate: &self.gate,
+                routes: &self.routes,
+            };
+            endpoint.answer(request).await
         } else if request.uri().path().starts_with(json::PREFIX) {
             json::answer(request, &self.gate, |call| self.call(call)).await
         } else {

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use jaco_adapters::api::exposed::{ExposedApi, ExposedPages};
+use jaco_adapters::api::exposed::{ExposedApi, ExposedPages, OpenTunnels};
 use jaco_cli::SharedConsole;
 use jaco_core::ports::ControlPlane;
 use jaco_daemon::Supervisor;
@@ -19,7 +19,7 @@ use tonic::transport::server::TcpIncoming;
 /// Maximum number of concurrent calls on one connection, which many clients share.
 const MAX_STREAMS: u32 = 1_024;
 
-pub(super) struct LoopbackServer;
+pub(super) struct LoopbackServer(pub(super) Arc<OpenTunnels>);
 
 impl ExposedServer for LoopbackServer {
     fn serve(
@@ -32,7 +32,8 @@ impl ExposedServer for LoopbackServer {
         let port = incoming.local_addr()?.port();
 
         let console = ConsolePages(SharedConsole::new(Arc::clone(&control_plane), port));
-        let api = Arc::new(ExposedApi::new(control_plane, Box::new(console), secret));
+        let api = ExposedApi::new(control_plane, Box::new(console), secret);
+        let api = Arc::new(api.with_tunnels(Arc::clone(&self.0)));
         let service = tower::service_fn(move |request| {
             let api = Arc::clone(&api);
             async move { Ok::<_, Infallible>(api.answer(request).await) }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use async_trait::async_trait;
+use jaco_adapters::api::exposed::OpenTunnels;
 use jaco_adapters::api::server::{self, ApiGate, Authentication, Traced};
 use jaco_adapters::api::{node, volumes};
 use jaco_adapters::metrics::Metrics;
@@ -108,6 +109,7 @@ pub(super) struct MemberListeners {
     pub(super) raft: Arc<RaftConsensus>,
     pub(super) tls: MemberTls,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) tunnels: Arc<OpenTunnels>,
 }
 
 #[async_trait]
@@ -147,10 +149,15 @@ impl MemberServer for MemberListeners {
             ));
         supervisor.spawn_forever("remote_api", serve);
 
+        let peers = self.raft.peers();
+        let tunnels = self
+            .tunnels
+            .join(move |address| peers.bulk_channel(address).ok());
         let serve = Server::builder()
             .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
             .layer(Gated(self.raft.gate()))
             .add_service(self.raft.service())
+            .add_service(tunnels)
             .add_service(volumes::service(&*apis.node))
             .add_service(node::processes(Arc::clone(&apis.node)))
             .add_service(node::service(apis.node, apis.storage))

@@ -29,6 +29,7 @@ pub(super) use telemetry::spans;
 ///
 /// Copies of volumes need the program `jaco` in the directory of the running program.
 pub fn ports(config: &Config) -> DaemonPorts {
+    let tunnels = Arc::default();
     let mut ports = DaemonPorts::new(
         Arc::new(SystemClock),
         Arc::new(SystemIds),
@@ -36,13 +37,16 @@ pub fn ports(config: &Config) -> DaemonPorts {
         Arc::new(DataDirectory(config.data_dir.clone())),
         Arc::new(host::ManifestThreads),
         Arc::new(SystemCryptography),
-        Arc::new(storage::RaftAdapters(Arc::new(config.clone()))),
+        Arc::new(storage::RaftAdapters {
+            config: Arc::new(config.clone()),
+            tunnels: Arc::clone(&tunnels),
+        }),
     );
 
     ports.git = Some(Arc::new(GitProgram::new(
         &config.data_dir,
         &config.runtime_dir,
     )));
-    ports.exposed = Some(Arc::new(exposed::LoopbackServer));
+    ports.exposed = Some(Arc::new(exposed::LoopbackServer(tunnels)));
     ports
 }

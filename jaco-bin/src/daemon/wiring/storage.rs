@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use anyhow::Context;
 use async_trait::async_trait;
 use jaco_adapters::api::client::{CallError, Client};
+use jaco_adapters::api::exposed::OpenTunnels;
 use jaco_adapters::blobs::ContentStore;
 use jaco_adapters::metrics::Metrics;
 use jaco_adapters::raft::{self, Peers, StoppedMember};
@@ -26,7 +27,10 @@ use super::listeners::MemberListeners;
 use super::node::{DockerNode, remote_node};
 
 /// A raft log and blobs in the data directory.
-pub(super) struct RaftAdapters(pub(super) Arc<Config>);
+pub(super) struct RaftAdapters {
+    pub(super) config: Arc<Config>,
+    pub(super) tunnels: Arc<OpenTunnels>,
+}
 
 #[async_trait]
 impl MemberAdapters for RaftAdapters {
@@ -52,8 +56,8 @@ impl MemberAdapters for RaftAdapters {
         identity: &Identity,
         keyring: Arc<dyn Keyring>,
     ) -> anyhow::Result<StoragePorts> {
-        let config = &self.0;
-        let server = open_log(config, identity, Arc::clone(&keyring) as _).await?;
+        let config = &self.config;
+        let server = open_log(config, &self.tunnels, identity, Arc::clone(&keyring) as _).await?;
 
         let store = |name: &str| {
             let directory = config.data_dir.join(name);
@@ -92,12 +96,12 @@ impl MemberAdapters for RaftAdapters {
     }
 
     async fn saved_state(&self, keyring: Arc<dyn Keyring>) -> anyhow::Result<ClusterState> {
-        let stopped = open_stopped_member(&self.0, keyring).await?;
+        let stopped = open_stopped_member(&self.config, keyring).await?;
         Ok(stopped.state().clone())
     }
 
     fn saved_blobs(&self, keyring: Arc<dyn Keyring>) -> io::Result<Arc<dyn BlobStore>> {
-        let directory = self.0.data_dir.join(identity::CONTENTS_DIR);
+        let directory = self.config.data_dir.join(identity::CONTENTS_DIR);
         Ok(Arc::new(ContentStore::open(&directory, keyring)?))
     }
 
@@ -110,7 +114,7 @@ impl MemberAdapters for RaftAdapters {
         let client = tls::member_client(&identity.ca_cert, &tls_identity(identity), refuses_none)?;
 
         Ok(Arc::new(DockerNode {
-            config: Arc::clone(&self.0),
+            config: Arc::clone(&self.config),
             keyring,
             peers: Peers::new(Arc::new(client.into())),
             metrics: Arc::new(Metrics::new()),
@@ -120,6 +124,7 @@ impl MemberAdapters for RaftAdapters {
 
 async fn open_log(
     config: &Arc<Config>,
+    tunnels: &Arc<OpenTunnels>,
     identity: &Identity,
     sealer: Arc<dyn Sealer>,
 ) -> anyhow::Result<MemberListeners> {
@@ -152,6 +157,7 @@ async fn open_log(
         raft,
         tls,
         metrics,
+        tunnels: Arc::clone(tunnels),
     })
 }
 

@@ -46,3 +46,23 @@ pub fn check(all: usize, own: usize) -> Result<(), Error> {
     );
     Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "backlog"))
 }
+
+/// Checks the number of tunnels to the exposed API on one node, or that of their pending chunks.
+///
+/// # Errors
+///
+/// `validation_failed` if those of one identity, or of all, are too many.
+#[doc(hidden)]
+pub fn check_tunnels(all: usize, own: usize) -> Result<(), Error> {
+    const MAX_TUNNELS: usize = 256;
+    const MAX_TUNNELS_PER_IDENTITY: usize = 64;
+    if all <= MAX_TUNNELS && own <= MAX_TUNNELS_PER_IDENTITY {
+        return Ok(());
+    }
+
+    let message = format!(
+        "a node serves {MAX_TUNNELS} connections on this domain, and {MAX_TUNNELS_PER_IDENTITY} \
+         for one token; try again later"
+    );
+    Err(Error::invalid("backlog", message))
+}
