@@ -103,6 +103,16 @@ fn request(call: &JsonCall) -> Schema {
         schema.insert("required".to_owned(), json!([field]));
     }
 
+    if call.names_deployment()
+        && let Some(fields) = schema.get_mut("properties")
+    {
+        fields["deployment"] = json!({"type": "string", "description": "An alias of `name`."});
+        schema.insert(
+            "not".to_owned(),
+            json!({"required": ["name", "deployment"]}),
+        );
+    }
+
     // Validators do not know the range that these formats imply.
     let fields = schema.get_mut("properties").and_then(Value::as_object_mut);
     for field in fields.into_iter().flat_map(Map::values_mut) {

@@ -11,10 +11,16 @@ use jaco_core::cluster::{Applied, Command};
 use jaco_core::error::Error;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
 use jaco_core::manifest::{Bundle, parse};
+use jaco_core::node::ingress;
+use jaco_core::node::ingress::previews::PreviewClients;
+use jaco_core::node::ingress::trust::TrustedPeers;
+use jaco_core::node::network::dns::{self, DnsAnswer, QueryKind, Question};
+use jaco_core::node::network::firewall::FirewallBasis;
 use jaco_core::ports::volume_store::LocalVolume;
 use jaco_core::previews::{
     check_rehearsal, expiry, is_orphan, parent_notices, prepare, scrub_sources, scrubs,
 };
+use jaco_core::view::rollback::{self, RollbackScope};
 use jaco_core::{use_cases, view};
 use jaco_testkit::builders::{Cluster, new_node};
 
@@ -23,6 +29,8 @@ use crate::support::{JACO, Project, lines, shop};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const POLICY: &str = "previews: {domain: '{name}.preview.test', ttl: 2h, max: 2}\n";
+const TWO_DOMAINS: &str = "routes:\n- {domain: shop.test, service: db, port: 80}\n\
+    - {domain: api.shop.test, service: db, port: 80, cors: {origins: ['https://shop.test']}}\n";
 const WITH_DATA: &str =
     "backup: '0 3 * * *'\npreviews: {domain: '{name}.preview.test', data: {db: {scrub: wipe}}}\n";
 
@@ -680,4 +688,147 @@ fn rehearsal_needs_a_backup_of_all_data() {
         );
         assert_eq!(prepared.is_ok(), is_accepted, "{prepared:?}");
     }
+}
+
+#[test]
+fn rollback_names_the_previews_that_it_ends() {
+    let mut cluster = shop::running(POLICY, COMPOSE);
+    shop::apply(
+        &mut cluster,
+        &POLICY.replace("max: 2", "memory: 64m"),
+        COMPOSE,
+    )
+    .unwrap();
+    up(&mut cluster, "pr-1").unwrap();
+
+    let plan = rollback::plan(
+        &cluster.state,
+        &"shop".into(),
+        Some(1),
+        RollbackScope::Release,
+    );
+    assert!(plan.unwrap().notices.concat().contains("shop.pr-1 ends"));
+}
+
+#[test]
+fn allowed_origin_moves_with_its_domain() {
+    let spec = confined(TWO_DOMAINS, COMPOSE).unwrap();
+
+    assert_eq!(
+        spec.routes[1].rules.cors.as_ref().unwrap().origins,
+        ["https://pr-1.preview.test"]
+    );
+}
+
+#[test]
+fn domains_of_one_preview_share_a_login() {
+    let mut cluster = shop::running(&POLICY.replace("max: 2", "basic_auth: reviewers"), COMPOSE);
+    set_secret(&mut cluster, "reviewers");
+    for name in ["a", "b"] {
+        cluster.must(command(&cluster, name, TWO_DOMAINS, COMPOSE).unwrap());
+    }
+
+    let table = ingress::table(&cluster.state, &"n1".into());
+    let [page, api, other] = ["a", "a--api", "b"].map(|label| {
+        let route = table.find(&format!("{label}.preview.test"), "/").unwrap();
+        let policy = route.policy.as_ref().unwrap();
+        assert!(policy.rules.request_headers.is_empty());
+        policy.preview_login.clone().unwrap()
+    });
+    assert_eq!(page, api);
+    assert_ne!(page.key, other.key);
+    assert!(api.is_own_origin("https://a.preview.test", true));
+    assert!(!api.is_own_origin("http://a.preview.test", true));
+}
+
+#[test]
+fn own_domain_leads_to_the_ingress_on_the_gateway() {
+    let mut cluster = shop::running(POLICY, COMPOSE);
+    cluster.must(command(&cluster, "pr-1", TWO_DOMAINS, COMPOSE).unwrap());
+    shop::converge(&mut cluster, |_| {});
+    let state = &cluster.state;
+    let entrances = PreviewClients::of(state).entrances(&[443].into());
+    let gateway = *entrances[0].ip();
+
+    let node = &state.deployments["shop.pr-1"]
+        .replicas
+        .values()
+        .next()
+        .unwrap()
+        .node;
+    let zones = dns::zones(state, node).with_preview_domains(state, &TrustedPeers::default());
+    let answer = |name| {
+        zones.answer(
+            gateway,
+            gateway,
+            &Question {
+                name,
+                kind: QueryKind::A,
+            },
+            0,
+        )
+    };
+    assert_eq!(
+        answer("pr-1--api.preview.test"),
+        DnsAnswer::Addresses(vec![gateway])
+    );
+    assert_eq!(answer("shop.test"), DnsAnswer::Forward);
+
+    let basis = FirewallBasis::of(state, &Default::default(), |_| None).unwrap();
+    let closed = basis.table();
+    let open = basis.with_preview_entrances(state, &entrances).table();
+    assert_eq!(
+        open.differences(&closed),
+        ["- rule input/routes of a preview"]
+    );
+}
+
+#[test]
+fn url_of_a_preview_is_a_variable() {
+    let cluster = shop::running(POLICY, COMPOSE);
+    let pattern = |entry| {
+        view::previews::list(&cluster.state, &limited_to(entry), Some(&"shop".into())).url_pattern
+    };
+    assert_eq!(
+        pattern("previews:shop").unwrap(),
+        "https://{name}.preview.test"
+    );
+    assert_eq!(pattern("blog"), None);
+
+    let mut project = branch("a");
+    project.inputs.preview_url = Some("https://a.test".to_owned());
+    let web = project.web(
+        JACO,
+        "services: {web: {image: w, environment: [JACO_PREVIEW_URL]}}",
+    );
+    assert_eq!(
+        web.container.environment["JACO_PREVIEW_URL"],
+        "https://a.test"
+    );
+}
+
+#[test]
+fn failing_preview_is_listed_with_its_reason() {
+    let unplaced = "services: {db: {image: db, \
+        deploy: {placement: {constraints: [node.labels.disk == none]}}}}";
+    let mut cluster = shop::running(POLICY, COMPOSE);
+    up(&mut cluster, "a").unwrap();
+    cluster.must(command(&cluster, "b", "", unplaced).unwrap());
+    shop::converge(&mut cluster, |_| {});
+
+    let rows = view::previews::list(&cluster.state, &Rights::every(), None).previews;
+    assert_eq!(rows[0].problem, None);
+    assert_ne!(rows[0].health, rows[1].health);
+    assert!(
+        rows[1].problem.as_ref().unwrap().starts_with("db: "),
+        "{rows:?}"
+    );
+}
+
+#[test]
+fn external_volume_is_not_called_shared() {
+    let compose = "services: {db: {image: db, volumes: ['a:/a']}}\nvolumes: {a: {external: true}}";
+    let notices = format!("{:?}", branch("a").resolve(JACO, compose).notices);
+
+    assert!(!notices.contains("is also the volume"), "{notices}");
 }

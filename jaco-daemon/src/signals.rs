@@ -1,7 +1,7 @@
 //! Values that one loop publishes and other loops wait for.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
@@ -22,6 +22,8 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Signals {
     /// The highest log index whose routes the ingress serves.
     pub(crate) routed_at: watch::Sender<u64>,
+    /// The addresses at which the ingress serves a preview its own routes, and no others.
+    pub(crate) preview_entrances: watch::Sender<Vec<SocketAddrV4>>,
     /// The highest log index whose names the DNS responder resolves.
     pub(crate) resolved_at: watch::Sender<u64>,
     /// The highest log index whose isolation was verified, or `None` while isolation is not in

@@ -44,6 +44,7 @@ use jaco_core::cluster::traffic::Responses;
 use jaco_core::id::{Domain, ReplicaId};
 use jaco_core::manifest::spec::Protocol;
 use jaco_core::node::ingress::listeners::ConnectionLimits;
+use jaco_core::node::ingress::previews::PreviewClients;
 use jaco_core::node::ingress::rate_limit::RateUsage;
 use jaco_core::node::ingress::response_samples::ResponseSamples;
 use jaco_core::node::ingress::slow_requests::SlowRequest;
@@ -229,6 +230,27 @@ impl IngressProxy for HyperIngress {
         self.control.publish(table);
     }
 
+    fn confine_previews(&self, clients: &PreviewClients) {
+        let control = &self.control;
+        // This lock orders all changes of the table.
+        let _listeners = control.listeners();
+        let current = control.table.load();
+
+        if current.previews != *clients {
+            let mut table = control.next_table(Arc::clone(&current.routes));
+            table.previews = clients.clone();
+            control.table.store(Arc::new(table));
+        }
+    }
+
+    fn ports_for_previews(&self) -> BTreeSet<u16> {
+        let open = self.http_address().into_iter().chain(self.https_address());
+
+        open.filter(|address| address.ip().is_unspecified())
+            .map(|address| address.port())
+            .collect()
+    }
+
     fn in_flight(&self, replica: &ReplicaId) -> InFlight {
         self.control.table.load().in_flight(replica)
     }
@@ -330,12 +352,15 @@ impl Serving for IngressControl {
 impl IngressControl {
     fn publish(&self, routes: Arc<RouteTable>) {
         let mut listeners = self.listeners();
-        let counts = self.is_counting.then_some(&*self.counts);
-        let table = Table::new(routes, &self.table.load(), &*self.sealer, counts);
-        self.table.store(Arc::new(table));
+        self.table.store(Arc::new(self.next_table(routes)));
         self.shared.published.notify_waiters();
         self.counts.remove_unused();
         self.reconcile(&mut listeners);
+    }
+
+    fn next_table(&self, routes: Arc<RouteTable>) -> Table {
+        let counts = self.is_counting.then_some(&*self.counts);
+        Table::new(routes, &self.table.load(), &*self.sealer, counts)
     }
 
     fn open(&self, kind: ListenerKind) -> std::io::Result<Listening> {

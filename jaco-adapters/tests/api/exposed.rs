@@ -29,7 +29,11 @@ pub(super) fn request(path: &str, token: &str, body: &Value) -> Request<Body> {
         .unwrap()
 }
 
-pub(super) fn with_header(mut request: Request<Body>, name: &'static str, value: &str) -> Request<Body> {
+pub(super) fn with_header(
+    mut request: Request<Body>,
+    name: &'static str,
+    value: &str,
+) -> Request<Body> {
     request.headers_mut().insert(name, value.parse().unwrap());
     request
 }
@@ -148,4 +152,16 @@ async fn scale_without_a_number_is_malformed() {
             .status(),
         400
     );
+}
+
+#[tokio::test]
+async fn history_takes_the_deployment_under_either_name() {
+    for (body, expected) in [
+        (json!({"name": "mine"}), 200),
+        (json!({"deployment": "mine"}), 200),
+        (json!({"name": "mine", "deployment": "other"}), 400),
+    ] {
+        let response = send(request("/v1/Deploy.History", "read", &body)).await;
+        assert_eq!(response.status(), expected, "{body}");
+    }
 }

@@ -12,6 +12,7 @@ mod http2;
 mod limits;
 mod listeners;
 mod logins;
+mod previews;
 mod proxy_protocol;
 mod queries;
 mod retries;

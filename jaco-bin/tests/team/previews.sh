@@ -18,6 +18,7 @@ END
     failed_scrub_removes_the_preview
     data_is_scrubbed
     containers_reach_nothing
+    containers_reach_their_own_routes
     token_reaches_nothing
     closed_name_stays_closed
     preview_has_only_what_the_scrub_wrote
@@ -65,6 +66,18 @@ containers_reach_nothing() {
 
 reached_quietly() { reached shop.pr-12 "$@" 2>/dev/null; }
 
+containers_reach_their_own_routes() {
+    prints '^HTTP/1.. 30[18]' ask_own_address pr-12.preview.example.com
+    prints '^HTTP/1.. 404' ask_own_address shop.example.com
+    prints :443 reached_quietly pr-12.preview.example.com:443
+}
+
+# Sends a request for a host to the preview's own domain, from inside the preview.
+ask_own_address() {
+    jaco exec shop.pr-12/web -- sh -c "(printf 'GET / HTTP/1.0\r\nHost: $1\r\n\r\n'; sleep 3) |
+        nc pr-12.preview.example.com 80"
+}
+
 token_reaches_nothing() {
     local refusal='permission_denied|deployment_not_found'
     while read -ra words; do
@@ -104,7 +117,8 @@ closed_name_stays_closed() {
     fails 'cannot access its host' as "$token" preview up pr-12 --reset --compose refused.yaml
     prints changed jaco exec shop.pr-12/web -- ls /data
 
-    follow previews 3
+    prints 'pr-21 does not exist' jaco preview down pr-21
+    prints Closed follow previews 3
     fails --reopen as "$token" preview up pr-12
 
     as "$token" preview up pr-12 --reopen

@@ -33,7 +33,8 @@ pub(super) struct LoadedProject<'a> {
     context: &'a Context,
     profiles: &'a [String],
     expected_revision: Option<u64>,
-    commit: Option<SourceCommit>,
+    /// The commit that `jaco history` shows.
+    pub(super) commit: Option<SourceCommit>,
     promoted: Option<RunningImages>,
 }
 

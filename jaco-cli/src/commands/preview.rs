@@ -8,6 +8,7 @@ use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::view::previews::{PreviewList, PreviewRow, PreviewState};
+use jaco_core::view::verdict::Headline;
 
 use super::build::{self, BuildSettings};
 use super::follow::require_converged;
@@ -32,10 +33,13 @@ pub(crate) async fn run(context: &Context, command: PreviewCommand) -> Result<()
                     DeploymentName::new(deployment_or_local(context, None)?).preview(name.as_str());
             }
 
+            // A pipeline also closes pull requests whose first build is still running.
+            let outcome = match find(&client, &name).await? {
+                Some(_) => format!("Closed {name}\n"),
+                None => format!("{name} does not exist; its name is blocked for an hour\n"),
+            };
             let receipt = with_retries(|| client.delete(named(&name))).await?;
-            context
-                .printer
-                .document(&receipt, |_| format!("Closed {name}\n"))
+            context.printer.document(&receipt, |_| outcome)
         }
         PreviewCommand::List { deployment } => {
             let request = messages::NameRequest {
@@ -49,7 +53,10 @@ pub(crate) async fn run(context: &Context, command: PreviewCommand) -> Result<()
 }
 
 async fn up(context: &Context, client: &Client, args: &PreviewUp) -> Result<(), Failure> {
-    let (name, manifests) = project::read_preview(&args.jaco, &args.files.compose, &args.name)?;
+    let (name, mut manifests) = project::read_preview(&args.jaco, &args.files.compose, &args.name)?;
+    let pattern = siblings(client, &name).await?.url_pattern;
+    manifests.inputs_mut().preview_url = pattern.map(|url| url.replace("{name}", &args.name));
+
     let project = LoadedProject::load(
         context,
         manifests,
@@ -171,11 +178,15 @@ async fn wait_while(
     }
 }
 
-async fn find(client: &Client, name: &DeploymentName) -> Result<Option<PreviewRow>, Failure> {
+async fn siblings(client: &Client, name: &DeploymentName) -> Result<PreviewList, Failure> {
     let parent = name.check_preview()?;
-    let list = with_retries(|| client.previews(named(&parent))).await?;
 
-    Ok(list
+    with_retries(|| client.previews(named(&parent))).await
+}
+
+async fn find(client: &Client, name: &DeploymentName) -> Result<Option<PreviewRow>, Failure> {
+    Ok(siblings(client, name)
+        .await?
         .previews
         .into_iter()
         .find(|preview| preview.deployment == *name))
@@ -198,11 +209,18 @@ fn render(list: &PreviewList) -> String {
             .urls
             .iter()
             .chain(&preview.failure)
+            .chain(&preview.problem)
             .map(String::as_str)
             .collect();
+        let state = match preview.health {
+            Some(Headline::Active) if preview.problem.is_some() => "FAILING".to_owned(),
+            Some(Headline::Active) | None => upper(&preview.state),
+            Some(health) => upper(&health),
+        };
+
         row![
             preview.deployment,
-            upper(&preview.state),
+            state,
             preview.commit.as_deref().unwrap_or("-"),
             preview
                 .expires_at

@@ -9,6 +9,23 @@ use serde_json::{Map, Value};
 
 type Describe = fn(&mut SchemaGenerator) -> Schema;
 
+const NAMING_DEPLOYMENTS: &[&str] = &[
+    "Deploy/AbortRollout",
+    "Deploy/Delete",
+    "Deploy/History",
+    "Deploy/OutdatedImages",
+    "Deploy/PromoteRollout",
+    "Deploy/Rollout",
+    "Deploy/RunningImages",
+    "Preview/List",
+    "Releases/Undelete",
+    "Source/List",
+    "Source/Pause",
+    "Source/Remove",
+    "Source/Resume",
+    "Source/SyncNow",
+];
+
 /// A call with one request and one JSON response.
 pub struct JsonCall {
     /// The client and its method, such as `DeployClient` and `run_now`.
@@ -49,6 +66,13 @@ impl JsonCall {
             return Err(serde::de::Error::missing_field(missing));
         }
 
+        if self.names_deployment()
+            && let Some(name) = fields.remove("deployment")
+            && fields.insert("name".to_owned(), name).is_some()
+        {
+            return Err(serde::de::Error::duplicate_field("name"));
+        }
+
         for value in fields.values_mut().filter(|value| value.is_f64()) {
             // JSON Schema counts 7.0 as an integer, and serde does not.
             if let Some(Ok(integer)) = value.as_f64().map(|float| float.to_string().parse::<u64>())
@@ -67,6 +91,12 @@ impl JsonCall {
             "File/Set" => Some("data"),
             _ => None,
         }
+    }
+
+    /// Returns true if the field `name` is a deployment, and may be called so as in other calls.
+    pub(crate) fn names_deployment(&self) -> bool {
+        self.rpc()
+            .is_some_and(|rpc| NAMING_DEPLOYMENTS.contains(&rpc.path))
     }
 
     pub(crate) fn rpc(&self) -> Option<&'static Rpc> {

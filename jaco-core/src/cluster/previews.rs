@@ -91,6 +91,11 @@ pub(crate) fn needs_login(parent: &DeploymentSpec) -> bool {
     })
 }
 
+/// Returns true if the routes of a deployment's previews use TLS.
+pub(crate) fn uses_tls(parent: &DeploymentSpec) -> bool {
+    parent.acme || parent.routes.iter().any(|route| route.tls)
+}
+
 pub(crate) fn current_terms(state: &ClusterState, name: &DeploymentName) -> Option<String> {
     terms(parent(state, name).filter(|_| !name.is_rehearsal())?.spec())
 }

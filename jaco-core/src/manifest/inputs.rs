@@ -21,6 +21,8 @@ pub struct ProjectInputs {
     pub overlay: Option<Source>,
     /// The name of the preview to describe instead of the deployment, such as `pr-12`.
     pub preview: Option<String>,
+    /// The value of `${JACO_PREVIEW_URL}`.
+    pub preview_url: Option<String>,
     /// The value of `${JACO_COMMIT}`.
     pub commit: Option<String>,
     /// The variables of `jaco env set`, or their placeholders.

@@ -1,6 +1,6 @@
 //! The proxy that external clients connect to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use async_trait::async_trait;
 
 use crate::cluster::traffic::Responses;
 use crate::id::{Domain, ReplicaId};
+use crate::node::ingress::previews::PreviewClients;
 use crate::node::ingress::rate_limit::RateUsage;
 use crate::node::ingress::response_samples::ResponseSamples;
 use crate::node::ingress::slow_requests::SlowRequest;
@@ -19,6 +20,16 @@ use crate::node::ingress::{InFlight, RouteTable};
 pub trait IngressProxy: Send + Sync + 'static {
     /// Replaces the table. Requests and TCP connections in progress keep the one they started with.
     fn publish(&self, table: Arc<RouteTable>);
+
+    /// Limits the containers of each preview to its own routes, in this table and all later ones.
+    #[doc(hidden)]
+    fn confine_previews(&self, _clients: &PreviewClients) {}
+
+    /// Returns the ports that are open on all addresses, and obey [`Self::confine_previews`].
+    #[doc(hidden)]
+    fn ports_for_previews(&self) -> BTreeSet<u16> {
+        BTreeSet::new()
+    }
 
     /// Returns the requests and connections in progress to a replica that has left the table.
     fn in_flight(&self, _replica: &ReplicaId) -> InFlight {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::ClusterState;
-use crate::cluster::previews::needs_login;
+use crate::cluster::previews::{needs_login, uses_tls};
 use crate::hash::sha256_hex;
 use crate::id::{Domain, is_dns_label};
 use crate::manifest::extras::PreviewPolicy;
@@ -38,7 +38,7 @@ pub(super) fn rewrite(
         .map(|host| format!("another deployment uses {host}; choose another name or domain"))
         .collect();
 
-    let has_tls = parent.acme || parent.routes.iter().any(|route| route.tls);
+    let has_tls = uses_tls(parent);
     let mut loses_login = needs_login(parent);
     for route in &mut spec.routes {
         route.domain = hosts[&route.domain].clone();
@@ -57,6 +57,13 @@ pub(super) fn rewrite(
                 .request_headers
                 .entry("authorization".to_owned())
                 .or_default();
+        }
+        for origin in rules.cors.iter_mut().flat_map(|cors| &mut cors.origins) {
+            if let Some((scheme, domain)) = origin.split_once("://")
+                && let Some(host) = hosts.get(domain)
+            {
+                *origin = format!("{}://{host}", if has_tls { "https" } else { scheme });
+            }
         }
         rules.on_demand = None;
         rules

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::verdict::{Headline, Severity, verdict};
 use crate::access::Rights;
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
@@ -17,6 +18,9 @@ use crate::time::Timestamp;
 #[non_exhaustive]
 pub struct PreviewList {
     pub previews: Vec<PreviewRow>,
+    /// The main address of any preview of the requested deployment, such as
+    /// `https://{name}.preview.example.com`.
+    pub url_pattern: Option<String>,
 }
 
 /// A preview or rehearsal.
@@ -33,9 +37,13 @@ pub struct PreviewRow {
     pub expires_at: Option<Timestamp>,
     /// The reason why it got no data.
     pub failure: Option<String>,
+    /// The health of an open preview, as in `jaco status`.
+    pub health: Option<Headline>,
+    /// The reason why an open preview is down, or does not run its last commit.
+    pub problem: Option<String>,
 }
 
-/// The stage in the life of a preview. `jaco status` has the health of its services.
+/// The stage in the life of a preview.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -63,7 +71,22 @@ pub fn list(state: &ClusterState, rights: &Rights, parent: Option<&DeploymentNam
         .filter_map(|name| row(state, name));
     PreviewList {
         previews: rows.collect(),
+        url_pattern: parent.and_then(|parent| url_pattern(state, rights, parent)),
     }
+}
+
+fn url_pattern(state: &ClusterState, rights: &Rights, parent: &DeploymentName) -> Option<String> {
+    let spec = state.deployments.get(parent)?.spec();
+    let zone = spec.preview_policy()?.zone;
+    let scheme = if previews::uses_tls(spec) {
+        "https"
+    } else {
+        "http"
+    };
+
+    rights
+        .covers(&parent.preview("any"))
+        .then(|| format!("{scheme}://{{name}}.{zone}"))
 }
 
 fn row(state: &ClusterState, name: DeploymentName) -> Option<PreviewRow> {
@@ -84,7 +107,19 @@ fn row(state: &ClusterState, name: DeploymentName) -> Option<PreviewRow> {
     };
 
     let open = deployment.filter(|_| stage != PreviewState::Removing);
+    let verdict = open
+        .filter(|_| stage == PreviewState::Open)
+        .map(|open| verdict(state, open));
+    let problem = verdict.as_ref().and_then(|verdict| {
+        let worst = verdict.conditions.first();
+        worst
+            .filter(|worst| worst.severity <= Severity::Failure)
+            .or_else(|| verdict.obstacle())
+    });
+
     Some(PreviewRow {
+        health: verdict.as_ref().map(|verdict| verdict.headline),
+        problem: problem.map(|condition| condition.sentence()),
         state: stage,
         urls: open.map(|open| urls(open)).unwrap_or_default(),
         commit: open.and_then(|open| Some(open.revision().bundle.commit()?.to_string())),

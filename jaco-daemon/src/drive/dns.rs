@@ -9,6 +9,7 @@ use jaco_core::cluster::ClusterState;
 use jaco_core::id::NodeName;
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
 use jaco_core::node::health::supervision::COMPUTE_DEADLINE;
+use jaco_core::node::ingress::previews::listens_on_gateways;
 use jaco_core::node::network::dns::{self, Zones};
 use jaco_core::ports::DnsResponder;
 
@@ -39,7 +40,13 @@ impl Reconciler for DnsLoop {
     }
 
     async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
-        let zones = Arc::new(dns::zones(state, &self.node).without(&self.config.isolation_deny));
+        let config = &self.config;
+        let mut zones = dns::zones(state, &self.node).without(&config.isolation_deny);
+        if listens_on_gateways(config.http, config.https) {
+            zones = zones.with_preview_domains(state, &config.trusted_proxies);
+        }
+
+        let zones = Arc::new(zones);
         if self.published.as_ref() != Some(&zones) {
             self.dns.publish(Arc::clone(&zones));
             self.published = Some(zones);

@@ -1,6 +1,7 @@
 //! Firewall driver: keeps the nftables table in sync with the state and reports the isolation
 //! status.
 
+use std::net::SocketAddrV4;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use jaco_core::node::network::firewall::{
 };
 use jaco_core::node::network::forwarding::{AddressForward, forwards};
 use jaco_core::ports::{Firewall, HostError};
+use tokio::sync::watch;
 
 use super::resync::Resync;
 use crate::member::LocalMember;
@@ -33,6 +35,7 @@ pub(super) struct FirewallLoop {
     pub(super) firewall: Arc<dyn Firewall>,
     pub(super) hosts: Arc<Hosts>,
     pub(super) signals: Arc<Signals>,
+    pub(super) preview_entrances: watch::Receiver<Vec<SocketAddrV4>>,
     pub(super) resync: Resync,
     /// The table that was last loaded and read back.
     pub(super) verified: Option<Ruleset>,
@@ -63,7 +66,11 @@ impl Reconciler for FirewallLoop {
     }
 
     async fn woken(&mut self) {
-        self.firewall.changed().await;
+        tokio::select! {
+            biased;
+            () = self.firewall.changed() => {}
+            Ok(()) = self.preview_entrances.changed() => return,
+        }
         self.is_suspect = true;
         tokio::time::sleep(FIREWALL_DEBOUNCE).await;
     }
@@ -79,6 +86,8 @@ impl Reconciler for FirewallLoop {
         let Some(basis) = FirewallBasis::of(state, &local, |host| hosts.get(host).copied()) else {
             return Ok(RESYNC_INTERVAL);
         };
+        let basis =
+            basis.with_preview_entrances(state, &self.preview_entrances.borrow_and_update());
         let inputs = (basis, forwards(state, &self.member.name));
         if std::mem::take(&mut self.is_suspect) || self.inputs.as_ref() != Some(&inputs) {
             let table = match (&self.inputs, &self.verified) {

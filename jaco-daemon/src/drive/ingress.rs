@@ -13,6 +13,7 @@ use jaco_core::id::DeploymentKind;
 use jaco_core::manifest::spec::Content;
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
 use jaco_core::node::health::supervision::COMPUTE_DEADLINE;
+use jaco_core::node::ingress::previews::PreviewClients;
 use jaco_core::node::ingress::{self, RouteTable};
 use jaco_core::ports::{BlobStore, ControlPlane, IngressProxy};
 
@@ -127,12 +128,21 @@ impl Reconciler for IngressLoop {
         }
         self.was_cut_off = is_cut_off;
 
+        // This comes first, since the firewall of the previous run may still admit previews.
+        let previews = PreviewClients::of(state);
+        self.ingress.confine_previews(&previews);
+
         let table = Arc::new(table);
         if self.published.as_ref() != Some(&table) {
             self.ingress.publish(Arc::clone(&table));
             self.published = Some(table);
         }
         self.signals.routed_at.send_replace(state.index);
+
+        let entrances = previews.entrances(&self.ingress.ports_for_previews());
+        if *self.signals.preview_entrances.borrow() != entrances {
+            self.signals.preview_entrances.send_replace(entrances);
+        }
 
         let failed = self.ingress.failed_listeners();
         for (address, reason) in failed

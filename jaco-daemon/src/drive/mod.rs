@@ -319,6 +319,7 @@ fn start_container_loops(
         facts: Arc::clone(&node.facts),
         is_suspect: true,
         redirected: None,
+        preview_entrances: node.signals.preview_entrances.subscribe(),
     };
     supervisor.spawn_loop(member, firewall);
 

@@ -189,7 +189,7 @@ impl TunnelEndpoint<'_> {
 
         let held = (inlet, counted);
         let frames = futures::stream::unfold((reader, held), |(mut reader, held)| async {
-            // There are no pings before the handshake, which a client may never complete.
+            // Pings begin only after the handshake, which a client may never complete.
             let mut bytes = BytesMut::with_capacity(BUFFER);
             let read = tokio::time::timeout(2 * CLIENT_TIMEOUT, reader.read_buf(&mut bytes));
             let count = read.await.ok()?.ok()?;

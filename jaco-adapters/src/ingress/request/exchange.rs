@@ -17,7 +17,7 @@ use super::response_body::{IdleLimit, ResponseBody};
 use super::response_rules::ResponseRules;
 use super::upgrade::UpgradeTunnel;
 use super::versions::VersionedRequest;
-use super::{forward_auth, headers};
+use super::{forward_auth, headers, preview_login};
 use crate::ingress::context::WorkerContext;
 use crate::ingress::table::{Table, UseKind};
 use crate::ingress::telemetry::access_log::AccessLogEntry;
@@ -53,6 +53,12 @@ impl Exchange<'_> {
         let policy = &rules.policy;
         if let Some(auth) = &policy.service_auth {
             headers::remove_if(&mut head.headers, |name| is_forged_identity(auth, name));
+        }
+        if self.route.deployment.is_preview() {
+            preview_login::hide_cookies(&mut head.headers);
+        }
+        if policy.preview_login.is_some() {
+            preview_login::hide_password(&mut head.headers);
         }
         if let Some(user) = rules.user.take() {
             head.headers.insert(headers::X_FORWARDED_USER, user);
@@ -97,7 +103,9 @@ impl Exchange<'_> {
             rules.is_denied = true;
             return Ok(Some(answer));
         }
-        rules.cookies = forward_auth::accept(auth, answer, &mut head.headers).await;
+        rules
+            .cookies
+            .extend(forward_auth::accept(auth, answer, &mut head.headers).await);
         Ok(None)
     }
 

@@ -10,6 +10,7 @@ mod error;
 mod exchange;
 mod forward_auth;
 mod headers;
+mod preview_login;
 mod response_body;
 mod response_rules;
 mod responses;
@@ -145,7 +146,7 @@ async fn forward(
         return Ok(responses::challenge(answer));
     }
     let path = target::matched_path(&head.uri)?;
-    let mut route = find_route(table, host, &path, client.is_tls)?;
+    let mut route = find_route(table, host, &path, client)?;
 
     let mut address = Some(client.ip.to_canonical());
     let (mut origin, mut was_tls) = (None, client.is_tls);
@@ -184,7 +185,7 @@ async fn forward(
             }
 
             table = later_table.insert(Box::pin(request.hold(route, hold)).await);
-            route = find_route(table, host, &path, client.is_tls)?;
+            route = find_route(table, host, &path, client)?;
             is_due = RequestCheck::follows_hold;
         }
         if let Some(response) = Box::pin(request.screen(table, route, rules, is_due)).await? {
@@ -251,12 +252,17 @@ fn find_route<'a>(
     table: &'a Table,
     host: &str,
     path: &str,
-    is_tls: bool,
+    client: &ClientConnection,
 ) -> Result<&'a Route, ProxyError> {
     let route = table.routes.find(host, path);
     // A route without TLS is not served over TLS.
-    let route = route.filter(|route| route.tls || !is_tls);
-    route.ok_or(ProxyError::NoRoute)
+    let route = route.filter(|route| route.tls || !client.is_tls);
+
+    // The containers of a preview reach no other deployment.
+    let preview = table.previews.owner(client.ip);
+    route
+        .filter(|route| preview.is_none_or(|own| *own == route.deployment))
+        .ok_or(ProxyError::NoRoute)
 }
 
 /// Adapts a response that does not come from the service to the client's protocol.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use hyper::Response;
 use hyper::header::{
-    ACCEPT, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE,
-    ETAG, HeaderMap, HeaderName, HeaderValue, LAST_MODIFIED, LOCATION, ORIGIN, PROXY_AUTHORIZATION,
-    SET_COOKIE, TRAILER,
+    ACCEPT, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE,
+    CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue, LAST_MODIFIED, LOCATION, ORIGIN,
+    PROXY_AUTHORIZATION, SET_COOKIE, TRAILER,
 };
 use hyper::http::request::Parts;
 use jaco_core::manifest::spec::Content;
@@ -26,7 +26,7 @@ pub(super) struct ResponseRules {
     origin: Option<HeaderValue>,
     /// The client's view of the route, if the service's redirects need its prefix.
     pub(super) stripped: Option<redirect::PrefixedSite>,
-    /// Cookies to set: the sticky one, and those of the authentication server.
+    /// Cookies to set: the sticky one, a preview's, and those of the authentication server.
     pub(super) cookies: Vec<HeaderValue>,
     /// The user that basic authentication has identified.
     pub(super) user: Option<HeaderValue>,
@@ -96,6 +96,10 @@ impl ResponseRules {
 
         let is_failure = status >= 400 || self.is_denied;
         change_headers(headers, self.policy.response_headers(is_failure));
+        if self.policy.preview_login.is_some() {
+            // A shared cache cannot see that a request with only a cookie was authenticated.
+            headers.append(CACHE_CONTROL, HeaderValue::from_static("private"));
+        }
         for cookie in self.cookies {
             headers.append(SET_COOKIE, cookie);
         }
@@ -112,16 +116,16 @@ impl ResponseRules {
     }
 
     fn share_across_origins(&self, headers: &mut HeaderMap) {
-        let Some(settings) = &self.policy.rules.cors else {
+        let origin = text(self.origin.as_ref());
+        let Some(settings) = self.policy.cors_for(origin, self.is_tls) else {
             return;
         };
 
-        headers::remove_if(headers, |name| cors::GRANTS.contains(&name));
+        if self.policy.rules.cors.is_some() {
+            headers::remove_if(headers, |name| cors::GRANTS.contains(&name));
+        }
         headers::vary(headers, "Origin");
-        change_headers(
-            headers,
-            cors::response_headers(settings, text(self.origin.as_ref())),
-        );
+        change_headers(headers, cors::response_headers(&settings, origin));
     }
 }
 

@@ -10,20 +10,23 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
+use jaco_core::manifest::route_rules::BasicAuth;
 use jaco_core::node::ingress::error_pages::HtmlPreference;
 use jaco_core::node::ingress::redirect::{self, RedirectedRequest};
 use jaco_core::node::ingress::route_rules::{RequestCheck, RoutePolicy, UpstreamChoice};
 use jaco_core::node::ingress::{Route, Upstream, cors};
+use jaco_core::ports::Clock;
 use tokio::time::{Instant, timeout_at};
 
 use super::connection::ClientConnection;
 use super::error::ProxyError;
 use super::response_body::ResponseBody;
 use super::response_rules::{ResponseRules, change_headers, text};
-use super::{basic_auth, headers, responses, target};
+use super::{basic_auth, headers, preview_login, responses, target};
 use crate::ingress::context::WorkerContext;
 use crate::ingress::table::Table;
 use crate::ingress::upstream::request_body::Upload;
+use crate::system::SystemClock;
 
 /// A request whose host and path are known.
 #[derive(Clone, Copy)]
@@ -102,10 +105,11 @@ impl RoutedRequest<'_> {
                 // A browser sends no credentials with a preflight.
                 RequestCheck::Password => {
                     match (self.preflight(policy), &policy.rules.basic_auth) {
-                        (None, Some(auth)) => {
-                            let (logins, headers) = (&shared.logins, &self.head.headers);
-                            rules.user =
-                                basic_auth::user(logins, policy, auth, headers, client).await?;
+                        // A preview's own containers can reach its services directly anyway.
+                        (None, Some(auth))
+                            if table.previews.owner(self.client.ip) != Some(&route.deployment) =>
+                        {
+                            self.log_in(auth, rules, client).await?;
                             (rules.user.is_none()).then(|| responses::unauthorized(&auth.realm))
                         }
                         (preflight, _) => preflight,
@@ -135,6 +139,32 @@ impl RoutedRequest<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Sets the user of `rules` if the request has a valid password, or a preview's cookie.
+    async fn log_in(
+        &self,
+        auth: &BasicAuth,
+        rules: &mut ResponseRules,
+        client: IpAddr,
+    ) -> Result<(), ProxyError> {
+        let headers = &self.head.headers;
+        let logins = &self.context.shared.logins;
+        rules.user = basic_auth::user(logins, &rules.policy, auth, headers, client).await?;
+
+        if let Some(login) = &rules.policy.preview_login {
+            let now = SystemClock.now();
+            let remembered = preview_login::user(login, headers, now);
+            match &rules.user {
+                Some(user) if remembered.as_ref() != Some(user) => {
+                    rules
+                        .cookies
+                        .extend(preview_login::issue(login, user, self.was_tls, now));
+                }
+                _ => rules.user = remembered,
+            }
+        }
+        Ok(())
     }
 
     /// Returns a redirect to HTTPS if the route uses TLS and has a certificate, or may get one on
@@ -177,16 +207,17 @@ impl RoutedRequest<'_> {
         }
     }
 
-    /// Returns the response if this is a CORS preflight, and the route has `cors`.
+    /// Returns the response if this is a CORS preflight, and the route has rules for it.
     fn preflight(&self, policy: &RoutePolicy) -> Option<Response<ResponseBody>> {
-        let (settings, headers) = (policy.rules.cors.as_ref()?, &self.head.headers);
+        let headers = &self.head.headers;
         let method = headers.get(ACCESS_CONTROL_REQUEST_METHOD);
         if self.head.method != Method::OPTIONS || method.and(headers.get(ORIGIN)).is_none() {
             return None;
         }
 
+        let settings = policy.cors_for(text(headers.get(ORIGIN)), self.was_tls)?;
         let names = text(headers.get(ACCESS_CONTROL_REQUEST_HEADERS));
-        let allowed = cors::preflight_headers(settings, text(method), names);
+        let allowed = cors::preflight_headers(&settings, text(method), names);
         let mut response = responses::no_content();
         change_headers(response.headers_mut(), allowed);
         Some(response)

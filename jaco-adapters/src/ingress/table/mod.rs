@@ -11,6 +11,7 @@ use jaco_core::cluster::certs::Issued;
 use jaco_core::id::{Domain, ReplicaId, find_by_host};
 use jaco_core::manifest::spec::Protocol;
 use jaco_core::node::ingress::balance::UpstreamLoad;
+use jaco_core::node::ingress::previews::PreviewClients;
 use jaco_core::node::ingress::{InFlight, Route, RouteTable, Upstream};
 use jaco_core::ports::Sealer;
 use rustls::sign::CertifiedKey;
@@ -25,6 +26,7 @@ pub(super) use upstream::{UpstreamUse, UseKind};
 #[derive(Default)]
 pub(super) struct Table {
     pub(super) routes: Arc<RouteTable>,
+    pub(super) previews: PreviewClients,
     certificates: HashMap<Domain, Arc<ServedCertificate>>,
     /// The IP address whose certificate a client without a server name gets.
     address: Option<Domain>,
@@ -92,6 +94,7 @@ impl Table {
             address: routes.address_certificate().cloned(),
             counts: counted.collect(),
             certificates: certificates.collect(),
+            previews: previous.previews.clone(),
             routes,
             upstreams,
             withdrawn,

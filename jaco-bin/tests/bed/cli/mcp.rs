@@ -23,6 +23,7 @@ impl Assistant {
         let mut command = Command::new(env!("CARGO_BIN_EXE_jaco"));
         command.arg("mcp").arg(project.dir()).args(flags);
         command.envs(host.environment()).env("AMBIENT", SECRET);
+        command.env("JACO_COMMIT", "c0ffee1");
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut server = host.enter(|| command.spawn()).unwrap().unwrap();
 
@@ -185,5 +186,19 @@ fn writer_applies_only_its_plan(host: &Host, project: &Project, write: &dyn Fn(&
         let plan = writer.plan();
         assert!(plan["plan"].is_null(), "{plan}");
         assert!(plan["cannot_apply"].to_string().contains(reason), "{plan}");
+    }
+
+    // Only the first apply has a commit, since this one keeps an image that was built earlier.
+    project.write("jaco.yaml", JACO).unwrap();
+    project.write("Dockerfile", "FROM scratch").unwrap();
+    write("build: .\n    scale: 0");
+    let plan = json!({"plan": writer.plan()["plan"]});
+    writer.call("apply", &plan).unwrap();
+    let history = host.jaco_text(&["history", "shop", "-o", "json"]).unwrap();
+    let history: Value = serde_json::from_str(&history).unwrap();
+    assert!(history.to_string().contains("c0ffee1"), "{history}");
+    for row in history["revisions"].as_array().unwrap() {
+        let has_commit = row.to_string().contains("c0ffee1");
+        assert!(row["current"] == false || !has_commit, "{row}");
     }
 }

@@ -109,9 +109,13 @@ async fn resolve(session: &McpSession) -> Result<(Bundle, Vec<String>), Failure>
     }
 
     let files = ComposeFiles::default();
-    let project =
+    let mut project =
         LoadedProject::load(context, manifests, &files, &InputArgs::default(), purpose).await?;
     let images = build::current_images(context, &project.manifests, &[], reuse).await?;
+    if !images.is_empty() {
+        // Those images have the code of an earlier commit.
+        project.commit = None;
+    }
 
     let (bundle, mut notices) = project.resolve(IS_STRICT, &images)?;
     notices.extend(images.keys().map(|service| {

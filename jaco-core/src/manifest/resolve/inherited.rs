@@ -66,7 +66,7 @@ pub(super) fn check(
     }
 
     for volume in not_replaced(&common, &own, "volumes", |_| true) {
-        if has_fixed_storage(&volume.value) {
+        if has_fixed_storage(&volume.value) && !is_preview {
             report(volume, "volumes", "is also the volume");
         }
     }

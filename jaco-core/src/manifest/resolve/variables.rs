@@ -23,6 +23,7 @@ const FILES: &str = "COMPOSE_FILE";
 const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 const COMMIT: &str = "JACO_COMMIT";
 const PREVIEW: &str = "JACO_PREVIEW";
+const PREVIEW_URL: &str = "JACO_PREVIEW_URL";
 const LOAD_ENV_HINT: &str =
     "it is set in .env, which jaco.yaml does not load: add `environment: .env` to jaco.yaml";
 
@@ -64,6 +65,9 @@ impl FileVariables {
         let preview = inputs.and_then(|inputs| Some((PREVIEW.to_owned(), inputs.preview.clone()?)));
         let is_preview = preview.is_some();
         let mut variables = Self::default().or(commit.into_iter().chain(preview).collect());
+        if let Some(url) = inputs.and_then(|inputs| inputs.preview_url.clone()) {
+            variables = variables.or([(PREVIEW_URL.to_owned(), url)].into());
+        }
 
         let sources = listed_sources(jaco, findings);
         if sources.is_empty() && !is_preview {
@@ -139,7 +143,7 @@ impl FileVariables {
     /// Looks up a variable for interpolation, and records its value for redaction.
     pub(super) fn get_and_record(&self, name: &str) -> Option<&str> {
         let value = self.get(name)?;
-        let is_public = [COMMIT, PREVIEW, PROJECT_NAME].contains(&name);
+        let is_public = [COMMIT, PREVIEW, PREVIEW_URL, PROJECT_NAME].contains(&name);
 
         let mut used = self.used_values.borrow_mut();
         if !is_public && !used.contains(value) && is_distinctive(value) {

@@ -13,6 +13,7 @@ use std::time::Duration;
 use route_rules::RoutePolicy;
 use upstreams::{DeploymentUpstreams, Frontend};
 
+use self::previews::PreviewLogin;
 use self::versions::RouteVersions;
 use crate::certs;
 use crate::cluster::certs::{Challenge, Issued};
@@ -38,6 +39,8 @@ pub mod htpasswd;
 pub mod listeners;
 #[doc(hidden)]
 pub mod login_servers;
+#[doc(hidden)]
+pub mod previews;
 pub mod protocol;
 pub mod rate_limit;
 pub mod redirect;
@@ -262,7 +265,7 @@ pub fn table(state: &ClusterState, node: &NodeName) -> RouteTable {
         .filter(|deployment| !deployment.deleting)
     {
         let upstreams = DeploymentUpstreams::of(state, node, deployment);
-        add_routes(&mut table, deployment, &upstreams);
+        add_routes(&mut table, state, deployment, &upstreams);
         add_ports(&mut table, deployment, &upstreams);
     }
     add_certificates(&mut table, state);
@@ -374,9 +377,12 @@ impl RouteTable {
 
 fn add_routes(
     table: &mut RouteTable,
+    state: &ClusterState,
     deployment: &Deployment,
     upstreams: &DeploymentUpstreams<'_>,
 ) {
+    let login = PreviewLogin::of(state, deployment).map(Arc::new);
+
     for route in &deployment.spec().routes {
         let frontend = Frontend::Route(&route.domain, &route.path);
         let backend = (&route.service, route.port);
@@ -391,6 +397,9 @@ fn add_routes(
             RouteVersions::of(deployment, &route.service, &serving, &upstreams.canaries)
         {
             policy.get_or_insert_default().versions = Some(Arc::new(versions));
+        }
+        if let Some((policy, login)) = policy.as_mut().zip(login.as_ref()) {
+            policy.set_preview_login(Arc::clone(login));
         }
 
         table

@@ -3,16 +3,18 @@
 //! Invariants (`tests/node/ingress/route_rules_props.rs`): `deny` overrides `allow`; a client with
 //! a valid cookie keeps its replica; the canary gets its share of the other requests.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::previews::PreviewLogin;
 use super::upstreams::Upstream;
 use super::versions::RouteVersions;
 use crate::cluster::deployment::Maintenance;
 use crate::id::{ReplicaId, ServiceName};
-use crate::manifest::route_rules::{ForwardAuth, RouteRules};
+use crate::manifest::route_rules::{Cors, ForwardAuth, RouteRules};
 use crate::manifest::spec::Content;
 
 /// The name of the cookie that keeps a client on its replica.
@@ -121,6 +123,9 @@ pub struct RoutePolicy {
     pub guarded_prefix: Option<String>,
     /// The blobs of the rules that this node has loaded, by hash.
     pub blobs: BTreeMap<String, Arc<Content>>,
+    /// Set if `basic_auth` is the login of a preview.
+    #[doc(hidden)]
+    pub preview_login: Option<Arc<PreviewLogin>>,
 }
 
 /// The replicas to try for one request.
@@ -207,6 +212,32 @@ impl RoutePolicy {
             upstreams: if is_canary { canary } else { own },
             pinned: None,
         }
+    }
+
+    pub(super) fn set_preview_login(&mut self, login: Arc<PreviewLogin>) {
+        // The stored rule removes every `Authorization`, which nodes of older versions rely on.
+        self.rules
+            .request_headers
+            .retain(|name, value| name != "authorization" || !value.is_empty());
+        self.preview_login = Some(login);
+    }
+
+    /// Returns the CORS rules for a request, or `None` if they are left to the service.
+    ///
+    /// The pages of a preview must send the cookie of its login. Its services do not expect that,
+    /// and cannot be asked, since a preflight has no credentials.
+    #[doc(hidden)]
+    pub fn cors_for(&self, origin: &str, is_tls: bool) -> Option<Cow<'_, Cors>> {
+        let login = self.preview_login.as_ref();
+        if !login.is_some_and(|login| login.is_own_origin(origin, is_tls)) {
+            return self.rules.cors.as_ref().map(Cow::Borrowed);
+        }
+
+        Some(Cow::Owned(Cors {
+            origins: vec![origin.to_owned()],
+            credentials: true,
+            ..self.rules.cors.clone().unwrap_or_default()
+        }))
     }
 
     pub(super) fn name_cookie_after(&mut self, service: &ServiceName) {

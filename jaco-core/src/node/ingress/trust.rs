@@ -118,6 +118,10 @@ impl TrustedPeers {
         smallest.map(|(_, preamble)| *preamble)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.blocks.is_empty()
+    }
+
     /// Returns true if `address` is trusted.
     pub fn contains(&self, address: IpAddr) -> bool {
         self.preamble(address).is_some()

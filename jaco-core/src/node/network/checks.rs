@@ -150,7 +150,11 @@ pub fn differences(
 
     // Forwards change with the state of every replica, so only the firewall's own loop checks them.
     let routes = &found.routes - &forwarding::kept_routes(state, node);
-    let ruleset = found.ruleset.clone().without_forwards();
+    let ruleset = found
+        .ruleset
+        .clone()
+        .without_forwards()
+        .without_preview_entrances();
 
     let routes = mesh::diff_routes(&wanted, &routes);
     let routes = routes.iter().map(|action| match action {

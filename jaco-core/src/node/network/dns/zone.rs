@@ -8,11 +8,14 @@ use crate::cidr::Block;
 use crate::cluster::addresses::{Pool, gateway};
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::lineage::{LineageRecord, has_distinct_replicas, has_identity};
+use crate::cluster::previews;
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::is_avoided;
 use crate::id::{DeploymentName, NetworkName, NodeName, ServiceName};
 use crate::manifest::spec::{NetworkMode, Placement, ServiceSpec};
 use crate::node::containers;
+use crate::node::ingress::previews::PreviewClients;
+use crate::node::ingress::trust::TrustedPeers;
 use crate::node::network::bridges;
 
 /// The parent domain of all cluster names.
@@ -88,6 +91,35 @@ impl Zones {
             });
         }
         self.upstreams = all;
+        self
+    }
+
+    /// Resolves the domains of each preview, inside it, to the ingress on its gateway.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_preview_domains(mut self, state: &ClusterState, balancers: &TrustedPeers) -> Self {
+        for (gateway, name) in PreviewClients::of(state).gateways {
+            let Some((&zone, preview)) =
+                self.bridges.get(&gateway).zip(state.deployments.get(&name))
+            else {
+                continue;
+            };
+
+            // If TLS ends at a balancer that the preview can reach, only that serves its HTTPS.
+            let reaches_balancer = !balancers.is_empty()
+                && previews::policy(state, &name).is_some_and(|policy| policy.egress);
+            for route in preview
+                .spec()
+                .routes
+                .iter()
+                .filter(|route| route.tls || !reaches_balancer)
+            {
+                self.zones[zone]
+                    .names
+                    .entry(route.domain.to_string())
+                    .or_insert(vec![gateway]);
+            }
+        }
         self
     }
 

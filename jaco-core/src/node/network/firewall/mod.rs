@@ -13,7 +13,7 @@ mod previews;
 mod ruleset;
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
 use serde_json::{Value, json};
 
@@ -95,6 +95,17 @@ impl FirewallBasis {
             local: local.clone(),
             previews: PreviewNetworks::of(state, &resolve),
         })
+    }
+
+    /// Admits each preview to those of `entrances` that are on its own gateways.
+    #[must_use]
+    pub fn with_preview_entrances(
+        mut self,
+        state: &ClusterState,
+        entrances: &[SocketAddrV4],
+    ) -> Self {
+        self.previews.admit(state, entrances);
+        self
     }
 
     /// Builds the table, without the forwards of former addresses.

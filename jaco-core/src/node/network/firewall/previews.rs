@@ -1,8 +1,10 @@
 //! Keeps previews away from the nodes, which serve production's ports and routes, and from the
 //! outside world unless `previews.egress` is set. In a drill, every network is confined.
+//!
+//! On its own gateways, a preview reaches DNS, and the ingress once that refuses it other routes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddrV4};
 
 use serde_json::json;
 
@@ -14,6 +16,7 @@ use crate::cluster::{ClusterState, previews};
 /// The set of the nodes' addresses.
 const HOSTS: &str = "jaco_hosts";
 const DNS_PORT: u16 = 53;
+const ENTRANCE_COMMENT: &str = "routes of a preview";
 
 /// The input of the rules. It is empty in a cluster without previews.
 #[derive(PartialEq, Eq)]
@@ -21,6 +24,8 @@ pub(super) struct PreviewNetworks {
     /// True for each network that may reach the outside world.
     egress: BTreeMap<Scope, bool>,
     hosts: BTreeSet<IpAddr>,
+    /// The ports of the ingress that each network may reach.
+    entrances: Vec<(Scope, u16)>,
 }
 
 impl PreviewNetworks {
@@ -45,7 +50,22 @@ impl PreviewNetworks {
             }
             hosts.retain(IpAddr::is_ipv4);
         }
-        Self { egress, hosts }
+        Self {
+            egress,
+            hosts,
+            entrances: Vec::new(),
+        }
+    }
+
+    pub(super) fn admit(&mut self, state: &ClusterState, entrances: &[SocketAddrV4]) {
+        for scope in self.egress.keys() {
+            let gateway = state.subnets[scope].gateway();
+            let own = entrances
+                .iter()
+                .filter(|entrance| *entrance.ip() == gateway);
+            self.entrances
+                .extend(own.map(|entrance| (scope.clone(), entrance.port())));
+        }
     }
 
     /// Adds the rules for forwarded packets. They must follow those that accept a network's own.
@@ -66,6 +86,12 @@ impl PreviewNetworks {
     /// Adds the rules for packets to this host. They must precede those that accept a network's
     /// own, since every service of the host also listens on its gateway.
     pub(super) fn input(&self, ruleset: &mut Ruleset, sets: &BTreeMap<&Scope, String>) {
+        for (scope, port) in &self.entrances {
+            let port = equal("==", &payload("tcp", "dport"), &json!(port));
+            let matches = vec![from(&sets[scope]), to(&sets[scope]), port];
+            ruleset.rule("input", ENTRANCE_COMMENT, matches, "accept");
+        }
+
         for set in self.egress.keys().map(|scope| &sets[scope]) {
             for protocol in ["tcp", "udp"] {
                 let dns = equal("==", &payload(protocol, "dport"), &json!(DNS_PORT));
@@ -78,5 +104,15 @@ impl PreviewNetworks {
             }
             ruleset.rule("input", "out of a preview", vec![from(set)], "drop");
         }
+    }
+}
+
+impl Ruleset {
+    /// Removes the rules that depend on the listeners of the ingress, and not only on the state.
+    pub(crate) fn without_preview_entrances(mut self) -> Self {
+        if let Some(rules) = self.rules.get_mut("input") {
+            rules.retain(|rule| rule["comment"] != ENTRANCE_COMMENT);
+        }
+        self
     }
 }
