@@ -404,6 +404,11 @@ parity-config: $(JACO_COMPOSE) ## Compare resolved files with docker compose 5 (
 	@JACO_COMPOSE=$(JACO_COMPOSE) $(CARGO) test --quiet -p jaco-core --test integration \
 		manifest::reference -- --include-ignored --nocapture
 
+.PHONY: parity-builds
+parity-builds: deps $(JACO_COMPOSE) ## Compare the inputs of builds with `docker compose build --print`
+	JACO_COMPOSE=$(JACO_COMPOSE) $(CARGO) test --workspace --test integration builds_get_the_inputs -- \
+		--include-ignored --nocapture
+
 .PHONY: parity
 parity: parity-config deps build ## Also compare containers with those of docker-compose, key by key
 	@packaging/install-deps.sh parity

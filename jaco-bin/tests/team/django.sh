@@ -10,10 +10,7 @@ main() {
     jaco env set shop PASSWORD=production-password
     merge first
 
-    (cd && follow git 1)
-    (cd && eval "$(guide git sh 2 | sed "s|git@git.example.com:|root@${NODES%% *}:$HOME/|")" \
-        --known-hosts known_hosts --every 5s)
-    follow git 3
+    add_source 's/--build-on [^ ]*//'
     eventually prints stored get --form file=@nginx.conf https://shop.example.com/
     sql shop "CREATE TABLE customers AS SELECT 1 AS id, 'private-person@mail.test' AS email"
     sql shop 'CREATE ROLE reports; GRANT SELECT ON customers TO reports'
@@ -22,6 +19,60 @@ main() {
     branch_gets_a_preview
     merge_reaches_production
     bad_commit_stays_back
+}
+
+# Follows the guide, with this edit of its `jaco source add`.
+add_source() {
+    (cd && follow git 2)
+    (cd && eval "$(guide git sh 3 | sed "s|git@git.example.com:|root@${NODES%% *}:$HOME/|; $1")" \
+        --known-hosts known_hosts --every 5s)
+    follow git 4
+}
+
+push() {
+    commit "$1"
+    git push --quiet ~/team/shop.git HEAD:main
+    eventually prints "$(git rev-parse --short=12 HEAD) +$2" jaco source commits shop
+}
+
+# An ordinary project goes from a push to HTTPS. The registry has only its base images.
+push_to_deploy() {
+    "$tests/apps/push-images.sh" "$tests/../../target/apps" "$REGISTRY" nginx python postgres redis
+    cp -r "$tests"/apps/stacks/django/{Dockerfile,compose.yaml,nginx.conf,gallery} .
+    sed -i '/context:/,/gallery$/d; s/build:/build: ./; /correct-horse/d' compose.yaml
+    sed -i 's/environment:/env_file: .env/' compose.yaml
+    sed -i "s/^ARG REGISTRY/&=$REGISTRY/" Dockerfile
+    printf 'REGISTRY=%s\nPOSTGRES_PASSWORD=production-password\n' "$REGISTRY" >.env
+    echo .env >.gitignore
+
+    jaco init --domain shop.example.com=nginx:80
+    sed -i "s/^environment: .*/$(guide git yaml 1)/" jaco.yaml
+    follow git 1
+    start_git_server
+    commit first
+    git push --quiet ~/team/shop.git HEAD:main
+    add_source 's/$/ --build-memory 512m/'
+    eventually prints stored get --form file=@nginx.conf https://shop.example.com/
+
+    cp -r "$tests"/apps/stacks/django/releases/3/gallery .
+    push captions LIVE
+    sql shop 'SELECT caption FROM gallery_upload'
+
+    local history
+    history=$(jaco history shop -o json | grep -c '"revision"')
+    echo Welcome >README.md
+    push readme LIVE
+    [[ $(jaco history shop -o json | grep -c '"revision"') == "$history" ]]
+
+    while sleep 0.05; do
+        curl --silent --max-time 5 --output /dev/null --write-out '%{http_code}\n' \
+            https://shop.example.com/ || true
+    done >~/statuses &
+    echo 'RUN sleep 5; tail /dev/zero' >>Dockerfile
+    push greedy 'FAILED.*512 MiB of memory'
+    kill $!
+    sort ~/statuses | uniq --count
+    prints '^200$' sort --unique ~/statuses
 }
 
 # shellcheck disable=SC2016 # Compose expands these variables.

@@ -1,4 +1,4 @@
-//! The builder of a git source, and the images that it has built. See `docs/adr/0053-builds.md`.
+//! The builder of a git source, and the images that it has built. See `docs/adr/0054-builds.md`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Recognizes a build whose inputs have not changed, although its image has a new ID. See
-//! `docs/adr/0053-builds.md`.
+//! `docs/adr/0054-builds.md`.
 //!
 //! BuildKit reports the base images and the paths that a build has used. A fingerprint covers the
 //! options, the Dockerfile and the files below those paths. Wherever the report is unclear, it

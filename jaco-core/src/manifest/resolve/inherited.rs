@@ -65,7 +65,11 @@ pub(super) fn check(
         reject_partial_secrets(&common, &own, base, findings);
     }
 
-    for volume in not_replaced(&common, &own, "volumes", |_| true) {
+    let has_storage = |volume: &YamlNode| {
+        let keys = ["name", "external", "driver_opts"];
+        volume.merge != MergeTag::None || keys.iter().any(|key| volume.get(key).is_some())
+    };
+    for volume in not_replaced(&common, &own, "volumes", has_storage) {
         if has_fixed_storage(&volume.value) && !is_preview {
             report(volume, "volumes", "is also the volume");
         }

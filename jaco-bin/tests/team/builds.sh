@@ -1,0 +1,50 @@
+# shellcheck shell=bash
+# shellcheck disable=SC2154 # run.sh sets `tests`.
+# Builds on a runner that has no cache.
+
+# Applies the project as a fresh checkout would.
+apply() {
+    docker builder prune --all --force >/dev/null
+    touch ./*
+    jaco apply jaco.yaml --build --wait "$@"
+}
+
+base() { printf 'FROM %s/sleep:1\nONBUILD COPY hidden /\nENV BASE=%s\n' "$REGISTRY" "$1" | docker build --quiet --tag base -; }
+
+main() {
+    printf 'deployment: shop\nenvironment: .env\n' >jaco.yaml
+    printf 'API=api.example.com\nTOKEN=private\n' >.env
+    echo first | tee page hidden >README.md
+    cat >compose.yaml <<'END'
+secrets: {token: {environment: TOKEN}}
+services:
+  web:
+    build: {context: ., args: {API: null, DEBUG: ""}, secrets: [token]}
+    stop_signal: SIGKILL
+    healthcheck: {test: "true", interval: 1s}
+    deploy: {update_config: {monitor: 1s}}
+END
+    cat >Dockerfile <<'END'
+FROM base
+ARG API=localhost DEBUG=1
+COPY page /
+RUN --mount=type=secret,id=token grep -q private /run/secrets/token && echo "$API,$DEBUG." >/args
+END
+    base 1
+    DOCKER_DEFAULT_PLATFORM=linux/s390x apply
+    prints 'api.example.com,\.' jaco exec shop/web -- cat /args
+
+    echo second >README.md
+    prints '\(unchanged\)' apply
+
+    echo second >hidden
+    apply
+    prints second jaco exec shop/web -- cat /hidden
+
+    base 2
+    apply
+    prints BASE=2 jaco exec shop/web -- env
+    omits '\(unchanged\)' apply --no-cache
+}
+
+compare_with_compose() { python3 "$tests/team/build_shapes.py" ~/docker-compose; }
