@@ -106,6 +106,7 @@ pub(in crate::bed) fn assistant_stays_within_its_bounds(bed: &Bed) {
 
     reader_gets_no_secret(host, &project, &write);
     writer_applies_only_its_plan(host, &project, &write);
+    kept_image_gets_no_new_commit(host, &project);
 }
 
 fn reader_gets_no_secret(host: &Host, project: &Project, write: &dyn Fn(&str)) {
@@ -187,13 +188,24 @@ fn writer_applies_only_its_plan(host: &Host, project: &Project, write: &dyn Fn(&
         assert!(plan["plan"].is_null(), "{plan}");
         assert!(plan["cannot_apply"].to_string().contains(reason), "{plan}");
     }
+}
 
-    // Only the first apply has a commit, since this one keeps an image that was built earlier.
+fn kept_image_gets_no_new_commit(host: &Host, project: &Project) {
+    let write = |source: &str| {
+        let compose = format!("services: {{web: {{{source}, scale: 0}}}}");
+        project.write("compose.yaml", &compose).unwrap();
+    };
     project.write("jaco.yaml", JACO).unwrap();
     project.write("Dockerfile", "FROM scratch").unwrap();
-    write("build: .\n    scale: 0");
+    write("image: 'jaco/shop/web:0123456789ab'");
+    apply(host, project);
+
+    write("build: ., user: changed");
+    let mut writer = Assistant::start(host, project, &["--allow-apply"]);
     let plan = json!({"plan": writer.plan()["plan"]});
     writer.call("apply", &plan).unwrap();
+
+    // The commit is only on the earlier apply of an assistant, which had nothing to build.
     let history = host.jaco_text(&["history", "shop", "-o", "json"]).unwrap();
     let history: Value = serde_json::from_str(&history).unwrap();
     assert!(history.to_string().contains("c0ffee1"), "{history}");
