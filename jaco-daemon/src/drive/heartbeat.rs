@@ -151,6 +151,10 @@ impl HeartbeatLoop {
         });
         let missing = (!self.facts.has_bridge_netfilter()).then(host::missing_bridge_netfilter);
         self.host.problems.extend(missing);
+        let has_program = |name: &str| self.facts.has_program(name);
+        self.host
+            .problems
+            .extend(host::missing_for_sources(&self.member.state(), has_program));
 
         self.host.checked_at = Some(Instant::now());
     }

@@ -32,6 +32,11 @@ pub trait LocalHost: Send + Sync + 'static {
     /// Returns true if packets that cross a bridge pass the firewall.
     fn has_bridge_netfilter(&self) -> bool;
 
+    /// Returns true if a program is installed.
+    fn has_program(&self, _name: &str) -> bool {
+        true
+    }
+
     /// Returns free disk space and resource limits. `engine` is the disk of the container engine.
     fn limits(&self, engine: Option<Disk>) -> HostLimits;
 

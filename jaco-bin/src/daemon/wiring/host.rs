@@ -87,6 +87,10 @@ impl LocalHost for LinuxHost {
         netlink::has_bridge_netfilter()
     }
 
+    fn has_program(&self, name: &str) -> bool {
+        system::has_program(name)
+    }
+
     fn failed_upgrade(&self) -> Option<FailedUpgrade> {
         self.program.parent().and_then(failed_upgrade::read)
     }

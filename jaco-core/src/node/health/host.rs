@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::cluster::ClusterState;
+use crate::cluster::sources::SourceRecord;
 use crate::engine::Disk;
 
 /// Minimum number of inotify instances. Each container that watches files uses one, as do many host
@@ -121,6 +123,23 @@ pub fn missing_bridge_netfilter() -> (String, String) {
     let text = "the kernel module br_netfilter is not loaded, so a container that resolved a name \
                 once may lose its service in an update; run `modprobe br_netfilter`";
     ("bridge_netfilter".to_owned(), text.to_owned())
+}
+
+/// Returns the problem of a host that could not poll the git sources as the leader.
+pub fn missing_for_sources(
+    state: &ClusterState,
+    has_program: impl Fn(&str) -> bool,
+) -> Option<(String, String)> {
+    let sources = state.records::<SourceRecord>();
+    let uses_ssh = sources
+        .iter()
+        .any(|(_, record)| record.source.ssh_host().is_some());
+    let (program, _) = [("git", !sources.is_empty()), ("ssh", uses_ssh)]
+        .into_iter()
+        .find(|(program, is_needed)| *is_needed && !has_program(program))?;
+
+    let text = format!("`{program}` is missing, which git sources need on the leader; install it");
+    Some(("source_programs".to_owned(), text))
 }
 
 /// Returns true if a problem name in a node's report refers to disk space.
