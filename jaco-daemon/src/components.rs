@@ -113,6 +113,7 @@ impl NodeComponents {
                 volumes: Arc::clone(&volumes),
                 executor: Arc::clone(&member.executor),
             }),
+            runtime: Arc::clone(&ports.containers.runtime),
             volumes: Arc::clone(&volumes) as _,
             repositories: Arc::clone(&repositories) as _,
             images: Arc::clone(&images),

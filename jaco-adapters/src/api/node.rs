@@ -28,6 +28,7 @@ use jaco_core::ports::{
 use jaco_core::time::Timestamp;
 use jaco_core::view::check::CheckRow;
 use jaco_core::view::image::ImageRow;
+use jaco_core::view::usage_history::DiskSpace;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
@@ -40,6 +41,8 @@ use super::exec::{self, Outputs, RemoteExec};
 use super::node_images::{self, ImagePieces};
 use super::volumes::RemoteVolumes;
 use crate::transport::proto::internal as proto;
+use crate::transport::proto::internal::disks_client::DisksClient;
+use crate::transport::proto::internal::disks_server::{Disks, DisksServer};
 use crate::transport::proto::internal::node_client::NodeClient;
 use crate::transport::proto::internal::node_server::{Node, NodeServer};
 use crate::transport::proto::internal::processes_server::{Processes, ProcessesServer};
@@ -96,6 +99,20 @@ impl Processes for NodeProcesses {
             .await
             .map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(Response::new(proto::KeepReply {}))
+    }
+}
+
+/// Creates the service that reports the use of this node's disk.
+pub fn disks(node: Arc<dyn NodeApi>) -> DisksServer<impl Disks> {
+    DisksServer::new(NodeDisks(node))
+}
+
+struct NodeDisks(Arc<dyn NodeApi>);
+
+#[async_trait]
+impl Disks for NodeDisks {
+    async fn space(&self, _: Request<Empty>) -> Reply<proto::Frame> {
+        frame(&self.0.disk_space().await.map_err(to_status)?)
     }
 }
 
@@ -354,6 +371,11 @@ impl NodeApi for RemoteNode {
 
     async fn slow_requests(&self) -> Result<Vec<SlowRequest>, NodeError> {
         parse(&within(READ_TIMEOUT, self.log_client().slow_requests(Empty {})).await?)
+    }
+
+    async fn disk_space(&self) -> Result<DiskSpace, NodeError> {
+        let mut client = DisksClient::new(self.channel.clone());
+        parse(&within(READ_TIMEOUT, client.space(Empty {})).await?)
     }
 
     fn containers(&self) -> &dyn ContainerExec {

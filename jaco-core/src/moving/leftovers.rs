@@ -17,6 +17,7 @@ pub fn second_writers(running: &[ComposeContainer]) -> Vec<RatedFinding> {
 
         Some(RatedFinding {
             severity: Severity::Failure,
+            deployment: None,
             finding: Finding {
                 node: None,
                 problem: format!(

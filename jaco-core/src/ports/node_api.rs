@@ -22,6 +22,7 @@ use crate::node::ingress::response_samples::ResponseSamples;
 use crate::node::ingress::slow_requests::SlowRequest;
 use crate::view::check::CheckRow;
 use crate::view::image::ImageRow;
+use crate::view::usage_history::DiskSpace;
 
 /// The containers, images, volumes and network of one node.
 #[async_trait]
@@ -42,6 +43,11 @@ pub trait NodeApi: Send + Sync + 'static {
     /// Returns the latest slow requests that the node's ingress has served.
     async fn slow_requests(&self) -> Result<Vec<SlowRequest>, NodeError> {
         Ok(Vec::new())
+    }
+
+    /// Returns the use of the disk that holds the node's images and volumes.
+    async fn disk_space(&self) -> Result<DiskSpace, NodeError> {
+        Err(NodeError::NotFound)
     }
 
     /// Returns the responses of deployments that are being updated, since the last call.

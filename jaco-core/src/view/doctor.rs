@@ -23,7 +23,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::has_slow_engine;
 use crate::cluster::voter_label::may_vote;
 use crate::codec::messages::host_problem;
-use crate::id::NodeName;
+use crate::id::{DeploymentKind, DeploymentName, Domain, NodeName};
 use crate::node::health::host;
 use crate::node::network::round_trip;
 use crate::time::format_duration;
@@ -55,6 +55,7 @@ impl RatedDiagnosis {
         Self {
             findings: vec![RatedFinding {
                 severity: Severity::Outage,
+                deployment: None,
                 finding,
             }],
         }
@@ -67,6 +68,9 @@ impl RatedDiagnosis {
 pub struct RatedFinding {
     #[serde(default)]
     pub severity: Severity,
+    /// The affected deployment, or `None` for a problem of a node or of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deployment: Option<DeploymentName>,
     #[serde(flatten)]
     pub finding: Finding,
 }
@@ -109,6 +113,15 @@ impl Problem {
         };
         Self { topic, finding }
     }
+
+    fn rated(self, severity: Severity, owner: Option<DeploymentName>) -> (Topic, RatedFinding) {
+        let rated = RatedFinding {
+            severity,
+            deployment: owner.filter(|name| name.kind() != DeploymentKind::Api),
+            finding: self.finding,
+        };
+        (self.topic, rated)
+    }
 }
 
 /// Returns all problems that are visible in the state.
@@ -134,11 +147,15 @@ pub fn diagnose(
         .into_iter()
         .flat_map(|checked| of_network(state, checked));
 
+    let rate = |severity, finding| RatedFinding {
+        severity,
+        deployment: None,
+        finding,
+    };
     let mut findings: Vec<RatedFinding> = locked_out_groups(state)
-        .map(|finding| (Severity::Warning, finding))
-        .chain(of_state.map(|(severity, problem)| (severity, problem.finding)))
-        .chain(of_network.map(|finding| (Severity::Failure, finding)))
-        .map(|(severity, finding)| RatedFinding { severity, finding })
+        .map(|finding| rate(Severity::Warning, finding))
+        .chain(of_state.map(|(_, rated)| rated))
+        .chain(of_network.map(|finding| rate(Severity::Failure, finding)))
         .collect();
 
     findings.sort_by_key(|rated| rated.severity);
@@ -238,11 +255,20 @@ fn finding(row: &CheckRow) -> Finding {
 pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Problem> {
     let rated = rated_problems(state, consensus).into_iter();
 
-    rated.map(|(_, problem)| problem).collect()
+    rated
+        .map(|(topic, rated)| Problem {
+            topic,
+            finding: rated.finding,
+        })
+        .collect()
 }
 
-fn rated_problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<(Severity, Problem)> {
-    let rate = |problem: Problem| (severity(state, &problem.topic), problem);
+fn rated_problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<(Topic, RatedFinding)> {
+    let rate = |problem: Problem| {
+        let severity = severity(state, &problem.topic);
+        let deployment = owner(state, &problem.topic);
+        problem.rated(severity, deployment)
+    };
     let mut problems = Vec::from_iter(of_cluster(state, consensus).into_iter().map(rate));
 
     for deployment in state.deployments.values() {
@@ -257,6 +283,21 @@ fn rated_problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<(Sev
         problems.extend(own.map(rate));
     }
     problems
+}
+
+/// Returns the deployment of a problem that is not part of its verdict.
+fn owner(state: &ClusterState, topic: &Topic) -> Option<DeploymentName> {
+    let (kind, subject) = topic.exact();
+
+    match kind {
+        IncidentKind::SourceFailing
+        | IncidentKind::SourceDrift
+        | IncidentKind::ImageUnprotected => Some(DeploymentName::new(subject)),
+        IncidentKind::Basic(ProblemKind::CertificateFailing) => {
+            Some(state.certs.get(&Domain::new(subject))?.deployment.clone())
+        }
+        _ => None,
+    }
 }
 
 /// Returns the severity of a problem of the cluster or of a node.
@@ -277,7 +318,7 @@ fn severity(state: &ClusterState, topic: &Topic) -> Severity {
 }
 
 /// Returns the incidents of a verdict. The cause of an outage is as severe as the outage.
-fn of_deployment(state: &ClusterState, deployment: &Deployment) -> Vec<(Severity, Problem)> {
+fn of_deployment(state: &ClusterState, deployment: &Deployment) -> Vec<(Topic, RatedFinding)> {
     let verdict = verdict(state, deployment);
 
     let problems = verdict.conditions.iter().filter_map(|condition| {
@@ -286,10 +327,8 @@ fn of_deployment(state: &ClusterState, deployment: &Deployment) -> Vec<(Severity
             Some(service) if verdict.is_down(service) => Severity::Outage,
             _ => condition.severity,
         };
-        Some((
-            severity,
-            Problem::new(topic, problem, condition.advice.as_ref()?),
-        ))
+        let problem = Problem::new(topic, problem, condition.advice.as_ref()?);
+        Some(problem.rated(severity, Some(deployment.name.clone())))
     });
     problems.collect()
 }

@@ -11,6 +11,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::written_binds;
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
+use crate::manifest::spec::ServiceKind;
 
 pub use super::service_progress::{ServiceProgress, progress};
 pub use super::status_rows::{
@@ -68,6 +69,12 @@ fn parts(state: &ClusterState, name: &DeploymentName) -> Option<DeployedParts> {
             .services
             .iter()
             .filter_map(|(name, service)| Some((name.clone(), service.container.digest.clone()?)))
+            .collect(),
+        jobs: spec
+            .services
+            .iter()
+            .filter(|(_, service)| service.kind == ServiceKind::Job && service.replicas == 0)
+            .map(|(name, _)| name.clone())
             .collect(),
         services: spec.services.keys().cloned().collect(),
         volumes: mounted.chain(written).collect(),

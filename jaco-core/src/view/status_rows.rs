@@ -46,6 +46,9 @@ pub struct DeployedParts {
     pub volumes: BTreeSet<String>,
     /// The digest of each service whose image is pinned.
     pub digests: BTreeMap<ServiceName, Digest>,
+    /// The jobs that run only on a schedule or on request.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub jobs: BTreeSet<ServiceName>,
 }
 
 impl StatusReport {

@@ -17,7 +17,8 @@ use crate::access::Rights;
 use crate::cluster::operation::Operation;
 use crate::cluster::usage::HistorySetting;
 use crate::cluster::{ClusterState, Command};
-use crate::id::{DeploymentName, NodeName};
+use crate::engine::Disk;
+use crate::id::{DeploymentName, NodeName, ReplicaId};
 use crate::time::Timestamp;
 
 /// The time between two samples of a node.
@@ -28,7 +29,8 @@ pub const RETENTION: Duration = Duration::from_secs(7 * 86_400);
 const HOUR_MILLIS: u64 = 3_600_000;
 /// Number of points into which a long range is divided.
 const MAX_POINTS: u32 = 336;
-/// Number of deployments whose traffic a sample has by name. The rest are summed up.
+/// Number of deployments that a sample has by name: the busiest for traffic, and the largest for
+/// CPU and memory. The traffic of the rest is summed up.
 const MAX_DEPLOYMENTS: usize = 32;
 
 /// The usage over a range of time.
@@ -41,6 +43,26 @@ pub struct UsageHistory {
     pub step_seconds: u64,
     /// The points, oldest first.
     pub samples: Vec<UsagePoint>,
+    /// The current use of Docker's disk, on each node that responded.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub disks: BTreeMap<NodeName, DiskSpace>,
+}
+
+/// The use of a disk, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct DiskSpace {
+    pub used: u64,
+    pub capacity: u64,
+}
+
+impl From<Disk> for DiskSpace {
+    fn from(disk: Disk) -> Self {
+        Self {
+            used: disk.used,
+            capacity: disk.size,
+        }
+    }
 }
 
 /// The highest values within one step, so that a short peak stays visible in a long range.
@@ -50,6 +72,22 @@ pub struct UsagePoint {
     pub at: Timestamp,
     /// The nodes that had reported recently.
     pub nodes: BTreeMap<NodeName, UsageShares>,
+    pub requests_per_minute: u64,
+    pub errors_per_minute: u64,
+    /// The deployments that the caller can see.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub deployments: BTreeMap<DeploymentName, DeploymentUsage>,
+}
+
+/// The usage of one deployment, summed over its replicas and routes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct DeploymentUsage {
+    /// Thousandths of a core, or `None` if it was not recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu_millis: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
     pub requests_per_minute: u64,
     pub errors_per_minute: u64,
 }
@@ -69,6 +107,9 @@ pub struct StoredUsage {
     nodes: BTreeMap<NodeName, UsageShares>,
     /// The requests and errors per minute.
     traffic: BTreeMap<DeploymentName, [u64; 2]>,
+    /// The thousandths of a core, and the bytes of memory.
+    #[serde(default)]
+    resources: BTreeMap<DeploymentName, [u64; 2]>,
 }
 
 impl StoredUsage {
@@ -109,7 +150,33 @@ impl StoredUsage {
             at,
             nodes: nodes.collect(),
             traffic,
+            resources: BTreeMap::new(),
         }
+    }
+
+    /// Adds the CPU and memory of deployments. `owners` has the deployment of each replica.
+    #[must_use]
+    pub fn with_deployments<'a>(
+        mut self,
+        top: &Top,
+        owners: impl Iterator<Item = (&'a ReplicaId, &'a DeploymentName)>,
+    ) -> Self {
+        let owners: BTreeMap<_, _> = owners.collect();
+        let mut sums: BTreeMap<DeploymentName, [u64; 2]> = BTreeMap::new();
+        for replica in &top.replicas {
+            if let Some(&owner) = owners.get(&replica.id)
+                && let Some(bytes) = replica.memory_bytes
+            {
+                let [cpu, memory] = sums.entry(owner.clone()).or_default();
+                *cpu += replica.cpu_millis.unwrap_or_default();
+                *memory += bytes;
+            }
+        }
+
+        let mut largest = Vec::from_iter(sums);
+        largest.sort_by_key(|(_, [_, memory])| Reverse(*memory));
+        self.resources = largest.into_iter().take(MAX_DEPLOYMENTS).collect();
+        self
     }
 }
 
@@ -122,7 +189,7 @@ impl UsageHistory {
         }
     }
 
-    /// Adds the next sample, with the traffic of the deployments that `rights` cover.
+    /// Adds the next sample, with the deployments that `rights` cover.
     pub fn add(&mut self, sample: StoredUsage, rights: &Rights) {
         let step = |at: Timestamp| at.0 / 1_000 / self.step_seconds.max(1);
         let mut point = self
@@ -145,6 +212,19 @@ impl UsageHistory {
             [0, 1].map(|column| visible.clone().map(|(_, rates)| rates[column]).sum::<u64>());
         point.requests_per_minute = point.requests_per_minute.max(requests);
         point.errors_per_minute = point.errors_per_minute.max(errors);
+
+        for (name, [requests, errors]) in visible.filter(|(name, _)| !name.as_str().is_empty()) {
+            let highest = point.deployments.entry(name.clone()).or_default();
+            highest.requests_per_minute = highest.requests_per_minute.max(*requests);
+            highest.errors_per_minute = highest.errors_per_minute.max(*errors);
+        }
+        for (name, [cpu, memory]) in sample.resources {
+            if rights.covers(&name) {
+                let highest = point.deployments.entry(name).or_default();
+                highest.cpu_millis = highest.cpu_millis.max(Some(cpu));
+                highest.memory_bytes = highest.memory_bytes.max(Some(memory));
+            }
+        }
         self.samples.push(point);
     }
 

@@ -13,4 +13,5 @@ mod revision_diff;
 mod slow_paths;
 mod stopping;
 mod top;
+mod usage_history;
 mod verdicts;

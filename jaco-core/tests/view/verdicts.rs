@@ -103,6 +103,8 @@ fn service_that_never_starts_leads_the_findings() {
             first_finding(&cluster),
             (Severity::Outage, format!("shop/web is down: {reason}"))
         );
+        let findings = diagnose(&cluster.state, &consensus(), None).findings;
+        assert_eq!(findings[0].deployment, Some("shop".into()));
         assert_eq!(
             outcome(&cluster, 1),
             Some(RevisionOutcome::Blocked(format!("web: {reason}")))

@@ -38,7 +38,16 @@ impl Reconciler for HistoryLoop {
             let now = member.clock.now();
             let state = Arc::clone(state);
             let files = self.files.clone();
-            let append = move || files.append(StoredUsage::of(&top(&state), now), now);
+            let append = move || {
+                let top = top(&state);
+                let owners = state
+                    .replicas()
+                    .map(|replica| (&replica.id, &replica.deployment));
+                files.append(
+                    StoredUsage::of(&top, now).with_deployments(&top, owners),
+                    now,
+                )
+            };
             member
                 .executor
                 .unblock(append)

@@ -17,11 +17,12 @@ use jaco_core::ports::container_runtime::{Archive, ExportedImage, ImageEvents};
 use jaco_core::ports::volume_copies::RepositoryFiles;
 use jaco_core::ports::volume_store::NodeVolumes;
 use jaco_core::ports::{
-    ContainerExec, ContainerLogs, IngressProxy, LogArchive, NodeApi, NodeError, NodeStorage,
-    SelfCheck, WebProbe,
+    ContainerExec, ContainerLogs, ContainerRuntime, IngressProxy, LogArchive, NodeApi, NodeError,
+    NodeStorage, SelfCheck, WebProbe,
 };
 use jaco_core::view::check::CheckRow;
 use jaco_core::view::image::ImageRow;
+use jaco_core::view::usage_history::DiskSpace;
 use zeroize::Zeroizing;
 
 use super::blobs::BlobService;
@@ -33,6 +34,7 @@ pub(crate) struct LocalNode {
     pub(crate) logs: Arc<dyn ContainerLogs>,
     pub(crate) log_archive: Arc<dyn LogArchive>,
     pub(crate) containers: Arc<dyn ContainerExec>,
+    pub(crate) runtime: Arc<dyn ContainerRuntime>,
     pub(crate) volumes: Arc<dyn NodeVolumes>,
     pub(crate) repositories: Arc<dyn RepositoryFiles>,
     pub(crate) images: Arc<ImageService>,
@@ -61,6 +63,10 @@ impl NodeApi for LocalNode {
 
     async fn slow_requests(&self) -> Result<Vec<SlowRequest>, NodeError> {
         Ok(self.ingress.slow_requests())
+    }
+
+    async fn disk_space(&self) -> Result<DiskSpace, NodeError> {
+        Ok(self.runtime.disk().await?.into())
     }
 
     async fn take_response_samples(&self) -> Result<ResponseSamples, NodeError> {

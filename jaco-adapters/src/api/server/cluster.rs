@@ -12,8 +12,8 @@ use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Recurrence};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::NodeName;
 use jaco_core::images::registries::RegistryName;
-use jaco_core::ports::Clock;
 use jaco_core::ports::control_plane::{AdmissionRequest, JoinRequest, JoinTokenRequest};
+use jaco_core::ports::{Clock, NodeError};
 use jaco_core::view;
 use jaco_core::view::backup::ScheduledBackups;
 use jaco_core::view::check::NetworkCheck;
@@ -41,6 +41,9 @@ use crate::transport::json::Json;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::cluster_server::Cluster;
 use crate::transport::{Reply, incoming};
+
+/// Timeout for reading a node's disk. It is short because the plots wait for it.
+const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[async_trait]
 impl Cluster for Api {
@@ -287,13 +290,19 @@ impl Cluster for Api {
         let (caller, request) = self.authenticated(request)?;
         let range = Duration::from_secs(request.seconds);
 
-        answer(
-            &self
-                .control_plane
-                .usage_history(&caller, range)
-                .await
-                .map_err(refuse)?,
-        )
+        let mut history = self
+            .control_plane
+            .usage_history(&caller, range)
+            .await
+            .map_err(refuse)?;
+
+        let state = self.visible_state(&caller, false).await?;
+        let disks = self.ask_nodes(&state, |node| async move {
+            let space = tokio::time::timeout(DISK_TIMEOUT, node.disk_space()).await;
+            space.unwrap_or(Err(NodeError::Timeout))
+        });
+        history.disks = disks.await.answers;
+        answer(&history)
     }
 
     async fn keep_history(

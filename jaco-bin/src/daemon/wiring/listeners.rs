@@ -159,6 +159,7 @@ impl MemberServer for MemberListeners {
             .add_service(self.raft.service())
             .add_service(tunnels)
             .add_service(volumes::service(&*apis.node))
+            .add_service(node::disks(Arc::clone(&apis.node)))
             .add_service(node::processes(Arc::clone(&apis.node)))
             .add_service(node::service(apis.node, apis.storage))
             .serve_with_incoming(incoming::tls(
