@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::ensure;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -52,15 +53,28 @@ fn console_screenshot() {
     deploy(&bed, &project);
 
     let mut browser = Browser::start(&bed);
-    let size = json!({"width": 1200, "height": 760, "deviceScaleFactor": 1, "mobile": false});
+    let size = json!({"width": 1200, "height": 820, "deviceScaleFactor": 1, "mobile": false});
     browser.call("Emulation.setDeviceMetricsOverride", size);
 
     let console = Console::open(bed.host(1), &[]);
     let page = format!("{}{}#/deployment/shop", console.address, console.path);
+    // The plots need a few minutes of traffic.
+    for second in 0..240 {
+        for _ in 0..=(second / 40 % 4) {
+            browser.visit("https://shop.test/");
+        }
+        std::thread::sleep(Duration::from_secs(1));
+    }
+
     browser.visit(&format!("http://{page}"));
-    poll_ok(SOON, "the console shows the replicas", || {
+    poll_ok(SOON, "the console shows the services and plots", || {
         let text = browser.evaluate("document.body.innerText").to_string();
-        ensure!(text.contains("shop-web-3"), "{text}");
+        ensure!(
+            ["3 of 3 ready", "Traffic", "current"]
+                .iter()
+                .all(|part| text.contains(part)),
+            "{text}"
+        );
         Ok(())
     })
     .unwrap();

@@ -1,116 +1,17 @@
-//! Updates in the console, in Chromium and by keyboard. `JACO_SCREENSHOTS=<folder>` saves each page
-//! at both widths and in both color schemes.
-
-use std::path::Path;
+//! Updates in the console, in Chromium and by keyboard.
 
 use anyhow::ensure;
-use base64::prelude::{BASE64_STANDARD, Engine};
 use jaco_testkit::bed::http::Request;
 use jaco_testkit::bed::{Bed, SOON, poll_ok};
 use jaco_testkit::project::Project;
 use serde_json::json;
 
 use crate::support::bed;
-use crate::support::browser::Browser;
 use crate::support::console::Console;
+use crate::support::console_tab::ConsoleTab;
 use crate::support::team::Team;
 
 const MARKUP: &str = "<img/src=x><iframe>";
-
-/// A browser tab with the console.
-struct ConsoleTab<'a> {
-    browser: Browser,
-    console: Console<'a>,
-}
-
-impl ConsoleTab<'_> {
-    fn open(&mut self, page: &str) {
-        self.browser
-            .evaluate(&format!("location.hash = '#/{page}'"));
-    }
-
-    fn wait_until(&mut self, condition: &str) {
-        poll_ok(SOON, condition, || {
-            let is_met = self.browser.evaluate(condition) == true;
-            ensure!(is_met, self.browser.evaluate("document.body?.innerText"));
-            Ok(())
-        })
-        .unwrap();
-    }
-
-    fn shows(&mut self, text: &str) {
-        self.wait_until(&format!("document.body?.innerText.includes({text:?})"));
-    }
-
-    fn press(&mut self, key: char) {
-        let name = if key == '\t' { "Tab" } else { "Enter" };
-        let code = u32::from(key);
-
-        for kind in ["keyDown", "keyUp"] {
-            let event =
-                json!({"type": kind, "key": name, "text": key, "windowsVirtualKeyCode": code});
-            self.browser.call("Input.dispatchKeyEvent", event);
-        }
-    }
-
-    /// Presses Tab until the control with this label has the focus.
-    fn focus(&mut self, label: &str) {
-        let focused = "document.activeElement.ariaLabel ?? document.activeElement.innerText";
-
-        for _ in 0..200 {
-            if self.browser.evaluate(focused) == label {
-                return;
-            }
-            self.press('\t');
-        }
-        panic!("the keyboard cannot reach {label}");
-    }
-
-    fn activate(&mut self, label: &str) {
-        self.shows(label);
-        self.focus(label);
-        self.press('\r');
-    }
-
-    /// Activates a button, and then its namesake in the dialog.
-    fn confirm(&mut self, label: &str) {
-        self.activate(label);
-        self.wait_until("document.activeElement.innerText === 'Cancel'");
-        self.activate(label);
-    }
-
-    fn insert(&mut self, text: &str) {
-        self.browser.call("Input.insertText", json!({"text": text}));
-    }
-
-    /// Checks that the page fits each width, and that no text has become an element.
-    fn check_layout(&mut self, name: &str) {
-        for (width, scheme) in [
-            (390, "light"),
-            (390, "dark"),
-            (1280, "dark"),
-            (1280, "light"),
-        ] {
-            let size =
-                json!({"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false});
-            let media = json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]});
-            self.browser
-                .call("Emulation.setDeviceMetricsOverride", size);
-            self.browser.call("Emulation.setEmulatedMedia", media);
-
-            if let Some(folder) = std::env::var_os("JACO_SCREENSHOTS") {
-                let options = json!({"captureBeyondViewport": true});
-                let picture = self.browser.call("Page.captureScreenshot", options);
-                let bytes = BASE64_STANDARD.decode(picture["data"].as_str().unwrap());
-                let path = Path::new(&folder).join(format!("{name}-{width}-{scheme}.png"));
-                std::fs::write(path, bytes.unwrap()).unwrap();
-            }
-
-            self.wait_until(&format!("document.documentElement.scrollWidth <= {width}"));
-            self.wait_until("!document.querySelector('img, iframe')");
-        }
-    }
-}
 
 /// Applies a version whose migration prints a line and exits with `code`.
 fn deploy(bed: &Bed, version: u32, code: u32) {
@@ -157,14 +58,14 @@ fn updates_are_handled_in_the_console() {
     deploy(&bed, 2, 1);
 
     let console = Console::open(bed.host(1), &[]);
-    let mut browser = Browser::start(&bed);
-    browser.visit(&format!("http://{}{}", console.address, console.path));
-    let mut tab = ConsoleTab { browser, console };
+    let mut tab = ConsoleTab::start(&bed);
+    tab.browser
+        .visit(&format!("http://{}{}", console.address, console.path));
 
     failure_leads_to_its_output(&mut tab);
-    logs_are_searched_and_downloaded(&mut tab);
-    canary_is_promoted_and_aborted(&mut tab, &bed);
-    variable_is_stored_but_not_shown(&mut tab, &bed);
+    logs_are_searched_and_downloaded(&mut tab, &console);
+    canary_is_promoted_and_aborted(&mut tab, &console, &bed);
+    variable_is_stored_but_not_shown(&mut tab, &console, &bed);
     variable_is_applied_and_undone(&mut tab, &bed);
 
     for (page, text) in [("routes", MARKUP), ("audit", "rollout aborted")] {
@@ -172,27 +73,38 @@ fn updates_are_handled_in_the_console() {
         tab.shows(text);
         tab.check_layout(page);
     }
+
+    tab.activate("Overview");
+    tab.activate("node-1");
+    tab.shows("Drain");
+    tab.check_layout("node");
 }
 
-fn failure_leads_to_its_output(tab: &mut ConsoleTab<'_>) {
+fn failure_leads_to_its_output(tab: &mut ConsoleTab) {
     tab.wait_until("[...document.links].some((link) => link.href === 'http://shop.test/')");
-    tab.shows("Needs attention");
+    tab.shows("The last deploy of shop failed");
     tab.check_layout("overview");
 
     tab.activate("shop");
-    for text in ["no backup", &format!("db:/{MARKUP}"), "~ service web"] {
-        tab.shows(text);
-    }
-    tab.wait_until("document.querySelectorAll('[aria-label=Revisions] button').length === 1");
+    tab.shows_in("[role=log]", "migrated to 2");
     tab.check_layout("deployment");
 
-    tab.activate("Changes and output of revision 2");
+    tab.activate("Backups");
+    tab.shows("no backup");
+    tab.shows(&format!("db:/{MARKUP}"));
+    tab.check_layout("volumes");
+    tab.activate("Deploys");
+    tab.shows("~ service web");
+    tab.wait_until("document.querySelectorAll('[aria-label=Revisions] button').length === 1");
+
+    tab.activate("Summary");
+    tab.activate("Changes and output");
     tab.wait_until("document.querySelector('[role=log]')?.innerText.includes('migrated to 2')");
     tab.shows("compose.yaml (revision 2)");
     tab.check_layout("revision");
 }
 
-fn logs_are_searched_and_downloaded(tab: &mut ConsoleTab<'_>) {
+fn logs_are_searched_and_downloaded(tab: &mut ConsoleTab, console: &Console<'_>) {
     tab.open("logs/shop");
     tab.shows(&format!("INFO {MARKUP}"));
     tab.wait_until("document.querySelectorAll('.lines :is(.bad, .busy)').length === 1");
@@ -205,13 +117,13 @@ fn logs_are_searched_and_downloaded(tab: &mut ConsoleTab<'_>) {
     let link = tab
         .browser
         .evaluate("document.querySelector('[download]').getAttribute('href')");
-    let path = format!("{}{}", tab.console.path, link.as_str().unwrap());
-    let file = tab.console.send(&Request::get(&tab.console.address, &path));
+    let path = format!("{}{}", console.path, link.as_str().unwrap());
+    let file = console.send(&Request::get(&console.address, &path));
     assert!(file.text().contains("ERROR (a+b)\n"), "{file:?}");
     assert!(!file.text().contains("INFO"), "{file:?}");
 }
 
-fn canary_is_promoted_and_aborted(tab: &mut ConsoleTab<'_>, bed: &Bed) {
+fn canary_is_promoted_and_aborted(tab: &mut ConsoleTab, console: &Console<'_>, bed: &Bed) {
     deploy(bed, 4, 0);
     tab.open("deployment/shop");
     tab.activate("Promote");
@@ -228,10 +140,11 @@ fn canary_is_promoted_and_aborted(tab: &mut ConsoleTab<'_>, bed: &Bed) {
     deploy(bed, 7, 0);
     tab.confirm("Promote");
     tab.wait_until("document.querySelector('.title .state').innerText === 'active'");
-    assert_eq!(tab.console.read("rollout/shop")["revision"], 7);
+    assert_eq!(console.read("rollout/shop")["revision"], 7);
 }
 
-fn variable_is_stored_but_not_shown(tab: &mut ConsoleTab<'_>, bed: &Bed) {
+fn variable_is_stored_but_not_shown(tab: &mut ConsoleTab, console: &Console<'_>, bed: &Bed) {
+    tab.activate("Variables");
     tab.activate("Add variable");
     tab.insert("GREETING");
     tab.press('\t');
@@ -243,10 +156,10 @@ fn variable_is_stored_but_not_shown(tab: &mut ConsoleTab<'_>, bed: &Bed) {
     let list = ["env", "list", "shop", "--show-secrets"];
     let stored = bed.host(1).jaco_json(&list).unwrap();
     assert_eq!(stored["variables"][0]["value"], "two\nlines");
-    assert!(tab.console.read("variables/shop")["variables"][0]["value"].is_null());
+    assert!(console.read("variables/shop")["variables"][0]["value"].is_null());
 }
 
-fn variable_is_applied_and_undone(tab: &mut ConsoleTab<'_>, bed: &Bed) {
+fn variable_is_applied_and_undone(tab: &mut ConsoleTab, bed: &Bed) {
     let serves = |greeting: &str| {
         let print = ["exec", "shop/web", "--", "sh", "-c", "echo $GREETING"];
 
@@ -262,6 +175,7 @@ fn variable_is_applied_and_undone(tab: &mut ConsoleTab<'_>, bed: &Bed) {
     serves("two lines");
     tab.wait_until("document.querySelector('.title .state').innerText === 'active'");
 
+    tab.activate("More");
     tab.activate("Previous release");
     tab.shows("only variables go back");
     tab.activate("Roll back");
@@ -276,38 +190,37 @@ fn variable_is_applied_and_undone(tab: &mut ConsoleTab<'_>, bed: &Bed) {
 fn team_shares_a_console_without_a_terminal() {
     let team = Team::form(bed("sharedui", 1));
     team.run("exposed", "share");
-    let mut tab = ConsoleTab {
-        browser: Browser::start(&team.bed),
-        console: Console::open(team.bed.host(1), &[]),
-    };
+    let mut tab = ConsoleTab::start(&team.bed);
+    let console = Console::open(team.bed.host(1), &[]);
 
     tab.browser.visit(&team.read("link"));
     tab.shows("This link works once");
     tab.check_layout("login");
     tab.activate("Sign in");
-    tab.shows("reviewer (via local) · deploy");
+    tab.shows_in(".who", "reviewer (via local) · deploy");
     tab.activate("Week");
-    tab.wait_until("document.querySelector('path.line-0')?.getAttribute('d').length > 0");
+    tab.wait_until("document.querySelector('.line-0 path')?.getAttribute('d').length > 0");
     tab.check_layout("shared-overview");
 
     tab.open("deployment/shop");
-    tab.shows(MARKUP);
+    tab.shows("Previews");
     tab.check_layout("shared-deployment");
-    tab.confirm("Pause");
-    tab.shows("Resume");
     tab.confirm("Close");
     tab.wait_until("!document.querySelector('[aria-label=Previews]')");
+    tab.activate("Deploys");
+    tab.shows(MARKUP);
+    tab.confirm("Pause");
+    tab.shows("Resume");
 
     tab.open("replica/shop-web-1");
     tab.shows("Placement");
+    tab.check_layout("replica");
     tab.wait_until("!document.body.innerText.includes('Terminal')");
     tab.activate("Sign out");
     tab.shows("You are not signed in");
 
-    tab.browser.visit(&format!(
-        "http://{}{}",
-        tab.console.address, tab.console.path
-    ));
+    tab.browser
+        .visit(&format!("http://{}{}", console.address, console.path));
     tab.open("replica/shop-web-1");
     tab.activate("Terminal");
     tab.activate("Open a shell");

@@ -4,6 +4,7 @@
 mod apps;
 mod blobs;
 mod browser;
+mod colleague;
 mod console;
 mod cuts;
 mod data_guides;

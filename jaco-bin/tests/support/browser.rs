@@ -2,10 +2,12 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use jaco_testkit::bed::{Bed, Host, SOON, install};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -135,7 +137,8 @@ impl Browser {
 
     /// Returns the value of a JavaScript expression in the current page.
     pub fn evaluate(&mut self, expression: &str) -> Value {
-        let parameters = json!({"expression": expression, "returnByValue": true});
+        let parameters =
+            json!({"expression": expression, "returnByValue": true, "awaitPromise": true});
         let mut evaluated = self.call("Runtime.evaluate", parameters);
         assert!(evaluated["exceptionDetails"].is_null(), "{evaluated}");
         evaluated["result"]["value"].take()
@@ -204,7 +207,15 @@ impl Browser {
         };
         let mut request = json!({"requestId": message["params"]["requestId"]});
         if method == "Fetch.requestPaused" {
-            self.send("Fetch.continueRequest", request);
+            let url = message["params"]["request"]["url"].as_str().unwrap();
+            if let Some((kind, content)) = edited_file(url) {
+                request["responseCode"] = json!(200);
+                request["responseHeaders"] = json!([{"name": "content-type", "value": kind}]);
+                request["body"] = json!(BASE64_STANDARD.encode(content));
+                self.send("Fetch.fulfillRequest", request);
+            } else {
+                self.send("Fetch.continueRequest", request);
+            }
         } else if method == "Fetch.authRequired" {
             request["authChallengeResponse"] = match self.logins.pop() {
                 Some((name, password)) => json!({
@@ -226,6 +237,20 @@ impl Drop for Browser {
         let _ = Command::new("sh").args(["-c", &group]).status();
         let _ = self.process.wait();
     }
+}
+
+/// Returns the type and content of a script or style sheet in `JACO_CONSOLE_FILES`. It replaces the
+/// compiled one, so that a change to the console needs no build.
+fn edited_file(url: &str) -> Option<(&'static str, Vec<u8>)> {
+    let folder = std::env::var_os("JACO_CONSOLE_FILES")?;
+    let path = Path::new(&folder).join(url.rsplit('/').next()?);
+    let kind = match path.extension()?.to_str()? {
+        "js" => "text/javascript",
+        "css" => "text/css",
+        _ => return None,
+    };
+
+    Some((kind, std::fs::read(path).ok()?))
 }
 
 /// Returns the rules that map names to nodes. The first matching rule applies.

@@ -3,6 +3,7 @@
 pub mod balancer;
 pub mod browser;
 pub mod console;
+pub mod console_tab;
 pub mod engine;
 pub mod guides;
 pub mod laptop;

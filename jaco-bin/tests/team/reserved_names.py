@@ -248,6 +248,8 @@ def console():
     ordinary = {"deployment": "shop", "service": "web", "name": "KEY", "value": "1"}
     numbers = {"replicas": 2, "to": 1, "revision": 1}
     actions = "restart scale rollback promote abort variable close_preview pause_source resume_source"
+    actions += " deploy approve update_image back_up restore run_job maintenance"
+    ordinary |= {"commit": "0" * 40, "image": "", "volume": "data", "snapshot": "", "on": True}
     places = [(action, "deployment") for action in actions.split()]
 
     with only(set()):

@@ -1,6 +1,7 @@
-//! Changes that the console can make after the user confirms them.
+//! Changes that the console can make after the user confirms them, and their plans.
 
 use jaco_client::{Client, messages};
+use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::DeploymentName;
 use serde::Deserialize;
 use serde_json::Value;
@@ -42,6 +43,33 @@ enum ConsoleAction {
     ApplyVariables {
         deployment: String,
     },
+    /// Deploys the head of the source's branch.
+    Deploy {
+        deployment: DeploymentName,
+        /// The commit of the plan that the page showed.
+        #[serde(default)]
+        commit: String,
+    },
+    Approve {
+        deployment: String,
+        commit: String,
+    },
+    UpdateImage(ChosenImage),
+    BackUp {
+        deployment: String,
+        volume: String,
+    },
+    Restore(ChosenBackup),
+    RunJob {
+        deployment: String,
+        service: String,
+    },
+    Maintenance {
+        deployment: String,
+        on: bool,
+        #[serde(default)]
+        message: String,
+    },
     Promote(ShownRollout),
     Abort(ShownRollout),
     Variable {
@@ -64,6 +92,42 @@ enum ConsoleAction {
         /// False to make the node schedulable again.
         drain: bool,
     },
+}
+
+#[derive(Deserialize)]
+struct ChosenImage {
+    deployment: String,
+    service: String,
+    /// Empty for the latest image of the current tag.
+    image: String,
+}
+
+impl ChosenImage {
+    fn request(&self) -> messages::UpdateImageRequest {
+        let mut request = messages::UpdateImageRequest::default();
+        request.deployment.clone_from(&self.deployment);
+        request.service.clone_from(&self.service);
+        request.image.clone_from(&self.image);
+        request
+    }
+}
+
+#[derive(Deserialize)]
+struct ChosenBackup {
+    deployment: String,
+    volume: String,
+    snapshot: String,
+}
+
+impl ChosenBackup {
+    fn request(&self) -> messages::SnapshotRequest {
+        messages::SnapshotRequest {
+            deployment: self.deployment.clone(),
+            volume: self.volume.clone(),
+            snapshot: self.snapshot.clone(),
+            ..messages::SnapshotRequest::default()
+        }
+    }
 }
 
 /// The update that the page showed when its dialog was opened.
@@ -89,6 +153,25 @@ impl ShownRollout {
             )));
         }
         Ok(request)
+    }
+}
+
+/// Returns the cluster's dry run of the requested action.
+pub(super) async fn plan(client: &Client, body: impl BrowserBody) -> Result<Value, Failure> {
+    match page::read_json(body, MAX_REQUEST).await? {
+        ConsoleAction::Deploy { deployment, .. } => {
+            sorted(&with_retries(|| client.plan_head(named(&deployment))).await?)
+        }
+        ConsoleAction::ApplyVariables { deployment } => {
+            sorted(&with_retries(|| client.plan_variables(variables_of(&deployment))).await?)
+        }
+        ConsoleAction::UpdateImage(chosen) => {
+            sorted(&with_retries(|| client.plan_image(chosen.request())).await?)
+        }
+        ConsoleAction::Restore(chosen) => {
+            sorted(&with_retries(|| client.preview_restore(chosen.request())).await?)
+        }
+        _ => Err(Error::new(ErrorCode::ValidationFailed, "this action has no dry run").into()),
     }
 }
 
@@ -133,11 +216,49 @@ pub(super) async fn act(client: &Client, body: impl BrowserBody) -> Result<Value
             to,
         } => sorted(&rollback::to_release(&client, &deployment, from, to).await?),
         ConsoleAction::ApplyVariables { deployment } => {
-            let request = messages::ChangeVariablesRequest {
+            sorted(&with_retries(|| client.apply_variables(variables_of(&deployment))).await?)
+        }
+        ConsoleAction::Deploy { deployment, commit } => deploy(&client, &deployment, &commit).await,
+        ConsoleAction::Approve { deployment, commit } => {
+            let request = commit_request(&deployment, &commit);
+            sorted(&with_retries(|| client.approve_commit(request.clone())).await?)
+        }
+        ConsoleAction::UpdateImage(chosen) => {
+            sorted(&with_retries(|| client.update_image(chosen.request())).await?)
+        }
+        ConsoleAction::BackUp { deployment, volume } => {
+            let request = messages::VolumeRequest {
                 deployment,
-                ..messages::ChangeVariablesRequest::default()
+                volume,
+                ..messages::VolumeRequest::default()
             };
-            sorted(&with_retries(|| client.apply_variables(request.clone())).await?)
+            sorted(&with_retries(|| client.snapshot(request.clone())).await?)
+        }
+        ConsoleAction::Restore(chosen) => {
+            sorted(&with_retries(|| client.restore_snapshot(chosen.request())).await?)
+        }
+        ConsoleAction::RunJob {
+            deployment,
+            service,
+        } => {
+            let request = messages::RestartRequest {
+                deployment,
+                service,
+            };
+            sorted(&with_retries(|| client.run_now(request.clone())).await?)
+        }
+        ConsoleAction::Maintenance {
+            deployment,
+            on,
+            message,
+        } => {
+            let request = messages::MaintenanceRequest {
+                deployment,
+                on,
+                message,
+                hold_seconds: 0,
+            };
+            sorted(&with_retries(|| client.maintenance(request.clone())).await?)
         }
         ConsoleAction::Promote(shown) => {
             let request = shown.request(&client).await?;
@@ -152,10 +273,7 @@ pub(super) async fn act(client: &Client, body: impl BrowserBody) -> Result<Value
             name,
             value,
         } => {
-            let mut request = messages::ChangeVariablesRequest {
-                deployment,
-                ..messages::ChangeVariablesRequest::default()
-            };
+            let mut request = variables_of(&deployment);
             match value {
                 Some(value) => request.set.extend([(name, value)]),
                 None => request.remove.push(name),
@@ -179,5 +297,31 @@ pub(super) async fn act(client: &Client, body: impl BrowserBody) -> Result<Value
             };
             sorted(&with_retries(|| client.drain_node(request.clone())).await?)
         }
+    }
+}
+
+/// Deploys the head of the branch, unless a push has replaced the commit that was `shown`.
+async fn deploy(client: &Client, name: &DeploymentName, shown: &str) -> Result<Value, Failure> {
+    let head = with_retries(|| client.plan_head(named(name))).await?;
+    if head.commit != shown {
+        return Err(Failure::NotConverged(format!(
+            "the branch of {name} has a newer commit by now; cancel, and look at its plan first"
+        )));
+    }
+
+    sorted(&with_retries(|| client.sync_source(named(name))).await?)
+}
+
+pub(super) fn commit_request(deployment: &str, commit: &str) -> messages::CommitRequest {
+    let mut request = messages::CommitRequest::default();
+    deployment.clone_into(&mut request.deployment);
+    commit.clone_into(&mut request.commit);
+    request
+}
+
+fn variables_of(deployment: &str) -> messages::ChangeVariablesRequest {
+    messages::ChangeVariablesRequest {
+        deployment: deployment.to_owned(),
+        ..messages::ChangeVariablesRequest::default()
     }
 }

@@ -13,7 +13,7 @@ use super::{actions, logs};
 use crate::Failure;
 use crate::commands::target::since_argument;
 use crate::commands::{history, rollback};
-use crate::connection::poll;
+use crate::connection::{poll, with_retries};
 use crate::printer::sorted;
 
 /// Answers a request that both consoles have, after it has been admitted.
@@ -31,6 +31,7 @@ pub(super) async fn answer(
         }
         (&Method::GET, ["api", what @ ..]) => page::document(read(client, what).await),
         (&Method::POST, ["api", "act"]) => page::document(actions::act(client, body).await),
+        (&Method::POST, ["api", "plan"]) => page::document(actions::plan(client, body).await),
         _ => page::text(StatusCode::NOT_FOUND, "not found"),
     }
 }
@@ -48,11 +49,24 @@ async fn read(client: &Client, what: &[&str]) -> Result<Value, Failure> {
             sorted(&report)
         }
         ["top"] => sorted(&poll(|| client.top(now)).await?),
-        ["usage", seconds] if let Ok(seconds) = seconds.parse() => {
-            sorted(&poll(|| client.usage_history(messages::UsageRequest { seconds })).await?)
+        ["status", deployment] => sorted(&poll(|| client.report(status_of(deployment))).await?),
+        ["usage", seconds, ref shown @ ..] if let Ok(seconds) = seconds.parse() => {
+            let mut history =
+                poll(|| client.usage_history(messages::UsageRequest { seconds })).await?;
+            for point in &mut history.samples {
+                point
+                    .deployments
+                    .retain(|name, _| shown.contains(&name.as_str()));
+            }
+            sorted(&history)
         }
         ["previews"] => sorted(&poll(|| client.previews(named(""))).await?),
         ["sources"] => sorted(&poll(|| client.sources(named(""))).await?),
+        ["commits", deployment] => sorted(&poll(|| client.commits(named(deployment))).await?),
+        ["output", deployment, commit] => {
+            let request = actions::commit_request(deployment, commit);
+            sorted(&poll(|| client.build_output(request.clone())).await?)
+        }
         ["audit", since] => {
             let request = messages::AuditRequest {
                 since: since_argument(Some(since))?,
@@ -78,11 +92,15 @@ async fn read(client: &Client, what: &[&str]) -> Result<Value, Failure> {
         }
         ["volumes"] => sorted(&poll(|| client.volumes(now)).await?),
         ["copies", deployment] => {
-            let request = messages::StatusRequest {
+            sorted(&poll(|| client.volume_status(status_of(deployment))).await?)
+        }
+        ["snapshots", deployment] => {
+            let request = messages::SnapshotRequest {
                 deployment: deployment.to_owned(),
-                ..messages::StatusRequest::default()
+                ..messages::SnapshotRequest::default()
             };
-            sorted(&poll(|| client.volume_status(request.clone())).await?)
+            // A distant store can take longer than a poll may.
+            sorted(&with_retries(|| client.snapshots(request.clone())).await?)
         }
         ["variables", deployment] => {
             let request = messages::VariablesRequest {
@@ -117,5 +135,12 @@ fn named(deployment: &str) -> messages::NameRequest {
     messages::NameRequest {
         name: deployment.to_owned(),
         consistent: false,
+    }
+}
+
+fn status_of(deployment: &str) -> messages::StatusRequest {
+    messages::StatusRequest {
+        deployment: deployment.to_owned(),
+        ..messages::StatusRequest::default()
     }
 }

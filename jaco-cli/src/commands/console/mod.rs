@@ -101,18 +101,24 @@ async fn record(console: Arc<Console>) {
     let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
     loop {
         ticks.tick().await;
-        let request = messages::ReadRequest { consistent: false };
-        let top = connection::poll(|| console.client.top(request)).await;
-        match top {
-            Ok(top) => {
+        match sample(&console.client).await {
+            Ok(sample) => {
                 let mut usage = console.usage.lock();
-                usage.add(StoredUsage::of(&top, now()), &Rights::every());
+                usage.add(sample, &Rights::every());
                 usage.begin_at(now() - SAMPLED_RANGE);
             }
             // A failed sample leaves a gap in the plots.
             Err(failure) => tracing::debug!(%failure, "failed to read usage"),
         }
     }
+}
+
+async fn sample(client: &Client) -> Result<StoredUsage, Failure> {
+    let top = connection::poll(|| client.top(messages::ReadRequest::default())).await?;
+    let status = connection::poll(|| client.status(messages::StatusRequest::default())).await?;
+
+    let owners = status.replicas.iter().map(|row| (&row.id, &row.deployment));
+    Ok(StoredUsage::of(&top, now()).with_deployments(&top, owners))
 }
 
 async fn serve(console: Arc<Console>, stream: TcpStream) {

@@ -1,21 +1,131 @@
 // Actions that change the cluster, each behind a confirmation dialog.
 
-import { button, h, render } from "./dom.js";
-import { renew, send } from "./data.js";
-import { prose } from "./format.js";
+import { ask } from "./dialog.js";
+import { h } from "./dom.js";
+import { ago, bytes, clock, prose } from "./format.js";
+import { pageOf } from "./model.js";
+import { cautions, commitPlan, plan, steps } from "./plans.js";
 
-const dialog = document.getElementById("question");
-const notice = document.getElementById("notice");
+const NEXT_APPLY = "Containers change only when you apply the variables or deploy, and only if "
+  + "`environment` in jaco.yaml lists `cluster`.";
 
-/// The text and state of the open dialog.
-let question = null;
+export function deploy({ deployment, branch }) {
+  ask({
+    title: `Deploy ${deployment}?`,
+    text: `This deploys the newest commit of ${branch}, with the stored variables.`,
+    verb: "Deploy",
+    change: () => ({ action: "deploy", deployment }),
+    plan: (planned) => [
+      commitPlan(planned),
+      planned.warnings.length > 0 && h("p", null, "The commit is then held until you approve it."),
+    ],
+    pin: ({ commit }) => ({ commit }),
+    done: `Deploying ${deployment}`,
+    next: pageOf(deployment),
+  });
+}
 
-const NEXT_APPLY = "Running containers do not change. The next apply uses this, if `environment` "
-  + "in jaco.yaml lists `cluster`.";
+export function approve(deployment, commit) {
+  ask({
+    title: `Approve this commit of ${deployment}?`,
+    text: "It is held because of the warnings below, and is deployed once you approve it.",
+    details: commitPlan(commit),
+    verb: "Approve",
+    isRisky: true,
+    change: () => ({ action: "approve", deployment, commit: commit.id }),
+    done: "Approved the commit",
+    next: pageOf(deployment),
+  });
+}
 
-// The next dialog must not show what was typed into this one.
-dialog.addEventListener("close", () => dialog.open || dialog.replaceChildren());
-addEventListener("hashchange", () => dialog.close());
+export function updateImage(deployment, service, current) {
+  ask({
+    title: `Update the image of ${deployment}/${service}`,
+    text: "Keep the name to get the latest image of its tag. If you enter another, change it in "
+      + "the project too, or the next deploy goes back.",
+    verb: "Update",
+    fields: [["Image", "input", { value: current, required: true }]],
+    change: (typed) => ({
+      action: "update_image", deployment, service,
+      image: typed.trim() === current ? "" : typed.trim(),
+    }),
+    plan,
+    done: `Updating ${deployment}/${service}`,
+  });
+}
+
+export function backUp({ deployment, volume }) {
+  ask({
+    title: `Back up ${deployment}/${volume}?`,
+    text: "Its containers keep running, except for a short pause at the end.",
+    details: steps([
+      ["Copy", "good", ["the changes of ", h("b", null, volume), " to the store"]],
+      ["Test", "idle", "the backup, by restoring it to a scratch volume"],
+    ]),
+    verb: "Back up",
+    change: () => ({ action: "back_up", deployment, volume }),
+    done: `Backing up ${volume}`,
+  });
+}
+
+export function restore({ deployment, volume }, snapshot) {
+  const age = [`${clock(snapshot.at)} (`, ago(snapshot.at), `, ${bytes(snapshot.bytes)})`];
+
+  ask({
+    title: `Restore ${deployment}/${volume}?`,
+    text: "The application loses everything that it has written since this backup.",
+    verb: "Restore",
+    isRisky: true,
+    change: () => ({ action: "restore", deployment, volume, snapshot: snapshot.id }),
+    plan: ({ notices }) => [
+      steps([
+        ["Stop", "busy", "the services that mount the volume"],
+        ["Save", "idle", "the current data as a backup, if its node is up"],
+        ["Replace", "bad", [h("b", null, volume), " with the backup of ", age]],
+        ["Start", "good", "the services again"],
+      ]),
+      cautions(notices),
+    ],
+    done: `Restoring ${volume}`,
+  });
+}
+
+export function runJob(deployment, service, image) {
+  ask({
+    title: `Run ${deployment}/${service} now?`,
+    text: "It uses the variables and volumes of the running release.",
+    details: steps([["Start", "good", ["one container of ", h("code", null, image)]]]),
+    verb: "Run",
+    change: () => ({ action: "run_job", deployment, service }),
+    done: `Started ${service}`,
+    next: pageOf(deployment, "logs", service),
+  });
+}
+
+export function beginMaintenance({ name, status }) {
+  ask({
+    title: `Begin maintenance of ${name}?`,
+    text: "Clients get a maintenance page with status 503. Containers keep running, and commits "
+      + "and image updates wait.",
+    details: steps(status.routes.map(({ domain, path }) => ["Close", "bad", domain + path])),
+    verb: "Begin maintenance",
+    isRisky: true,
+    fields: [["Message for clients (optional)", "input", {}]],
+    change: (message) => ({ action: "maintenance", deployment: name, on: true, message }),
+    done: `${name} is under maintenance`,
+  });
+}
+
+export function endMaintenance({ name, status }) {
+  ask({
+    title: `End maintenance of ${name}?`,
+    text: "Clients reach the services again. Commits and image updates that have waited continue.",
+    details: steps(status.routes.map(({ domain, path }) => ["Open", "good", domain + path])),
+    verb: "End maintenance",
+    change: () => ({ action: "maintenance", deployment: name, on: false }),
+    done: `Ended the maintenance of ${name}`,
+  });
+}
 
 export function restart(deployment, service) {
   const name = service ? `${deployment}/${service}` : deployment;
@@ -47,18 +157,18 @@ export function scale(deployment, { service, wanted, data_per_replica: isSplit }
 
 /// Shows the plan of a rollback. `scope` is `release`, or `revision` to restore its sizes too.
 export async function rollback(deployment, to, scope) {
-  const plan = await fetch(`api/rollback/${deployment}/${to}/${scope}`)
+  const { from, lines } = await fetch(`api/rollback/${deployment}/${to}/${scope}`)
     .then((response) => response.json())
     .catch(() => ({}));
   // A daemon of version 0.2 has no plan, and no releases.
-  const action = plan.lines && scope === "release" ? "rollback_release" : "rollback";
+  const action = lines && scope === "release" ? "rollback_release" : "rollback";
 
   ask({
     title: `Roll ${deployment} back to revision ${to}?`,
     text: "Data in volumes is not changed. Commits and image updates wait until you resume them.",
-    lines: plan.lines,
+    details: lines?.map((line) => h("div", null, prose(line))),
     verb: "Roll back",
-    change: () => ({ action, deployment, from: plan.from, to }),
+    change: () => ({ action, deployment, from, to }),
     done: `Rolling back ${deployment}`,
   });
 }
@@ -70,6 +180,7 @@ export function applyVariables({ deployment, pending }) {
       + "Its files and images stay.",
     verb: "Apply",
     change: () => ({ action: "apply_variables", deployment }),
+    plan,
     done: `Applying the variables of ${deployment}`,
   });
 }
@@ -79,6 +190,7 @@ export function closePreview(deployment) {
     title: `Close ${deployment}?`,
     text: "Its containers and volumes are removed, and its name is blocked for an hour.",
     verb: "Close",
+    isRisky: true,
     change: () => ({ action: "close_preview", deployment }),
     done: `Closed ${deployment}`,
   });
@@ -113,6 +225,7 @@ export function abort({ deployment, revision }) {
     text: "The update stops, even in the middle of a migration. The last healthy revision returns, "
       + "if there is one. Data in volumes is not changed.",
     verb: "Abort",
+    isRisky: true,
     change: () => ({ action: "abort", deployment, revision }),
     done: `Aborted the update of ${deployment}`,
   });
@@ -128,7 +241,7 @@ export function setVariable(deployment, known) {
       ["Value", "textarea", { rows: 3, required: true }],
     ],
     change: (name, value) => ({ action: "variable", deployment, name, value }),
-    done: "Stored the variable for the next apply",
+    done: "Stored the variable",
   });
 }
 
@@ -137,6 +250,7 @@ export function removeVariable(deployment, name) {
     title: `Remove ${name} from ${deployment}?`,
     text: NEXT_APPLY,
     verb: "Remove",
+    isRisky: true,
     change: () => ({ action: "variable", deployment, name }),
     done: `Removed ${name}`,
   });
@@ -152,75 +266,4 @@ export function drain(node, isWanted) {
     change: () => ({ action: "drain", node, drain: isWanted }),
     done: isWanted ? `Draining ${node}` : `${node} accepts replicas again`,
   });
-}
-
-function ask(next) {
-  question = next;
-  draw();
-  dialog.showModal();
-  // The first button is Cancel, so that holding Enter confirms nothing.
-  const first = dialog.querySelector(":read-write, button");
-  first.focus();
-  first.select?.();
-}
-
-function draw() {
-  const { title, text, verb, lines = [], fields = [], error, isSent } = question;
-  const confirm = () => act(question);
-  const onkeydown = (event) => {
-    if (event.key === "Enter" && !event.repeat && event.target.tagName === "INPUT") {
-      confirm();
-    }
-  };
-  // A spelling checker may send a secret to its vendor.
-  const common = { autocomplete: "off", spellcheck: "false", onkeydown };
-
-  render(dialog, [
-    h("h2", { id: "question-title" }, title),
-    h("p", null, prose(text)),
-    lines.map((line) => h("div", null, prose(line))),
-    fields.map(([label, tag, properties]) =>
-      h("p", null, h("label", null, label, h(tag, { ...common, ...properties })))),
-    error && h("p", { class: "refusal", role: "alert" },
-      error.message, error.hint && h("small", null, prose(error.hint))),
-    h("div", { key: "buttons", class: "buttons" },
-      button("Cancel", () => dialog.close()),
-      h("button", { type: "button", class: "verb", onclick: confirm },
-        isSent ? "Sending…" : verb)),
-  ]);
-}
-
-async function act(asked) {
-  const inputs = [...dialog.querySelectorAll("input, textarea")];
-  if (asked.isSent || !inputs.every((input) => input.reportValidity())) {
-    return;
-  }
-  Object.assign(asked, { isSent: true, error: undefined });
-  const change = asked.change(...inputs.map((input) => input.value));
-  draw();
-  try {
-    const result = await send(change);
-    const done = result.revision ? `${asked.done}: revision ${result.revision}` : asked.done;
-    notify([done, ...result.notices ?? []].join(". "));
-    if (question === asked) {
-      dialog.close();
-    }
-  } catch (error) {
-    const unreachable = { message: "The console is not responding: run `jaco console` again." };
-    asked.error = error.message && !(error instanceof Error) ? error : unreachable;
-    asked.isSent = false;
-    if (question === asked && dialog.open) {
-      draw();
-    } else {
-      notify(asked.error.message);
-    }
-  }
-  renew();
-}
-
-function notify(message) {
-  notice.textContent = message;
-  notice.className = "shown";
-  clearTimeout(notify.timer);
-  notify.timer = setTimeout(() => { notice.className = ""; }, 4000 + 60 * message.length);
 }

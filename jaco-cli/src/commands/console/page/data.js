@@ -4,6 +4,8 @@
 const CACHE_TTL = 300e3;
 /// Minimum polling interval as a multiple of the response time, to spare a slow cluster.
 const BACKOFF_FACTOR = 5;
+/// Maximum polling interval after a failure.
+const RETRY_SECONDS = 10;
 
 const answers = new Map();
 let wanted = new Map();
@@ -39,6 +41,7 @@ export function want(path, seconds) {
   wanted.set(path, seconds);
   if (!answers.has(path)) {
     answers.set(path, { asked: 0 });
+    queueMicrotask(poll);
   }
   return answers.get(path);
 }
@@ -72,7 +75,8 @@ function poll() {
   }
   for (const [path, seconds] of wanted) {
     const answer = answers.get(path);
-    const pause = Math.max(seconds * 1000, BACKOFF_FACTOR * (answer.took ?? 0));
+    const interval = answer.error ? Math.min(seconds, RETRY_SECONDS) : seconds;
+    const pause = Math.max(interval * 1000, BACKOFF_FACTOR * (answer.took ?? 0));
     if (!answer.isPending && Date.now() - answer.asked >= pause) {
       read(path, answer);
     }

@@ -11,13 +11,17 @@ export function h(tag, properties, ...children) {
 }
 
 /// Describes a button. The key keeps another button from taking its place under the focus.
-export function button(label, onclick) {
-  return h("button", { key: label, type: "button", onclick }, label);
+/// `object` distinguishes the buttons of a list for a screen reader.
+export function button(label, onclick, kind, object) {
+  const name = object && `${label}: ${object}`;
+
+  return h("button", { key: label, type: "button", class: kind, "aria-label": name, onclick },
+    label);
 }
 
 /// Updates the children of `parent` to match `children`.
 export function render(parent, children) {
-  const isShown = (child) => child !== null && child !== undefined && child !== false;
+  const isShown = (child) => Boolean(child) || child === 0;
   const shown = [children].flat(Infinity).filter(isShown);
   const keys = new Set(shown.map((child) => child.key));
   const kept = new Map();
@@ -77,9 +81,19 @@ function element(parent, child, found) {
   }
   node.ours = child.properties;
   if (!child.own) {
-    render(node, child.children);
+    (node.hasAttribute("data-follows") ? renderAtEnd : render)(node, child.children);
   }
   return node;
+}
+
+/// Renders, and keeps the view at the bottom if it was already there.
+function renderAtEnd(node, children) {
+  const isAtEnd = node.scrollHeight - node.scrollTop - node.clientHeight < 4;
+  render(node, children);
+  if (isAtEnd) {
+    // A new node has no height until its parent has inserted it.
+    queueMicrotask(() => node.scrollTo(0, node.scrollHeight));
+  }
 }
 
 function set(node, name, value) {

@@ -2,19 +2,41 @@
 
 import { h } from "./dom.js";
 
-const GOOD = ["active", "completed", "current", "issued", "ready", "running"];
+const GOOD = ["active", "completed", "current", "issued", "live", "ready", "running", "tested"];
 const BAD = [
   "docker_unreachable", "down", "drain_timeout", "failed", "isolation_unavailable", "no_backup",
-  "not_scheduled", "rolled_back", "rolling_back", "stuck", "unreachable",
+  "not_scheduled", "rolled_back", "rolling_back", "stuck", "test_failed", "unreachable",
 ];
-const IDLE = ["maintenance", "stopped"];
+const IDLE = ["job", "not_deployed", "stopped", "superseded", "untested"];
+
+function tone(name) {
+  return GOOD.includes(name) ? "good"
+    : BAD.includes(name) ? "bad"
+    : IDLE.includes(name) ? "idle" : "busy";
+}
 
 /// Renders a state as colored text, so that color is never the only indicator.
 export function state(name) {
-  const kind = GOOD.includes(name) ? "good"
-    : BAD.includes(name) ? "bad"
-    : IDLE.includes(name) ? "idle" : "busy";
-  return h("span", { class: `state ${kind}` }, words(name));
+  return h("span", { class: `state ${tone(name)}` }, words(name));
+}
+
+/// Renders the state of a page's or card's subject.
+export function badge(name) {
+  return h("span", { class: `state badge ${tone(name)}` }, words(name));
+}
+
+/// Starts a message with a capital if its first word is an article. Other words may be names.
+export function sentence(text) {
+  return text.replace(/^(a|an|the|no|this|it|its) /, (word) =>
+    word[0].toUpperCase() + word.slice(1));
+}
+
+export function count(number, noun) {
+  return `${number} ${noun}${number === 1 ? "" : "s"}`;
+}
+
+export function shortId(commit) {
+  return commit.slice(0, 7);
 }
 
 /// Turns a name such as `rolled_back` into "rolled back".
@@ -54,11 +76,14 @@ export function cores(millis) {
   return millis === undefined ? "–" : (millis / 1e3).toFixed(2);
 }
 
-export function bytes(count) {
-  if (count === undefined) {
+export function bytes(size) {
+  if (size === undefined) {
     return "–";
   }
-  const mebi = count / 2 ** 20;
+  const mebi = size / 2 ** 20;
+  if (mebi < 1) {
+    return `${Math.ceil(size / 1024)} KiB`;
+  }
   return mebi < 1024 ? `${Math.round(mebi)} MiB` : `${digits(mebi / 1024)} GiB`;
 }
 
@@ -84,6 +109,11 @@ export function ago(at) {
     return "–";
   }
   return h("time", { datetime: at, title: at }, `${span(Date.now() - Date.parse(at))} ago`);
+}
+
+/// Renders the time until `at`, with the exact time as a tooltip.
+export function soon(at) {
+  return h("time", { datetime: at, title: at }, `in ${span(Date.parse(at) - Date.now())}`);
 }
 
 /// Formats a time of day, with the date unless that is today.

@@ -1,4 +1,4 @@
-// A box that streams log lines from all nodes.
+// Boxes of output: a log that streams from all nodes, or the lines of a build.
 
 import { h } from "./dom.js";
 import { clock } from "./format.js";
@@ -8,11 +8,16 @@ const KEPT = 5000;
 /// A tail that overfills the box, so that it reports earlier lines. Docker counts each 16 KiB of a
 /// line.
 export const FULL_TAIL = KEPT + 500;
+/// A value of `since` that includes the archive, which has the lines of removed containers.
+export const ARCHIVE_START = "1970-01-02";
 /// Number of recent lines remembered to skip duplicates after a reconnect.
 const OVERLAP = 2000;
 /// Terminal escape sequences, such as colors.
 // oxlint-disable-next-line no-control-regex
 const ESCAPES = /\u001b(\[[0-9;?]*[ -/]*[@-~]|\][^\u0007]*\u0007|.)/g;
+
+/// The colors of replicas. They omit those that look like an error or a warning.
+const HUES = [2, 0, 4, 3];
 
 /// Levels near the start of a line. Many programs write everything to standard error.
 const ERROR = /^.{0,80}?(\b(ERROR|FATAL|CRITICAL|PANIC)\b|(\[|level"?[=:] ?"?)(error|fatal))/;
@@ -29,6 +34,19 @@ export function logBox(label, query, version = "") {
     key: address(query) + version, class: "lines", role: "log", tabindex: 0, "aria-live": "off",
     "aria-label": label, own: (node) => stream(node, query),
   });
+}
+
+export function textBox(label, lines) {
+  const plain = lines.map((line) => line.replace(ESCAPES, ""));
+
+  return h("div", {
+    key: label, class: "lines", role: "log", tabindex: 0, "aria-live": "off", "aria-label": label,
+    "data-follows": true,
+  }, plain.map((line) => h("div", { class: tone(line) }, line)));
+}
+
+function tone(line) {
+  return ERROR.test(line) ? "bad" : WARNING.test(line) ? "busy" : "";
 }
 
 /// Streams lines into `node` while it is on the page. A followed log resumes after an interruption.
@@ -106,12 +124,12 @@ function element({ replica, host, at, text, failed_revision: failed }) {
   const of = failed ? `${replica}, failed in revision ${failed}` : replica;
   from.textContent = `${clock(at)} ${of} `;
   from.title = `${at} on ${host}`;
-  from.className = `line-${Number(replica.match(/\d+$/) ?? 0) % 6}`;
+  from.className = `line-${HUES[Number(replica.match(/\d+$/) ?? 0) % HUES.length]}`;
 
   const plain = text.replace(ESCAPES, "");
   const line = document.createElement("div");
   line.append(from, plain);
-  line.className = ERROR.test(plain) ? "bad" : WARNING.test(plain) ? "busy" : "";
+  line.className = tone(plain);
   return line;
 }
 

@@ -2,9 +2,9 @@
 
 import { redraw, want } from "./data.js";
 import { h } from "./dom.js";
-import { ago, prose, span, state, words } from "./format.js";
+import { ago, prose, soon, state, words } from "./format.js";
 import { routes } from "./routes.js";
-import { missing, section, table } from "./table.js";
+import { heading, missing, section, table } from "./layout.js";
 
 /// Maximum number of events shown.
 const SHOWN = 500;
@@ -13,7 +13,8 @@ export function routing() {
   const top = want("top", 2);
   const status = want("status", 2);
   return [
-    section("Routes", "across all nodes, as of their latest reports",
+    heading({ title: "Routes" }),
+    section("Traffic", "across all nodes, as of their latest reports",
       top.data ? routes(top.data.routes ?? [], status.data) : missing(top)),
     section("Certificates", null,
       status.data ? certificates(status.data.certs) : missing(status)),
@@ -21,8 +22,6 @@ export function routing() {
 }
 
 function certificates(rows) {
-  const left = ({ not_after: end }) => (end
-    ? h("time", { datetime: end, title: end }, `in ${span(Date.parse(end) - Date.now())}`) : "–");
   const notes = (row) => [row.warning, row.last_error].filter(Boolean)
     .map((note) => h("div", { class: "why" }, prose(note)));
   return table("Certificates", [
@@ -31,7 +30,7 @@ function certificates(rows) {
       state(row.state), row.environment === "staging" && h("span", { class: "tag" }, "staging"),
       row.details?.imported_as && h("span", { class: "tag" }, "imported"), notes(row),
     ], "wide"],
-    ["Expires", left],
+    ["Expires", (row) => (row.not_after ? soon(row.not_after) : "–")],
     ["Renewed", (row) => ago(row.last_renewal_at)],
   ], rows, (row) => row.domain, "No route uses TLS.");
 }
@@ -61,7 +60,7 @@ export function audit() {
     },
   });
   const empty = filter ? "No matching events." : "No events in the last 24 hours.";
-  return section("Audit log (last 24 hours)", search,
+  return [heading({ title: "Audit log" }), section("Last 24 hours", search,
     events.size === 0 && !answer.data ? missing(answer) : table("Audit log", [
       ["Time", (event) => ago(event.at)],
       ["Event", (event) => words(event.type), "name"],
@@ -69,5 +68,5 @@ export function audit() {
       ["Details", (event) => Object.entries(event.payload ?? {}).map(([name, value]) =>
         h("span", { class: "pair" }, `${words(name)} `, h("b", null, value))), "wide"],
     ], rows.slice(0, SHOWN), (event) => event.index + event.type + JSON.stringify(event.payload),
-    empty));
+    empty))];
 }

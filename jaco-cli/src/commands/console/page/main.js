@@ -1,19 +1,23 @@
 // The page layout: navigation, the cluster status banner and routing.
 
+import { commit } from "./commits.js";
 import { begin, redraw, start, want } from "./data.js";
-import { deployment, replica } from "./deployment.js";
+import { deployment } from "./deployment.js";
 import { h, render } from "./dom.js";
 import { prose, span } from "./format.js";
 import { audit, routing } from "./lists.js";
-import { logs } from "./logs.js";
+import { node } from "./nodes.js";
 import { overview } from "./overview.js";
+import { replica } from "./replica.js";
 import { revision } from "./revisions.js";
 import { own } from "./rights.js";
 import { login, session, sessionError, signOutButton, signedOut } from "./session.js";
 import { terminal } from "./terminal.js";
 
 const PARTS = {
-  "": overview, audit, deployment, logs, replica, revision, routes: routing, terminal,
+  "": overview, audit, commit, deployment, node, replica, revision, routes: routing, terminal,
+  // The address of logs in earlier versions, for bookmarks.
+  logs: (name, service) => deployment(name, "logs", service),
 };
 const MENU = [["", "Overview"], ["routes", "Routes"], ["audit", "Audit log"]];
 
@@ -37,7 +41,9 @@ function draw() {
   const cluster = want("cluster", 4);
   render(top, head(cluster, part));
   const content = PARTS[part]?.(...names) ?? h("p", { class: "empty" }, "Page not found.");
-  render(main, [sessionError(), trouble(cluster), h("div", { key: place }, content)]);
+  // The tabs of a deployment share a key, so that the chosen one keeps the focus.
+  const key = part === "deployment" ? names[0] : place;
+  render(main, [sessionError(), trouble(cluster), h("div", { key: `/${key}` }, content)]);
   const name = cluster.data?.name ?? "JACO";
   document.title = [names.join("/"), name].filter(Boolean).join(" · ");
   if (shown !== place) {

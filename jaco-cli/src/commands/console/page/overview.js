@@ -1,160 +1,148 @@
-// The overview page: findings, recent usage, deployments and nodes.
+// The overview: outages first, then deployments, nodes, usage and advice.
 
-import * as actions from "./actions.js";
 import { want } from "./data.js";
-import { previews } from "./delivery.js";
-import { button, h } from "./dom.js";
-import { bytes, cores, errors, prose, rate, state } from "./format.js";
-import { usage } from "./plots.js";
-import { limits, may } from "./rights.js";
-import { site } from "./routes.js";
-import { missing, section, table } from "./table.js";
+import { h } from "./dom.js";
+import { ago, badge, count, errors, prose, rate, sentence, state } from "./format.js";
+import { advice, entry, heading, linkButton, list, missing, panel, section } from "./layout.js";
+import { headline, isSevere, pageOf } from "./model.js";
+import { nodes } from "./nodes.js";
+import { clusterUsage } from "./plots.js";
+import { limits } from "./rights.js";
+import { sites } from "./routes.js";
+import { failureTitle, reasons } from "./trouble.js";
 
-/// Maximum number of findings shown.
-const SHOWN = 6;
-/// Maximum number of sites shown for a deployment.
-const SITES = 2;
+/// Number of alerts shown before the rest are folded, so that the deployments stay in view.
+const SHOWN = 3;
+const SEVERITIES = ["outage", "failure", "warning"];
 
 export function overview() {
   const status = want("status", 2);
-  const top = want("top", 2);
-  const cluster = want("cluster", 4);
+  const findings = want("doctor", 10).data?.findings ?? [];
+  const apps = status.data ? listed(status.data) : [];
+  const all = alerts(apps, findings).map(alertPanel);
+
   return [
-    limits() && h("p", { key: "limits", class: "note" }, limits()),
-    attention(want("doctor", 10).data?.findings ?? []),
-    usage(),
-    section("Deployments", null,
-      status.data ? deployments(status.data, top.data?.routes ?? []) : missing(status)),
-    previews(),
-    section("Nodes", null,
-      top.data ? nodes(top.data, cluster.data?.leader) : missing(top)),
+    heading({ title: "Overview", below: limits() }),
+    all.slice(0, SHOWN),
+    all.length > SHOWN && h("details", { key: "more", class: "folded" },
+      h("summary", null, count(all.length - SHOWN, "more problem")), all.slice(SHOWN)),
+    section("Deployments", null, status.data ? deployments(apps, status.data) : missing(status)),
+    nodes(),
+    clusterUsage(),
+    recommendations(findings.filter((finding) => !isSevere(finding))),
   ];
 }
 
-function attention(findings) {
-  if (findings.length === 0) {
-    return null;
+/// Returns the deployments, and the sources that have none yet. Previews belong to their parent,
+/// if the caller can see it.
+function listed({ verdicts }) {
+  const sources = want("sources", 4).data?.sources ?? [];
+  const names = [...new Set([...verdicts, ...sources].map((row) => row.deployment))].sort();
+  const hasParent = (name) => name.includes(".") && names.includes(name.split(".")[0]);
+
+  return names.filter((name) => !hasParent(name)).map((name) => ({
+    name,
+    verdict: verdicts.find((row) => row.deployment === name),
+    source: sources.find((row) => row.deployment === name),
+    previews: names.filter((other) => other.startsWith(`${name}.`)),
+  }));
+}
+
+/// Returns one alert for each deployment in trouble, and the other severe findings.
+function alerts(apps, findings) {
+  const own = apps.map(alertOf).filter(Boolean);
+  const others = findings.filter(isSevere)
+    .filter((finding) => own.every((alert) => alert.deployment !== finding.deployment))
+    .map((finding) => ({
+      ...finding,
+      title: `${finding.deployment ?? finding.node ?? "The cluster"} needs attention`,
+      content: [
+        h("p", null, prose(sentence(finding.problem))),
+        !causeOf(finding) && advice([finding.advice]),
+      ],
+    }));
+
+  const rank = ({ severity }) => SEVERITIES.indexOf(severity);
+  return [...others, ...own].sort((one, other) => rank(one) - rank(other));
+}
+
+function alertOf({ name, verdict, source }) {
+  const alert = (severity, title, content) => ({ deployment: name, severity, title, content });
+  const severe = verdict?.conditions.filter(isSevere) ?? [];
+  const head = source?.head;
+
+  if (severe.some(({ kind }) => kind !== "rolled_back" && kind !== "source")) {
+    return alert(severe[0].severity, failureTitle(verdict), reasons(severe)[0]);
   }
+  if (head?.state === "held") {
+    return alert("warning", `A commit of ${name} waits for approval`, h("p", null, head.subject));
+  }
+
+  const cause = head?.state === "failed" ? { subject: head.subject, message: head.reason ?? "" }
+    : verdict?.conditions.find(({ kind }) => kind === "rolled_back");
+  return cause && alert("failure", `The last deploy of ${name} failed`, reasons([cause]));
+}
+
+function alertPanel(alert) {
+  const cause = causeOf(alert);
+  const label = isSevere(alert) ? "See why" : "See commit";
+
+  return h("div", { key: alert.title + alert.problem, class: "brief" },
+    panel(alert.severity === "outage" ? "bad" : "busy", alert.title,
+      cause && linkButton(label, cause), alert.content));
+}
+
+/// Returns the page that explains a finding.
+function causeOf({ deployment, node }) {
+  return deployment ? pageOf(deployment) : node && `#/node/${node}`;
+}
+
+function deployments(apps, status) {
+  if (apps.length === 0) {
+    return h("p", { class: "empty" },
+      prose("No deployments. Run `jaco deploy` in a directory with a compose file to create one."));
+  }
+
+  return h("ul", { class: "apps" }, apps.map((app) => deploymentCard(app, status)));
+}
+
+function deploymentCard({ name, verdict, source, previews }, status) {
+  const own = (rows = []) => rows.filter((row) => row.deployment === name);
+  const traffic = own(want("top", 2).data?.routes);
+  const [requests, failures] = ["requests_per_minute", "errors_per_minute"]
+    .map((field) => traffic.reduce((sum, route) => sum + route[field], 0));
+  const running = own(status.replicas).filter((row) => row.state === "running" && !row.one_off);
+  const head = source?.head;
+
+  return h("li", { key: name, class: "card" },
+    h("div", { class: "spread" }, h("h3", null, h("a", { href: pageOf(name) }, name)),
+      badge(headline(status, verdict))),
+    h("div", { class: "sites" }, sites(own(status.routes), 1) || "No public address"),
+    h("div", { class: "spread why" }, head
+      ? [h("span", { class: "clipped" }, head.subject),
+        head.state === "live" ? ago(head.seen_at) : state(head.state)]
+      : verdict && `Revision ${verdict.revision}`),
+    h("div", { class: "figures why" },
+      h("span", null, `${running.length} running`),
+      requests > 0 && h("span", null, `Requests ${rate(requests)}`),
+      failures > 0 && h("span", null, "Errors ", errors(failures, requests)),
+      previews.length > 0 && h("span", null, count(previews.length, "preview"))));
+}
+
+function recommendations(findings) {
   // Show a problem only once if several nodes share it.
   const problems = new Map();
-  for (const { node, severity, problem, advice } of findings) {
-    const same = problems.get(problem + advice) ?? { nodes: [], severity, problem, advice };
-    same.nodes.push(...[node].filter(Boolean));
-    problems.set(problem + advice, same);
+  for (const finding of findings) {
+    const key = finding.problem + finding.advice;
+    problems.set(key, [...problems.get(key) ?? [], finding]);
   }
 
-  const shown = [...problems.values()].slice(0, SHOWN);
-  const rest = problems.size - SHOWN;
-  return section("Needs attention", null, h("ul", { class: "findings" },
-    shown.map((item) => h("li", { class: item.severity === "outage" && "bad" },
-      h("strong", null, item.nodes.length > 0 && `${item.nodes.join(", ")}: `, prose(item.problem)),
-      h("span", null, prose(item.advice)))),
-    rest > 0 && h("li", null, h("span", null, `and ${rest} more; run `,
-      h("code", null, "jaco doctor"), " to see all"))));
-}
-
-function isDown(node) {
-  return node.status.endsWith("unreachable");
-}
-
-/// Counts replicas by state, such as `3 running, 1 starting`.
-export function counts(replicas) {
-  const states = new Map();
-  for (const { state: name } of replicas) {
-    states.set(name, (states.get(name) ?? 0) + 1);
-  }
-  const parts = [...states].map(([name, count]) => `${count} ${name.replaceAll("_", " ")}`);
-  return parts.join(", ") || "none";
-}
-
-function verdictOf(status, name) {
-  return status?.verdicts.find((verdict) => verdict.deployment === name);
-}
-
-/// Renders the verdict on a deployment in one word.
-export function headline(status, name) {
-  const verdict = verdictOf(status, name);
-  return verdict && state(status.stale ? "unknown" : verdict.headline);
-}
-
-/// Renders the conditions of a deployment, most severe first.
-export function reasons(status, name) {
-  return (verdictOf(status, name)?.conditions ?? []).map(({ subject, message }) =>
-    h("div", { class: "why" }, subject && `${subject}: `, prose(message)));
-}
-
-function deployments(status, routes) {
-  const of = (rows, { name }) => rows.filter((row) => row.deployment === name);
-  const total = (row, what) => of(routes, row)
-    .reduce((sum, route) => sum + route[`${what}_per_minute`], 0);
-  const ifRouted = (content) => (row) => (of(routes, row).length > 0 ? content(row) : "–");
-
-  return table("Deployments", [
-    ["Name", (row) => h("a", { href: `#/deployment/${row.name}` }, row.name), "name"],
-    ["Status", (row) => [headline(status, row.name), reasons(status, row.name)], "wide"],
-    ["Sites", (row) => sites(of(status.routes, row))],
-    ["Replicas", (row) => counts(of(status.replicas, row))],
-    ["Requests", ifRouted((row) => rate(total(row, "requests"))), "number"],
-    ["Errors", ifRouted((row) => errors(total(row, "errors"), total(row, "requests"))), "number"],
-    ["Revision", (row) => row.applied_revision, "number"],
-  ], status.deployments, (row) => row.name, [
-    "No deployments. Run ", h("code", null, "jaco deploy"),
-    " in a directory with a compose file to create one.",
-  ]);
-}
-
-/// Renders a link for each domain, to its shortest path.
-function sites(routes) {
-  const served = routes.filter((route) => !route.redirect)
-    .sort((one, other) => other.path.length - one.path.length);
-  const all = [...new Map(served.map((route) => [route.domain, route])).values()]
-    .sort((one, other) => one.domain.length - other.domain.length);
-
-  return all.length === 0 ? "–" : [
-    all.slice(0, SITES).map((route) => h("div", null, site(route))),
-    all.length > SITES && h("div", { class: "why" }, `and ${all.length - SITES} more`),
-  ];
-}
-
-function nodes({ nodes: rows, replicas }, leader) {
-  const here = (row) => replicas.filter((replica) => replica.host === row.hostname).length;
-  const isDrained = (row) => Boolean(row.drain);
-  return table("Nodes", [
-    ["Name", (row) => [
-      row.hostname, row.hostname === leader && h("span", { class: "tag" }, "leader"),
-    ], "name"],
-    ["Status", (row) => [state(row.status), drained(row), trouble(row)], "wide"],
-    ["CPU", (row) => (isDown(row) ? "–" : used(row.cpu, cores))],
-    ["Memory", (row) => (isDown(row) ? "–" : used(row.memory, bytes))],
-    ["Replicas", here, "number"],
-    ["", (row) => may("admin") && button(isDrained(row) ? "Undrain" : "Drain",
-      () => actions.drain(row.hostname, !isDrained(row))), "do"],
-  ], rows, (row) => row.hostname, "No nodes.");
-}
-
-function drained({ drain }) {
-  if (!drain) {
-    return null;
-  }
-  const { remaining, staying } = drain;
-  const words = remaining.length > 0 ? `${remaining.length} replicas left to move` : "empty";
-  const stay = staying.length > 0 && `; staying with their data: ${staying.join(", ")}`;
-  return h("div", { class: "why" }, words, stay);
-}
-
-function trouble(row) {
-  const why = row.isolation_reason ?? (row.mesh === "down" ? "not connected to the mesh" : null);
-  return why && h("div", { class: "why" }, prose(why));
-}
-
-/// Renders usage against capacity, as a bar and as numbers.
-function used({ used: now, capacity }, words) {
-  const share = now === undefined || !capacity ? 0 : Math.min(100, (100 * now) / capacity);
-  return [
-    h("svg", {
-      class: share > 85 ? "bar full" : "bar", viewBox: "0 0 100 4", preserveAspectRatio: "none",
-      "aria-hidden": "true",
-    }, h("path", { class: "all", d: "M0 2H100" }), h("path", { d: `M0 2H${share.toFixed(1)}` })),
-    `${words(now)} of ${words(capacity)}`,
-  ];
+  const rows = [...problems].map(([key, same]) => entry({
+    key,
+    title: prose(same[0].problem),
+    detail: prose(same[0].advice),
+    aside: same.filter(causeOf).map((finding) =>
+      h("a", { href: causeOf(finding) }, finding.deployment ?? finding.node)),
+  }));
+  return rows.length > 0 && section("Advice", null, list("Advice", rows));
 }

@@ -3,27 +3,32 @@
 import * as actions from "./actions.js";
 import { want } from "./data.js";
 import { button, h } from "./dom.js";
-import { ago, prose, state } from "./format.js";
-import { logBox } from "./lines.js";
+import { ago, prose, shortId, state } from "./format.js";
+import { entry, facts, heading, list, missing, section, table } from "./layout.js";
+import { ARCHIVE_START, logBox } from "./lines.js";
+import { justFailed, pageOf } from "./model.js";
 import { may } from "./rights.js";
-import { facts, missing, section, table } from "./table.js";
 
-/// Maximum number of changes in a row of the table.
+/// Maximum number of changes in an entry of the list.
 const SHOWN = 4;
 
-export function revisions(history) {
-  const link = (row) => h("a", { href: `#/revision/${history.deployment}/${row.revision}` },
-    `Revision ${row.revision}`);
+/// Renders all revisions, or the newest `limit` in brief.
+export function revisions({ name, history }, limit) {
+  const rows = history?.revisions.slice(0, limit).map((row) => entry({
+    key: row.revision,
+    title: h("a", { href: `#/revision/${name}/${row.revision}` },
+      [`Revision ${row.revision}`, history.commits?.[row.revision]?.subject]
+        .filter(Boolean).join(": ")),
+    detail: [
+      `${history.inputs?.[row.revision] ?? row.cause} by ${row.identity} · `, ago(row.at),
+      !limit && changeList(history, row, SHOWN),
+    ],
+    aside: [outcome(history, row), !limit && rollbackButton(history, row)],
+  }));
 
-  return table("Revisions", [
-    ["Revision", (row) => [link(row), h("div", null, outcome(history, row))], "name"],
-    ["Release", (row) => String(release(history, row))],
-    ["Applied", (row) => ago(row.at)],
-    ["By", (row) => `${row.identity}, ${row.cause}`],
-    ["Commit", (row) => commit(history, row)],
-    ["Changes", (row) => changeList(history, row, SHOWN), "wide"],
-    ["", (row) => rollbackButton(history, row), "do"],
-  ], history.revisions, (row) => row.revision, "No revisions.");
+  return rows && section("Revisions",
+    history.revisions.length > limit && h("a", { href: pageOf(name, "deploys") }, "All revisions"),
+    list("Revisions", rows));
 }
 
 export function revision(deployment, number) {
@@ -39,13 +44,13 @@ export function revision(deployment, number) {
 
   const hooks = (history.hooks ?? []).filter((hook) => hook.revision === row.revision);
   return [
-    h("div", { key: "title", class: "title" },
-      h("h1", null, h("a", { href: `#/deployment/${deployment}` }, deployment),
-        `, revision ${number}`),
-      outcome(history, row), h("div", { class: "tools" }, rollbackButton(history, row))),
+    heading({
+      title: `Revision ${number}`, parent: [deployment, pageOf(deployment, "deploys")],
+      mark: outcome(history, row), tools: rollbackButton(history, row),
+    }),
     facts([
       ["Applied", ago(row.at)], ["By", row.identity], ["Cause", row.cause],
-      ["Commit", commit(history, row)],
+      ["Release", release(history, row)], ["Commit", commit(history, row)],
     ]),
     (row.current || row.revision === justFailed(history)) && rollout(deployment, row.current),
     hooks.map((hook) => hookOutput(hook, row.current)),
@@ -58,11 +63,6 @@ export function revision(deployment, number) {
       ["Image", ([, { image }]) => h("code", null, image)],
     ], Object.entries(row.images), ([service]) => service, "No services.")),
   ];
-}
-
-/// Returns the number of the revision that the current one has rolled back, if any.
-export function justFailed({ revisions: [current], failed = [] }) {
-  return failed.find((number) => number === current.revision - 1);
 }
 
 function hasFailed(history, row) {
@@ -99,7 +99,10 @@ function release(history, row) {
 function commit(history, row) {
   const source = history.commits?.[row.revision];
 
-  return source ? [h("code", null, source.id.slice(0, 7)), source.dirty && ", edited"] : "–";
+  return !source ? "–" : [
+    h("code", null, shortId(source.id)), source.dirty && ", edited",
+    source.subject && ` ${source.subject}`, source.author && `, by ${source.author}`,
+  ];
 }
 
 /// Returns the response with the changes, or nothing for the oldest revision.
@@ -157,8 +160,7 @@ function hookOutput({ service, kind, replica, passed, failure }, isCurrent) {
   const live = want("status", 2).data?.replicas.find((row) => row.id === replica);
   const hasEnded = passed || Boolean(failure);
   const open = live?.state ?? (isCurrent ? "pending" : "unfinished");
-  // `since` includes the archive, which has the lines once the container is removed.
-  const query = { target: replica, since: "1970-01-02", follow: !hasEnded };
+  const query = { target: replica, since: ARCHIVE_START, follow: !hasEnded };
 
   return h("div", { key: replica },
     section(title, state(passed ? "completed" : failure ? "failed" : open),

@@ -2,18 +2,31 @@
 
 import { h } from "./dom.js";
 import { duration, errors, rate } from "./format.js";
-import { table } from "./table.js";
+import { table } from "./layout.js";
 
 const name = (row) => `${row.domain}${row.path}`;
 
 /// Renders a route of `status` as a link. A wildcard names no site.
-export function site(route) {
+function site(route) {
   if (route.domain.includes("*")) {
-    return name(route);
+    return h("span", null, name(route));
   }
 
   const href = `${route.tls ? "https" : "http"}://${name(route)}`;
   return h("a", { href, target: "_blank", rel: "noreferrer" }, name(route));
+}
+
+/// Renders links to at most `limit` domains, each with its shortest path.
+export function sites(rows, limit) {
+  const served = rows.filter((route) => !route.redirect)
+    .sort((one, other) => other.path.length - one.path.length);
+  const all = [...new Map(served.map((route) => [route.domain, route])).values()]
+    .sort((one, other) => one.domain.length - other.domain.length);
+
+  return all.length > 0 && [
+    all.slice(0, limit).map(site),
+    all.length > limit && h("span", null, `and ${all.length - limit} more`),
+  ];
 }
 
 /// Renders the routes of `top`, with their settings from `status`.

@@ -16,7 +16,7 @@ export function login(secret) {
   return h("section", { class: "gate" },
     h("h1", null, "Sign in"),
     h("p", null, "This link works once. Your session lasts twelve hours."),
-    button("Sign in", () => change("login", secret ?? "")));
+    button("Sign in", () => change("login", secret ?? ""), "primary"));
 }
 
 export function signedOut() {

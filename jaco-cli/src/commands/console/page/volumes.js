@@ -1,30 +1,90 @@
-// The volumes of a deployment. Those without a backup come first.
+// The volumes of a deployment with their backups. Those without a backup come first.
 
+import * as actions from "./actions.js";
 import { want } from "./data.js";
-import { h } from "./dom.js";
-import { ago, bytes, prose, state } from "./format.js";
-import { section, table } from "./table.js";
+import { button, h } from "./dom.js";
+import { ago, bytes, clock, count, prose, sentence, soon, state } from "./format.js";
+import { card, entry, facts, list, missing, panel, section } from "./layout.js";
+import { may } from "./rights.js";
 
-const note = (text) => h("div", { class: "why" }, prose(text));
+/// Number of a volume's backups shown before the rest are folded.
+const SHOWN = 5;
+const TESTS = { passed: "tested", failed: "test_failed" };
 
-export function volumes(deployment) {
-  const copies = want(`copies/${deployment}`, 5).data;
+const paragraph = (text) => h("p", null, prose(sentence(text)));
+
+export function volumes({ name }) {
+  const copies = want(`copies/${name}`, 2);
   const onNodes = want("volumes", 30).data?.volumes ?? [];
-  if (!copies) {
-    return null;
+  if (!copies.data) {
+    return missing(copies);
   }
 
-  const rows = merged(copies.volumes, onNodes.filter((row) => row.deployment === deployment));
-  const notices = copies.notices ?? [];
-  return rows.length + notices.length > 0 && section("Volumes", null, table("Volumes", [
-    ["Name", (row) => row.volume, "name"],
-    ["Backup", backup],
-    ["Node", (row) => [[...row.nodes].join(", ") || "–", problems(row).map(note)], "wide"],
-    ["Size", (row) => bytes(row.backup?.bytes), "number"],
-    ["Tested", (row) => ago(row.tested_at), "number"],
-    ["Standby node", (row) => row.standby_node ?? "–"],
-    ["Standby copy", (row) => ago(row.standby_at), "number"],
-  ], rows, (row) => row.volume, "No volumes."), notices.map(note));
+  const rows = merged(copies.data.volumes, onNodes.filter((row) => row.deployment === name));
+  // Listing the store starts a container, so it is repeated mainly when a volume has news.
+  const news = rows.flatMap((row) => [row.backup?.at, row.tested_at, row.arrival?.at])
+    .filter(Boolean);
+  const stored = may("deploy") && rows.some((row) => row.backup || row.next_backup_at)
+    && want(`snapshots/${name}?${news}`, 300);
+
+  return [
+    copies.data.notices?.length > 0
+      && panel("busy", "Notices", null, copies.data.notices.map(paragraph)),
+    section("Volumes", null, rows.length === 0
+      ? h("p", { class: "empty" }, "This deployment has no volumes.")
+      : rows.map((row) => volumeCard(row, stored))),
+  ];
+}
+
+function volumeCard(row, stored) {
+  const { volume, backup, arrival, next_backup_at: next } = row;
+
+  return card({
+    title: volume,
+    mark: progress(row),
+    detail: [
+      !next && paragraph("The key `backup` in jaco.yaml schedules backups of named volumes."),
+      arrival?.kind === "restore" && h("p", null, "Restored ", ago(arrival.at),
+        arrival.data_at && `, to the data of ${clock(arrival.data_at)}`),
+      h("div", { class: "bad" }, problems(row).map(paragraph)),
+    ],
+    tools: next && may("deploy") && button("Back up now", () => actions.backUp(row), null, volume),
+  },
+  facts([
+    ["Node", [...row.nodes].join(", ") || "–"],
+    backup && ["Size", bytes(backup.bytes)],
+    backup && ["Last backup", ago(backup.at)],
+    row.tested_at && ["Last tested backup", ago(row.tested_at)],
+    next && ["Next backup", soon(next)],
+    row.standby_node && [`Standby copy on ${row.standby_node}`, ago(row.standby_at)],
+  ]),
+  stored && (backup || next) && (stored.data ? backups(row, stored.data) : missing(stored)));
+}
+
+function backups(row, { volumes: stored, tests, foreign }) {
+  // The store uses Docker's names, which a node that is down does not report.
+  const own = Object.values(stored).find((all) => all.some(({ id }) => id === row.backup?.id))
+    ?? stored[row.engineName] ?? [];
+
+  const entries = own.toReversed().map((snapshot) => entry({
+    key: snapshot.id,
+    title: new Date(snapshot.at).toLocaleString("sv"),
+    detail: [
+      ago(snapshot.at), ` · ${bytes(snapshot.bytes)}`,
+      snapshot.is_replaced && " · saved before a restore",
+      foreign.includes(snapshot.id) && " · from another cluster",
+    ],
+    aside: [
+      state(TESTS[tests[snapshot.id]] ?? "untested"),
+      button("Restore", () => actions.restore(row, snapshot), null, clock(snapshot.at)),
+    ],
+  }));
+  return [
+    list(`Backups of ${row.volume}`, entries.slice(0, SHOWN), "No backups yet."),
+    entries.length > SHOWN && h("details", null,
+      h("summary", null, count(entries.length - SHOWN, "older backup")),
+      list(`Older backups of ${row.volume}`, entries.slice(SHOWN))),
+  ];
 }
 
 /// Adds the volumes that only the nodes list, such as those without a name.
@@ -32,10 +92,11 @@ function merged(copies, onNodes) {
   const rows = new Map(copies.map((row) =>
     [row.volume, { ...row, nodes: new Set([row.node].filter(Boolean)) }]));
 
-  for (const { volume, node, used_by: users } of onNodes) {
+  for (const { volume, node, used_by: users, engine_name: engineName } of onNodes) {
     if (!rows.has(volume)) {
       rows.set(volume, { volume, nodes: new Set() });
     }
+    rows.get(volume).engineName = engineName;
     // An unused copy of a volume with a node is its standby copy, or an old one.
     if (users.length > 0 || !rows.get(volume).node) {
       rows.get(volume).nodes.add(node);
@@ -46,16 +107,20 @@ function merged(copies, onNodes) {
   return [...rows.values()].sort((one, other) => isProtected(one) - isProtected(other));
 }
 
-function backup({ backup: newest, next_backup_at: next }) {
-  if (next) {
-    return newest ? ago(newest.at) : state("none_yet");
+function progress({ transfer, backup, is_requested: isRequested, next_backup_at: next }) {
+  if (transfer) {
+    return state(`${transfer.kind} to ${transfer.to}`);
   }
-  return newest ? [state("not_scheduled"), h("div", null, ago(newest.at))] : state("no_backup");
+  if (isRequested) {
+    return state("backing_up");
+  }
+  return !next && state(backup ? "not_scheduled" : "no_backup");
 }
 
-function problems({ transfer, errors = {}, set_aside_on: aside = [] }) {
+function problems({ transfer, abandoned, errors = {}, set_aside_on: aside = [] }) {
   return [
-    transfer && `${transfer.kind} to ${transfer.to}`, transfer?.error, ...Object.values(errors),
+    abandoned && `the last restore or move was abandoned: ${abandoned}`,
+    transfer?.error, ...Object.values(errors),
     ...aside.map((node) => `${node} keeps other data aside`),
   ].filter(Boolean);
 }
