@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 
 use jaco_client::saved_image::{SavedImage, temporary_file};
 use jaco_core::cluster::builds::BuildTrace;
@@ -59,9 +59,17 @@ pub(crate) fn build(
     docker.arg(&build.context);
     run(docker, build.dockerfile_inline.as_deref())?;
 
-    Ok(BuildTrace::parse(
-        &std::fs::read(metadata).unwrap_or_default(),
-    ))
+    let metadata = std::fs::read(metadata).unwrap_or_default();
+    Ok(BuildTrace::parse(&metadata, &inspection(name)?.stdout))
+}
+
+fn inspection(name: &str) -> Result<Output, Failure> {
+    let mut docker = Command::new("docker");
+
+    docker
+        .args(["image", "inspect", "--", name])
+        .output()
+        .map_err(|error| missing(&error))
 }
 
 fn has_buildx() -> bool {
@@ -73,7 +81,7 @@ fn has_buildx() -> bool {
     !is_off && version.is_ok_and(|version| version.stdout.starts_with(b"github.com/docker/buildx"))
 }
 
-/// Lets the builder read an argument from its environment, which keeps it out of the process list.
+/// Drops a value that the builder finds in its environment, to keep it out of the process list.
 fn without_inherited_value(flag: &str) -> String {
     match flag
         .strip_prefix("--build-arg=")
@@ -107,9 +115,7 @@ pub(crate) fn publish(name: &str) -> Result<(), Failure> {
 
 /// Describes a local image.
 pub(crate) fn inspect(name: &str) -> Result<LayeredImage, Failure> {
-    let mut docker = Command::new("docker");
-    docker.args(["image", "inspect", "--", name]);
-    let output = docker.output().map_err(|error| missing(&error))?;
+    let output = inspection(name)?;
 
     let images: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
     let image = &images[0];

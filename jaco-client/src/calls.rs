@@ -156,7 +156,7 @@ calls! {
         /// Adds a source with a node that builds its commits.
         add_building_source = CommitsClient::add_source(BuildingSourceRequest)
             -> view::sources::SourceList;
-        /// Lets a held commit run.
+        /// Approves a held commit.
         approve_commit = CommitsClient::approve(CommitRequest) -> view::sources::SourceList;
         /// Also notifies a receiver of successful deploys.
         subscribe_to_deploys = ReleasesClient::subscribe(NameRequest)

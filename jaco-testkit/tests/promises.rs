@@ -8,8 +8,8 @@ use jaco_testkit::sim::story::{self, Story};
 use crate::workspace_rules::{root, walk};
 
 /// The size of `known-failures.txt`. Lower these numbers with each fix, and never raise them.
-const KNOWN_FAILURES: usize = 1;
-const KNOWN_BREACHES: usize = 1;
+const KNOWN_FAILURES: usize = 0;
+const KNOWN_BREACHES: usize = 0;
 
 /// The calls that change nothing.
 const READING_CALLS: &str = "\
@@ -19,7 +19,8 @@ const READING_CALLS: &str = "\
     Deploy/OutdatedImages Deploy/Plan Deploy/PlanPush Deploy/Rollout Deploy/RunningImages \
     Deploy/Uploaded Exposure/Status File/List Logs/Stream Notify/List Preview/List Source/List \
     Token/List Token/Own Volume/List Volume/PreviewRestore Volume/Snapshots Volume/Status \
-    Releases/PlanRollback Disasters/ListStore Watch/Status";
+    Releases/PlanRollback Disasters/ListStore Watch/Status Releases/PlanVariables \
+    Releases/PlanImage Commits/List Commits/Output Commits/Plan";
 
 /// The reasons why stories do not make the other calls.
 const EXCUSED_CALLS: &[(&str, &str)] = &[
@@ -39,7 +40,11 @@ const EXCUSED_CALLS: &[(&str, &str)] = &[
     (
         "the fake engine cannot attach to a container, restart it, build, or check a login",
         "Exec/Run Exec/RunOneOff Deploy/BuildImage Cluster/LogInToRegistry \
-         Cluster/LogOutOfRegistry Containers/Restart",
+         Cluster/LogOutOfRegistry Containers/Restart Commits/AddSource",
+    ),
+    (
+        "stories approve no commit, and their receiver takes only incidents",
+        "Commits/Approve Releases/Subscribe",
     ),
     (
         "no TLS and no API server runs in the simulation",

@@ -70,10 +70,9 @@ pub(super) async fn build(
         socket: engine.socket()?,
         home: home.path(),
     };
-    let command = program.build_command(build);
     let built = match build.options.limits() {
-        Some(limits) => program.run_limited(command, &limits, context, events).await,
-        None => run(command, context, events).await,
+        Some(limits) => program.run_limited(build, &limits, context, events).await,
+        None => run(program.build_command(build), context, events).await,
     };
     built.map_err(failed)?;
 
@@ -138,26 +137,28 @@ impl DockerProgram<'_> {
         command
     }
 
-    async fn succeeds(&self, arguments: &[&str]) -> bool {
-        let output = self.command().args(arguments).output().await;
+    /// Returns the output of a command that succeeds.
+    async fn output(&self, arguments: &[&str]) -> Option<Vec<u8>> {
+        let output = self.command().args(arguments).output().await.ok()?;
 
-        output.is_ok_and(|output| output.status.success())
+        output.status.success().then_some(output.stdout)
     }
 
     async fn run_limited(
         &self,
-        mut command: Command,
+        build: &NodeBuild,
         limits: &BuildLimits,
         context: Box<dyn Archive>,
         events: &dyn ImageEvents,
     ) -> io::Result<()> {
+        let mut command = self.build_command(build);
         let memory = build_limits::memory(limits)?;
         let metadata = self.home.join("metadata.json");
         let client = self.engine.client().await;
 
         if let Some(launcher) = self.launcher
             && client.is_ok_and(|client| client.version >= LIMITS_SINCE)
-            && self.succeeds(&["buildx", "version"]).await
+            && self.output(&["buildx", "version"]).await.is_some()
         {
             let group = build_limits::ensure_group(launcher, memory).await?;
             command
@@ -186,9 +187,13 @@ impl DockerProgram<'_> {
         if is_full {
             tokio::time::sleep(CANCEL_DELAY).await;
         }
-        self.succeeds(&["builder", "prune", "--force", &kept]).await;
+        self.output(&["builder", "prune", "--force", &kept]).await;
 
-        if let Some(trace) = BuildTrace::parse(&tokio::fs::read(metadata).await.unwrap_or_default())
+        if let Ok(metadata) = tokio::fs::read(metadata).await
+            && let Some(image) = self
+                .output(&["image", "inspect", &build.temporary_name()])
+                .await
+            && let Some(trace) = BuildTrace::parse(&metadata, &image)
         {
             events.trace(trace).await;
         }

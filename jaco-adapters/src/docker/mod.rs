@@ -84,7 +84,7 @@ pub struct DockerRuntime {
     lifecycle: Lifecycle,
     /// The cache of the current event stream.
     inspections: Mutex<Weak<InspectionCache>>,
-    /// Set by [`DockerHelpers::new`].
+    /// Empty until [`DockerHelpers::new`] has the path of `jaco`.
     launcher: OnceLock<launch::HelperLauncher>,
 }
 

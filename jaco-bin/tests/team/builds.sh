@@ -3,6 +3,7 @@
 # Builds on a runner that has no cache.
 
 # Applies the project as a fresh checkout would.
+# shellcheck disable=SC2120 # `omits` passes a flag.
 apply() {
     docker builder prune --all --force >/dev/null
     touch ./*

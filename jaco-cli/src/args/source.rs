@@ -34,7 +34,7 @@ pub(crate) enum SourceCommand {
     Approve {
         #[command(flatten)]
         followed: FollowedSource,
-        /// The start of the commit's ID (default: the one that is held)
+        /// The start of the commit's ID (default: the held commit)
         commit: Option<String>,
         /// Do not ask for confirmation
         #[arg(long, short)]

@@ -17,7 +17,7 @@ use jaco_core::manifest::{Build, Builds, ServiceBuild};
 use jaco_core::view::deployment::RevisionRow;
 use jaco_core::view::image_transfer::ImageEvent;
 
-use super::{push, source};
+use super::{push, source_commits};
 use crate::args::ComposeFiles;
 use crate::build_context::BuildContext;
 use crate::connection::{client, with_retries};
@@ -159,7 +159,8 @@ pub(super) async fn current_images(
     };
 
     let revision = current_revision(context, &spec.name).await?;
-    let has_builder = source::has_builder(&client(&context.global)?, spec.name.as_str()).await;
+    let has_builder =
+        source_commits::has_builder(&client(&context.global)?, spec.name.as_str()).await;
 
     for build in builds {
         let service = ServiceName::new(&build.service);

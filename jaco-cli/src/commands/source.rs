@@ -173,13 +173,6 @@ fn require_applied(list: SourceList, args: &FollowedSource) -> Result<SourceList
     }
 }
 
-/// Returns true if the deployment has a source that builds its images.
-pub(super) async fn has_builder(client: &Client, deployment: &str) -> bool {
-    let list = client.sources(named(deployment)).await;
-
-    list.is_ok_and(|list| list.sources.iter().any(|row| row.build_on.is_some()))
-}
-
 /// Prints a notice if the deployment's source is paused, as it is after a rollback.
 pub(super) async fn note_pause(context: &Context, client: &Client, deployment: &str) {
     // An older daemon lacks this call.

@@ -116,6 +116,13 @@ pub(super) async fn approve(
         .map(drop)
 }
 
+/// Returns true if the deployment has a source that builds its images.
+pub(super) async fn has_builder(client: &Client, deployment: &str) -> bool {
+    let list = client.sources(named(deployment)).await;
+
+    list.is_ok_and(|list| list.sources.iter().any(|row| row.build_on.is_some()))
+}
+
 fn request(deployment: String, commit: String) -> messages::CommitRequest {
     let mut request = messages::CommitRequest::default();
     request.deployment = deployment;

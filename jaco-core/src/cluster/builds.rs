@@ -38,7 +38,7 @@ pub struct BuildLimits {
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BuildTrace {
-    /// The hash of the digests of all base images and downloads.
+    /// The hash of all base images and downloads.
     pub(crate) materials: String,
     /// True if the Dockerfile adds a URL, whose contents only another build can compare.
     pub(crate) has_downloads: bool,

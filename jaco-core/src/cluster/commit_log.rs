@@ -24,7 +24,7 @@ pub(crate) struct CommitLog {
     pub(crate) commits: Vec<LoggedCommit>,
     /// The last apply. A commit with the same files shares its outcome.
     pub(crate) applied: Option<CommitApply>,
-    /// By service.
+    /// The last built image of each service.
     pub(crate) images: BTreeMap<String, BuiltImage>,
 }
 
@@ -47,7 +47,7 @@ pub(crate) enum CommitStage {
     Seen,
     AwaitsImage {
         fault: RegistryFault,
-        /// Its image, and those of earlier commits that could run meanwhile.
+        /// Its image, and those of earlier commits that could run instead.
         images: BTreeSet<String>,
     },
     /// The build is cancelled when the source's step changes.

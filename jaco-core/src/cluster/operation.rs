@@ -12,7 +12,6 @@ use super::command::Command;
 use super::commit_log::CommitReport;
 use super::console_logins::{ConsoleSession, LoginProof};
 use super::copy_findings::CopyFinding;
-use super::deploy_news::NotifiedReleases;
 use super::exposure::ApiExposure;
 use super::image_updates::TagCommand;
 use super::node_findings::NodeFinding;
@@ -66,7 +65,7 @@ pub(crate) enum Operation<'a> {
     /// Accepts the warnings of the commit with this ID.
     ApproveCommit(&'a DeploymentName, String),
     SubscribeToDeploys(ReceiverName),
-    DeploysNotified(ReceiverName, NotifiedReleases),
+    DeploysNotified(ReceiverName, Vec<(DeploymentName, u64)>),
     /// Records a poll that led to no apply: the commit that needs none, or the failure.
     SourcePolled {
         deployment: &'a DeploymentName,

@@ -12,7 +12,6 @@ use crate::cluster::command::Command;
 use crate::cluster::commit_log::CommitReport;
 use crate::cluster::console_logins::{ConsoleSession, LoginProof};
 use crate::cluster::copy_findings::CopyFinding;
-use crate::cluster::deploy_news::NotifiedReleases;
 use crate::cluster::exposure::ApiExposure;
 use crate::cluster::image_updates::TagCommand;
 use crate::cluster::node_findings::NodeFinding;
@@ -81,7 +80,7 @@ enum OperationEnvelope {
     ReportCommit(CommitReport),
     ApproveCommit(String),
     SubscribeToDeploys(ReceiverName),
-    DeploysNotified(ReceiverName, NotifiedReleases),
+    DeploysNotified(ReceiverName, Vec<(DeploymentName, u64)>),
 }
 
 payloads! {

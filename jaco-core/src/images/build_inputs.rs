@@ -76,8 +76,10 @@ impl<'a> FinishedBuild<'a> {
 }
 
 impl BuildTrace {
-    /// Reads the metadata file of buildx. Returns `None` if it does not identify every input.
-    pub fn parse(metadata: &[u8]) -> Option<Self> {
+    /// Reads the metadata file of buildx, and the output of `docker image inspect` for the result.
+    /// Returns `None` if they do not identify every input.
+    pub fn parse(metadata: &[u8], inspected: &[u8]) -> Option<Self> {
+        let inspected: Value = serde_json::from_slice(inspected).ok()?;
         let metadata: Value = serde_json::from_slice(metadata).ok()?;
         let provenance = &metadata["buildx.build.provenance"];
 
@@ -101,7 +103,12 @@ impl BuildTrace {
         }
 
         let sources = trace.read_paths(steps)?;
-        trace.materials = sha256_hex(json!(digests).to_string().as_bytes());
+
+        // The digest of a local base image covers only its layers. Its settings, such as `ENV`,
+        // show in the steps and in the result.
+        let settings = BTreeSet::from_iter(steps.iter().map(settings_of));
+        let materials = json!([digests, settings, inspected[0].get("Config")?]);
+        trace.materials = sha256_hex(materials.to_string().as_bytes());
         (sources <= digests.len()).then_some(trace)
     }
 
@@ -200,6 +207,13 @@ impl BuildTrace {
 
         sha256_hex(inputs.to_string().as_bytes())
     }
+}
+
+fn settings_of(step: &Value) -> String {
+    let operation = &step["op"]["Op"];
+    let process = ["args", "env", "cwd", "user"].map(|key| &operation["exec"]["meta"][key]);
+
+    json!([process, operation["file"]]).to_string()
 }
 
 /// Returns the paths that a step reads from one of its inputs. An empty one stands for all.

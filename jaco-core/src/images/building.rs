@@ -260,8 +260,8 @@ impl NodeBuild {
     /// Checks the build and the caller's rights.
     ///
     /// A Dockerfile can copy from every image on the node, and its steps run without the limits
-    /// and the network isolation of a deployment. A build therefore counts as host access, unless an
-    /// admin has named the node for the deployment's source.
+    /// and the network isolation of a deployment. A build therefore counts as host access, unless
+    /// an admin has named the node for the deployment's source.
     ///
     /// # Errors
     ///

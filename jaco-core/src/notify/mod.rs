@@ -13,12 +13,12 @@ mod watch;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::command::Command;
-use crate::cluster::deploy_news::{DeploySubscribers, NotifiedReleases};
+use crate::cluster::deploy_news::DeploySubscribers;
 use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{NotifiedState, Receiver};
 use crate::cluster::operation::Operation;
 use crate::cluster::state::ClusterState;
-use crate::id::ReceiverName;
+use crate::id::{DeploymentName, ReceiverName};
 use crate::time::Timestamp;
 
 pub use deploys::subscribe_to_deploys;
@@ -57,7 +57,7 @@ pub struct Delivery {
     pub body: String,
     of: Timestamp,
     notified: BTreeMap<u64, NotifiedState>,
-    releases: NotifiedReleases,
+    releases: Vec<(DeploymentName, u64)>,
 }
 
 /// Returns the messages to send now, at most one per receiver. `busy` lists the receivers with a
@@ -80,7 +80,7 @@ pub fn due(state: &ClusterState, busy: &BTreeSet<ReceiverName>, now: Timestamp) 
                 .iter()
                 .map(|(number, _, state)| (*number, *state))
                 .collect(),
-            releases: NotifiedReleases::new(),
+            releases: Vec::new(),
         })
     };
     ready

@@ -94,7 +94,7 @@ pub fn list(state: &ClusterState, name: &DeploymentName) -> CommitList {
     };
     let log = CommitLog::of(state, name);
 
-    // Of several commits with the same files, the newest is the one that runs.
+    // Of several commits with the same files, the newest counts as running.
     let mut running = state.deployments.get(name).map(AsRef::as_ref);
     let rows = log.commits.iter().enumerate().map(|(position, commit)| {
         let is_head = position == 0;

@@ -70,8 +70,13 @@ fn regression_interpolation_errors_have_source_positions() {
 #[test]
 fn regression_missing_env_file_is_reported() {
     let compose = service("cpus: ${CPUS}\nfoo: 1\nenv_file: web.env");
+    let advice = "; to deploy without it, store its variables with `jaco env set`, and write \
+                  `environment: [cluster]` in jaco.yaml";
+
     assert_eq!(
-        Project::default().refused(WITH_ENV, &compose),
+        Project::default()
+            .refused(WITH_ENV, &compose)
+            .replace(advice, ""),
         "jaco.yaml:2:14 validation_failed environment: \
          load environment file .env: no such file or directory\n\
          compose.yaml:5:5 validation_failed services.web.foo: unknown key \"foo\" at \

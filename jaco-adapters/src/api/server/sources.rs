@@ -1,16 +1,18 @@
 //! The `Source` and `Commits` services: the git branches that deployments follow.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_client::transport::convert::{JsonReply, answer};
 use jaco_core::access::{Caller, Role};
+use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::builds::{BuildLimits, SourceBuilder};
 use jaco_core::cluster::sources::{GitSource, SourceAction};
 use jaco_core::id::DeploymentName;
 use jaco_core::use_cases;
 use jaco_core::view::source_commits::{self, BuildOutput, CommitList, CommitPlan};
 use jaco_core::view::sources::{self, SourceList};
-use tonic::{Request, async_trait};
+use tonic::{Request, Status, async_trait};
 
 use super::{Api, non_empty, refuse};
 use crate::transport::proto::v1 as proto;
@@ -61,10 +63,7 @@ impl Commits for Api {
     async fn output(&self, request: Request<proto::CommitRequest>) -> JsonReply<BuildOutput> {
         let (caller, request) = self.authenticated(request)?;
         let name = DeploymentName::new(request.deployment);
-        let state = self.control_plane.state(false).await.map_err(refuse)?;
-        caller
-            .require(&state, Role::Deploy, Some(&name))
-            .map_err(refuse)?;
+        let state = self.state_for_deployer(&caller, &name).await?;
 
         answer(&source_commits::output(&state, &name, &request.commit).map_err(refuse)?)
     }
@@ -72,6 +71,7 @@ impl Commits for Api {
     async fn plan(&self, request: Request<proto::NameRequest>) -> JsonReply<CommitPlan> {
         let (caller, request) = self.authenticated(request)?;
         let name = DeploymentName::new(request.name);
+        self.state_for_deployer(&caller, &name).await?;
 
         // Each plan downloads a commit.
         let _permit = self.deployment_pushes.acquire().await;
@@ -116,6 +116,19 @@ impl Commits for Api {
 }
 
 impl Api {
+    async fn state_for_deployer(
+        &self,
+        caller: &Caller,
+        name: &DeploymentName,
+    ) -> Result<Arc<ClusterState>, Status> {
+        let state = self.control_plane.state(false).await.map_err(refuse)?;
+        caller
+            .require(&state, Role::Deploy, Some(name))
+            .map_err(refuse)?;
+
+        Ok(state)
+    }
+
     async fn store_source(
         &self,
         caller: &Caller,

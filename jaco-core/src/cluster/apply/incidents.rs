@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::command::{Applied, OpenedIncident, Outcome};
-use crate::cluster::deploy_news::{DeploySubscribers, NotifiedReleases};
+use crate::cluster::deploy_news::DeploySubscribers;
 use crate::cluster::incidents::{Incident, MAX_RECEIVERS, NotifiedState, Receiver, ReceiverKind};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
@@ -132,7 +132,7 @@ pub(super) fn record_delivery(
     Ok(Outcome::Done)
 }
 
-/// Lets a receiver hear of each release that serves from now on.
+/// Subscribes a receiver to each release that serves from now on.
 pub(super) fn subscribe_to_deploys(state: &mut ClusterState, name: ReceiverName) -> Applied {
     if !state.notifications.receivers.contains_key(&name) {
         let message = format!("no receiver is named \"{name:.80}\"; see `jaco notify list`");
@@ -156,7 +156,7 @@ pub(super) fn subscribe_to_deploys(state: &mut ClusterState, name: ReceiverName)
 pub(super) fn record_deploys(
     state: &mut ClusterState,
     name: &ReceiverName,
-    releases: NotifiedReleases,
+    releases: Vec<(DeploymentName, u64)>,
 ) -> Applied {
     DeploySubscribers::change(state, |subscribers| {
         if let Some(known) = subscribers.get_mut(name) {

@@ -150,7 +150,7 @@ fn is_usual(file: &EnvText) -> bool {
     paths::file_name(&file.path) == ".env"
 }
 
-/// Returns the variables that stand in for an absent file, or reports a required one. An optional
+/// Returns the variables that replace an absent file, or reports a required one. An optional
 /// file such as `.env.local` is meant to be absent.
 fn stored_in_place_of<'a>(
     file: &EnvText,
@@ -170,7 +170,7 @@ fn stored_in_place_of<'a>(
             FileError::NotFound
         ),
         Some(stored) if file.is_required && stored.is_empty() && variables.are_known() => format!(
-            "no variables are stored that could stand in for {path}; store them with `jaco env set`"
+            "no variables are stored that could replace {path}; store them with `jaco env set`"
         ),
         Some(stored) => {
             if !is_usual(file) {

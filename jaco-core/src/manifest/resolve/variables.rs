@@ -40,7 +40,7 @@ pub(super) struct FileVariables {
     used_values: Rc<RefCell<BTreeSet<String>>>,
     /// The layer with the variables of the cluster.
     stored: Option<Rc<dotenv::Variables>>,
-    /// The same variables, also in a preview. They stand in for an absent env file.
+    /// The same variables, also in a preview. They replace an absent env file.
     pub(super) of_cluster: Option<Rc<dotenv::Variables>>,
     /// The places that depend on that layer. All files share this log.
     pub(super) uses: Rc<RefCell<UseLog>>,

@@ -1,4 +1,4 @@
-//! Lets a commit wait for the image that CI pushes, without using up the registry's quota.
+//! Waits for the image that CI pushes, without using up the registry's quota.
 
 use std::collections::BTreeSet;
 
