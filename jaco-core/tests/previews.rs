@@ -777,10 +777,7 @@ fn own_domain_leads_to_the_ingress_on_the_gateway() {
     let basis = FirewallBasis::of(state, &Default::default(), |_| None).unwrap();
     let closed = basis.table();
     let open = basis.with_preview_entrances(state, &entrances).table();
-    assert_eq!(
-        open.differences(&closed),
-        ["- rule input/routes of a preview"]
-    );
+    assert_eq!(open.differences(&closed), ["- rule input/preview_entrance"]);
 }
 
 #[test]

@@ -33,6 +33,7 @@ struct Balancer {
     turn: AtomicUsize,
     passes: fn(&Request<Incoming>) -> bool,
     max_body: usize,
+    protocols: &'static [&'static str],
 }
 
 fn node() -> ExposedApi {
@@ -59,6 +60,7 @@ impl Balancer {
             turn: AtomicUsize::new(0),
             passes,
             max_body: 1 << 20,
+            protocols: &["h2", "http/1.1"],
         }
     }
 
@@ -98,7 +100,7 @@ impl Balancer {
             .with_no_client_auth()
             .with_single_cert(vec![issued.cert.der().clone()], key.into())
             .unwrap();
-        tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        tls.alpn_protocols = self.protocols.iter().map(|&name| name.into()).collect();
 
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -166,12 +168,16 @@ async fn balancer_with_only_grpc_gets_the_https_scheme() {
 #[tokio::test]
 async fn refusal_of_a_proxy_names_it_and_its_status() {
     let closed = Balancer::new(|_| false).await;
+    let old = Balancer {
+        protocols: &["http/1.1"],
+        ..Balancer::new(|_| false).await
+    };
     let strict = Balancer {
         max_body: 8 << 10,
         ..Balancer::new(is_plain).await
     };
 
-    for (balancer, status) in [(closed, 403), (strict, 413)] {
+    for (balancer, status) in [(closed, 403), (old, 403), (strict, 413)] {
         let error = send_large(&balancer.client("read").await)
             .await
             .unwrap_err()

@@ -62,7 +62,7 @@ fn only_pages_of_the_preview_pass_a_preflight() {
     let preflight = |origin: &str| {
         rig.ask(&format!(
             "OPTIONS / HTTP/1.1\r\nHost: a.test\r\nOrigin: {origin}\r\n\
-             Access-Control-Request-Method: PUT\r\n\
+             Access-Control-Request-Method: PUT\r\nConnection: close\r\n\
              Access-Control-Request-Headers: authorization\r\n\r\n"
         ))
     };

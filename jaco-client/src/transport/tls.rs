@@ -184,7 +184,11 @@ pub fn api_client_of_host() -> Result<Arc<ClientConfig>, TlsError> {
 /// system's CAs. It also allows TLS 1.2, since many balancers offer nothing newer.
 pub(crate) fn exposed_client(ca: Option<&str>) -> Result<Arc<ClientConfig>, TlsError> {
     let roots = ca.map_or_else(|| Ok(Arc::new(roots_of_host())), roots)?;
-    Ok(http2_only(web_client(roots)))
+    let mut client = web_client(roots);
+
+    // A proxy without HTTP/2 would otherwise abort the handshake, and hide the actual error.
+    client.alpn_protocols = vec![H2.to_vec(), b"http/1.1".to_vec()];
+    Ok(Arc::new(client))
 }
 
 /// Returns the CAs that this host trusts.

@@ -16,7 +16,8 @@ use crate::cluster::{ClusterState, previews};
 /// The set of the nodes' addresses.
 const HOSTS: &str = "jaco_hosts";
 const DNS_PORT: u16 = 53;
-const ENTRANCE_COMMENT: &str = "routes of a preview";
+/// The comment that identifies the rules for the ingress in a listing of the table.
+const ENTRANCE_TAG: &str = "preview_entrance";
 
 /// The input of the rules. It is empty in a cluster without previews.
 #[derive(PartialEq, Eq)]
@@ -89,7 +90,7 @@ impl PreviewNetworks {
         for (scope, port) in &self.entrances {
             let port = equal("==", &payload("tcp", "dport"), &json!(port));
             let matches = vec![from(&sets[scope]), to(&sets[scope]), port];
-            ruleset.rule("input", ENTRANCE_COMMENT, matches, "accept");
+            ruleset.rule("input", ENTRANCE_TAG, matches, "accept");
         }
 
         for set in self.egress.keys().map(|scope| &sets[scope]) {
@@ -111,7 +112,7 @@ impl Ruleset {
     /// Removes the rules that depend on the listeners of the ingress, and not only on the state.
     pub(crate) fn without_preview_entrances(mut self) -> Self {
         if let Some(rules) = self.rules.get_mut("input") {
-            rules.retain(|rule| rule["comment"] != ENTRANCE_COMMENT);
+            rules.retain(|rule| rule["comment"] != ENTRANCE_TAG);
         }
         self
     }
