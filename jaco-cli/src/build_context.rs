@@ -41,15 +41,12 @@ impl BuildContext {
     /// Lists the files of a build's context that are not ignored.
     pub(crate) fn list(build: &Build) -> Result<Self, Failure> {
         let root = Path::new(".").join(&build.context);
-        let dockerfile = root.join(build.dockerfile.as_deref().unwrap_or("Dockerfile"));
+        let dockerfile = dockerfile_of(build);
+        let text = read_dockerfile(build)?;
         let mut ignore_files = vec![root.join(".dockerignore")];
-        let text = match &build.dockerfile_inline {
-            Some(text) => text.clone().into_bytes(),
-            None => {
-                ignore_files.insert(0, dockerfile.with_added_extension("dockerignore"));
-                fs::read(&dockerfile).map_err(|error| exit::file("read", &dockerfile, &error))?
-            }
-        };
+        if build.dockerfile_inline.is_none() {
+            ignore_files.insert(0, dockerfile.with_added_extension("dockerignore"));
+        }
 
         let mut context = Self {
             root: root.clone(),
@@ -156,6 +153,21 @@ impl BuildContext {
             archive.finish()
         })
     }
+}
+
+fn dockerfile_of(build: &Build) -> PathBuf {
+    Path::new(".")
+        .join(&build.context)
+        .join(build.dockerfile.as_deref().unwrap_or("Dockerfile"))
+}
+
+pub(crate) fn read_dockerfile(build: &Build) -> Result<Vec<u8>, Failure> {
+    if let Some(text) = &build.dockerfile_inline {
+        return Ok(text.clone().into_bytes());
+    }
+
+    let path = dockerfile_of(build);
+    fs::read(&path).map_err(|error| exit::file("read", &path, &error))
 }
 
 /// Reads the first of the files that exists.

@@ -29,10 +29,11 @@ pub(crate) fn build(
     let mut docker = Command::new("docker");
     docker.env(NO_ATTESTATIONS, "1").envs(options.environment());
     if has_buildx() {
-        // Unlike `docker build`, this uses the selected builder, as docker compose does.
+        // Only `docker buildx build` uses the selected builder, which most exports of a cache need.
+        docker.args(options.exports_cache().then_some("buildx"));
         docker
             .envs([FULL_METADATA])
-            .args(["buildx", "build", "--load", "--metadata-file"])
+            .args(["build", "--load", "--metadata-file"])
             .arg(&metadata);
     } else {
         docker.arg("build");

@@ -49,10 +49,10 @@ FILES = {
     "{context: ., args: {A: base, B: base}, additional_contexts: {up: ..}}}}",
     "bin/docker": f"""#!{sys.executable}
 import json, os, sys
-if sys.argv[2] != "build":
+if "build" not in sys.argv:
     os.execv({shutil.which("docker")!r}, sys.argv)
 inline = sys.stdin.read() if "-" in sys.argv else None
-json.dump([sys.argv[3:], dict(os.environ), inline], open("call.json", "w"))
+json.dump([sys.argv[2:], dict(os.environ), inline], open("call.json", "w"))
 sys.exit(1)
 """,
 }

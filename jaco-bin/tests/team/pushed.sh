@@ -82,6 +82,11 @@ stored_variables_apply_alone() {
     sed -i 's/env_file: .env/env_file: [{path: local.env, required: false}]/' compose.yaml
     fails 'would lose MODE, PASSWORD' jaco apply jaco.yaml
     git checkout --quiet compose.yaml
+
+    printf 'MODE=fast\nPASSWORD=development\n' >.env
+    fails 'in place of the stored PASSWORD' jaco apply jaco.yaml
+    push accident 'HELD.*in place of the stored PASSWORD'
+    undo
 }
 
 # Expects the failure of a build step: exceeds <step> <reason> <flag>...

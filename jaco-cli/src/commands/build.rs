@@ -19,7 +19,7 @@ use jaco_core::view::image_transfer::ImageEvent;
 
 use super::{push, source_commits};
 use crate::args::ComposeFiles;
-use crate::build_context::BuildContext;
+use crate::build_context::{BuildContext, read_dockerfile};
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure, archive, diagnostics, docker, printer};
 
@@ -107,6 +107,12 @@ pub(super) async fn images(
     }
 
     // Find the mistakes of all builds before the first one starts.
+    for service in &services {
+        service.check_bases(
+            &read_dockerfile(&service.build).unwrap_or_default(),
+            &services,
+        )?;
+    }
     let mut on_node = BTreeMap::new();
     if let Some(node) = args.on {
         check_for_node(&Vec::from_iter(

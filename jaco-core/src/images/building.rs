@@ -102,6 +102,11 @@ impl BuildOptions {
         !self.no_cache && self.extras.no_cache_filter.is_empty()
     }
 
+    /// Returns true if the build has `cache_to`.
+    pub fn exports_cache(&self) -> bool {
+        !self.extras.cache_to.is_empty()
+    }
+
     /// Returns the variables through which `docker build` gets the secrets.
     pub fn environment(&self) -> impl Iterator<Item = (String, &String)> {
         (0..).map(secret_variable).zip(self.extras.secrets.values())

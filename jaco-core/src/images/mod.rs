@@ -1,6 +1,7 @@
 //! Image references, digest pinning ([`digests`]), garbage collection ([`pruning`]), pushing images
 //! directly to nodes ([`push`]) and registry credentials ([`registries`]).
 
+pub(crate) mod bases;
 #[doc(hidden)]
 pub mod build_inputs;
 #[doc(hidden)]

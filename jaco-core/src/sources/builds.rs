@@ -58,7 +58,13 @@ impl BuildSite {
                 .iter()
                 .filter(is_same)
                 .map(|user| user.build.service.clone());
-            match self.plan_one(commit, service, users.collect()) {
+            let planned = self
+                .plan_one(commit, service, users.collect())
+                .and_then(|build| {
+                    service.check_bases(&build.dockerfile, services)?;
+                    Ok(build)
+                });
+            match planned {
                 Ok(build) => builds.push(build),
                 Err(error) => mistakes.push(format!(
                     "cannot build {}: {}",

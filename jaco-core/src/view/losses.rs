@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
 use crate::id::ServiceName;
-use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec};
+use crate::manifest::spec::{DeploymentSpec, Mount, MountSource, ServiceSpec};
 use crate::volumes::unprotected::replaced_volumes;
 
 /// Returns the warnings about a new spec. None quotes the value of a variable.
@@ -28,6 +28,7 @@ pub fn warnings(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
     for (name, old) in &running.spec().services {
         warnings.extend(of_volumes(state, running.spec(), spec, name));
         warnings.extend(of_unnamed_volumes(running, spec, name));
+        warnings.extend(of_nested_mounts(running.spec(), spec, name));
 
         for path in running.spec().host_data(old).difference(&host_data) {
             warnings.insert(format!(
@@ -101,6 +102,34 @@ fn of_volumes(
         .map(|(target, volume)| {
             format!("{name} no longer has its data at {target}; it stays in {volume}")
         })
+        .collect()
+}
+
+/// Describes the new writable mounts inside a volume, which hide the files below them.
+fn of_nested_mounts(old: &DeploymentSpec, new: &DeploymentSpec, name: &ServiceName) -> Vec<String> {
+    let before = &old.services[name];
+    let hidden = |mount: &Mount| {
+        let path = &mount.target;
+        let (_, volume) = named_volumes(old, before)
+            .find(|(outer, _)| path.starts_with(&format!("{}/", outer.trim_end_matches('/'))))?;
+        Some(format!(
+            "the new mount at {path} hides what {name} has there in {volume}"
+        ))
+    };
+
+    new.services
+        .get(name)
+        .into_iter()
+        .flat_map(|service| &service.container.mounts)
+        .filter(|mount| !mount.read_only)
+        .filter(|mount| {
+            before
+                .container
+                .mounts
+                .iter()
+                .all(|old| old.target != mount.target)
+        })
+        .filter_map(hidden)
         .collect()
 }
 

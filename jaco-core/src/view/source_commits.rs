@@ -163,9 +163,7 @@ pub(crate) fn is_in_progress(state: &ClusterState, name: &DeploymentName) -> boo
 fn of_release(state: &ClusterState, running: &Deployment) -> StateWithReason {
     let verdict = verdict(state, running);
     let obstacle = verdict.obstacle().map(DeploymentCondition::sentence);
-    let has_served = running
-        .served_releases()
-        .contains_key(&running.release().release);
+    let has_served = running.release().has_served() || running.ran_whole == Some(running.current);
 
     let state = match verdict.change {
         ChangeState::Complete => CommitState::Live,

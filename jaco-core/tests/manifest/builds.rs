@@ -226,3 +226,22 @@ fn arm_client_builds_for_the_nodes_or_the_platform() {
         assert_eq!(flags, [format!("--platform={platform}")]);
     }
 }
+
+#[test]
+fn image_of_another_build_is_refused_as_a_base() {
+    let sources = sources("services: {base: {build: base, image: base}, web: {build: web}}");
+    let all = service_builds(&request(&sources, Builds::Assumed), &Project::default()).unwrap();
+
+    for (dockerfile, is_refused) in [
+        ("FROM base:latest AS base", true),
+        ("ARG B=\"base\"\nfrom --platform=$P ${B}", true),
+        ("FROM debian\nCOPY --from=base /a /a", true),
+        (
+            "FROM debian AS base\nFROM base\nCOPY --from=base /a /a",
+            false,
+        ),
+    ] {
+        let checked = all[1].check_bases(dockerfile.as_bytes(), &all);
+        assert_eq!(checked.is_err(), is_refused, "{dockerfile}");
+    }
+}

@@ -26,6 +26,11 @@ fn left_data_and_lost_variables_are_named() {
         (":/data", ":/elsewhere", Some(left)),
         ("'data:/data'", "", Some(left)),
         ("  db:", "  #", Some(left)),
+        (
+            "']",
+            "', 'other:/data/x']",
+            Some("the new mount at /data/x hides"),
+        ),
         ("KEY", "OTHER", Some("db loses the variables KEY")),
         ("secret", "''", Some("db loses the variables KEY")),
         ("secret", "rotated", None),

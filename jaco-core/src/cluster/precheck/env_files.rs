@@ -1,4 +1,5 @@
-//! Rejects an apply that loses variables because an env file is absent, as in a fresh checkout.
+//! Rejects an apply that loses variables because an env file has gone, as in a fresh checkout, or
+//! has appeared, as on a developer's machine.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +44,11 @@ pub(super) fn check(
         .filter_map(describe)
         .collect();
     if losses.is_empty() {
-        return Ok(());
+        let displaced = displaced_variables(state, bundle, spec);
+        return displaced.first().map_or(Ok(()), |warning| {
+            let advice = "move the file away, or store its values with `jaco env set --apply`";
+            Err(Error::invalid("env_file", format!("{warning}; {advice}")))
+        });
     }
 
     let message = format!(
@@ -52,4 +57,56 @@ pub(super) fn check(
         losses.join("; ")
     );
     Err(Error::invalid("env_file", message))
+}
+
+/// Describes the stored variables that services run with, and that a new env file takes from them.
+pub(crate) fn displaced_variables(
+    state: &ClusterState,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+) -> Vec<String> {
+    let Some(running) = state
+        .deployments
+        .get(&spec.name)
+        .filter(|running| !running.deleting)
+    else {
+        return Vec::new();
+    };
+    let (Some(before), Some(after)) = (
+        running.revision().bundle.variable_uses(),
+        bundle.variable_uses(),
+    ) else {
+        return Vec::new();
+    };
+
+    let describe = |service: String| {
+        let old = &running
+            .spec()
+            .services
+            .get(service.as_str())?
+            .container
+            .environment;
+        let new = &spec.services.get(service.as_str())?.container.environment;
+        let names: Vec<&str> = before
+            .supplied
+            .keys()
+            .filter(|name| old.get(*name) != new.get(*name))
+            .map(String::as_str)
+            .collect();
+
+        (!names.is_empty()).then(|| {
+            format!(
+                "{service} would read an env file in place of the stored {:.500}",
+                names.join(", ")
+            )
+        })
+    };
+    bundle
+        .absent_env_files()
+        .into_keys()
+        .filter(|service| {
+            before.stand_ins.contains_key(service) && !after.stand_ins.contains_key(service)
+        })
+        .filter_map(describe)
+        .collect()
 }

@@ -33,6 +33,7 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, IdentityKind, NodeName};
 
 pub use deployments::{MAX_CLUSTER_PORTS, check_inputs, check_revision, may_publish_ports};
+pub(crate) use env_files::displaced_variables;
 pub(crate) use host::check_shared_network;
 
 /// Failed logins can fill at most one in this many entries of the audit log.

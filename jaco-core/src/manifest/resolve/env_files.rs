@@ -125,8 +125,12 @@ fn read_all(
         read(view);
     }
 
-    let stand_in = service.map(str::to_owned).zip(stand_in);
-    variables.uses.borrow_mut().stand_ins.extend(stand_in);
+    if let Some(service) = service.filter(|_| variables.of_cluster.is_some()) {
+        let mut uses = variables.uses.borrow_mut();
+        uses.absent_files.entry(service.to_owned()).or_default();
+        uses.stand_ins
+            .extend(stand_in.map(|stand_in| (service.to_owned(), stand_in)));
+    }
     values
 }
 

@@ -321,6 +321,12 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
 
         let bound = bind(&state.files, &Arc::new(spec.clone()))?;
         notices.extend(update_notices(state, &bound));
+        let mut warnings = losses::warnings(state, &spec);
+        warnings.extend(precheck::displaced_variables(
+            state,
+            &resolved.bundle,
+            &spec,
+        ));
 
         let running = state
             .deployments
@@ -333,7 +339,7 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
             author: self.files.author(),
             builds: changed.flat_map(|build| build.services.clone()).collect(),
             changes: changes(running.map(|running| running.spec().as_ref()), &bound),
-            warnings: losses::warnings(state, &spec),
+            warnings,
             notices,
         };
         Ok((spec, plan))
