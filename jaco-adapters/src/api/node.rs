@@ -28,7 +28,7 @@ use jaco_core::ports::{
 use jaco_core::time::Timestamp;
 use jaco_core::view::check::CheckRow;
 use jaco_core::view::image::ImageRow;
-use jaco_core::view::usage_history::DiskSpace;
+use jaco_core::view::usage_history::DiskUsage;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
@@ -373,7 +373,7 @@ impl NodeApi for RemoteNode {
         parse(&within(READ_TIMEOUT, self.log_client().slow_requests(Empty {})).await?)
     }
 
-    async fn disk_space(&self) -> Result<DiskSpace, NodeError> {
+    async fn disk_space(&self) -> Result<DiskUsage, NodeError> {
         let mut client = DisksClient::new(self.channel.clone());
         parse(&within(READ_TIMEOUT, client.space(Empty {})).await?)
     }

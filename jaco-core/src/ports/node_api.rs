@@ -22,7 +22,7 @@ use crate::node::ingress::response_samples::ResponseSamples;
 use crate::node::ingress::slow_requests::SlowRequest;
 use crate::view::check::CheckRow;
 use crate::view::image::ImageRow;
-use crate::view::usage_history::DiskSpace;
+use crate::view::usage_history::DiskUsage;
 
 /// The containers, images, volumes and network of one node.
 #[async_trait]
@@ -46,7 +46,7 @@ pub trait NodeApi: Send + Sync + 'static {
     }
 
     /// Returns the use of the disk that holds the node's images and volumes.
-    async fn disk_space(&self) -> Result<DiskSpace, NodeError> {
+    async fn disk_space(&self) -> Result<DiskUsage, NodeError> {
         Err(NodeError::NotFound)
     }
 

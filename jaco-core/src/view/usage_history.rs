@@ -45,18 +45,18 @@ pub struct UsageHistory {
     pub samples: Vec<UsagePoint>,
     /// The current use of Docker's disk, on each node that responded.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub disks: BTreeMap<NodeName, DiskSpace>,
+    pub disks: BTreeMap<NodeName, DiskUsage>,
 }
 
 /// The use of a disk, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
-pub struct DiskSpace {
+pub struct DiskUsage {
     pub used: u64,
     pub capacity: u64,
 }
 
-impl From<Disk> for DiskSpace {
+impl From<Disk> for DiskUsage {
     fn from(disk: Disk) -> Self {
         Self {
             used: disk.used,

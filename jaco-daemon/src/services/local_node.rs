@@ -22,7 +22,7 @@ use jaco_core::ports::{
 };
 use jaco_core::view::check::CheckRow;
 use jaco_core::view::image::ImageRow;
-use jaco_core::view::usage_history::DiskSpace;
+use jaco_core::view::usage_history::DiskUsage;
 use zeroize::Zeroizing;
 
 use super::blobs::BlobService;
@@ -65,7 +65,7 @@ impl NodeApi for LocalNode {
         Ok(self.ingress.slow_requests())
     }
 
-    async fn disk_space(&self) -> Result<DiskSpace, NodeError> {
+    async fn disk_space(&self) -> Result<DiskUsage, NodeError> {
         Ok(self.runtime.disk().await?.into())
     }
 
