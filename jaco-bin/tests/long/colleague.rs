@@ -119,9 +119,11 @@ fn maintenance_begins_and_ends(tab: &mut ConsoleTab, team: &Team) {
     tab.activate("Begin maintenance");
     tab.insert("Back at noon");
     tab.activate("Begin maintenance");
+    tab.shows("Under maintenance");
     team.run(SCRIPT, "site_is_closed");
 
     tab.confirm("End maintenance");
+    tab.shows("Serving");
     team.run(SCRIPT, "site_has_order");
 }
 

@@ -3,11 +3,15 @@
 
 # Shares the console, and adds a source whose first commit does not build.
 prepare() {
+    # Chromium runs on this host, and aborts its requests when an interface gets an address, as that
+    # of each new container would.
+    sysctl --quiet --ignore net.ipv6.conf.default.disable_ipv6=1
+
     set_store
     jaco api expose ops.example.com --console
     jaco env set shop SMTP_URL=mail.example.com
     write_project
-    echo "RUN printf 'ERROR: no package %s' left-pad && false" >>Dockerfile
+    echo "RUN echo ERROR: no package 'left-pad' && false" >>Dockerfile
 
     git init --quiet --initial-branch main
     commit 'Open the shop'
@@ -59,6 +63,9 @@ push_build_fix() {
 }
 
 push_mail() {
+    # Only a release that has passed its probation is a target of a rollback.
+    eventually prints '"probation_millis": 0' jaco status shop -o json
+
     cat >start <<'END'
 echo 'INFO reading the settings'
 case $SMTP_URL in

@@ -3,16 +3,22 @@
 import { ask } from "./dialog.js";
 import { h } from "./dom.js";
 import { ago, bytes, clock, prose } from "./format.js";
-import { pageOf } from "./model.js";
+import { hasCondition, pageOf } from "./model.js";
 import { cautions, commitPlan, plan, steps } from "./plans.js";
 
 const NEXT_APPLY = "Containers change only when you apply the variables or deploy, and only if "
   + "`environment` in jaco.yaml lists `cluster`.";
 
-export function deploy({ deployment, branch }) {
+export function deploy({ source: { deployment, branch }, verdict }) {
+  const isOnHold = ["maintenance", "stopped"].some((kind) => hasCondition(verdict, kind));
+
   ask({
     title: `Deploy ${deployment}?`,
     text: `This deploys the newest commit of ${branch}, with the stored variables.`,
+    details: isOnHold && cautions([
+      "Commits wait because of maintenance or a stopped service. This deploy does not wait, and "
+        + "can start services and their migrations.",
+    ]),
     verb: "Deploy",
     change: () => ({ action: "deploy", deployment }),
     plan: (planned) => [

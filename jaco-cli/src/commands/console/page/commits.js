@@ -58,6 +58,7 @@ export function commit(name, id) {
       answer.data ? h("p", { class: "empty" }, "This commit is not kept.") : missing(answer)];
   }
 
+  const [tone, title] = row.state === "failed" ? ["bad", "This commit failed"] : ["info", "State"];
   const hash = h("code", null, shortId(id));
   return [
     heading({
@@ -67,8 +68,8 @@ export function commit(name, id) {
         reviewButton(name, row),
       ],
     }),
-    row.reason && row.state !== "held" && panel(row.state === "failed" ? "bad" : "info", "Reason",
-      null, h("p", null, prose(sentence(row.reason)))),
+    row.reason && row.state !== "held" && panel(tone, title, null,
+      h("p", null, prose(sentence(row.reason)))),
     facts([
       ["Commit", /^https?:/.test(row.url)
         ? h("a", { href: row.url, target: "_blank", rel: "noreferrer" }, hash) : hash],

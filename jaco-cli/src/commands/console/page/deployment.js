@@ -63,6 +63,6 @@ function tools(app) {
         : status.routes.length > 0
           && button("Begin maintenance", () => actions.beginMaintenance(app)),
     ]),
-    source && button("Deploy", () => actions.deploy(source), "primary"),
+    source && button("Deploy", () => actions.deploy(app), "primary"),
   ];
 }

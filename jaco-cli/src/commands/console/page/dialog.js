@@ -7,7 +7,10 @@ import { prose } from "./format.js";
 const dialog = document.getElementById("question");
 const notice = document.getElementById("notice");
 
-const NO_RESPONSE = { message: "The console is not responding." };
+const NO_RESPONSE = {
+  message: "The console did not respond.",
+  hint: "A change that you have confirmed may still have been made. Check before you repeat it.",
+};
 
 /// The text and state of the open dialog.
 let question = null;
@@ -61,7 +64,9 @@ function draw() {
       h("label", null, label, h(tag, { ...common, ...properties }))),
     h("div", { class: "plan", role: "status" }, details, planned && plan(planned)),
     error && h("p", { class: "refusal", role: "alert" },
-      prose(error.message), error.hint && h("small", null, prose(error.hint))),
+      prose(error.message),
+      // The hint of this code refers to `--help`.
+      error.hint && error.code !== "validation_failed" && h("small", null, prose(error.hint))),
     h("div", { key: "buttons", class: "buttons" },
       button("Cancel", () => dialog.close()),
       h("button", {

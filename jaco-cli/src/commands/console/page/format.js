@@ -8,6 +8,7 @@ const BAD = [
   "not_scheduled", "rolled_back", "rolling_back", "stuck", "test_failed", "unreachable",
 ];
 const IDLE = ["job", "not_deployed", "stopped", "superseded", "untested"];
+const TIMESTAMP = /\d{4}-\d\d-\d\dT[\d:.]+Z/g;
 
 function tone(name) {
   return GOOD.includes(name) ? "good"
@@ -44,9 +45,10 @@ export function words(name) {
   return name.replaceAll("_", " ");
 }
 
-/// Renders text in backticks as code.
+/// Renders text in backticks as code, and timestamps in local time.
 export function prose(text) {
-  return text.split("`").map((part, index) => (index % 2 ? h("code", null, part) : part));
+  return text.split("`").map((part, index) =>
+    (index % 2 ? h("code", null, part) : part.replace(TIMESTAMP, clock)));
 }
 
 /// Formats a per-minute rate, switching to per-second from 60 upwards.

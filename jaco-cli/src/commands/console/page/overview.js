@@ -78,7 +78,7 @@ function alertOf({ name, verdict, source }) {
     return alert("warning", `A commit of ${name} waits for approval`, h("p", null, head.subject));
   }
 
-  const cause = head?.state === "failed" ? { subject: head.subject, message: head.reason ?? "" }
+  const cause = head?.state === "failed" ? { message: head.reason ?? head.subject }
     : verdict?.conditions.find(({ kind }) => kind === "rolled_back");
   return cause && alert("failure", `The last deploy of ${name} failed`, reasons([cause]));
 }

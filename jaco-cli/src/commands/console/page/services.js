@@ -64,7 +64,9 @@ function service(app, row) {
     detail: [h("code", null, image), runsOnce && h("p", null, schedule(app, row))],
     tools: [
       linkButton("Logs", pageOf(app.name, "logs", name)),
-      image && tool("Update image", () => actions.updateImage(app.name, name, image)),
+      // An image that JACO has built is in no registry.
+      image && !image.startsWith(`jaco/${app.name}/`)
+        && tool("Update image", () => actions.updateImage(app.name, name, image)),
       runsOnce ? image && tool("Run now", () => actions.runJob(app.name, name, image)) : [
         tool("Scale", () => actions.scale(app.name, row)),
         tool("Restart", () => actions.restart(app.name, name)),

@@ -3,7 +3,7 @@
 import { commits } from "./commits.js";
 import { want } from "./data.js";
 import { h } from "./dom.js";
-import { ago, count, shortId, soon, state } from "./format.js";
+import { ago, count, prose, shortId, soon, state } from "./format.js";
 import { entry, list, section } from "./layout.js";
 import { pageOf } from "./model.js";
 import { deploymentUsage } from "./plots.js";
@@ -32,6 +32,8 @@ export function summary(app) {
     h("div", { key: "columns", class: "columns" },
       serviceList(app), app.commits.length > 0 ? commits(app, RECENT) : revisions(app, RECENT)),
     previews(app.name),
+    app.source?.notices && section("Notices of the last deploy", null, list("Notices",
+      app.source.notices.map((text) => entry({ detail: prose(text) })))),
   ];
 }
 

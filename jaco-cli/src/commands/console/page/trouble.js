@@ -90,8 +90,12 @@ function rolledBack(app) {
   return panel("bad", "The last deploy was rolled back",
     failed && linkButton("Changes and output", `#/revision/${name}/${failed}`),
     commit && h("p", null, commitLink(name, commit)), reasons([cause]),
-    failed && (hookLines(app, failed)
-      ?? lastLines(`revision ${failed}`, { target: name, failed_revision: failed })));
+    failed && revisionLines(app, failed));
+}
+
+function revisionLines(app, revision) {
+  return hookLines(app, revision)
+    ?? lastLines(`revision ${revision}`, { target: app.name, failed_revision: revision });
 }
 
 function hookLines({ history }, revision) {
@@ -109,7 +113,8 @@ function lastLines(origin, query, version) {
 }
 
 /// Renders the newest commit, unless it is live or the panels of its revision describe it.
-function headCommit({ name, source, verdict, history, commits: [head] }) {
+function headCommit(app) {
+  const { name, source, verdict, history, commits: [head] } = app;
   const isDescribed = head?.revision && (head.revision === verdict?.revision
     || (hasCondition(verdict, "rolled_back") && history && head.revision === justFailed(history)));
   const [tone, title] = {
@@ -129,6 +134,7 @@ function headCommit({ name, source, verdict, history, commits: [head] }) {
       head.state === "held" && may("deploy") && button("Review", () => actions.approve(name, head)),
       h("p", null, commitLink(name, head)),
       texts.filter(Boolean).map((text) => h("p", null, prose(sentence(text)))),
+      head.state === "failed" && head.revision && history && revisionLines(app, head.revision),
       hasLines && buildOutput(name, head, LAST_LINES)),
     sourceNote(source, true),
   ];
@@ -171,11 +177,10 @@ function maintenance(app) {
     h("p", null, "Clients get the maintenance page. Commits and image updates wait."));
 }
 
-function remarks({ name, status, source, verdict }, conditions) {
+function remarks({ name, status, verdict }, conditions) {
   const certificates = (status?.certs ?? []).map((row) =>
     ({ subject: `certificate of ${row.domain}`, message: row.warning ?? row.last_error }));
-  const notices = (source?.notices ?? []).map((message) => ({ message }));
-  const all = [...conditions, ...certificates.filter((row) => row.message), ...notices];
+  const all = [...conditions, ...certificates.filter((row) => row.message)];
 
   return all.length > 0 && panel("busy", "Notices",
     hasCondition(verdict, "image_outdated") && linkButton("See images", pageOf(name, "services")),
