@@ -52,6 +52,7 @@ FROM $REGISTRY/sleep:1
 ARG PASSWORD
 RUN echo "\$PASSWORD" && test -n "\$PASSWORD"
 COPY www /www
+VOLUME /cache
 END
 }
 
@@ -87,6 +88,10 @@ stored_variables_apply_alone() {
     fails 'in place of the stored PASSWORD' jaco apply jaco.yaml
     push accident 'HELD.*in place of the stored PASSWORD'
     undo
+
+    sed -i 's/env_file: .env/environment: [MODE=default, PASSWORD]/' compose.yaml
+    prints 'no longer read the stored MODE' jaco plan
+    git checkout --quiet compose.yaml
 }
 
 # Expects the failure of a build step: exceeds <step> <reason> <flag>...
@@ -104,9 +109,18 @@ builds_have_limits() {
     exceeds 'head -c 400000000 /dev/zero >/large; sleep 600' '32 MiB of disk' --build-disk 32m
     exceeds 'sleep 600' 'more than 1 s' --build-disk 10g --build-timeout 1s
     jaco source add shop "$url" --every 5s --build-timeout 10m
+
+    echo 'RUN sleep 600' >>Dockerfile
+    push hanging BUILDING
+    undo
+    eventually prints 'SUPERSEDED[^A-Z]*hanging' jaco source commits shop
 }
 
 losses_are_held() {
+    sed -i /VOLUME/d Dockerfile
+    push plain 'HELD.*drops VOLUME /cache'
+    undo
+
     jaco exec shop/web -- touch /data/orders
     sed -i 's/data:/renamed:/; /env_file/d' compose.yaml
     prints 'starts empty.*loses the variables MODE, PASSWORD' jaco plan
@@ -136,6 +150,7 @@ failed_commit_stays_failed() {
 earlier_commit_runs_while_the_head_waits() {
     jaco source pause shop
     sed -i '/pre_start/d; s|/www|/data|; s|build: .*|image: '"$REGISTRY"'/app:${JACO_COMMIT}|' compose.yaml
+    echo '    environment: [PASSWORD]' >>compose.yaml
     commit fix
     docker pull --quiet "$REGISTRY/sleep:1"
     docker tag "$REGISTRY/sleep:1" "$REGISTRY/app:$(git rev-parse HEAD)"

@@ -111,12 +111,13 @@ async fn add(context: &Context, client: &Client, args: &AddSource) -> Result<Sou
     {
         Some(SourceRow {
             state: SourceState::Paused,
+            is_paused: true,
             ..
         }) => Err(Failure::NotConverged(format!(
             "the settings are stored, but no commit is deployed until `jaco source resume {name}`"
         ))),
         Some(SourceRow {
-            state: SourceState::Differs | SourceState::Stuck,
+            state: SourceState::Differs | SourceState::Stuck | SourceState::Paused,
             detail,
             ..
         }) => Err(Failure::NotConverged(format!(

@@ -44,6 +44,8 @@ pub struct BuildTrace {
     pub(crate) has_downloads: bool,
     /// The paths in the context, with wildcards. An empty one is the entire context.
     pub(crate) paths: BTreeSet<String>,
+    /// The paths of the result's `VOLUME`, if the builder has reported anything.
+    pub(crate) volumes: Option<BTreeSet<String>>,
 }
 
 /// The image that a source has last built for a service.

@@ -49,6 +49,18 @@ pub(super) fn takes_traffic(
         && holdings(new, added).any(|holding| is_traffic(&holding) && before.contains(&holding))
 }
 
+/// Returns true if the service is new, and gets a path that an old route has served so far.
+pub(super) fn takes_path(old: &DeploymentSpec, new: &DeploymentSpec, name: &ServiceName) -> bool {
+    let mut own = new.routes.iter().filter(|route| route.service == *name);
+
+    !old.services.contains_key(name)
+        && own.any(|route| {
+            old.routes
+                .iter()
+                .any(|wider| wider.domain == route.domain && route.path.starts_with(&wider.path))
+        })
+}
+
 type NamedService<'a> = (&'a ServiceName, &'a ServiceSpec);
 
 /// Returns the long-running services. Jobs never succeed another service.

@@ -1,6 +1,6 @@
 //! Finds a build that starts from the `image` of another service with `build:`.
 //!
-//! JACO gives that service's result a name of its own, so the builder would take an older image.
+//! That service's result gets a name of its own, so the builder would take an older image.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -103,6 +103,15 @@ impl BuildTrace {
         }
 
         let sources = trace.read_paths(steps)?;
+        let volumes = inspected[0]["Config"]["Volumes"]
+            .as_object()
+            .into_iter()
+            .flatten();
+        trace.volumes = Some(
+            volumes
+                .map(|(path, _)| format!("/{}", normalize(path)))
+                .collect(),
+        );
 
         // The digest of a local base image covers only its layers. Its settings, such as `ENV`,
         // show in the steps and in the result.

@@ -267,6 +267,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn lookups_of_six_hours_stay_within_a_quota_of_100() {
+        for (error, fault) in [
+            ("manifest unknown", RegistryFault::Missing),
+            ("denied: token has expired", RegistryFault::Denied),
+            ("429 Too Many Requests", RegistryFault::Limited),
+            ("connection refused", RegistryFault::Unreachable),
+        ] {
+            let next =
+                |age: &Duration| Some(*age + fault.retry_delay(*age).max(Duration::from_secs(60)));
+            let lookups = std::iter::successors(Some(Duration::ZERO), next);
+
+            assert_eq!(RegistryFault::of(error), fault);
+            assert!(lookups.take_while(|age| age.as_secs() < 6 * 3_600).count() < 100);
+        }
+    }
+
+    #[test]
     fn auth_error_suggests_registry_login() {
         let message = with_login_hint("r.example:5000/web:1", "Get x: no basic auth credentials");
         assert!(

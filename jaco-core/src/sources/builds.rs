@@ -1,9 +1,10 @@
 //! Decides which images of a commit need a build, and what each build gets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::files::{CommitContext, CommitFiles};
 use crate::cluster::builds::{BuildTrace, BuiltImage, SourceBuilder};
+use crate::cluster::deployment::Deployment;
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 use crate::images::build_inputs::ADDED_DOCKERFILE;
@@ -183,6 +184,61 @@ impl CommitBuild {
         })
     }
 
+    /// Returns a notice if the same build on a developer's machine would copy their `.env`.
+    pub(crate) fn env_notice(&self) -> Option<String> {
+        let env = [(".env".to_owned(), ())].into();
+        let is_read = !self
+            .unchanged
+            .as_ref()?
+            .trace
+            .select(&env, |()| false)
+            .is_empty();
+
+        (is_read && self.context.lacks_env).then(|| {
+            format!(
+                "the build of {} gets no .env; pass what it needs with `args`, and list .env in \
+                 .dockerignore",
+                self.request.service
+            )
+        })
+    }
+
+    /// Returns a warning for each `VOLUME` with data that the new image no longer has.
+    pub(crate) fn dropped_volumes(&self, running: &Deployment) -> BTreeSet<String> {
+        let Some(kept) = self
+            .unchanged
+            .as_ref()
+            .and_then(|image| image.trace.volumes.as_ref())
+        else {
+            return BTreeSet::new();
+        };
+
+        let mut warnings = BTreeSet::new();
+        for replica in running.replicas.values() {
+            let name = replica.service.to_string();
+            let Some(service) = running
+                .service_of(replica)
+                .filter(|_| self.services.contains(&name))
+            else {
+                continue;
+            };
+
+            for path in &replica.observed.volumes {
+                let is_declared = service
+                    .container
+                    .mounts
+                    .iter()
+                    .any(|mount| mount.target == *path);
+                if service.keeps(path) && !is_declared && !kept.contains(path) {
+                    warnings.insert(format!(
+                        "the image of {name} drops VOLUME {path} with its data"
+                    ));
+                }
+            }
+        }
+        warnings
+    }
+
     fn fingerprint(&self, commit: &dyn CommitFiles, trace: &BuildTrace) -> Result<String, Error> {
         let CommitContext {
             directory, entries, ..
@@ -236,6 +292,7 @@ fn list(
         context.entries.insert(path.to_owned(), *entry);
     }
 
+    context.lacks_env = !ignore.excludes(".env") && !context.entries.contains_key(".env");
     if context
         .entries
         .values()

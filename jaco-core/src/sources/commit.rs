@@ -206,13 +206,13 @@ impl CommitProject<'_> {
             return Ok(Vec::new());
         }
 
-        for value in self
-            .inputs
-            .cluster
-            .iter_mut()
-            .flat_map(BTreeMap::values_mut)
-        {
-            STAND_IN_VALUE.clone_into(value);
+        // Variables such as `COMPOSE_FILE` select the files, which must stay the same.
+        for (name, value) in self.inputs.cluster.iter_mut().flatten() {
+            if !["COMPOSE_FILE", "COMPOSE_PATH_SEPARATOR", "COMPOSE_PROFILES"]
+                .contains(&name.as_str())
+            {
+                STAND_IN_VALUE.clone_into(value);
+            }
         }
         let independent = self.resolve(source)?.0.notices;
 
@@ -356,6 +356,20 @@ mod tests {
                 _ => self.1.clone().into(),
             })
         }
+    }
+
+    #[test]
+    fn stored_variable_selects_the_compose_file() {
+        let entries = ["jaco.yaml", ".env", "prod.yaml"]
+            .map(|path| (path.to_owned(), TreeEntry::new(0o100_644, 1)));
+        let commit = OneCommit(
+            entries.into(),
+            "services: {web: {image: web, user: $UNSET}}".to_owned(),
+        );
+        let cluster = [("COMPOSE_FILE".to_owned(), "prod.yaml".to_owned())].into();
+
+        let resolved = resolve(&GitSource::default(), &commit, &cluster, Builds::Assumed).unwrap();
+        assert!(resolved.notices[0].starts_with("prod.yaml:"));
     }
 
     #[test]

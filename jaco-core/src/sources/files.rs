@@ -52,6 +52,8 @@ pub struct CommitContext {
     pub entries: BTreeMap<String, TreeEntry>,
     /// The Dockerfile, unless it is one of the entries.
     pub added_dockerfile: Option<Vec<u8>>,
+    /// True if a `.env` would be one of the entries, and is not committed.
+    pub(super) lacks_env: bool,
 }
 
 /// A file, link or submodule of a commit.

@@ -185,6 +185,12 @@ impl SourcePoll {
             .is_some_and(|listed| listed.id == head && !listed.author.is_empty())
     }
 
+    /// Returns true if a new commit cancels the builds of this poll. It does not if the last build
+    /// was cancelled too, since a busy branch would then never be deployed.
+    pub(crate) fn yields_to_new_commits(&self) -> bool {
+        !self.record.is_paused && !self.log.is_building(self.record.step)
+    }
+
     /// Returns true if a person has accepted all these warnings for a commit.
     pub(crate) fn is_approved(&self, commit: &str, warnings: &[String]) -> bool {
         let approved = self.log.find(commit).map(|commit| &commit.approved);

@@ -158,7 +158,16 @@ pub async fn apply_variables(
     }
 
     let notices = check_reach(&edit.running, &values, change)?;
-    for blob in edit.bundle.set_stored_variables(&values)? {
+    let blobs = edit
+        .bundle
+        .set_stored_variables(&values)
+        .map_err(|mut error| {
+            if has_change {
+                error.message += "; the change is not stored, so first repeat it without --apply";
+            }
+            error
+        });
+    for blob in blobs? {
         plane.send(caller, blob.into_bytes()).await?;
     }
 

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
+use crate::cluster::{ClusterState, precheck};
 use crate::id::ServiceName;
+use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, Mount, MountSource, ServiceSpec};
 use crate::volumes::unprotected::replaced_volumes;
 
@@ -28,6 +29,7 @@ pub fn warnings(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
     for (name, old) in &running.spec().services {
         warnings.extend(of_volumes(state, running.spec(), spec, name));
         warnings.extend(of_unnamed_volumes(running, spec, name));
+        warnings.extend(of_absent_files(spec, name, old));
         warnings.extend(of_nested_mounts(running.spec(), spec, name));
 
         for path in running.spec().host_data(old).difference(&host_data) {
@@ -49,6 +51,75 @@ pub fn warnings(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
         }
     }
     warnings.into_iter().collect()
+}
+
+/// Returns the warnings about stored variables that a default or a file takes the place of.
+pub(crate) fn of_stored_variables(
+    state: &ClusterState,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+) -> Vec<String> {
+    let displaced = precheck::displaced_variables(state, bundle, spec);
+    let running = state.deployments.get(&spec.name);
+    let Some(running) = running.filter(|_| displaced.is_empty() && !bundle.has_placeholders())
+    else {
+        return displaced;
+    };
+
+    let before = running
+        .revision()
+        .bundle
+        .variable_uses()
+        .unwrap_or_default();
+    let after = bundle.variable_uses().unwrap_or_default();
+    let read = before
+        .read
+        .iter()
+        .filter_map(|(name, hash)| hash.as_ref().and(Some(name)));
+    let mut unused: BTreeSet<&str> = read
+        .chain(before.supplied.keys())
+        .map(String::as_str)
+        .collect();
+    unused.retain(|name| !after.reads(name));
+
+    // These have their own warning.
+    for (name, old) in &running.spec().services {
+        let lost = spec
+            .services
+            .get(name)
+            .map(|new| new.lost_variables(old))
+            .unwrap_or_default();
+        unused.retain(|name| !lost.contains(name));
+    }
+
+    let names = Vec::from_iter(unused).join(", ");
+    Vec::from_iter(
+        (!names.is_empty()).then(|| format!("the files no longer read the stored {names:.1000}")),
+    )
+}
+
+/// Describes the files of the project that a service reads, and that are no longer there.
+fn of_absent_files(new: &DeploymentSpec, name: &ServiceName, old: &ServiceSpec) -> Vec<String> {
+    let is_volume = |mount: &Mount| matches!(mount.source, MountSource::Volume { .. });
+    let was_file = |path: &str| {
+        old.container
+            .mounts
+            .iter()
+            .any(|mount| mount.target == path && !is_volume(mount))
+    };
+
+    new.services
+        .get(name)
+        .into_iter()
+        .flat_map(|service| &service.container.mounts)
+        .filter(|mount| mount.read_only && is_volume(mount) && was_file(&mount.target))
+        .map(|mount| {
+            format!(
+                "{name} gets a volume in place of its files at {}",
+                mount.target
+            )
+        })
+        .collect()
 }
 
 /// Describes the volumes of a service that it, or a service of another name, no longer finds at

@@ -4,10 +4,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::changes::Change;
-use super::verdict::{ChangeState, DeploymentCondition, verdict};
+use super::verdict::{ChangeState, DeploymentCondition, Severity, verdict};
 use crate::cluster::ClusterState;
 use crate::cluster::commit_log::{BuildOutputs, CommitApply, CommitLog, CommitStage, LoggedCommit};
 use crate::cluster::deployment::Deployment;
+use crate::cluster::rollout::Rollout;
 use crate::cluster::sources::{GitSource, SourceFailure, SourceRecord};
 use crate::error::Error;
 use crate::id::DeploymentName;
@@ -165,10 +166,17 @@ fn of_release(state: &ClusterState, running: &Deployment) -> StateWithReason {
     let obstacle = verdict.obstacle().map(DeploymentCondition::sentence);
     let has_served = running.release().has_served() || running.ran_whole == Some(running.current);
 
+    // A new service has no rollout that would end its attempts.
+    let is_failing = !running.rollouts.values().any(Rollout::is_moving)
+        && verdict
+            .obstacle()
+            .is_some_and(|obstacle| obstacle.severity <= Severity::Failure);
+
     let state = match verdict.change {
         ChangeState::Complete => CommitState::Live,
         _ if has_served => CommitState::Live,
         ChangeState::Blocked => CommitState::Failed,
+        _ if is_failing => CommitState::Failed,
         _ => CommitState::RollingOut,
     };
     (state, obstacle)

@@ -331,3 +331,20 @@ fn renamed_routed_service_takes_over_or_rolls_back() {
     }
     assert_eq!(of(&broken).current, 3, "the deployment was rolled back");
 }
+
+#[test]
+fn new_service_below_a_route_can_roll_back() {
+    use crate::support::shop;
+
+    let web = "{domain: a.test, service: web, port: 80}";
+    let mut cluster = shop::running(&format!("routes: [{web}]"), "services: {web: {image: w}}");
+    let routes = format!("routes: [{web}, {{domain: a.test, path: /api, service: api, port: 80}}]");
+    shop::apply(
+        &mut cluster,
+        &routes,
+        "services: {web: {image: w}, api: {image: a}}",
+    )
+    .unwrap();
+
+    assert_eq!(cluster.state.deployments["shop"].rollouts["api"].from, 1);
+}

@@ -53,3 +53,21 @@ fn left_data_and_lost_variables_are_named() {
         );
     }
 }
+
+#[test]
+fn mounted_file_that_git_ignores_is_named() {
+    let compose = "services: {web: {image: w, volumes: ['./users:/etc/users:ro']}}";
+    let mut cluster = jaco_testkit::builders::Cluster::of(1);
+    cluster
+        .deploy(
+            Project::default()
+                .file("users", "admin")
+                .spec(JACO, compose),
+        )
+        .unwrap();
+
+    assert_eq!(
+        warnings(&cluster.state, &Project::default().spec(JACO, compose)),
+        ["web gets a volume in place of its files at /etc/users"]
+    );
+}

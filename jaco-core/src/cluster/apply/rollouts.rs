@@ -9,7 +9,7 @@ use crate::cluster::deployment::{Cause, Deployment, Observation, Phase, Replica,
 use crate::cluster::event_kind::EventKind;
 use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::state::ClusterState;
-use crate::cluster::succession::{successor, takes_traffic};
+use crate::cluster::succession::{successor, takes_path, takes_traffic};
 use crate::id::{DeploymentName, Identity, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, Placement, ServiceKind};
 use crate::time::Timestamp;
@@ -234,7 +234,11 @@ fn is_outdated(deployment: &Deployment, spec: &DeploymentSpec, name: &ServiceNam
     let before = before.and_then(|number| deployment.revisions.get(&number));
     wanted.kind == ServiceKind::Service
         && (deployment.replicas.values().any(is_stale)
-            || before.is_some_and(|before| takes_traffic(&before.spec, spec, name)))
+            || before.is_some_and(|before| {
+                // Revisions have a record of their release from format 3 on.
+                takes_traffic(&before.spec, spec, name)
+                    || takes_path(&before.spec, spec, name) && before.stored_release().is_some()
+            }))
 }
 
 /// Marks finished jobs as completed for the current revision, so that a rollback does not rerun

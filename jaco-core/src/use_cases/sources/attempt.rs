@@ -253,13 +253,19 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
             };
             sources::resolve(&source, &*files, &values, builds)
         };
-        let resolved = self.access.executor.offload(resolve).await?;
+        let mut resolved = self.access.executor.offload(resolve).await?;
         if resolved.spec.name != *name {
             let message = format!(
                 "jaco.yaml describes \"{}\", not \"{name}\"",
                 resolved.spec.name
             );
             return Err(Error::invalid("source", message));
+        }
+
+        if !self.values.is_empty() {
+            resolved
+                .notices
+                .extend(self.builds.iter().filter_map(CommitBuild::env_notice));
         }
         Ok(resolved)
     }
@@ -322,16 +328,20 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
         let bound = bind(&state.files, &Arc::new(spec.clone()))?;
         notices.extend(update_notices(state, &bound));
         let mut warnings = losses::warnings(state, &spec);
-        warnings.extend(precheck::displaced_variables(
-            state,
-            &resolved.bundle,
-            &spec,
-        ));
+        warnings.extend(losses::of_stored_variables(state, &resolved.bundle, &spec));
 
         let running = state
             .deployments
             .get(&spec.name)
             .filter(|running| !running.deleting);
+        if let Some(running) = running {
+            warnings.extend(
+                self.builds
+                    .iter()
+                    .flat_map(|build| build.dropped_volumes(running)),
+            );
+        }
+
         let changed = self.builds.iter().filter(|build| build.unchanged.is_none());
         let plan = CommitPlan {
             commit: self.files.id().to_owned(),

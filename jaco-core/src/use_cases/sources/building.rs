@@ -183,9 +183,10 @@ impl<E: Offload> RunningBuild<'_, E> {
         Ok(plan.second_offer(offer, &pushed))
     }
 
-    /// Records the output until an operator or a new leader cancels the build.
+    /// Records the output until an operator, a new commit or a new leader cancels the build.
     async fn supervise(&self, host: &dyn PollHost) -> Result<BuiltImage, Error> {
         let SourceAccess { plane, poll, .. } = *self.attempt.access;
+        let mut unchecked = Duration::ZERO;
 
         loop {
             host.sleep(REPORT_INTERVAL).await;
@@ -195,7 +196,24 @@ impl<E: Offload> RunningBuild<'_, E> {
             if record.step != poll.record().step || !plane.consensus().is_leader() {
                 return Err(interrupted());
             }
+
+            unchecked += REPORT_INTERVAL;
+            if unchecked >= record.source.every {
+                unchecked = Duration::ZERO;
+                if self.is_overtaken().await {
+                    return Err(interrupted());
+                }
+            }
         }
+    }
+
+    async fn is_overtaken(&self) -> bool {
+        let CommitAttempt { access, files, .. } = self.attempt;
+        let head = access
+            .git
+            .head(access.poll.source(), access.credential.as_deref());
+
+        access.poll.yields_to_new_commits() && head.await.is_ok_and(|head| head != files.id())
     }
 
     async fn record_output(&self) -> Result<(), Error> {

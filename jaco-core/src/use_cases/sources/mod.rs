@@ -19,7 +19,7 @@ use crate::ports::control_plane::DeployOptions;
 use crate::ports::git::GitClient;
 use crate::sources::{CommitFiles, SourcePoll};
 use crate::view::source_commits::CommitPlan;
-use attempt::{CommitAttempt, SourceAccess};
+use attempt::{CommitAttempt, SourceAccess, interrupted};
 
 pub use attempt::PollHost;
 
@@ -159,6 +159,7 @@ async fn run(access: SourceAccess<'_, impl Offload>) -> Option<Command> {
     let commit = files.id().to_owned();
     let failure = match deliver(&access, files).await {
         Ok(report) => return report,
+        Err(error) if error.code == interrupted().code => return None,
         Err(error) if error.code.rpc_status() == RpcStatus::Unavailable => {
             SourceFailure::Unreachable(error.message)
         }
