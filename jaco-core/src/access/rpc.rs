@@ -247,7 +247,12 @@ pub const RPCS: &[Rpc] = &[
     rpc("Commits/Output", DEPLOY, true, "source logs"),
     rpc("Commits/Plan", DEPLOY, true, "source plan"),
     rpc("Commits/Approve", DEPLOY, true, "source approve"),
-    rpc("Commits/AddSource", ADMIN, false, "source add --build-on"),
+    rpc(
+        "Commits/AddSource",
+        ADMIN,
+        false,
+        "source add --build-on <node>",
+    ),
     rpc("Source/List", READ, true, "source list"),
     rpc("Source/Add", ADMIN, false, "source add"),
     rpc("Source/Remove", ADMIN, false, "source remove"),
