@@ -149,7 +149,7 @@ merge_reaches_production() {
 bad_commit_stays_back() {
     echo 'raise SystemExit("broken")' >>gallery/settings.py
     merge broken
-    eventually prints 'DIFFERS.*rollback to 2 by system' jaco source list
+    eventually prints 'FAILED.*rollback to 2 by system' jaco source list
 
     # Three more polls.
     sleep 15

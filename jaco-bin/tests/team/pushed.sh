@@ -36,6 +36,7 @@ main() {
     losses_are_held
     failed_commit_stays_failed
     earlier_commit_runs_while_the_head_waits
+    broken_worker_is_never_live
 }
 
 write_project() {
@@ -160,4 +161,19 @@ earlier_commit_runs_while_the_head_waits() {
     commit changelog
     jaco source resume shop
     head_is "WAITING.*$(git rev-parse --short=12 HEAD~) +LIVE"
+}
+
+# The routes serve, but the commit's new service has never run.
+broken_worker_is_never_live() {
+    sed -i "s|image: .*|image: $REGISTRY/sleep:1|" compose.yaml
+    cat >>compose.yaml <<END
+  worker:
+    image: $REGISTRY/sleep:1
+    entrypoint: [sh, -c, exit 1]
+    healthcheck: {test: exit 1, interval: 1s}
+END
+    push worker FAILED
+
+    fails . jaco source sync shop --timeout 15s
+    omits "$(git rev-parse --short=12 HEAD) +LIVE" jaco source commits shop
 }

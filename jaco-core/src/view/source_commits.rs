@@ -164,7 +164,6 @@ pub(crate) fn is_in_progress(state: &ClusterState, name: &DeploymentName) -> boo
 fn of_release(state: &ClusterState, running: &Deployment) -> StateWithReason {
     let verdict = verdict(state, running);
     let obstacle = verdict.obstacle().map(DeploymentCondition::sentence);
-    let has_served = running.release().has_served() || running.ran_whole == Some(running.current);
 
     // A new service has no rollout that would end its attempts.
     let is_failing = !running.rollouts.values().any(Rollout::is_moving)
@@ -174,7 +173,7 @@ fn of_release(state: &ClusterState, running: &Deployment) -> StateWithReason {
 
     let state = match verdict.change {
         ChangeState::Complete => CommitState::Live,
-        _ if has_served => CommitState::Live,
+        _ if running.ran_whole == Some(running.current) => CommitState::Live,
         ChangeState::Blocked => CommitState::Failed,
         _ if is_failing => CommitState::Failed,
         _ => CommitState::RollingOut,
