@@ -34,6 +34,7 @@ main() {
     stored_variables_apply_alone
     builds_have_limits
     losses_are_held
+    branch_that_goes_back_is_held
     failed_commit_stays_failed
     earlier_commit_runs_while_the_head_waits
     broken_worker_is_never_live
@@ -122,6 +123,10 @@ losses_are_held() {
     push plain 'HELD.*drops VOLUME /cache'
     undo
 
+    echo "  stats: {image: '$REGISTRY/sleep:1', env_file: stats.env}" >>compose.yaml
+    push stats 'HELD.*stats gets all stored variables'
+    undo
+
     jaco exec shop/web -- touch /data/orders
     sed -i 's/data:/renamed:/; /env_file/d' compose.yaml
     prints 'starts empty.*loses the variables MODE, PASSWORD' jaco plan
@@ -133,6 +138,24 @@ losses_are_held() {
 
     jaco source approve shop
     omits orders jaco exec shop/web -- ls /data
+}
+
+branch_that_goes_back_is_held() {
+    echo '    pre_start: [{entrypoint: [sh, -c], command: [echo 1]}]' >>compose.yaml
+    push migration LIVE
+    sed -i 's/echo 1/exit 1/' compose.yaml
+    push mistake FAILED
+    undo
+    head_is LIVE
+    omits 'was rolled back' sh -c 'jaco doctor || true'
+
+    echo later >www/index.html
+    push later LIVE
+    undo
+    head_is 'HELD.*older migration of web'
+
+    sed -i /pre_start/d compose.yaml
+    push forward LIVE
 }
 
 failed_commit_stays_failed() {

@@ -220,6 +220,13 @@ impl ClusterState {
         })
     }
 
+    /// Returns a deployment, unless it is being deleted.
+    pub(crate) fn lasting_deployment(&self, name: &DeploymentName) -> Option<&Arc<Deployment>> {
+        self.deployments
+            .get(name)
+            .filter(|deployment| !deployment.deleting)
+    }
+
     /// Looks up a node by name.
     ///
     /// # Errors

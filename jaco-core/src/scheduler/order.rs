@@ -62,8 +62,13 @@ pub(super) fn stage_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<
     };
 
     let changed = spec.services.iter().filter(|(name, service)| {
+        let old = deployment.spec().services.get(*name);
+        let may_be_skipped = deployment.release().overtaken.contains(*name)
+            && old.is_some_and(|old| old.container.image == service.container.image);
+
         !service.extras().pre_start.is_empty()
-            && deployment.replicas_of(name).next().is_some()
+            && !may_be_skipped
+            && deployment.replicas_of(name).any(|old| old.is_serving())
             && spec.changes_service(deployment.spec(), name)
     });
     let notices = changed.map(|(name, service)| {

@@ -12,11 +12,7 @@ use crate::volumes::unprotected::replaced_volumes;
 
 /// Returns the warnings about a new spec. None quotes the value of a variable.
 pub fn warnings(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
-    let Some(running) = state
-        .deployments
-        .get(&spec.name)
-        .filter(|running| !running.deleting)
-    else {
+    let Some(running) = state.lasting_deployment(&spec.name) else {
         return Vec::new();
     };
     let mut warnings = BTreeSet::from_iter(replaced_volumes(state, spec));
@@ -93,9 +89,57 @@ pub(crate) fn of_stored_variables(
     }
 
     let names = Vec::from_iter(unused).join(", ");
-    Vec::from_iter(
-        (!names.is_empty()).then(|| format!("the files no longer read the stored {names:.1000}")),
-    )
+    let mut warnings = of_new_stand_ins(&running.revision().bundle, bundle);
+    if !names.is_empty() {
+        warnings.push(format!("the files no longer read the stored {names:.1000}"));
+    }
+    warnings
+}
+
+/// Describes the services that begin to get all stored variables for a file other than `.env`. It
+/// has probably been left out of the commit by mistake.
+fn of_new_stand_ins(old: &Bundle, new: &Bundle) -> Vec<String> {
+    let before = old.variable_uses().unwrap_or_default().stand_ins;
+    let after = new.variable_uses().unwrap_or_default().stand_ins;
+
+    new.absent_env_files()
+        .into_iter()
+        .filter(|(service, _)| after.contains_key(service) && !before.contains_key(service))
+        .filter(|(_, files)| !files.contains(".env"))
+        .map(|(service, files)| {
+            let files = Vec::from_iter(files).join(", ");
+            format!("{service} gets all stored variables, because {files:.200} does not exist")
+        })
+        .collect()
+}
+
+/// Describes the migrations that would run on newer data if the branch is reset to `commit`.
+pub(crate) fn of_earlier_commit(
+    running: &Deployment,
+    commit: &str,
+    spec: &DeploymentSpec,
+) -> Vec<String> {
+    let has_successor = running
+        .revisions
+        .values()
+        .filter_map(|revision| revision.bundle.commit())
+        .skip_while(|applied| applied.id != commit)
+        .last()
+        .is_some_and(|latest| latest.id != commit);
+
+    spec.services
+        .iter()
+        .filter(|(name, _)| has_successor && spec.changes_service(running.spec(), name))
+        .filter(|(name, service)| {
+            spec.is_migration_job(name) || !service.extras().pre_start.is_empty()
+        })
+        .map(|(name, _)| {
+            format!(
+                "the branch went back, so an older migration of {name} would run on newer data; \
+                 `jaco rollback` skips it"
+            )
+        })
+        .collect()
 }
 
 /// Describes the files of the project that a service reads, and that are no longer there.

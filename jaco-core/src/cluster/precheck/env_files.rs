@@ -65,11 +65,7 @@ pub(crate) fn displaced_variables(
     bundle: &Bundle,
     spec: &DeploymentSpec,
 ) -> Vec<String> {
-    let Some(running) = state
-        .deployments
-        .get(&spec.name)
-        .filter(|running| !running.deleting)
-    else {
+    let Some(running) = state.lasting_deployment(&spec.name) else {
         return Vec::new();
     };
     let (Some(before), Some(after)) = (

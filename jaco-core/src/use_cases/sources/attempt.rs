@@ -330,11 +330,9 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
         let mut warnings = losses::warnings(state, &spec);
         warnings.extend(losses::of_stored_variables(state, &resolved.bundle, &spec));
 
-        let running = state
-            .deployments
-            .get(&spec.name)
-            .filter(|running| !running.deleting);
+        let running = state.lasting_deployment(&spec.name);
         if let Some(running) = running {
+            warnings.extend(losses::of_earlier_commit(running, self.files.id(), &bound));
             warnings.extend(
                 self.builds
                     .iter()

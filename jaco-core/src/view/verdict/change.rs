@@ -26,7 +26,7 @@ pub(crate) fn conditions(
     deployment: &Deployment,
 ) -> Vec<DeploymentCondition> {
     let outlook = outlook(state, deployment);
-    let mut conditions = rollouts::failures(deployment);
+    let mut conditions = rollouts::failures(state, deployment);
     conditions.extend(blockers::conditions(state, deployment, &outlook.blockers));
     conditions.extend(replicas::closed_ports(deployment));
 

@@ -1,14 +1,16 @@
 //! The conditions of rollouts that have failed. They last until the next revision.
 
 use super::model::{ConditionKind, DeploymentCondition, Severity};
+use crate::cluster::commit_log::{CommitLog, CommitStage};
 use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::rollout::RolloutStatus;
+use crate::cluster::state::ClusterState;
 use crate::codec::messages::{PAUSED, ROLLED_BACK};
 use crate::volumes::undo;
 
 /// Returns a condition for each paused rollout, and one for a rollback. The first has the incident.
-pub(super) fn failures(deployment: &Deployment) -> Vec<DeploymentCondition> {
+pub(super) fn failures(state: &ClusterState, deployment: &Deployment) -> Vec<DeploymentCondition> {
     let name = &deployment.name;
     let mut conditions: Vec<DeploymentCondition> = Vec::new();
 
@@ -40,7 +42,7 @@ pub(super) fn failures(deployment: &Deployment) -> Vec<DeploymentCondition> {
             }
         };
 
-        if condition.kind == ConditionKind::RolledBack && deployment.update().aborted_by.is_some() {
+        if condition.kind == ConditionKind::RolledBack && is_accepted(state, deployment) {
             condition.severity = Severity::Note;
         } else if conditions.iter().all(|known| known.incident.is_none()) {
             let outcome = match condition.kind {
@@ -57,6 +59,19 @@ pub(super) fn failures(deployment: &Deployment) -> Vec<DeploymentCondition> {
         conditions.push(condition);
     }
     conditions
+}
+
+/// Returns true if a person wants what the rollback has restored: they have aborted the rollout, or
+/// reverted its commit.
+fn is_accepted(state: &ClusterState, deployment: &Deployment) -> bool {
+    let is_reverted = CommitLog::of(state, &deployment.name)
+        .head()
+        .is_some_and(|head| {
+            matches!(&head.stage, CommitStage::Applied(applied)
+            if applied.revision == deployment.current && applied.failure.is_none())
+        });
+
+    is_reverted || deployment.update().aborted_by.is_some()
 }
 
 /// Returns the next step after a failed rollout.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jaco_client::transport::convert::invalid;
+use jaco_core::cluster::deployment::Phase;
 use jaco_core::id::{DeploymentName, Identity, NodeName, ReplicaId};
 use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::ports::NodeApi;
@@ -138,7 +139,10 @@ impl LogQuery {
         let state = self.api.control_plane.state(false).await;
         state.is_ok_and(|state| {
             let replica = state.replica(replica);
-            replica.is_ok_and(|it| it.observed.container_id.is_some())
+            replica.is_ok_and(|replica| {
+                // The record of a replica outlasts its container by one report.
+                replica.observed.container_id.is_some() && replica.phase != Phase::Stopping
+            })
         })
     }
 }

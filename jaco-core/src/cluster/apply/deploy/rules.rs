@@ -243,6 +243,14 @@ pub(super) fn check_bind_kinds(old: &Deployment, new: &Bundle) -> Result<(), Err
         let Some(before) = before.filter(|before| before.kind != bound.kind) else {
             continue;
         };
+        if new.is_from_source() && bound.kind == BindKind::Data {
+            let message = format!(
+                "bind {path:?} would change from config to data; commit its files, or set \
+                 `binds: {{{path}: data}}` for its service in jaco.yaml"
+            );
+            return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", path));
+        }
+
         let (before, now) = (word(before.kind), word(bound.kind));
         let message = format!(
             "bind {path:?} would change from {before} to {now}, because the files there have \
