@@ -172,6 +172,7 @@ fn variable_is_applied_and_undone(tab: &mut ConsoleTab, bed: &Bed) {
 
     tab.shows("pending");
     tab.confirm("Apply");
+    tab.shows("Applying the variables of shop");
     serves("two lines");
     tab.wait_until("document.querySelector('.title .state').innerText === 'active'");
 
