@@ -206,7 +206,7 @@ test-benches: deps ## Run each benchmark briefly
 	@$(CARGO) build -p jaco-bin -p jaco-benches --bins
 	@$(BUILD_RELEASE) --bin jaco --bin jacod
 	@$(CARGO) test --workspace --bench core
-	@for bench in apply backup dns failover ingress mesh push scale; do \
+	@for bench in apply backup dns failover ingress mesh ports push scale; do \
 		JACO_BENCH_ROUNDS=1 JACO_BENCH_SECONDS=1 JACO_BENCH_REPLICAS=10 JACO_BENCH_GIGABYTES=1 \
 			JACO_BENCH_MEGABYTES=10 JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BIN)/jaco-bench $$bench; \
 	done
@@ -290,6 +290,10 @@ bench-apply: deps release ## Time from apply to running containers, compared wit
 .PHONY: bench-rollout
 bench-rollout: deps release ## A rolling update of three replicas, compared with Docker Swarm
 	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) rollout
+
+.PHONY: bench-ports
+bench-ports: deps release ## A published TCP port, compared with docker run -p and HAProxy
+	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) ports
 
 .PHONY: bench-push
 bench-push: deps release ## One changed layer of a 600 MB image to three nodes, compared with a registry

@@ -27,7 +27,7 @@ DEBIAN_FRONTEND=noninteractive unshare --mount --pid --fork --mount-proc="$root/
     nginx php-fpm php-pgsql \
     python3-django python3-psycopg2 python3-redis gunicorn celery redis-server postgresql \
     etcd-server etcd-client haproxy python3-flask prometheus prometheus-node-exporter \
-    rabbitmq-server mosquitto mosquitto-clients
+    rabbitmq-server mosquitto mosquitto-clients postfix dnsmasq-base
 
 rm -rf "$directory.new"
 mkdir -p "$(dirname "$directory")"

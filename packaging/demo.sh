@@ -147,6 +147,8 @@ stop() {
 # Removes the daemon's firewall rules and interfaces, which outlive it to keep containers isolated.
 forget_rules() {
     nft delete table inet jaco 2>/dev/null || true
+    nft delete table ip jaco_ports 2>/dev/null || true
+    ip link delete jaco-ports 2>/dev/null || true
     local table rule
     for table in raw filter; do
         iptables -t $table -S 2>/dev/null | grep -- '--comment jaco ' | sed 's/^-A/-D/' |

@@ -29,6 +29,8 @@ const MAX_QUEUED_BYTES: usize = 8 << 20;
 /// The priority of the access log. The journal's rate limit counts this one separately, so a flood
 /// of requests cannot suppress audit events or the daemon's own messages.
 const REQUEST_PRIORITY: &str = "7";
+/// The field of an event whose message has several lines of the access log.
+const BATCH_FIELD: &str = "request_batch";
 
 /// A layer of `tracing` that sends each event as one entry.
 pub struct Journal {
@@ -133,7 +135,8 @@ impl<S: Subscriber> Layer<S> for Journal {
         let mut entry = JournalEntry::default();
         event.record(&mut entry);
 
-        let is_request = entry.message == "request";
+        let is_request =
+            entry.message == "request" || metadata.fields().field(BATCH_FIELD).is_some();
         let priority = if is_request {
             REQUEST_PRIORITY
         } else {
@@ -205,8 +208,8 @@ impl Visit for JournalEntry {
         }
         self.put(name, value);
 
-        // The message of an audit event is JSON, and must remain so.
-        if name == "subsystem" {
+        // The message of an audit event or a batch is JSON, and must remain so.
+        if name == "subsystem" || name == BATCH_FIELD {
             return;
         }
         let is_word = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_graphic());

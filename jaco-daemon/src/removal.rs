@@ -64,6 +64,9 @@ pub(crate) async fn when_removed(
     // After a removal during a partition, the local state still has replicas for this node.
     node.supervisor.halt();
 
+    if let Err(error) = node.firewall.forward_ports(None).await {
+        tracing::warn!(subsystem = "firewall", %error, "failed to close the published ports");
+    }
     remove_containers(&member, &*node.runtime).await;
 
     node.bridges.remove_all().await;

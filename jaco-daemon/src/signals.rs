@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use jaco_core::cluster::deployment::Replica;
 use jaco_core::cluster::node::{Isolation, MeshEnd};
+use jaco_core::node::ingress::port_forwards::PortForwards;
 use jaco_core::ports::RuntimeError;
 use tokio::sync::{Notify, watch};
 
@@ -24,6 +26,9 @@ pub(crate) struct Signals {
     pub(crate) routed_at: watch::Sender<u64>,
     /// The addresses at which the ingress serves a preview its own routes, and no others.
     pub(crate) preview_entrances: watch::Sender<Vec<SocketAddrV4>>,
+    pub(crate) wanted_forwards: watch::Sender<WantedForwards>,
+    /// The latest version of those that the kernel was given.
+    pub(crate) attempted_forwards: watch::Sender<u64>,
     /// The highest log index whose names the DNS responder resolves.
     pub(crate) resolved_at: watch::Sender<u64>,
     /// The highest log index whose isolation was verified, or `None` while isolation is not in
@@ -38,6 +43,14 @@ pub(crate) struct Signals {
     pub(crate) network: watch::Sender<NetworkFacts>,
     /// Seconds by which this host's clock is ahead of the leader's.
     pub(crate) clock_offset: AtomicI64,
+}
+
+/// The published ports that the kernel should forward.
+#[derive(Clone, Default)]
+pub(crate) struct WantedForwards {
+    /// The number of changes, or 0 while the ports are unknown.
+    pub(crate) version: u64,
+    pub(crate) forwards: Option<Arc<PortForwards>>,
 }
 
 /// The part of a node's report that describes its network.
@@ -61,6 +74,17 @@ impl Signals {
 
     pub(crate) fn set_isolation(&self, isolation: Isolation) {
         self.set_facts(|facts| facts.isolation = isolation);
+    }
+
+    pub(crate) fn set_forwards(&self, forwards: Option<PortForwards>) {
+        self.wanted_forwards.send_if_modified(|wanted| {
+            let is_new = wanted.version == 0 || wanted.forwards.as_deref() != forwards.as_ref();
+            if is_new {
+                wanted.version += 1;
+                wanted.forwards = forwards.map(Arc::new);
+            }
+            is_new
+        });
     }
 
     fn set_facts(&self, change: impl FnOnce(&mut NetworkFacts)) {
@@ -114,9 +138,12 @@ impl Signals {
         reached(&self.resolved_at, index).await;
     }
 
-    /// Waits until the ingress serves the routes as of `index`.
+    /// Waits until the ingress serves the routes and published ports as of `index`.
     pub(crate) async fn ingress_ready(&self, index: u64) {
         reached(&self.routed_at, index).await;
+
+        let version = self.wanted_forwards.borrow().version;
+        reached(&self.attempted_forwards, version).await;
     }
 }
 

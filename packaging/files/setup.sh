@@ -90,6 +90,8 @@ purge() {
         } >/dev/null 2>&1 || true
     fi
     nft delete table inet jaco 2>/dev/null || true
+    nft delete table ip jaco_ports 2>/dev/null || true
+    ip link delete jaco-ports 2>/dev/null || true
     ip link delete jaco-wg 2>/dev/null || true
     # Keep the backups, and the state key that decrypts them.
     rmdir /var/backups/jaco 2>/dev/null || true

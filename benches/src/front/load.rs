@@ -83,7 +83,11 @@ pub(super) fn with_cpu_time(
 }
 
 /// Runs wrk, optionally with one more request header.
-pub(super) fn wrk(
+///
+/// # Errors
+///
+/// Fails if any request fails.
+pub fn wrk(
     url: &str,
     header: Option<&str>,
     connections: usize,

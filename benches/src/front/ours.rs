@@ -202,7 +202,7 @@ pub fn start_with(ours: &Ours, limits: IngressLimits) -> Result<HyperIngress> {
         ..IngressSettings::new(at(ours.http), at(ours.https), Arc::new(sealer()))
     };
     let log = match ours.journal {
-        Some(_) => AccessLogOutput::Events,
+        Some(_) => AccessLogOutput::BatchedEvents,
         None => AccessLogOutput::Json(Box::new(io::stderr())),
     };
     Ok(HyperIngress::start_with_log(settings, log)?)

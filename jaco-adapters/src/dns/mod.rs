@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use jaco_core::node::network::dns::Zones;
+use jaco_core::node::network::dns::forward::{DNS_PORT, RESPONDER_PORT};
 use jaco_core::ports::{DnsResponder, Meter};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, LocalOptions};
@@ -43,7 +44,7 @@ pub use providers::provider;
 /// The configuration of a responder.
 #[derive(Clone)]
 pub struct DnsSettings {
-    /// The port to listen on at every gateway. Always 53, except in tests.
+    /// The port to listen on at every gateway. With [`RESPONDER_PORT`], port 53 stays free.
     pub port: u16,
     /// Upstream resolvers, in order of preference.
     pub upstreams: Vec<SocketAddr>,
@@ -101,6 +102,10 @@ impl DnsResponder for HickoryDns {
 
     fn was_named(&self, address: Ipv4Addr) -> bool {
         self.control.served.load().was_returned(address)
+    }
+
+    fn needs_redirect(&self) -> bool {
+        self.control.port == RESPONDER_PORT
     }
 
     fn failed_listeners(&self) -> Vec<(String, String)> {
@@ -168,8 +173,12 @@ fn start(
                 .build_local(LocalOptions::default());
             match runtime {
                 Ok(runtime) => {
-                    let (port, timeout) = (settings.port, settings.timeout);
-                    let forwarders = Forwarders::new(settings.upstreams, port, timeout);
+                    let port = if settings.port == RESPONDER_PORT {
+                        DNS_PORT
+                    } else {
+                        settings.port
+                    };
+                    let forwarders = Forwarders::new(settings.upstreams, port, settings.timeout);
                     let responder = Rc::new(Responder::new(served, forwarders, settings.meter));
                     runtime.block_on(run(responder, gateways, control));
                 }

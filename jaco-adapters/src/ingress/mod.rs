@@ -44,6 +44,7 @@ use jaco_core::cluster::traffic::Responses;
 use jaco_core::id::{Domain, ReplicaId};
 use jaco_core::manifest::spec::Protocol;
 use jaco_core::node::ingress::listeners::ConnectionLimits;
+use jaco_core::node::ingress::port_forwards::PortForwards;
 use jaco_core::node::ingress::previews::PreviewClients;
 use jaco_core::node::ingress::rate_limit::RateUsage;
 use jaco_core::node::ingress::response_samples::ResponseSamples;
@@ -251,6 +252,32 @@ impl IngressProxy for HyperIngress {
             .collect()
     }
 
+    fn set_port_sources(&self, forwards: Option<&PortForwards>) {
+        self.control
+            .shared
+            .port_sources
+            .store(forwards.cloned().map(Arc::new));
+    }
+
+    fn open_ports(&self) -> Option<BTreeSet<(u16, Protocol)>> {
+        let listeners = self.control.listeners();
+        if matches!(self.control.shutdown.stage(), ShutdownStage::Closing) {
+            return None;
+        }
+
+        let table = self.control.table.load();
+        let ports = table.routes.ports.keys().copied();
+        Some(
+            ports
+                .filter(|&(port, protocol)| {
+                    listeners
+                        .address(port_listener(port, protocol, false))
+                        .is_some()
+                })
+                .collect(),
+        )
+    }
+
     fn in_flight(&self, replica: &ReplicaId) -> InFlight {
         self.control.table.load().in_flight(replica)
     }
@@ -398,13 +425,8 @@ impl IngressControl {
 fn wanted(table: &Table) -> BTreeSet<ListenerKind> {
     let routes = &table.routes;
     let ports = routes.ports.iter();
-    let ports = ports.map(|(&(port, protocol), route)| {
-        let is_local = route.is_local;
-        match protocol {
-            Protocol::Tcp => ListenerKind::Tcp { port, is_local },
-            Protocol::Udp => ListenerKind::Udp { port, is_local },
-        }
-    });
+    let ports =
+        ports.map(|(&(port, protocol), route)| port_listener(port, protocol, route.is_local));
     let mut wanted: BTreeSet<_> = ports.collect();
     if routes.needs_http() {
         wanted.insert(ListenerKind::Http);
@@ -413,4 +435,11 @@ fn wanted(table: &Table) -> BTreeSet<ListenerKind> {
         wanted.insert(ListenerKind::Https);
     }
     wanted
+}
+
+fn port_listener(port: u16, protocol: Protocol, is_local: bool) -> ListenerKind {
+    match protocol {
+        Protocol::Tcp => ListenerKind::Tcp { port, is_local },
+        Protocol::Udp => ListenerKind::Udp { port, is_local },
+    }
 }

@@ -35,8 +35,8 @@ const CHAINS: [[&str; 2]; 3] = [
 
 /// Adds missing rules and removes those of our rules that are no longer needed.
 ///
-/// Every accept rule is bound to an interface, so an address alone grants no access. The order of
-/// the rules does not matter, because no rule accepts what another drops.
+/// Every accept rule is bound to an interface or a flow, so an address alone grants no access. The
+/// order of the rules does not matter, because no rule accepts what another drops.
 pub(super) async fn ensure(engine_rules: &[EngineRule]) -> Result<(), HostError> {
     let mut changes: BTreeMap<&str, String> = BTreeMap::new();
     for [table, chain] in CHAINS {
@@ -53,7 +53,7 @@ pub(super) async fn ensure(engine_rules: &[EngineRule]) -> Result<(), HostError>
                     let open = |way: &&[&str]| [words(way), accept_between(from, to)].concat();
                     wanted.extend(ways.iter().map(open));
                     if chain == USER_CHAIN {
-                        wanted.insert(drop_inbound(to));
+                        wanted.extend([drop_inbound(to), accept_published(to)]);
                     }
                 }
                 // Drop these packets before the routing decision.
@@ -136,12 +136,25 @@ fn sorted(rule: &[String]) -> Vec<&str> {
     words
 }
 
-/// Returns the rule that admits only replies from outside into a container network. It applies even
-/// while our nftables table is missing and the chain's policy is accept.
+/// Returns the rule that accepts both directions of a flow to a published port.
+fn accept_published(pool: &str) -> Vec<String> {
+    let flow = ["-m", "conntrack", "--ctstate", "DNAT", "--ctreplsrc", pool];
+    let rest = ["-m", "comment", "--comment", COMMENT, "-j", "ACCEPT"];
+    words(&[flow, rest].concat())
+}
+
+/// Returns the rule that admits only replies and published ports into a container network. It
+/// applies even while our nftables table is missing and the chain's policy is accept.
 fn drop_inbound(pool: &str) -> Vec<String> {
     let from = ["!", "-i", OUR_INTERFACES, "-d", pool];
     // Use the order in which iptables lists these options.
-    let no_reply = ["-m", "conntrack", "!", "--ctstate", "RELATED,ESTABLISHED"];
+    let no_reply = [
+        "-m",
+        "conntrack",
+        "!",
+        "--ctstate",
+        "RELATED,ESTABLISHED,DNAT",
+    ];
     let rest = ["-m", "comment", "--comment", COMMENT, "-j", "DROP"];
     words(&[&from[..], &no_reply, &rest].concat())
 }

@@ -1,4 +1,4 @@
-//! Deletes misdirected flows from the kernel's connection tracking.
+//! Lists the flows in the kernel's connection tracking, and deletes misdirected ones.
 //!
 //! NAT rules see only the first packet of a flow, and a UDP flow lasts as long as its client sends.
 //!
@@ -6,11 +6,11 @@
 //! each by the client's port. By then, that port can belong to a connection to another replica,
 //! which would be reset.
 
+use std::collections::BTreeSet;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
-use jaco_core::cluster::addresses::Pool;
-use jaco_core::node::network::forwarding::{AddressForward, is_misdirected};
+use jaco_core::ports::HostError;
 use netlink_packet_core::{
     NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload,
 };
@@ -24,90 +24,166 @@ use netlink_packet_netfilter::{
 use netlink_sys::protocols::NETLINK_NETFILTER;
 use netlink_sys::{Socket, SocketAddr};
 
-/// The kernel's numbers for the TCP states `TIME_WAIT` and `CLOSE`.
-const CLOSED_STATES: [u8; 2] = [7, 8];
+/// The kernel's numbers for some states of TCP.
+const SYN_SENT: u8 = 1;
+const TIME_WAIT: u8 = 7;
+const CLOSE: u8 = 8;
 
-/// Deletes the UDP flows and the closed TCP connections that `forwards` would send elsewhere.
-/// Blocks the thread.
-pub(super) fn forget_misdirected(forwards: &[AddressForward], pool: Pool) -> io::Result<()> {
-    let mut socket = Socket::new(NETLINK_NETFILTER)?;
-    socket.bind_auto()?;
-    socket.connect(&SocketAddr::new(0, 0))?;
-
-    let mut stale = Vec::new();
-    let dump = ConntrackMessage::Get(Vec::new());
-    request(&socket, dump, NLM_F_DUMP, |flow| {
-        stale.extend(misdirected_tuple(flow, forwards, pool));
-    })?;
-
-    for tuple in stale {
-        let delete = ConntrackMessage::Delete(vec![ConntrackAttribute::CtaTupleReply(tuple)]);
-        match request(&socket, delete, NLM_F_ACK, |_| {}) {
-            // The flow has expired since the dump.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            deleted => deleted?,
-        }
-    }
-    Ok(())
+/// A TCP connection or a UDP flow.
+pub(super) struct TrackedFlow {
+    pub(super) client: Ipv4Addr,
+    pub(super) destination: SocketAddrV4,
+    /// The destination after NAT.
+    pub(super) receiver: SocketAddrV4,
+    pub(super) stage: FlowStage,
 }
 
-/// Returns the reply tuple of a flow that must be deleted. Unlike the original tuple, it cannot
-/// match a later flow from the same port, since that has another receiver.
-fn misdirected_tuple(
-    flow: &[ConntrackAttribute],
-    forwards: &[AddressForward],
-    pool: Pool,
-) -> Option<Vec<Tuple>> {
-    let original = flow.iter().find_map(|attribute| match attribute {
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FlowStage {
+    Datagrams,
+    Unanswered,
+    Open,
+    Closed,
+}
+
+/// Deletes the flows that are stale.
+pub(super) async fn forget(
+    is_stale: impl Fn(&TrackedFlow) -> bool + Send + 'static,
+) -> Result<(), HostError> {
+    with_socket(move |socket| {
+        // Unlike the original tuple, that of the reply cannot match a later flow from the same
+        // port, since that has another receiver.
+        let mut stale = Vec::new();
+        each_flow(socket, |flow, reply| {
+            stale.extend(is_stale(flow).then(|| reply.to_vec()));
+        })?;
+
+        for tuple in stale {
+            let delete = ConntrackMessage::Delete(vec![ConntrackAttribute::CtaTupleReply(tuple)]);
+            match request(socket, delete, NLM_F_ACK, |_| {}) {
+                // The flow has expired since the dump.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                deleted => deleted?,
+            }
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Returns the receivers of the wanted flows.
+pub(super) async fn receivers(
+    is_wanted: impl Fn(&TrackedFlow) -> bool + Send + 'static,
+) -> Result<BTreeSet<Ipv4Addr>, HostError> {
+    with_socket(move |socket| {
+        let mut receivers = BTreeSet::new();
+        each_flow(socket, |flow, _| {
+            receivers.extend(is_wanted(flow).then_some(*flow.receiver.ip()));
+        })?;
+        Ok(receivers)
+    })
+    .await
+}
+
+async fn with_socket<T: Send + 'static>(
+    work: impl FnOnce(&Socket) -> io::Result<T> + Send + 'static,
+) -> Result<T, HostError> {
+    let done = tokio::task::spawn_blocking(|| {
+        let mut socket = Socket::new(NETLINK_NETFILTER)?;
+        socket.bind_auto()?;
+        socket.connect(&SocketAddr::new(0, 0))?;
+        work(&socket)
+    });
+
+    done.await
+        .unwrap_or_else(|error| Err(io::Error::other(error)))
+        .map_err(|error| HostError::Failed(format!("conntrack: {error}")))
+}
+
+/// Visits each flow, with the tuple of its replies.
+fn each_flow(socket: &Socket, mut visit: impl FnMut(&TrackedFlow, &[Tuple])) -> io::Result<()> {
+    request(
+        socket,
+        ConntrackMessage::Get(Vec::new()),
+        NLM_F_DUMP,
+        |attributes| {
+            if let Some((flow, reply)) = parse(attributes) {
+                visit(&flow, reply);
+            }
+        },
+    )
+}
+
+fn parse(attributes: &[ConntrackAttribute]) -> Option<(TrackedFlow, &[Tuple])> {
+    let original = attributes.iter().find_map(|attribute| match attribute {
         ConntrackAttribute::CtaTupleOrig(tuple) => Some(tuple),
         _ => None,
     })?;
-    let reply = flow.iter().find_map(|attribute| match attribute {
+    let reply = attributes.iter().find_map(|attribute| match attribute {
         ConntrackAttribute::CtaTupleReply(tuple) => Some(tuple),
         _ => None,
     })?;
 
     let udp = ProtoTuple::Protocol(Protocol::Udp);
-    let mut parts = original.iter();
-    let is_udp = parts.any(|part| matches!(part, Tuple::Proto(fields) if fields.contains(&udp)));
-
-    let (client, destination) = addresses(original)?;
-    let (receiver, _) = addresses(reply)?;
-    let is_stale = (is_udp || is_closed(flow))
-        && is_misdirected(forwards, pool, client, destination, receiver);
-    is_stale.then(|| reply.clone())
-}
-
-fn is_closed(flow: &[ConntrackAttribute]) -> bool {
-    let closed = CLOSED_STATES.map(ProtoInfoTCP::State);
-    let is_closed_tcp = |info: &ProtoInfo| match info {
-        ProtoInfo::TCP(fields) => fields.iter().any(|field| closed.contains(field)),
-        _ => false,
+    let is_udp = original
+        .iter()
+        .any(|part| matches!(part, Tuple::Proto(fields) if fields.contains(&udp)));
+    let stage = if is_udp {
+        FlowStage::Datagrams
+    } else {
+        attributes.iter().find_map(tcp_stage)?
     };
 
-    flow.iter().any(|attribute| match attribute {
-        ConntrackAttribute::CtaProtoInfo(infos) => infos.iter().any(is_closed_tcp),
-        _ => false,
+    let [client, destination] = ends(original);
+    let [receiver, _] = ends(reply);
+    Some((
+        TrackedFlow {
+            client: *client.ip(),
+            destination,
+            receiver,
+            stage,
+        },
+        reply,
+    ))
+}
+
+fn tcp_stage(attribute: &ConntrackAttribute) -> Option<FlowStage> {
+    let ConntrackAttribute::CtaProtoInfo(infos) = attribute else {
+        return None;
+    };
+    let ProtoInfo::TCP(fields) = infos.first()? else {
+        return None;
+    };
+
+    fields.iter().find_map(|field| match field {
+        ProtoInfoTCP::State(SYN_SENT) => Some(FlowStage::Unanswered),
+        ProtoInfoTCP::State(TIME_WAIT | CLOSE) => Some(FlowStage::Closed),
+        ProtoInfoTCP::State(_) => Some(FlowStage::Open),
+        _ => None,
     })
 }
 
 /// Returns the source and the destination of one direction of a flow.
-fn addresses(tuple: &[Tuple]) -> Option<(Ipv4Addr, Ipv4Addr)> {
-    let (mut source, mut destination) = (None, None);
-    for part in tuple {
-        let Tuple::Ip(fields) = part else {
-            continue;
-        };
+fn ends(tuple: &[Tuple]) -> [SocketAddrV4; 2] {
+    let mut source = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
+    let mut destination = source;
 
-        for field in fields {
-            match field {
-                IPTuple::SourceAddress(IpAddr::V4(address)) => source = Some(*address),
-                IPTuple::DestinationAddress(IpAddr::V4(address)) => destination = Some(*address),
+    for part in tuple {
+        match part {
+            Tuple::Ip(fields) => fields.iter().for_each(|field| match field {
+                IPTuple::SourceAddress(IpAddr::V4(address)) => source.set_ip(*address),
+                IPTuple::DestinationAddress(IpAddr::V4(address)) => destination.set_ip(*address),
                 _ => {}
-            }
+            }),
+            Tuple::Proto(fields) => fields.iter().for_each(|field| match field {
+                ProtoTuple::SourcePort(port) => source.set_port(*port),
+                ProtoTuple::DestinationPort(port) => destination.set_port(*port),
+                _ => {}
+            }),
+            _ => {}
         }
     }
-    source.zip(destination)
+    [source, destination]
 }
 
 /// Sends a message, and calls `on_flow` for each flow in the answer.

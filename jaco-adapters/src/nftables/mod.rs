@@ -1,34 +1,37 @@
 //! Implements the `Firewall` port with the JSON interface of `nft`. See
 //! `docs/concepts/networking.md`.
 //!
-//! Only our own table is ever listed, because other tables may contain rules that `nft` cannot
+//! Only our own tables are ever listed, because other tables may contain rules that `nft` cannot
 //! print.
 
 mod conntrack;
+mod nft;
+mod port_link;
+mod port_rules;
+mod port_table;
 
-use std::io;
-use std::process::Stdio;
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::addresses::Pool;
+use jaco_core::node::ingress::port_forwards::PortForwards;
 use jaco_core::node::network::firewall::{Ruleset, TABLE};
-use jaco_core::node::network::forwarding::AddressForward;
+use jaco_core::node::network::forwarding::{AddressForward, is_misdirected};
 use jaco_core::ports::{Firewall, HostError};
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::Command;
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
 use tokio::task::AbortHandle;
 
-/// Timeout of an `nft` call. It expires only if the kernel hangs.
-const NFT_COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
-/// Delay before restarting `nft monitor` after it exits.
-const MONITOR_RETRY_AFTER: Duration = Duration::from_secs(30);
+use conntrack::FlowStage;
+use port_table::PortTable;
 
-/// JACO's nftables table in this network namespace.
+/// JACO's nftables tables in this network namespace.
 pub struct Nftables {
     changed: Arc<Notify>,
+    ports_changed: Arc<Notify>,
+    ports: AssertUnwindSafe<Mutex<PortTable>>,
     monitor: AbortHandle,
 }
 
@@ -36,8 +39,18 @@ impl Nftables {
     /// Starts watching the table for changes. Must be called within a tokio runtime.
     pub fn start() -> Self {
         let changed = Arc::new(Notify::new());
-        let monitor = tokio::spawn(watch(Arc::clone(&changed))).abort_handle();
-        Self { changed, monitor }
+        let ports_changed = Arc::new(Notify::new());
+        let tables = [
+            (TABLE, Arc::clone(&changed)),
+            (port_rules::TABLE, Arc::clone(&ports_changed)),
+        ];
+
+        Self {
+            changed,
+            ports_changed,
+            ports: AssertUnwindSafe::default(),
+            monitor: tokio::spawn(nft::watch(tables)).abort_handle(),
+        }
     }
 }
 
@@ -51,17 +64,14 @@ impl Drop for Nftables {
 impl Firewall for Nftables {
     async fn replace(&self, ruleset: &Ruleset) -> Result<(), HostError> {
         let input = ruleset.replacement().to_string();
-        run(&["-j", "-f", "-"], input.as_bytes()).await.map(drop)
+        nft::run(&["-j", "-f", "-"], input.as_bytes())
+            .await
+            .map(drop)
     }
 
     async fn observe(&self) -> Result<Ruleset, HostError> {
-        let (family, table) = TABLE;
-        let listing = match run(&["-j", "list", "table", family, table], b"").await {
-            // nft exits with 1 for every failure. Only its output shows that the table is missing.
-            Err(HostError::Failed(reason)) if reason.contains("No such file") => {
-                return Ok(Ruleset::default());
-            }
-            listing => listing?,
+        let Some(listing) = nft::list(TABLE).await? else {
+            return Ok(Ruleset::default());
         };
         let listing = serde_json::from_slice(&listing);
         let listing = listing.map_err(|error| HostError::Failed(format!("nft: {error}")))?;
@@ -78,67 +88,34 @@ impl Firewall for Nftables {
         pool: Pool,
     ) -> Result<(), HostError> {
         let forwards = forwards.to_vec();
-        let forgotten =
-            tokio::task::spawn_blocking(move || conntrack::forget_misdirected(&forwards, pool))
-                .await;
 
-        let forgotten = forgotten.unwrap_or_else(|error| Err(io::Error::other(error)));
-        forgotten.map_err(|error| HostError::Failed(format!("conntrack: {error}")))
-    }
-}
-
-async fn run(arguments: &[&str], input: &[u8]) -> Result<Vec<u8>, HostError> {
-    let mut command = command(arguments);
-    let call = crate::command::output_with_input(&mut command, input);
-    let output = tokio::time::timeout(NFT_COMMAND_TIMEOUT, call)
+        conntrack::forget(move |flow| {
+            matches!(flow.stage, FlowStage::Datagrams | FlowStage::Closed)
+                && is_misdirected(
+                    &forwards,
+                    pool,
+                    flow.client,
+                    *flow.destination.ip(),
+                    *flow.receiver.ip(),
+                )
+        })
         .await
-        .map_err(|_| HostError::Failed("nft timed out".to_owned()))?
-        .map_err(|error| unavailable(&error))?;
-    if output.status.success() {
-        return Ok(output.stdout);
     }
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    let line = stderr.lines().next().unwrap_or("no reason given").trim();
-    if line.contains("Operation not permitted") {
-        return Err(HostError::Unavailable(format!("nft: {line}")));
-    }
-    Err(HostError::Failed(format!("nft: {line}")))
-}
 
-fn command(arguments: &[&str]) -> Command {
-    let mut command = crate::command::command("nft");
-    command
-        .args(arguments)
-        .stdout(Stdio::piped())
-        .kill_on_drop(true);
-    command
-}
+    async fn forward_ports(&self, forwards: Option<&PortForwards>) -> Result<(), HostError> {
+        let mut table = self.ports.lock().await;
 
-fn unavailable(error: &io::Error) -> HostError {
-    match error.kind() {
-        io::ErrorKind::NotFound => HostError::Unavailable("nft is not installed".to_owned()),
-        _ => HostError::Unavailable(format!("nft: {error}")),
-    }
-}
-
-/// Notifies `changed` on every change to our table, including our own changes.
-async fn watch(changed: Arc<Notify>) {
-    let mention = format!("{} {}", TABLE.0, TABLE.1);
-    loop {
-        let child = command(&["monitor"])
-            .stdin(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
-        if let Ok(mut child) = child
-            && let Some(stdout) = child.stdout.take()
-        {
-            let mut lines = BufReader::new(stdout).lines();
-            while let Ok(Some(line)) = lines.next_line().await {
-                if line.contains(&mention) {
-                    changed.notify_one();
-                }
-            }
+        match forwards {
+            Some(forwards) => table.ensure(forwards).await,
+            None => table.remove().await,
         }
-        tokio::time::sleep(MONITOR_RETRY_AFTER).await;
+    }
+
+    async fn port_rules_changed(&self) {
+        self.ports_changed.notified().await;
+    }
+
+    async fn connected_replicas(&self) -> Result<BTreeSet<Ipv4Addr>, HostError> {
+        self.ports.lock().await.connected_replicas().await
     }
 }

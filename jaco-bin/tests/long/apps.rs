@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use jaco_testkit::bed::Host;
 
 use crate::support::bed;
+use crate::support::operator::operate;
 use crate::support::stack::{Stack, Step};
 use crate::support::team::Team;
 
@@ -199,4 +200,21 @@ fn django_is_built_from_a_push() {
 #[ignore = "run by `make test-apps`"]
 fn django_is_undone_after_ten_failed_retries() {
     Team::form(bed("djangoundo", 3)).run("django", "incident");
+}
+
+#[test]
+#[ignore = "run by `make test-apps`"]
+fn postfix_is_no_open_relay_and_dnsmasq_serves() {
+    let bed = crate::support::builder("postfix", 3)
+        .engine("28")
+        .build()
+        .unwrap();
+    bed.start_daemons().unwrap();
+
+    operate(
+        &bed,
+        &jaco_testkit::project::Project::new("postfix").unwrap(),
+        "ports",
+        "mail_and_dns",
+    );
 }

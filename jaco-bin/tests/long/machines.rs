@@ -42,6 +42,7 @@ const STEPS: &[(&str, MachineStep)] = &[
     ("new cluster", new_cluster_has_no_finding),
     ("journal", journal_shows_fields),
     ("second node", second_node_joins),
+    ("published port", published_port_shows_the_client),
     ("MTU", mtu_survives_a_restart),
     ("user-space peer", user_space_node_joins),
     ("removal", removed_node_is_added_again),
@@ -256,6 +257,24 @@ fn second_node_joins(site: &Site<'_>) -> Result<()> {
     let nodes = site.jaco(&["node", "list"])?;
     ensure!(nodes.matches("KERNEL").count() == 2, "{nodes}");
     Ok(())
+}
+
+fn published_port_shows_the_client(site: &Site<'_>) -> Result<()> {
+    let keys = "entrypoint: [httpd, -fv], command: [], ports: ['8080:80'], stop_signal: SIGKILL";
+    site.apply_on("node-1", "mirror", keys)?;
+
+    let client = site.bed.host(3);
+    for (node, source) in [(1, client.address()), (2, Ipv4Addr::new(192, 88, 99, 2))] {
+        let server = format!("{}:8080", site.bed.host(node).address());
+
+        poll_ok(EVENTUALLY, "the replica logs the source", || {
+            client.http_get("mirror", &server, "/")?;
+            let log = site.jaco(&["logs", "mirror/app"])?;
+            ensure!(log.contains(&source.to_string()), "{log}");
+            Ok(())
+        })?;
+    }
+    site.jaco(&["delete", "mirror", "--yes"]).map(drop)
 }
 
 fn mtu_survives_a_restart(site: &Site<'_>) -> Result<()> {

@@ -6,6 +6,7 @@ use std::path::Path;
 use jaco_client::project;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::output::ValidateOutput;
+use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Builds, KeyClass};
 
 use crate::args::Validate;
@@ -36,6 +37,14 @@ pub(crate) async fn run(context: &Context, args: &Validate) -> Result<(), Failur
         .notices
         .iter()
         .filter(|notice| args.print || !ignored.contains(&*notice.path))
+    {
+        printer.note(&format!("notice: {notice}"));
+    }
+
+    for notice in resolved
+        .spec
+        .iter()
+        .flat_map(DeploymentSpec::client_address_notices)
     {
         printer.note(&format!("notice: {notice}"));
     }

@@ -331,7 +331,7 @@ impl Replica {
         Timestamp(self.seen_at.0.saturating_sub(took)).max(self.placed_at)
     }
 
-    /// Returns its address on the first network in key order, which is the one the ingress dials.
+    /// Returns its address on the first network in key order.
     pub fn address(&self) -> Option<Ipv4Addr> {
         self.addresses.values().next().copied()
     }

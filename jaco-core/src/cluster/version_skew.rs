@@ -92,6 +92,8 @@ fn format_3_key(service: &ServiceSpec) -> Option<&'static str> {
     let has_step_keys = extras.pre_start.iter().any(|step| step.container.is_some());
     let keys = [
         ("`hook_timeout`", extras.hook_timeout.is_some()),
+        ("`mode: host`", !extras.host_ports.is_empty()),
+        ("port 53", service.ports.iter().any(|port| port.host == 53)),
         ("`jobs`", extras.triggers.is_some()),
         ("a container key in `pre_start`", has_step_keys),
     ];

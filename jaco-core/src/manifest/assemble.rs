@@ -403,6 +403,15 @@ fn service(
     let disposable = entry.as_ref().map(|entry| entry.disposable.clone());
     let disposable = disposable.unwrap_or_default();
     let mut ports: Vec<_> = composed.ports.into_iter().map(|port| port.value).collect();
+    // Docker publishes no port of a container whose networks are all internal.
+    if networks
+        .keys()
+        .all(|network| declared.network(network).internal)
+    {
+        for port in &mut ports {
+            port.is_local = true;
+        }
+    }
     ports.sort();
     let mut service = ServiceSpec {
         kind: if is_job {
@@ -472,6 +481,7 @@ fn extras(service: &ComposeService, entry: Option<&Override>) -> ServiceExtras {
         backup_timeouts: BTreeMap::new(),
         backup_on_update: false,
         previews: None,
+        host_ports: service.host_ports.clone(),
         triggers: service.job.as_ref().map(|job| job.triggers),
         image_update: entry.and_then(|entry| Some(entry.update.clone()?.value)),
         pre_start: service.pre_start.clone(),

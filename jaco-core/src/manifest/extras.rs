@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::route_rules::BasicAuth;
 use super::schedule::Schedule;
-use super::spec::{DeploymentSpec, Hook, ServiceSpec};
+use super::spec::{DeploymentSpec, Hook, Protocol, ServiceSpec};
 use crate::id::ServiceName;
 use crate::images::reference::Digest;
 
@@ -53,6 +53,9 @@ pub struct ServiceExtras {
     /// Set for an entry of the compose file's `jobs`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub triggers: Option<JobTriggers>,
+    /// The published ports with `mode: host`, which open only on the nodes with a replica.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub host_ports: BTreeSet<(u16, Protocol)>,
 }
 
 /// The `triggers` of a job, apart from its schedule.

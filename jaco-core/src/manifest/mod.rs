@@ -14,6 +14,7 @@ mod blob_source;
 pub mod bounds;
 pub mod bundle;
 pub mod classify;
+mod client_addresses;
 mod compose;
 mod container_spec;
 pub(crate) mod databases;

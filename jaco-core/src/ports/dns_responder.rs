@@ -17,6 +17,12 @@ pub trait DnsResponder: Send + Sync + 'static {
         false
     }
 
+    /// Returns true if the firewall must lead queries to
+    /// [`RESPONDER_PORT`](crate::node::network::dns::forward::RESPONDER_PORT).
+    fn needs_redirect(&self) -> bool {
+        false
+    }
+
     /// Returns the address and error of each listener that failed to open.
     fn failed_listeners(&self) -> Vec<(String, String)>;
 }

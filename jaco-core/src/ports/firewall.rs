@@ -1,9 +1,13 @@
 //! The host's firewall.
 
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
 use async_trait::async_trait;
 
 use super::HostError;
 use crate::cluster::addresses::Pool;
+use crate::node::ingress::port_forwards::PortForwards;
 use crate::node::network::firewall::Ruleset;
 use crate::node::network::forwarding::AddressForward;
 
@@ -28,5 +32,21 @@ pub trait Firewall: Send + Sync + 'static {
         _pool: Pool,
     ) -> Result<(), HostError> {
         Ok(())
+    }
+
+    /// Forwards exactly these published ports in the kernel, once the host's own firewall
+    /// has admitted a flow. Assigns the stand-in address, and forgets misdirected flows.
+    async fn forward_ports(&self, _forwards: Option<&PortForwards>) -> Result<(), HostError> {
+        Ok(())
+    }
+
+    /// Waits for any change to the rules of [`Self::forward_ports`]. Callers must also poll.
+    async fn port_rules_changed(&self) {
+        std::future::pending::<()>().await;
+    }
+
+    /// Returns the addresses of the replicas to which the kernel forwards an open TCP connection.
+    async fn connected_replicas(&self) -> Result<BTreeSet<Ipv4Addr>, HostError> {
+        Ok(BTreeSet::new())
     }
 }

@@ -8,6 +8,8 @@ use async_trait::async_trait;
 
 use crate::cluster::traffic::Responses;
 use crate::id::{Domain, ReplicaId};
+use crate::manifest::spec::Protocol;
+use crate::node::ingress::port_forwards::PortForwards;
 use crate::node::ingress::previews::PreviewClients;
 use crate::node::ingress::rate_limit::RateUsage;
 use crate::node::ingress::response_samples::ResponseSamples;
@@ -29,6 +31,15 @@ pub trait IngressProxy: Send + Sync + 'static {
     #[doc(hidden)]
     fn ports_for_previews(&self) -> BTreeSet<u16> {
         BTreeSet::new()
+    }
+
+    /// Connects to the replicas of published ports from [`PortForwards::source_for`].
+    fn set_port_sources(&self, _forwards: Option<&PortForwards>) {}
+
+    /// Returns the published ports that are open on all addresses, which the kernel may then
+    /// forward. With `None`, as during a shutdown, its forwards stay as they are.
+    fn open_ports(&self) -> Option<BTreeSet<(u16, Protocol)>> {
+        None
     }
 
     /// Returns the requests and connections in progress to a replica that has left the table.

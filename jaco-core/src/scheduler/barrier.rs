@@ -83,6 +83,17 @@ fn draining(state: &ClusterState) -> impl Iterator<Item = (u64, &Arc<Replica>)> 
     })
 }
 
+/// Returns true if a draining replica has published ports, whose connections the kernel may carry.
+pub fn has_draining_ports(state: &ClusterState) -> bool {
+    draining(state).any(|(_, replica)| {
+        state
+            .deployments
+            .get(&replica.deployment)
+            .and_then(|deployment| deployment.service_of(replica))
+            .is_some_and(|service| !service.ports.is_empty())
+    })
+}
+
 /// Returns the index that a node must report as published to unblock a draining replica.
 pub fn awaited_index(state: &ClusterState, node: &NodeName) -> Option<u64> {
     let published = state.nodes.get(node)?.published;

@@ -28,6 +28,15 @@ pub fn warnings(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
         warnings.extend(of_absent_files(spec, name, old));
         warnings.extend(of_nested_mounts(running.spec(), spec, name));
 
+        let is_enclosed = |new: &ServiceSpec| !new.ports.is_empty() && spec.is_enclosed(new);
+        if old.ports.iter().any(|port| !port.is_local)
+            && spec.services.get(name).is_some_and(is_enclosed)
+        {
+            warnings.insert(format!(
+                "the ports of {name} close to other hosts, because its networks are internal"
+            ));
+        }
+
         for path in running.spec().host_data(old).difference(&host_data) {
             warnings.insert(format!(
                 "{path} is no longer mounted; the data stays on its node"

@@ -36,6 +36,7 @@ pub(super) struct FirewallLoop {
     pub(super) hosts: Arc<Hosts>,
     pub(super) signals: Arc<Signals>,
     pub(super) preview_entrances: watch::Receiver<Vec<SocketAddrV4>>,
+    pub(super) redirects_dns: bool,
     pub(super) resync: Resync,
     /// The table that was last loaded and read back.
     pub(super) verified: Option<Ruleset>,
@@ -94,7 +95,7 @@ impl Reconciler for FirewallLoop {
                 (Some((basis, _)), Some(verified)) if *basis == inputs.0 => {
                     verified.clone().without_forwards()
                 }
-                _ => inputs.0.table(),
+                _ => self.with_dns(inputs.0.table()),
             };
             let wanted = self.with_forwards(table, state);
             let isolation = firewall::isolation(&self.load(&wanted).await);
@@ -123,6 +124,14 @@ impl Reconciler for FirewallLoop {
 }
 
 impl FirewallLoop {
+    fn with_dns(&self, table: Ruleset) -> Ruleset {
+        if self.redirects_dns {
+            table.with_dns_redirect()
+        } else {
+            table
+        }
+    }
+
     fn with_forwards(&self, table: Ruleset, state: &ClusterState) -> Ruleset {
         let table = table.with_forwards(state, &self.member.name);
         if self.facts.has_bridge_netfilter() {
@@ -162,7 +171,7 @@ impl FirewallLoop {
         // With no networks there is nothing to filter, but the previous run's table may still be
         // loaded.
         let open = firewall::desired(&state, &local, resolve)
-            .map(|table| self.with_forwards(table, &state))
+            .map(|table| self.with_forwards(self.with_dns(table), &state))
             .unwrap_or_default();
 
         match self.load(&open).await {

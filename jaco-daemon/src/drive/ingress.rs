@@ -13,6 +13,7 @@ use jaco_core::id::DeploymentKind;
 use jaco_core::manifest::spec::Content;
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
 use jaco_core::node::health::supervision::COMPUTE_DEADLINE;
+use jaco_core::node::ingress::port_forwards::PortForwards;
 use jaco_core::node::ingress::previews::PreviewClients;
 use jaco_core::node::ingress::{self, RouteTable};
 use jaco_core::ports::{BlobStore, ControlPlane, IngressProxy};
@@ -24,6 +25,8 @@ use crate::supervisor::{LoopSpec, Reconciler, Supervisor};
 
 /// The delay before looking again for a blob that the blob driver is still fetching.
 const BLOB_RETRY_AFTER: Duration = Duration::from_millis(100);
+/// The interval at which to look whether the ingress has opened a port that was in use.
+const LISTENER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct IngressLoop {
     pub(super) member: LocalMember,
@@ -132,10 +135,17 @@ impl Reconciler for IngressLoop {
         let previews = PreviewClients::of(state);
         self.ingress.confine_previews(&previews);
 
+        let forwards = PortForwards::of(state, &self.member.name, &table);
+        self.ingress.set_port_sources(forwards.as_ref());
+
         let table = Arc::new(table);
         if self.published.as_ref() != Some(&table) {
             self.ingress.publish(Arc::clone(&table));
             self.published = Some(table);
+        }
+        if let Some(open) = self.ingress.open_ports() {
+            self.signals
+                .set_forwards(forwards.map(|forwards| forwards.limited_to(&open)));
         }
         self.signals.routed_at.send_replace(state.index);
 
@@ -153,10 +163,12 @@ impl Reconciler for IngressLoop {
         }
         self.failed = failed;
 
-        Ok(if is_complete {
+        Ok(if !is_complete {
+            BLOB_RETRY_AFTER
+        } else if self.failed.is_empty() {
             RESYNC_INTERVAL
         } else {
-            BLOB_RETRY_AFTER
+            LISTENER_CHECK_INTERVAL
         })
     }
 }

@@ -57,6 +57,7 @@ mod membership;
 mod mesh;
 mod network;
 mod notify;
+mod port_forwards;
 mod previews;
 mod published;
 mod rate_limits;
@@ -173,6 +174,10 @@ pub(crate) fn start_front_ends(
         failed: Vec::new(),
     };
     supervisor.spawn_loop(member, ingress);
+
+    let firewall = Arc::clone(&node.ports.network.firewall);
+    let forwards = port_forwards::PortForwardLoop::new(firewall, Arc::clone(&node.signals));
+    supervisor.spawn_loop(member, forwards);
 }
 
 /// Starts the loops that act only while this node is the leader.
@@ -319,6 +324,7 @@ fn start_container_loops(
         facts: Arc::clone(&node.facts),
         is_suspect: true,
         redirected: None,
+        redirects_dns: node.ports.network.dns.needs_redirect(),
         preview_entrances: node.signals.preview_entrances.subscribe(),
     };
     supervisor.spawn_loop(member, firewall);
@@ -372,6 +378,7 @@ fn start_reporting_loops(
     supervisor.spawn_loop(member, heartbeat);
 
     let published = published::PublishedLoop {
+        firewall: Arc::clone(&node.ports.network.firewall),
         member: member.clone(),
         ingress: Arc::clone(&node.ports.ingress.proxy),
         dns: Arc::clone(&node.ports.network.dns),

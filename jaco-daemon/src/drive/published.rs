@@ -2,7 +2,9 @@
 //! draining replicas that its clients still use. Reports are sent only while a replica stop or a
 //! certificate order is waiting for them.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +13,7 @@ use jaco_core::certs;
 use jaco_core::cluster::ClusterState;
 use jaco_core::id::NodeName;
 use jaco_core::node::health::intervals::{IN_USE_INTERVAL, REPORT_RETRY_AFTER, RESYNC_INTERVAL};
-use jaco_core::ports::{DnsResponder, IngressProxy};
+use jaco_core::ports::{DnsResponder, Firewall, IngressProxy};
 use jaco_core::scheduler::barrier;
 
 use crate::member::LocalMember;
@@ -22,6 +24,7 @@ pub(super) struct PublishedLoop {
     pub(super) member: LocalMember,
     pub(super) ingress: Arc<dyn IngressProxy>,
     pub(super) dns: Arc<dyn DnsResponder>,
+    pub(super) firewall: Arc<dyn Firewall>,
     pub(super) signals: Arc<Signals>,
 }
 
@@ -39,10 +42,11 @@ impl Reconciler for PublishedLoop {
             self.signals.forwards_ready(index).await;
         }
 
+        let connected = self.connected_replicas(state).await;
         let in_use = barrier::in_use(
             state,
             |replica| self.ingress.in_flight(replica),
-            |address| self.dns.was_named(address),
+            |address| self.dns.was_named(address) || connected.contains(&address),
         );
         let Some(report) = barrier::report(state, &member.name, awaited, &in_use) else {
             return Ok(if in_use.is_empty() {
@@ -60,6 +64,22 @@ impl Reconciler for PublishedLoop {
             member.changed_after(state.index, REPORT_RETRY_AFTER).await;
         }
         Ok(Duration::ZERO)
+    }
+}
+
+impl PublishedLoop {
+    async fn connected_replicas(&self, state: &ClusterState) -> BTreeSet<Ipv4Addr> {
+        if !barrier::has_draining_ports(state) {
+            return BTreeSet::new();
+        }
+
+        self.firewall
+            .connected_replicas()
+            .await
+            .unwrap_or_else(|error| {
+                tracing::warn!(subsystem = "firewall", %error, "failed to list connections");
+                BTreeSet::new()
+            })
     }
 }
 

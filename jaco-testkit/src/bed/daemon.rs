@@ -55,6 +55,7 @@ impl Daemon {
             "bind_watch",
             "image_copies",
             "lone_notices",
+            "port_forwards",
             "saved_states",
         ];
 

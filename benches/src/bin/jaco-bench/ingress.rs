@@ -3,8 +3,8 @@
 //! Every proxy has one worker and the same backend, an nginx that responds from memory. A load
 //! generator drives each in turn for a few seconds per round, so that noise on the machine affects
 //! all of them. All write an access log, and JACO also counts requests, as `jacod` does by
-//! default. It also runs as `jaco-quiet`, without both, and as `jaco-unit`, which logs in the
-//! journal's protocol, as under systemd.
+//! default. JACO logs to a journal, as under systemd. It also runs as `jaco-json`, which logs to
+//! standard error, and as `jaco-quiet`, without a log and counts.
 //!
 //! `JACO_BENCH_LOADS=http,tcp` selects loads, and `JACO_BENCH_PEERS=nginx,baseline` peers.
 //! `JACO_BENCH_BASELINE` is the path of another build of
@@ -109,8 +109,8 @@ fn fronts(files: &Path, backend: u16) -> Result<Vec<Front>> {
     };
 
     let mut fronts = vec![
-        logged(None)?.start("jaco", files)?,
-        logged(Some(start_journal(files)?))?.start("jaco-unit", files)?,
+        logged(Some(start_journal(files)?))?.start("jaco", files)?,
+        logged(None)?.start("jaco-json", files)?,
         Ours::new(backend)?.start("jaco-quiet", files)?,
         nginx(files, backend, 0)?,
         haproxy(files, backend)?,
@@ -127,7 +127,8 @@ fn start_journal(files: &Path) -> Result<PathBuf> {
     let path = files.join("journal");
     let socket = UnixDatagram::bind(&path)?;
 
-    std::thread::spawn(move || while socket.recv(&mut [0; 1_024]).is_ok() {});
+    let mut entry = vec![0; 64 << 10];
+    std::thread::spawn(move || while socket.recv(&mut entry).is_ok() {});
     Ok(path)
 }
 

@@ -11,6 +11,7 @@ mod limits;
 mod mesh;
 mod parity;
 mod pause;
+mod ports;
 mod push;
 mod rollout;
 mod scale;
@@ -62,6 +63,8 @@ enum Action {
     Parity,
     /// The longest pause of a database under load that has a standby copy.
     Pause,
+    /// A published TCP port, compared with `docker run -p` and `HAProxy`.
+    Ports,
     /// A new version of a large image to three nodes, compared with a registry.
     Push,
     /// A rolling update of three replicas, compared with Docker Swarm.
@@ -114,6 +117,7 @@ fn main() -> Result<()> {
         Action::Conformance => conformance::main(),
         Action::Parity => parity::main(),
         Action::Pause => pause::main(),
+        Action::Ports => ports::main(),
         Action::Push => push::main(),
         Action::Rollout => rollout::main(),
         Action::Scale => scale::main(),

@@ -1,7 +1,7 @@
 //! Published TCP ports: copies bytes between a client and the least busy replica.
 
 use std::future::{Future, poll_fn};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
@@ -16,7 +16,7 @@ use crate::ingress::context::WorkerContext;
 use crate::ingress::deadline::DeadlineTimer;
 use crate::ingress::proxy_protocol;
 use crate::ingress::table::{Table, UpstreamUse, UseKind};
-use crate::ingress::upstream::dial;
+use crate::ingress::upstream::dial_from;
 use crate::transport::connection_slots::LimitedStream;
 
 /// Size of the copy buffer for each direction of a connection.
@@ -33,7 +33,8 @@ pub(crate) async fn serve(
     let Some(route) = table.routes.ports.get(&(port, Protocol::Tcp)) else {
         return;
     };
-    let Some((mut upstream, _upstream_use)) = connect(&context, &table, route).await else {
+    let source = context.shared.source_for((port, Protocol::Tcp), peer.ip());
+    let Some((mut upstream, _upstream_use)) = connect(&context, &table, route, source).await else {
         return;
     };
     if route.proxy_protocol {
@@ -87,12 +88,13 @@ async fn connect(
     context: &WorkerContext,
     table: &Table,
     route: &PortRoute,
+    source: Option<Ipv4Addr>,
 ) -> Option<(TcpStream, UpstreamUse)> {
     let upstreams = &route.upstreams;
     let mut tried = Vec::new();
     while let Some(at) = balance::least_connections(upstreams, &tried, |u| table.load(u)) {
         let upstream_use = table.begin(&upstreams[at], UseKind::Connection);
-        match dial(upstreams[at].address, context.limits.connect).await {
+        match dial_from(source, upstreams[at].address, context.limits.connect).await {
             Ok(stream) => return Some((stream, upstream_use)),
             Err(_) => upstream_use.eject(context.limits.ejection),
         }

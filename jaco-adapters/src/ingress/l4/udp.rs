@@ -183,7 +183,9 @@ impl Port {
         to: SocketAddrV4,
         upstream_use: UpstreamUse,
     ) -> io::Result<Flow> {
-        let socket = StdUdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+        let port = (self.number, Protocol::Udp);
+        let source = self.context.shared.source_for(port, endpoints.client.ip());
+        let socket = StdUdpSocket::bind((source.unwrap_or(Ipv4Addr::UNSPECIFIED), 0))?;
         socket.set_nonblocking(true)?;
         socket.connect(to)?;
         let socket = Rc::new(UdpSocket::from_std(socket)?);

@@ -35,6 +35,11 @@ const MAX_FIELD: usize = 1024;
 /// Number of lines between two yields, which take about 20 µs as events and as JSON.
 const EVENTS_PER_TURN: usize = 4;
 const JSON_LINES_PER_TURN: usize = 24;
+/// Maximum number of lines of one drain that get an event each. It equals 2,000 requests a second,
+/// beyond which the journal's default rate limit discards entries on any disk.
+const MAX_SINGLE_EVENTS: usize = 200;
+/// A batch ends with the line that takes it beyond this many bytes.
+const BATCH_BYTES: usize = 16 << 10;
 
 /// The destination of the access log.
 #[non_exhaustive]
@@ -43,6 +48,8 @@ pub enum AccessLogOutput {
     Events,
     /// The lines that the JSON format of `tracing` would write, in a fraction of its time.
     Json(Box<dyn Write + Send>),
+    /// One event per request, but under heavy load one for several lines of JSON.
+    BatchedEvents,
 }
 
 /// A line as it is written.
@@ -225,9 +232,15 @@ impl AccessLogLines {
         let mut addresses: BTreeMap<SocketAddrV4, String> = BTreeMap::new();
         let mut rest = self.text.as_str();
         let mut json = Vec::new();
-        let per_turn = match output {
-            AccessLogOutput::Events => EVENTS_PER_TURN,
-            AccessLogOutput::Json(_) => JSON_LINES_PER_TURN,
+        let is_json = match output {
+            AccessLogOutput::Events => false,
+            AccessLogOutput::Json(_) => true,
+            AccessLogOutput::BatchedEvents => self.lines.len() > MAX_SINGLE_EVENTS,
+        };
+        let per_turn = if is_json {
+            JSON_LINES_PER_TURN
+        } else {
+            EVENTS_PER_TURN
         };
 
         for turn in self.lines.chunks(per_turn) {
@@ -243,22 +256,38 @@ impl AccessLogLines {
                 });
 
                 let printed = line.printed(&timestamp, texts, upstream);
-                match output {
-                    AccessLogOutput::Events => printed.emit(),
-                    AccessLogOutput::Json(_) => printed.append_to(&mut json),
+                if is_json {
+                    printed.append_to(&mut json);
+                } else {
+                    printed.emit();
+                }
+                if json.len() > BATCH_BYTES {
+                    output.flush(&mut json);
                 }
             }
 
-            if let AccessLogOutput::Json(writer) = output {
-                // A failure to log cannot be logged.
-                let _ = writer.write_all(&json);
-                json.clear();
-            }
             thread::yield_now();
         }
 
+        output.flush(&mut json);
         self.lines.clear();
         self.text.clear();
+    }
+}
+
+impl AccessLogOutput {
+    /// Writes and clears some lines of JSON.
+    fn flush(&mut self, json: &mut Vec<u8>) {
+        if let Self::Json(writer) = self {
+            // A failure to log cannot be logged.
+            let _ = writer.write_all(json);
+        } else if let Some(lines) = str::from_utf8(json)
+            .ok()
+            .and_then(|text| text.strip_suffix('\n'))
+        {
+            tracing::info!(subsystem = "ingress", request_batch = true, message = lines);
+        }
+        json.clear();
     }
 }
 
@@ -309,5 +338,32 @@ impl PrintedLine<'_> {
             error = self.error,
             "request"
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn heavy_load_keeps_every_line_in_few_entries() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("log");
+        let file = std::fs::File::create(&path).unwrap();
+        let subscriber = tracing_subscriber::fmt().with_writer(file).finish();
+
+        let (head, ()) = hyper::Request::get("/busy").body(()).unwrap().into_parts();
+        let entry = AccessLogEntry::new(&head, HeaderValue::from_static("192.0.2.1"));
+        let buffer = Buffer::default();
+        for _ in 0..1_000 {
+            buffer.add(&entry, StatusCode::OK, 0, Duration::ZERO);
+        }
+        tracing::subscriber::with_default(subscriber, || {
+            buffer.0.lock().write(&mut AccessLogOutput::BatchedEvents);
+        });
+
+        let log = std::fs::read_to_string(path).unwrap();
+        assert_eq!(log.matches("/busy").count(), 1_000);
+        assert!((1..50).contains(&log.matches("request_batch").count()));
     }
 }

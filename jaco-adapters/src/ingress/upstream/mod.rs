@@ -9,17 +9,34 @@ pub(super) mod request_head;
 pub(super) mod stream;
 
 use std::io;
-use std::net::{SocketAddr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
-use tokio::net::TcpStream;
+use nix::sys::socket::{setsockopt, sockopt};
+use tokio::net::{TcpSocket, TcpStream};
 
 /// A failure to read a body.
 pub(super) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Connects within `timeout`, with Nagle's algorithm off.
 pub(super) async fn dial(address: SocketAddrV4, timeout: Duration) -> io::Result<TcpStream> {
-    let connect = TcpStream::connect(SocketAddr::V4(address));
+    dial_from(None, address, timeout).await
+}
+
+/// Connects like [`dial`], from one of this host's addresses.
+pub(super) async fn dial_from(
+    source: Option<Ipv4Addr>,
+    address: SocketAddrV4,
+    timeout: Duration,
+) -> io::Result<TcpStream> {
+    let socket = TcpSocket::new_v4()?;
+    if let Some(source) = source {
+        // Otherwise, all replicas together would share one range of source ports.
+        setsockopt(&socket, sockopt::IpBindAddressNoPort, &true)?;
+        socket.bind((source, 0).into())?;
+    }
+
+    let connect = socket.connect(SocketAddr::V4(address));
     let stream = tokio::time::timeout(timeout, connect).await??;
     stream.set_nodelay(true)?;
     Ok(stream)

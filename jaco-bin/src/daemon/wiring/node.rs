@@ -155,7 +155,7 @@ fn ingress(config: &Config, node: &DockerNode) -> anyhow::Result<HyperIngress> {
     let log = if LOGS_JSON.load(Ordering::Relaxed) {
         AccessLogOutput::Json(Box::new(std::io::stderr()))
     } else {
-        AccessLogOutput::Events
+        AccessLogOutput::BatchedEvents
     };
 
     let ingress = HyperIngress::start_with_log(settings, log).context("start the ingress")?;
@@ -212,7 +212,7 @@ impl WebProbe for PageFetcher {
 
 fn responder(config: &Config, node: &DockerNode) -> anyhow::Result<HickoryDns> {
     let settings = dns::DnsSettings {
-        port: forward::DNS_PORT,
+        port: forward::RESPONDER_PORT,
         upstreams: config.dns_upstreams.servers.clone(),
         timeout: config.dns_timeout,
         meter: Arc::clone(&node.metrics) as _,

@@ -160,7 +160,7 @@ fn token_rights_are_enforced() {
             "validation_failed",
         ),
         ("privileged: true", "", "validation_failed"),
-        ("ports: [\"53:53/udp\"]", "", "reserved_port"),
+        ("ports: [\"253:53/udp\"]", "", "reserved_port"),
         (
             "deploy: {replicas: 4294967295}, network_mode: none",
             "",

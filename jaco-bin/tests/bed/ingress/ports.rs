@@ -1,14 +1,15 @@
 //! Published ports on three hosts: every host opens them and forwards to a replica.
 
-use std::collections::BTreeSet;
 use std::net::UdpSocket;
+use std::process::Command;
 use std::time::Duration;
 
 use jaco_testkit::bed::{Bed, Host, SOON, poll_until};
 use jaco_testkit::project::Project;
 
 use crate::support::network::running_containers;
-use crate::support::{apply, refusal};
+use crate::support::operator::operate;
+use crate::support::{apply, bed, refusal};
 
 const PORT: u16 = 6000;
 
@@ -73,12 +74,16 @@ pub(in crate::bed) fn udp_port_works_on_every_host_and_fails_over(bed: &Bed) {
     let mut clients = Vec::new();
     for host in bed.hosts() {
         let from = bed.host(host.index() % 3 + 1);
-        // The first flow goes to the local replica, later ones to the least busy.
+        // Only the local replica can see the client's address.
+        poll_until(SOON, "the kernel forwards the port", || {
+            let rules = host.run(Command::new("nft").args(["list", "table", "ip", "jaco_ports"]));
+            String::from_utf8_lossy(&rules.unwrap().stdout).contains("dnat to")
+                && Client::of(from, host).try_ask() == local(host)
+        })
+        .unwrap();
         let flows: Vec<_> = (0..3).map(|_| Client::of(from, host)).collect();
         let printed: Vec<_> = flows.iter().map(Client::ask).collect();
-        assert_eq!(Some(&printed[0]), local(host).as_ref());
-        let names: BTreeSet<_> = printed.iter().collect();
-        assert_eq!(names.len(), 3, "{printed:?}");
+        assert_eq!(printed, vec![local(host).unwrap(); 3]);
         // A flow stays with its replica.
         let again: Vec<_> = flows.iter().map(Client::ask).collect();
         assert_eq!(printed, again);
@@ -148,4 +153,12 @@ pub(in crate::bed) fn host_network_service_is_reachable_through_any_node(bed: &B
         })
         .unwrap();
     }
+}
+
+#[test]
+fn published_ports_show_the_client_or_a_foreign_address() {
+    let bed = bed("sources", 3);
+    bed.start_daemons().unwrap();
+
+    operate(&bed, &Project::new("sources").unwrap(), "ports", "main");
 }

@@ -26,8 +26,8 @@ use super::findings::Findings;
 use super::position::Positioned;
 use super::read::{Fields, Path, View, choice, list, string};
 use super::spec::{
-    ContainerSpec, Mount, MountSource, NetworkMode, NetworkSpec, PublishedPort, PullPolicy,
-    VolumeSpec,
+    ContainerSpec, Mount, MountSource, NetworkMode, NetworkSpec, Protocol, PublishedPort,
+    PullPolicy, VolumeSpec,
 };
 use super::yaml::At;
 use crate::error::ErrorCode;
@@ -40,7 +40,7 @@ pub(crate) use declared::Declared;
 pub(crate) use deploy::{DeploySection, default_rollback};
 pub(crate) use parts::platform_architecture;
 pub(crate) use ports::{
-    is_loopback_port, port_identity, public_port, reserved_for, tcp_port, web_port,
+    in_host_mode, is_loopback_port, port_identity, public_port, reserved_for, tcp_port, web_port,
 };
 
 /// A decoded compose document.
@@ -66,6 +66,8 @@ pub(crate) struct ComposeService {
     pub(crate) network_mode_at: Option<At>,
     pub(crate) networks: Vec<Positioned<attach::Attachment>>,
     pub(crate) ports: Vec<Positioned<PublishedPort>>,
+    /// Those of the ports that have `mode: host`.
+    pub(crate) host_ports: BTreeSet<(u16, Protocol)>,
     pub(crate) depends_on: Vec<Positioned<attach::DependsOn>>,
     pub(crate) pull_policy: PullPolicy,
     pub(crate) pre_start: Vec<PreStartStep>,
@@ -170,6 +172,7 @@ fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Compos
         container::unlabelled_privilege(name, &fields, &container, &declared.volumes);
     let network_mode_at = fields.at("network_mode");
     let network_mode = fields.take("network_mode", attach::network_mode);
+    let mut host_ports = BTreeSet::new();
     let service = ComposeService {
         name: ServiceName::new(name),
         container,
@@ -178,7 +181,10 @@ fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Compos
         network_mode_at: network_mode.as_ref().map(|_| network_mode_at),
         network_mode: network_mode.unwrap_or(NetworkMode::Networks),
         networks: fields.take_or_default("networks", attach::networks),
-        ports: fields.take_or_default("ports", |view| ports::ports(name, view, &declared.ports)),
+        ports: fields.take_or_default("ports", |view| {
+            ports::ports(name, view, &declared.ports, &mut host_ports)
+        }),
+        host_ports,
         depends_on: fields.take_or_default("depends_on", attach::depends_on),
         pull_policy: fields.take_or_default("pull_policy", pull_policy),
         pre_start,

@@ -1,10 +1,12 @@
 //! Decodes `ports`: short and long forms, ranges, TCP and UDP.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
 use indexmap::IndexMap;
+use serde_json::{Value, json};
 
 use crate::error::ErrorCode;
 use crate::manifest::bounds::MAX_PORTS;
@@ -17,10 +19,12 @@ use crate::manifest::yaml::YamlNode;
 /// Returns the host ports that a service publishes. A bare container port publishes nothing.
 ///
 /// `count` is the deployment's running total of ports. A range is counted before it is expanded.
+/// `host_ports` gets those with `mode: host`.
 pub(super) fn ports(
     service: &str,
     view: View<'_>,
     count: &Cell<usize>,
+    host_ports: &mut BTreeSet<(u16, Protocol)>,
 ) -> Option<Vec<Positioned<PublishedPort>>> {
     let mut ports: IndexMap<String, Vec<Positioned<PublishedPort>>> = IndexMap::new();
     view.each_item(|item| {
@@ -42,6 +46,9 @@ pub(super) fn ports(
                 entry.text
             );
             return item.findings.stop(item.at(), item.path, message);
+        }
+        if entry.is_host_mode == Some(true) {
+            host_ports.extend((host.first..=host.last).map(|port| (port, entry.protocol)));
         }
         ports.insert(identity, entry.publish(host, service, item));
     })?;
@@ -108,6 +115,27 @@ pub(crate) fn public_port(node: &YamlNode, container: u16) -> Option<u16> {
         .then(|| host.first.saturating_add(container - first))
 }
 
+/// Returns an entry with `mode: host` in place of a plain one for mail or DNS. Such servers admit
+/// clients by their address.
+pub(crate) fn in_host_mode(node: &YamlNode) -> Option<Value> {
+    const MAIL_AND_DNS: [u16; 9] = [25, 53, 110, 143, 465, 587, 853, 993, 995];
+
+    let entry = readable_entry(node)
+        .filter(|entry| !entry.is_local && !entry.proxy_protocol && entry.is_host_mode.is_none())?;
+    let host = entry.host.filter(|host| host.len() == 1)?;
+
+    // An address of the host may come from a variable, and must not be dropped.
+    let has_address = entry.text.matches(':').count() > 1 || node.get("host_ip").is_some();
+    (MAIL_AND_DNS.contains(&entry.container.first) && !has_address).then(|| {
+        json!({
+            "target": entry.container.first,
+            "published": host.first,
+            "protocol": entry.protocol.to_string(),
+            "mode": "host",
+        })
+    })
+}
+
 fn readable_entry(node: &YamlNode) -> Option<PortEntry> {
     entry(View {
         node,
@@ -125,6 +153,8 @@ struct PortEntry {
     protocol: Protocol,
     proxy_protocol: bool,
     is_local: bool,
+    /// `None` if the entry has no `mode`.
+    is_host_mode: Option<bool>,
 }
 
 /// An inclusive range of ports.
@@ -199,7 +229,7 @@ const RESERVED: [(u16, &str); 7] = [
     (80, "80 and 443 are used by JACO's HTTP/S ingress"),
     (443, "80 and 443 are used by JACO's HTTP/S ingress"),
     (22, "22 is used by the host's SSH server"),
-    (53, "53 is used by the containers' DNS server"),
+    (253, "253 is used by the containers' DNS server"),
     (7000, "7000 and 7001 are used by JACO's daemons"),
     (7001, "7000 and 7001 are used by JACO's daemons"),
     (51820, "51820 is used by the mesh"),
@@ -232,6 +262,7 @@ fn short(view: View<'_>) -> Option<PortEntry> {
             protocol,
             proxy_protocol: false,
             is_local,
+            is_host_mode: None,
             text,
         }),
     }
@@ -284,7 +315,7 @@ fn long(view: View<'_>) -> Option<PortEntry> {
     let protocol = fields.take("protocol", |view| protocol(&string(view)?, view));
     let proxy_protocol = proxy_protocol(&mut fields, protocol);
     let is_local = fields.take_or_default("host_ip", |view| is_local(&string(view)?, view));
-    fields.take("mode", choice(&[("ingress", ()), ("host", ())]));
+    let is_host_mode = fields.take("mode", choice(&[("ingress", false), ("host", true)]));
     fields.take("name", string);
     fields.take("app_protocol", string);
     fields.close();
@@ -300,6 +331,7 @@ fn long(view: View<'_>) -> Option<PortEntry> {
         protocol,
         proxy_protocol,
         is_local,
+        is_host_mode,
     })
 }
 

@@ -28,7 +28,7 @@ use self::route::{StarterRoute, TRIAL, Withheld};
 use self::service::{StarterService, volume_source};
 use self::text::scalar;
 use super::bounds::{MAX_MANIFEST, MAX_ROUTES};
-use super::compose::{is_loopback_port, web_port};
+use super::compose::{in_host_mode, is_loopback_port, web_port};
 use super::yaml::{YamlEntry, YamlNode, to_value};
 use crate::cidr;
 use crate::id::{Domain, is_address, is_domain};
@@ -298,14 +298,8 @@ fn settings(
     let ports = service.node.items("ports");
     if !ports.is_empty() && !service.has_addresses() {
         text += "    ports: [] # with its network_mode it cannot publish any\n";
-    } else if ports.iter().any(takes_web_port) {
-        let others = ports.iter().filter(|port| !takes_web_port(port));
-        let others: Vec<String> = others.map(|port| to_value(port).to_string()).collect();
-        let _ = writeln!(
-            text,
-            "    ports: [{}] # without 80 and 443, which JACO's ingress uses",
-            others.join(", ")
-        );
+    } else {
+        text.extend(changed_ports(ports));
     }
     if is_privileged {
         text += "    allow_privileged: true # needs a token with --allow-privileged\n";
@@ -320,6 +314,34 @@ fn settings(
         let _ = writeln!(text, "      {}: {word}", scalar(&bind));
     }
     text
+}
+
+/// Returns the line that replaces a service's `ports`, if any of them must change.
+fn changed_ports(ports: &[YamlNode]) -> Option<String> {
+    let mut reasons = Vec::new();
+    if ports.iter().any(takes_web_port) {
+        reasons.push("without 80 and 443, which JACO's ingress uses");
+    }
+    if ports.iter().any(|port| in_host_mode(port).is_some()) {
+        reasons.push("mode host keeps the client's address, and opens only where the service runs");
+    }
+
+    let entries: Vec<String> = ports
+        .iter()
+        .filter(|port| !takes_web_port(port))
+        .map(|port| {
+            in_host_mode(port)
+                .unwrap_or_else(|| to_value(port))
+                .to_string()
+        })
+        .collect();
+    (!reasons.is_empty()).then(|| {
+        format!(
+            "    ports: [{}] # {}\n",
+            entries.join(", "),
+            reasons.join("; ")
+        )
+    })
 }
 
 /// Returns true if an entry of `ports` publishes 80 or 443, even on an address that JACO rejects.

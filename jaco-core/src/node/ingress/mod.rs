@@ -39,6 +39,7 @@ pub mod htpasswd;
 pub mod listeners;
 #[doc(hidden)]
 pub mod login_servers;
+pub mod port_forwards;
 #[doc(hidden)]
 pub mod previews;
 pub mod protocol;
@@ -266,7 +267,7 @@ pub fn table(state: &ClusterState, node: &NodeName) -> RouteTable {
     {
         let upstreams = DeploymentUpstreams::of(state, node, deployment);
         add_routes(&mut table, state, deployment, &upstreams);
-        add_ports(&mut table, deployment, &upstreams);
+        add_ports(&mut table, node, deployment, &upstreams);
     }
     add_certificates(&mut table, state);
     remove_foreign_addresses(&mut table, state, node);
@@ -533,13 +534,31 @@ fn add_certificates(table: &mut RouteTable, state: &ClusterState) {
     }
 }
 
-fn add_ports(table: &mut RouteTable, deployment: &Deployment, upstreams: &DeploymentUpstreams<'_>) {
-    for (name, service) in &deployment.spec().services {
+fn add_ports(
+    table: &mut RouteTable,
+    node: &NodeName,
+    deployment: &Deployment,
+    upstreams: &DeploymentUpstreams<'_>,
+) {
+    let services = deployment.spec().services.iter();
+    for (name, service) in services.filter(|(_, service)| !service.ports.is_empty()) {
+        let host_ports = service.extras().host_ports;
+        let runs_here = deployment
+            .replicas_of(name)
+            .any(|replica| replica.node == *node);
+
         for port in &service.ports {
             let frontend = Frontend::Port(port.host, port.protocol);
             let mut serving = upstreams.behind(frontend, (name, port.container));
             if serving.is_empty() {
                 serving = upstreams.on_silent_nodes(frontend, (name, port.container));
+            }
+
+            if host_ports.contains(&(port.host, port.protocol)) {
+                Arc::make_mut(&mut serving).retain(|upstream| upstream.local);
+                if serving.is_empty() && !runs_here {
+                    continue;
+                }
             }
 
             let route = PortRoute {

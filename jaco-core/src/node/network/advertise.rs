@@ -11,6 +11,7 @@ use super::mesh;
 use crate::cluster::addresses::Pool;
 use crate::cluster::mesh_pool::MeshPool;
 use crate::error::{Error, ErrorCode};
+use crate::node::network::stand_ins;
 
 /// A network interface and its addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,7 +139,7 @@ pub fn choose_with(
 pub fn egress_addresses(interfaces: &[Interface]) -> BTreeSet<IpAddr> {
     let outer = interfaces
         .iter()
-        .filter(|it| it.kind != InterfaceKind::Internal && it.name != mesh::INTERFACE);
+        .filter(|interface| interface.kind != InterfaceKind::Internal && !is_of_cluster(interface));
     let addresses = outer.flat_map(|interface| &interface.addresses).copied();
     addresses.filter(|address| !address.is_loopback()).collect()
 }
@@ -168,9 +169,13 @@ pub fn has(interfaces: &[Interface], address: IpAddr) -> bool {
     all.any(|own| *own == address)
 }
 
+fn is_of_cluster(interface: &Interface) -> bool {
+    [mesh::INTERFACE, stand_ins::INTERFACE].contains(&interface.name.as_str())
+}
+
 /// Classifies an address. Returns `None` if no other host could reach it.
 fn address_class(interface: &Interface, address: Ipv4Addr) -> Option<AddressRank> {
-    if address.is_loopback() || address.is_link_local() || interface.name == mesh::INTERFACE {
+    if address.is_loopback() || address.is_link_local() || is_of_cluster(interface) {
         return None;
     }
     let [first, second, ..] = address.octets();

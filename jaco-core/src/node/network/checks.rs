@@ -154,6 +154,7 @@ pub fn differences(
         .ruleset
         .clone()
         .without_forwards()
+        .without_dns_redirect()
         .without_preview_entrances();
 
     let routes = mesh::diff_routes(&wanted, &routes);

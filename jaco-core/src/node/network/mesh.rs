@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use super::bridges::{self, Bridge};
-use crate::cluster::addresses::Pool;
+use super::stand_ins;
+use crate::cluster::addresses::{Pool, Scope};
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::mesh_pool::MeshPool;
 use crate::cluster::node::NodeCondition;
@@ -49,7 +50,7 @@ pub struct Peer {
     pub key: MeshKey,
     /// The address on which the peer's WireGuard listens.
     pub endpoint: SocketAddr,
-    /// The addresses routed to the peer: its mesh address and those of its replicas.
+    /// The addresses routed to the peer: its own two, and those of its replicas.
     pub allowed: BTreeSet<Ipv4Addr>,
 }
 
@@ -109,6 +110,10 @@ pub fn desired(
         let addresses = behind.entry(&replica.node).or_default();
         addresses.extend(replica.addresses.values());
     }
+    for (name, address) in stand_ins::by_node(state) {
+        behind.entry(name).or_default().insert(address);
+    }
+
     let peers = state.nodes.values().filter_map(|other| {
         let end = other.report.as_ref()?.mesh.as_ref()?;
         if other.name == *node {
@@ -164,8 +169,8 @@ pub(crate) fn connects(state: &ClusterState, from: &NodeName, to: &NodeName) -> 
     end(from).is_some() && end(to).is_some()
 }
 
-/// Returns the address at which to dial a replica: its first address or, if it uses the host
-/// network, its node's mesh address.
+/// Returns the address at which to dial a replica: that on the network of its default route or, if
+/// it uses the host network, its node's mesh address.
 pub fn dial_address(
     state: &ClusterState,
     deployment: &Deployment,
@@ -173,7 +178,13 @@ pub fn dial_address(
 ) -> Option<Ipv4Addr> {
     let service = deployment.service_of(replica)?;
     if service.network_mode != NetworkMode::Host {
-        return replica.address();
+        // Replies leave by the default route, and isolation drops those of another network.
+        // Docker puts that route on the first network by name that is not internal.
+        let routed = replica.addresses.iter().min_by_key(|(network, _)| {
+            let name = bridges::engine_name(&Scope::new(&deployment.name, network));
+            (deployment.spec().is_internal(network), name)
+        });
+        return routed.map(|(_, address)| *address);
     }
     let node = state.nodes.get(&replica.node)?;
     // Without a mesh interface no node has this address, so the connection would leave for the
@@ -210,7 +221,10 @@ fn engine_rules<'a>(
     let mut engine_rules = Vec::new();
     for to in pools {
         let to = to.to_string();
-        let from = pools.iter().map(Pool::to_string).chain([mesh.to_string()]);
+        let from = pools
+            .iter()
+            .map(Pool::to_string)
+            .chain([mesh.to_string(), format!("{}/24", stand_ins::NETWORK)]);
         engine_rules.extend(from.map(|from| EngineRule::Accept {
             from,
             to: to.clone(),

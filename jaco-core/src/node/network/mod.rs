@@ -9,3 +9,4 @@ pub mod firewall;
 pub mod forwarding;
 pub mod mesh;
 pub mod round_trip;
+pub mod stand_ins;

@@ -11,6 +11,7 @@ use jaco_core::manifest::spec::{
     DeploymentSpec, NetworkMode, Placement, Protocol, PublishedPort, RouteSpec,
 };
 use jaco_core::node::ingress;
+use jaco_core::node::ingress::port_forwards::PortForwards;
 use jaco_core::view::route;
 use jaco_testkit::builders::{Cluster, bundle, capacity, deployment, node_report, service};
 
@@ -167,4 +168,66 @@ fn ingress_maps_container_addresses_to_their_hosts() {
     let members = ingress::table(&cluster.state, &NodeName::new("n1")).members;
     assert_eq!(members.len(), 2, "{members:?}");
     assert!(members.contains(&"192.168.7.2".parse().unwrap()));
+}
+
+fn forwards(cluster: &Cluster, node: &str) -> Option<PortForwards> {
+    let node = NodeName::new(node);
+
+    PortForwards::of(
+        &cluster.state,
+        &node,
+        &ingress::table(&cluster.state, &node),
+    )
+}
+
+fn with_two_replicas(versions: [&str; 3], change: impl FnOnce(&mut PublishedPort)) -> Cluster {
+    let mut cluster = Cluster::of(3);
+    for (node, version) in ["n1", "n2", "n3"].into_iter().zip(versions) {
+        cluster.report_version(node, version);
+    }
+
+    let mut spec = publishing(25);
+    let store = spec.services.get_mut("store").unwrap();
+    store.replicas = 2;
+    store.placement = Placement::Hosts(["n1", "n2"].into_iter().map(NodeName::new).collect());
+    change(&mut store.ports[0]);
+
+    cluster.deploy(spec).unwrap();
+    cluster.settle();
+    cluster
+}
+
+#[test]
+fn new_flows_stay_on_the_node_and_old_ones_with_their_replica() {
+    let cluster = with_two_replicas(["0.3.0"; 3], |_| {});
+    let port = (25, Protocol::Tcp);
+    let [first, second, third] = ["n1", "n2", "n3"].map(|node| forwards(&cluster, node).unwrap());
+
+    assert_eq!(
+        [&first, &second, &third].map(|node| node.targets[&port].len()),
+        [1, 1, 2]
+    );
+    assert_ne!(first.stand_in, second.stand_in);
+    assert_eq!(first.source_for(port, [127, 0, 0, 1].into()), None);
+
+    let entrance = "192.0.2.1:25".parse().unwrap();
+    let remote = second.targets[&port][0];
+    assert!(!first.is_misdirected(Protocol::Tcp, entrance, remote));
+    assert!(first.is_misdirected(Protocol::Tcp, entrance, entrance));
+    assert!(
+        first
+            .without_ports()
+            .is_misdirected(Protocol::Tcp, entrance, remote)
+    );
+}
+
+#[test]
+fn proxy_headers_loopback_and_old_members_keep_the_listener() {
+    for cluster in [
+        with_two_replicas(["0.3.0"; 3], |port| port.proxy_protocol = true),
+        with_two_replicas(["0.3.0"; 3], |port| port.is_local = true),
+        with_two_replicas(["0.3.0", "0.2.0", "0.3.0"], |_| {}),
+    ] {
+        assert_eq!(forwards(&cluster, "n1"), None);
+    }
 }

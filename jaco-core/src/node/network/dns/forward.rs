@@ -23,6 +23,8 @@ const FORWARDING_LOOP: &str = "configuring it as an upstream would create a forw
 
 /// The default port of DNS servers.
 pub const DNS_PORT: u16 = 53;
+/// The port to which the firewall leads the queries of containers. IANA assigns it to no service.
+pub const RESPONDER_PORT: u16 = 253;
 
 /// Docker's embedded resolver, which forwards queries to this one.
 const DOCKER_RESOLVER: [u8; 4] = [127, 0, 0, 11];

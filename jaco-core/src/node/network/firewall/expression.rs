@@ -68,3 +68,7 @@ pub(super) fn answers() -> Value {
         &json!(["established", "related"]),
     )
 }
+
+pub(super) fn has_dnat() -> Value {
+    equal("in", &json!({"ct": {"key": "status"}}), &json!("dnat"))
+}

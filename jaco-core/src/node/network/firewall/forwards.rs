@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use serde_json::{Value, json};
 
 use super::POOL;
-use super::expression::{equal, from, interface, one_or_set, payload, to};
+use super::expression::{equal, from, has_dnat, interface, one_or_set, payload, to};
 use super::ruleset::Ruleset;
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
@@ -41,11 +41,10 @@ impl Ruleset {
     /// nftables. They return through the gateway instead, which hides the client's address.
     #[must_use]
     pub fn with_masqueraded_forwards(mut self) -> Self {
-        let is_forwarded = equal("in", &json!({"ct": {"key": "status"}}), &json!("dnat"));
         let matches = vec![
             from(POOL),
             to(POOL),
-            is_forwarded,
+            has_dnat(),
             interface("oifname", "!=", INTERFACE),
         ];
 

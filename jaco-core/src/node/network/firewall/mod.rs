@@ -7,6 +7,7 @@
 //! round-trips through a listing; no scope's rule accepts an address of another scope.
 
 mod control;
+mod dns;
 mod expression;
 mod forwards;
 mod previews;
@@ -17,8 +18,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
 use serde_json::{Value, json};
 
-use super::bridges;
 use super::mesh::INTERFACE;
+use super::{bridges, stand_ins};
 use crate::cidr;
 use crate::cluster::addresses::Scope;
 use crate::cluster::mesh_pool::MeshPool;
@@ -27,7 +28,9 @@ use crate::cluster::state::ClusterState;
 use crate::error::ErrorCode;
 use crate::hash::sha256_hex;
 use crate::node::network::error::HostError;
-use expression::{answers, equal, from, interface, ipv6, one_or_set, payload, prefix, to};
+use expression::{
+    answers, equal, from, has_dnat, interface, ipv6, one_or_set, payload, prefix, to,
+};
 use previews::PreviewNetworks;
 
 pub use control::{Local, LocalFirewallInputs};
@@ -37,11 +40,11 @@ pub use ruleset::{Ruleset, TABLE};
 const LONGEST_NAME: usize = 63;
 /// The set of all container subnets in use.
 const POOL: &str = "jaco_pool";
-/// The set of the nodes' mesh addresses.
+/// The set of the nodes' mesh and stand-in addresses.
 const MESH: &str = "jaco_mesh";
 /// The set of the address, protocol and port of every daemon.
 const NODES: &str = "jaco_nodes";
-/// The set of the bridges of all networks in use.
+/// The set of the bridges of all networks in use, and the interface of published ports.
 const KNOWN: &str = "jaco_bridges";
 /// The set of addresses that containers must not reach.
 const DENY: &str = "jaco_deny";
@@ -123,7 +126,13 @@ impl FirewallBasis {
         let names = set_names(subnets.keys());
         let networks = subnets.values().map(|subnet| prefix(*subnet, 24));
         ruleset.interval_set(POOL, &networks.collect::<Vec<_>>());
-        ruleset.interval_set(MESH, &[prefix(mesh_pool.base(), mesh_pool.prefix())]);
+        ruleset.interval_set(
+            MESH,
+            &[
+                prefix(mesh_pool.base(), mesh_pool.prefix()),
+                prefix(stand_ins::NETWORK, 24),
+            ],
+        );
         for (scope, subnet) in subnets {
             ruleset.interval_set(&names[scope], &[prefix(*subnet, 24)]);
         }
@@ -136,7 +145,10 @@ impl FirewallBasis {
         let denied = cidr::without_covered(local.deny.iter().copied());
         let denied = denied.iter().map(|it| prefix(it.base(), it.length()));
         ruleset.interval_set(DENY, &denied.collect::<Vec<_>>());
-        let known = bridges.values().map(|name| json!(name));
+        let known = bridges
+            .values()
+            .map(|name| json!(name))
+            .chain([json!(stand_ins::INTERFACE)]);
         ruleset.set(KNOWN, json!("ifname"), None, &known.collect::<Vec<_>>());
         ruleset.forward(&names, bridges);
         previews.forward(&mut ruleset, &names);
@@ -156,6 +168,7 @@ impl Ruleset {
         self.drop_spoofed_sources("forward", names, bridges);
         let v6 = vec![ipv6(), interface("oifname", "==", BRIDGES)];
         self.rule("forward", "IPv6 to containers", v6, "drop");
+        self.accept_published_ports();
         self.rule("forward", "denied", vec![from(POOL), to(DENY)], "drop");
         self.rule("forward", "replies", vec![answers()], "accept");
         // Drop everything except replies, not only new connections: a forged reset is not one.
@@ -179,6 +192,21 @@ impl Ruleset {
         ]});
         let daemon = equal("==", &daemon, &json!(format!("@{NODES}")));
         self.rule("forward", "control plane", vec![from(POOL), daemon], "drop");
+    }
+
+    /// Accepts the flows that the host has translated to a container. Their clients may be in
+    /// `isolation.deny`, and may send several datagrams before the first reply.
+    fn accept_published_ports(&mut self) {
+        let inbound = vec![has_dnat(), to(POOL), interface("iifname", "!=", BRIDGES)];
+        self.rule("forward", "to published ports", inbound, "accept");
+
+        let is_reply = equal("==", &json!({"ct": {"key": "direction"}}), &json!("reply"));
+        self.rule(
+            "forward",
+            "from published ports",
+            vec![has_dnat(), is_reply],
+            "accept",
+        );
     }
 
     /// Adds the chain for traffic from containers to this host. Other host services are left open.

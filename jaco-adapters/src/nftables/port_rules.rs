@@ -1,0 +1,136 @@
+//! Writes the table of published ports in the language of `nft`.
+//!
+//! NAT happens before the host's firewall sees a packet, so a port that Docker publishes bypasses
+//! ufw. Here, the first packet of a flow arrives unchanged, and passes every filter of the input
+//! hook. The last one sends it through a pair of interfaces, and only that second arrival is
+//! translated. All later packets match the tracked flow, and go straight to the replica.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::net::Ipv4Addr;
+
+use jaco_core::manifest::spec::Protocol;
+use jaco_core::node::ingress::port_forwards::PortForwards;
+use jaco_core::node::network::{mesh, stand_ins};
+
+use super::nft::TableName;
+use super::port_link::ENTRANCE;
+
+/// The family `inet` has no statement `dup`.
+pub(super) const TABLE: TableName = ("ip", "jaco_ports");
+
+/// Returns the commands that remove the table, also if it does not exist.
+pub(super) fn removal() -> String {
+    let (family, name) = TABLE;
+
+    format!("add table {family} {name}\ndelete table {family} {name}\n")
+}
+
+/// Returns the commands that replace the table in one transaction.
+pub(super) fn replacement(forwards: &PortForwards) -> String {
+    let (family, name) = TABLE;
+    let PortForwards { stand_in, pool, .. } = forwards;
+
+    format!(
+        r#"{removal}
+table {family} {name} {{
+    chain admit {{
+        type filter hook input priority 1000000
+        ct state != new accept
+        iifname "lo" accept
+        iifname "jaco-*" accept
+        fib daddr type != local accept
+        tcp flags & (syn | ack) != syn accept
+        # A copy cannot be fragmented, so the listener of the ingress takes such a flow.
+        ip length > {mtu} ip length <= 1500 accept
+{admissions}
+    }}
+    chain translate {{
+        type nat hook prerouting priority -110
+        iifname != "{admitted}" accept
+{translations}
+    }}
+    chain stand_in {{
+        type nat hook postrouting priority 80
+        iifname "{admitted}" oifname "{mesh}" snat to {stand_in}
+    }}
+    chain confine {{
+        type filter hook forward priority -20
+        # While the mesh is down, these packets would follow the default route.
+        ip daddr {pool} oifname != "jaco-*" ct status dnat drop
+    }}
+}}
+"#,
+        removal = removal(),
+        mtu = mesh::MTU,
+        mesh = mesh::INTERFACE,
+        admitted = stand_ins::INTERFACE,
+        admissions = admissions(forwards),
+        translations = translations(forwards),
+    )
+}
+
+fn admissions(forwards: &PortForwards) -> String {
+    let mut ports: BTreeMap<Protocol, Vec<String>> = BTreeMap::new();
+    for (port, protocol) in forwards.targets.keys() {
+        ports.entry(*protocol).or_default().push(port.to_string());
+    }
+
+    // Any next hop will do that is not an address of this host.
+    let action = format!("dup to {} device \"{ENTRANCE}\" drop", stand_ins::NETWORK);
+    let mut rules = String::new();
+    for (protocol, ports) in ports {
+        let _ = writeln!(
+            rules,
+            "{protocol} dport {{ {} }} {action}",
+            ports.join(", ")
+        );
+    }
+    rules
+}
+
+/// The condition and the target that several ports can have in common.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Translation {
+    /// The rule takes one of this many flows.
+    share: usize,
+    protocol: Protocol,
+    replica: Ipv4Addr,
+}
+
+/// Returns one rule for each replica. Of three, the first takes a third of the flows, the second
+/// half of the rest, and the third all that remain.
+fn translations(forwards: &PortForwards) -> String {
+    let mut mappings: BTreeMap<Translation, Vec<String>> = BTreeMap::new();
+    for (&(port, protocol), targets) in &forwards.targets {
+        for (target, share) in targets.iter().zip(1..) {
+            let translation = Translation {
+                share,
+                protocol,
+                replica: *target.ip(),
+            };
+            mappings
+                .entry(translation)
+                .or_default()
+                .push(format!("{port} : {}", target.port()));
+        }
+    }
+
+    let mut rules = String::new();
+    for (
+        Translation {
+            share,
+            protocol,
+            replica,
+        },
+        ports,
+    ) in mappings.iter().rev()
+    {
+        let map = format!("{protocol} dport map {{ {} }}", ports.join(", "));
+        let _ = writeln!(
+            rules,
+            "meta l4proto {protocol} numgen random mod {share} 0 dnat to {replica} : {map}"
+        );
+    }
+    rules
+}

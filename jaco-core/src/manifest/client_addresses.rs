@@ -1,0 +1,56 @@
+//! Describes which clients reach the published ports of a spec, and with which address.
+
+use super::spec::{DeploymentSpec, Placement, ServiceSpec};
+use crate::id::NetworkName;
+
+impl DeploymentSpec {
+    pub(crate) fn is_internal(&self, network: &NetworkName) -> bool {
+        self.networks
+            .get(network)
+            .is_some_and(|network| network.internal)
+    }
+
+    /// Returns true if a service has only internal networks, and so cannot answer other hosts.
+    pub(crate) fn is_enclosed(&self, service: &ServiceSpec) -> bool {
+        !service.networks.is_empty()
+            && service
+                .networks
+                .keys()
+                .all(|network| self.is_internal(network))
+    }
+
+    /// Returns a notice for each service that some clients do not reach with their own address.
+    pub fn client_address_notices(&self) -> Vec<String> {
+        let mut notices = Vec::new();
+
+        for (name, service) in self
+            .services
+            .iter()
+            .filter(|(_, service)| !service.ports.is_empty())
+        {
+            let host_ports = service.extras().host_ports;
+            let (own, shared): (Vec<_>, Vec<_>) = service
+                .ports
+                .iter()
+                .filter(|port| !port.is_local && !port.proxy_protocol)
+                .map(|port| (port.host, port.protocol))
+                .partition(|port| host_ports.contains(port));
+
+            if self.is_enclosed(service) {
+                notices.push(format!(
+                    "{name} has only internal networks, so its ports open only on 127.0.0.1"
+                ));
+            } else if !shared.is_empty() && service.placement != Placement::Global {
+                notices.push(format!(
+                    "{name} sees clients of its ports as 192.88.99.x if they use IPv6, or a node \
+                     without its replicas; `mode: host` closes a port on those nodes"
+                ));
+            } else if !shared.is_empty() || !own.is_empty() {
+                notices.push(format!(
+                    "{name} sees clients of its ports as 192.88.99.x if they use IPv6"
+                ));
+            }
+        }
+        notices
+    }
+}
