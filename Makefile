@@ -206,7 +206,7 @@ test-benches: deps ## Run each benchmark briefly
 	@$(CARGO) build -p jaco-bin -p jaco-benches --bins
 	@$(BUILD_RELEASE) --bin jaco --bin jacod
 	@$(CARGO) test --workspace --bench core
-	@for bench in apply backup dns failover ingress mesh ports push scale; do \
+	@for bench in apply backup dns failover floating ingress mesh ports push scale; do \
 		JACO_BENCH_ROUNDS=1 JACO_BENCH_SECONDS=1 JACO_BENCH_REPLICAS=10 JACO_BENCH_GIGABYTES=1 \
 			JACO_BENCH_MEGABYTES=10 JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BIN)/jaco-bench $$bench; \
 	done
@@ -328,9 +328,14 @@ bench-scale: deps release ## Commands, memory and a restart with 1,000 replicas 
 	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) scale
 
 .PHONY: bench-failover
-bench-failover: deps release ## Loss of the leader and of a host, compared with Docker Swarm (ROUNDS=10)
+bench-failover: deps release bench-floating ## Loss of the leader and of a host, compared with Docker Swarm (ROUNDS=10)
 	@JACO_BENCH_ROUNDS=$(if $(filter file,$(origin ROUNDS)),10,$(ROUNDS)) \
 		JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) failover
+
+.PHONY: bench-floating
+bench-floating: deps release ## A client's gap when its host dies, compared with keepalived (ROUNDS=10)
+	@JACO_BENCH_ROUNDS=$(if $(filter file,$(origin ROUNDS)),10,$(ROUNDS)) \
+		JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) floating
 
 .PHONY: bench-slow-links
 bench-slow-links: deps release ## Applies, false alarms and elections between distant hosts (8 min)

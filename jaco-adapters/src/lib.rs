@@ -20,6 +20,8 @@ pub mod dns;
 #[cfg(target_os = "linux")]
 pub mod docker;
 #[cfg(target_os = "linux")]
+pub mod floating;
+#[cfg(target_os = "linux")]
 pub mod git;
 #[cfg(target_os = "linux")]
 pub mod ingress;

@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use jaco_core::cluster::floating;
 use jaco_core::ports::ControlPlane;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::config::Config;
 use crate::control_plane::LocalControlPlane;
+use crate::drive::floating::hand_over;
 use crate::ports::DaemonPorts;
 use crate::storage::MemberStorage;
 use crate::supervisor::{StopReason, Supervisor};
@@ -16,6 +18,8 @@ use crate::{identity, stalled};
 
 /// Time that in-flight requests get to finish at shutdown. The service manager waits 90 s.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(20);
+/// Maximum time for another node to take over a floating address, including its hook.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(35);
 /// Maximum time for each other step of the shutdown.
 const SHUTDOWN_STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -101,7 +105,16 @@ impl Daemon {
 
         if let Some(member) = self.control_plane.membership() {
             let _ = timeout(SHUTDOWN_STEP_TIMEOUT, member.volumes.end_pauses()).await;
-            member.ingress.leave(SHUTDOWN_GRACE).await;
+
+            // Moving an address resets its connections, so requests in progress finish first.
+            let began_at = Instant::now();
+            if !floating::held_by(&member.member.state(), &member.member.name).is_empty() {
+                member.ingress.finish_requests(SHUTDOWN_GRACE).await;
+            }
+            let grace = SHUTDOWN_GRACE.saturating_sub(began_at.elapsed());
+            let _ = timeout(HANDOVER_TIMEOUT, hand_over(&member.member, &member.signals)).await;
+
+            member.ingress.leave(grace).await;
             let _ = timeout(SHUTDOWN_STEP_TIMEOUT, member.consensus.shutdown()).await;
         }
 

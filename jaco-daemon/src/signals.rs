@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::time::Duration;
 
 use jaco_core::cluster::deployment::Replica;
@@ -43,6 +43,8 @@ pub(crate) struct Signals {
     pub(crate) network: watch::Sender<NetworkFacts>,
     /// Seconds by which this host's clock is ahead of the leader's.
     pub(crate) clock_offset: AtomicI64,
+    /// True once a stopping daemon hands over its floating addresses.
+    pub(crate) is_leaving: AtomicBool,
 }
 
 /// The published ports that the kernel should forward.

@@ -16,6 +16,7 @@ use jaco_core::ports::{Consensus, ConsensusError, Keyring};
 use crate::components::NodeComponents;
 use crate::config::Config;
 use crate::drive;
+use crate::drive::floating::FloatingLoop;
 use crate::identity::Identity;
 use crate::ports::{DaemonPorts, LocalHost};
 use crate::services::blobs;
@@ -67,7 +68,10 @@ pub(crate) async fn begin(
         .without_log(identity, Arc::clone(&keyring))
         .map(|adapters| ClusterLink::new(ports, identity, last, keyring, adapters));
     match link.and_then(|link| NodeComponents::new(ports, config, identity, &link, None)) {
-        Ok(node) => drive::start_front_ends(supervisor, &node, store, None),
+        Ok(node) => {
+            drive::start_front_ends(supervisor, &node, store, None);
+            FloatingLoop::start(supervisor, &node.member, &node.signals, &ports.floating);
+        }
         Err(error) => {
             let error = format!("{error:#}");
             tracing::error!(subsystem = "ingress", error, "failed to start the ingress");

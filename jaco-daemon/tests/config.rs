@@ -39,6 +39,32 @@ fn go_version_values_are_accepted() {
 }
 
 #[test]
+fn unusable_floating_addresses_are_rejected() {
+    let read = |entry: &str, other: &str| {
+        parse(
+            &format!("floating_addresses: [{{address: {entry}}}]\n{other}"),
+            &environment(),
+        )
+    };
+    assert!(read("'2001:db8::1', interface: eth1, command: [/hook]", "").is_ok());
+
+    for (entry, other, reason) in [
+        ("192.0.2.1/24", "", "invalid IP address"),
+        ("127.0.0.1", "", "clients can connect"),
+        ("10.244.0.9", "", "ipam_pool"),
+        ("192.0.2.1}, {address: 192.0.2.1", "", "twice"),
+        ("192.0.2.1, command: []", "", "absolute path"),
+        ("192.0.2.1, interface: ''", "", "interface name"),
+        ("192.0.2.1", "advertise_addr: 192.0.2.1", "of this node"),
+        ("192.0.2.1", "http_addr: 192.0.2.2:80", "all addresses"),
+        ("'2001:db8::1'", "http_addr: 0.0.0.0:80", "all addresses"),
+    ] {
+        let report = read(entry, other).unwrap_err();
+        assert!(report.violations[0].message.contains(reason), "{report:?}");
+    }
+}
+
+#[test]
 fn collector_must_be_a_url() {
     let mut environment = environment();
     for (url, is_one) in [("http://c.example:4318", true), ("c.example:4318", false)] {

@@ -314,6 +314,10 @@ impl IngressProxy for HyperIngress {
         self.control.shared.handshakes.resume(host);
     }
 
+    async fn finish_requests(&self, grace: Duration) {
+        self.control.shutdown.drain(grace).await;
+    }
+
     async fn leave(&self, grace: Duration) {
         let control = &self.control;
         control.shutdown.drain(grace).await;

@@ -7,12 +7,12 @@ use std::net::IpAddr;
 use futures::TryStreamExt;
 use jaco_core::node::network::advertise::{Interface, InterfaceKind};
 use jaco_core::ports::HostError;
-use rtnetlink::packet_route::address::AddressAttribute;
 use rtnetlink::packet_route::link::{InfoKind, LinkAttribute, LinkInfo, LinkMessage};
 
-use crate::transport::links::{Links, failed};
+use crate::transport::links::{Links, failed, is_floating, own_address};
 
-/// Returns every interface with its kind and addresses, in the kernel's order.
+/// Returns every interface with its kind and addresses, in the kernel's order. Floating addresses
+/// are left out, so that a node neither advertises nor reports one as its own.
 ///
 /// # Errors
 ///
@@ -29,7 +29,7 @@ pub async fn interfaces() -> Result<Vec<Interface>, HostError> {
         .try_collect::<Vec<_>>();
     let assigned = assigned.await.map_err(|error| failed(&error))?;
     let mut addresses: BTreeMap<u32, Vec<IpAddr>> = BTreeMap::new();
-    for message in assigned {
+    for message in assigned.iter().filter(|message| !is_floating(message)) {
         let own = addresses.entry(message.header.index).or_default();
         own.extend(own_address(&message.attributes));
     }
@@ -49,19 +49,6 @@ pub async fn interfaces() -> Result<Vec<Interface>, HostError> {
             .unwrap_or_default(),
     };
     Ok(listed.iter().map(interface).collect())
-}
-
-/// Returns the interface's own address. On a point-to-point link, that is `Local`, not `Address`.
-fn own_address(attributes: &[AddressAttribute]) -> Option<IpAddr> {
-    let local = attributes.iter().find_map(|attribute| match attribute {
-        AddressAttribute::Local(address) => Some(*address),
-        _ => None,
-    });
-    let any = attributes.iter().find_map(|attribute| match attribute {
-        AddressAttribute::Address(address) => Some(*address),
-        _ => None,
-    });
-    local.or(any)
 }
 
 fn name(link: &LinkMessage) -> String {

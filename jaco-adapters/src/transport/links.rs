@@ -1,9 +1,12 @@
 //! A netlink connection and error conversions for the kernel's links, addresses and routes.
 
 use std::io;
+use std::net::IpAddr;
 
 use futures::TryStreamExt;
 use jaco_core::ports::HostError;
+use rtnetlink::packet_route::AddressFamily;
+use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 use rtnetlink::{Error, Handle};
 use tokio::task::AbortHandle;
@@ -71,6 +74,35 @@ pub(crate) fn mtu(link: &LinkMessage) -> Option<u32> {
         LinkAttribute::Mtu(mtu) => Some(*mtu),
         _ => None,
     })
+}
+
+/// Returns the interface's own address. On a point-to-point link, that is `Local`, not `Address`.
+pub(crate) fn own_address(attributes: &[AddressAttribute]) -> Option<IpAddr> {
+    let local = attributes.iter().find_map(|attribute| match attribute {
+        AddressAttribute::Local(address) => Some(*address),
+        _ => None,
+    });
+    let any = attributes.iter().find_map(|attribute| match attribute {
+        AddressAttribute::Address(address) => Some(*address),
+        _ => None,
+    });
+    local.or(any)
+}
+
+/// Returns true for the form of a floating address: deprecated, expiring and without a network.
+pub(crate) fn is_floating(assigned: &AddressMessage) -> bool {
+    let header = &assigned.header;
+    let bits = if header.family == AddressFamily::Inet {
+        32
+    } else {
+        128
+    };
+    let is_lease = |attribute: &AddressAttribute| match attribute {
+        AddressAttribute::CacheInfo(times) => times.ifa_preferred == 0 && times.ifa_valid <= 60,
+        _ => false,
+    };
+
+    header.prefix_len == bits && assigned.attributes.iter().any(is_lease)
 }
 
 /// Returns the errno, if the error came from the kernel.

@@ -10,7 +10,7 @@ use jaco_adapters::system::{manager, use_small_pages};
 use jaco_adapters::transport::otlp::Spans;
 use jaco_adapters::transport::spans::SPANS;
 use jaco_core::error::Report;
-use jaco_daemon::config::{self, Config};
+use jaco_daemon::config::{self, ExtendedConfig};
 use jaco_daemon::{Daemon, StopReason};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::layer::SubscriberExt;
@@ -54,7 +54,9 @@ pub fn run(args: &Args) -> Result<(), DaemonError> {
     if args.log_level.is_some() {
         environment.log_level.clone_from(&args.log_level);
     }
-    let config = config::load(args.config.as_deref(), &environment).map_err(DaemonError::Config)?;
+    let extended =
+        config::load_extended(args.config.as_deref(), &environment).map_err(DaemonError::Config)?;
+    let config = &extended.config;
     if args.check_config {
         println!("configuration is valid");
         return Ok(());
@@ -62,7 +64,7 @@ pub fn run(args: &Args) -> Result<(), DaemonError> {
 
     // This modifies the environment, so it must run before any other thread starts.
     wiring::take_inherited_sockets();
-    let spans = wiring::spans(&config).map_err(DaemonError::Run)?;
+    let spans = wiring::spans(config).map_err(DaemonError::Run)?;
     start_logging(&config.log_level, spans.as_ref());
     wiring::apply_process_limits();
 
@@ -70,7 +72,7 @@ pub fn run(args: &Args) -> Result<(), DaemonError> {
         .enable_all()
         .build()
         .map_err(|error| DaemonError::Run(error.into()))?;
-    let served = runtime.block_on(serve(config));
+    let served = runtime.block_on(serve(extended));
     // A hung file server must not delay the start of the next daemon.
     runtime.shutdown_timeout(BLOCKING_TASKS_TIMEOUT);
     if let Some(spans) = spans {
@@ -112,8 +114,10 @@ fn start_logging(level: &str, spans: Option<&Spans>) {
 const BLOCKING_TASKS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the daemon. Returns the reason why it stopped, or `None` after a signal.
-async fn serve(config: Config) -> anyhow::Result<Option<StopReason>> {
-    let daemon = Daemon::start(wiring::ports(&config), config.clone()).await?;
+async fn serve(extended: ExtendedConfig) -> anyhow::Result<Option<StopReason>> {
+    let ports = wiring::extended_ports(&extended);
+    let config = extended.config;
+    let daemon = Daemon::start(ports, config.clone()).await?;
     let socket = wiring::serve_local(daemon.supervisor(), &config, daemon.control_plane()).await?;
 
     let mut terminate = signal(SignalKind::terminate())?;

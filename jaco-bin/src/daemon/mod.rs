@@ -9,4 +9,4 @@ pub mod restore;
 mod wiring;
 
 pub use jaco_daemon::config;
-pub use wiring::{environment, ports};
+pub use wiring::{environment, extended_ports, ports};

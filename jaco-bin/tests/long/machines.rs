@@ -48,6 +48,7 @@ const STEPS: &[(&str, MachineStep)] = &[
     ("removal", removed_node_is_added_again),
     ("out of memory", why_reports_an_oom_kill),
     ("restore", volume_is_restored),
+    ("floating address", floating_address_moves),
     ("guard", guard_kills_before_the_promotion),
     ("power cut", data_survives_a_power_cut),
     ("reboot", reboot_is_no_crash),
@@ -347,6 +348,55 @@ fn volume_is_restored(site: &Site<'_>) -> Result<()> {
 
     machine.shell("jaco volume restore store/data --snapshot latest --yes")?;
     site.wait_for_data("saved")
+}
+
+fn floating_address_moves(site: &Site<'_>) -> Result<()> {
+    const ADDRESS: &str = "10.99.0.100";
+    let has_address = format!("ip address | grep -F {ADDRESS}");
+    let is_served_by = |machine| {
+        wait_on(machine, &has_address)?;
+        poll_ok(EVENTUALLY, "the floating address answers", || {
+            let answer = site
+                .bed
+                .host(3)
+                .http_get("float.test", &format!("{ADDRESS}:80"), "/")?;
+            ensure!(answer.status == 200, "status {}", answer.status);
+            Ok(())
+        })
+    };
+
+    // The second node reaches the replica through the mesh.
+    site.apply(
+        "float",
+        "entrypoint: [sh, -c, 'echo up >/index.html; exec busybox httpd -f -h /']",
+        "services: [{name: app, placement: hosts, hosts: [node-1]}]\n\
+         routes: [{domain: float.test, service: app, port: 80, tls: off}]",
+    )?;
+    for machine in [site.second(), site.first()] {
+        machine.shell(&format!(
+            "echo 'floating_addresses: [{{address: {ADDRESS}}}]' >>/etc/jaco/jacod.yaml
+             systemctl restart jaco"
+        ))?;
+        site.wait_for(&["status"], ADDRESS)?;
+    }
+
+    // A stop hands the address over, if the first node has it.
+    wait_on(
+        site.first(),
+        &format!("jaco status | grep -E '{ADDRESS} +node-. +node-.'"),
+    )?;
+    site.first().shell("systemctl stop jaco.socket jaco")?;
+    is_served_by(site.second())?;
+    site.first().shell("systemctl start jaco.socket jaco")?;
+    site.wait_for_network()?;
+
+    site.second().shell("systemctl kill --signal STOP jaco")?;
+    wait_on(site.second(), &format!("! {has_address}"))?;
+    is_served_by(site.first())?;
+    site.second().shell("systemctl kill --signal CONT jaco")?;
+
+    site.jaco(&["delete", "float", "--yes"])?;
+    site.wait_for_network().map(drop)
 }
 
 fn guard_kills_before_the_promotion(site: &Site<'_>) -> Result<()> {

@@ -8,6 +8,7 @@ mod colleague;
 mod console;
 mod cuts;
 mod data_guides;
+mod floating;
 mod forged;
 mod keys;
 mod leader;

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use jaco_client::messages;
-use jaco_core::id::{DeploymentKind, DeploymentName, ServiceName};
+use jaco_core::id::{DeploymentKind, DeploymentName, NodeName, ServiceName};
 use jaco_core::view::brief::brief;
+use jaco_core::view::floating::FloatingRow;
 use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::route::RouteRow;
 use jaco_core::view::status::{DeploymentRow, ReplicaList, ScheduledJobRow, StatusReport};
@@ -100,6 +101,9 @@ fn render(report: &StatusReport) -> String {
     if !status.routes.is_empty() {
         parts.push(routes(&status.routes));
     }
+    if !report.floating_addresses.is_empty() {
+        parts.push(floating_addresses(&report.floating_addresses));
+    }
     if !status.certs.is_empty() {
         parts.push(cert::render(&status.certs));
     }
@@ -172,6 +176,19 @@ pub(super) fn replicas(rows: &[ReplicaRow]) -> String {
 
     let header = ["REPLICA", "STATE", "NODE", "IMAGE", "ADDRESS", "UP", "WHY"];
     table(&header, rows)
+}
+
+fn floating_addresses(rows: &[FloatingRow]) -> String {
+    let rows = rows.iter().map(|row| {
+        let standby: Vec<&str> = row.standby.iter().map(NodeName::as_str).collect();
+        row![
+            row.address,
+            row.node.as_ref().map_or("-", NodeName::as_str),
+            standby.join(", "),
+            row.problem.as_deref().unwrap_or_default()
+        ]
+    });
+    table(&["FLOATING ADDRESS", "NODE", "STANDBY", "WHY"], rows)
 }
 
 fn schedules(rows: &[ScheduledJobRow]) -> String {

@@ -9,6 +9,8 @@ use super::incidents::ProblemKind;
 #[serde(rename_all = "snake_case")]
 pub(crate) enum IncidentKind {
     RouteFailing,
+    FloatingDown,
+    FloatingUnprotected,
     ImageOutdated,
     ImageUnchecked,
     SourceFailing,

@@ -1,9 +1,11 @@
 //! The facts that a member reports in addition to its `NodeReport`. They need state format 3.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::floating::FloatingStep;
 use crate::id::{DeploymentName, NodeName};
 use crate::time::Timestamp;
 
@@ -17,6 +19,8 @@ pub type LackingImages = BTreeMap<DeploymentName, BTreeMap<String, String>>;
 pub enum NodeFinding {
     /// Its API and its raft listener now have these addresses.
     Moved(String, String),
+    /// It offers, assigns or has announced a floating address.
+    Floating(IpAddr, FloatingStep),
     /// It cannot get these images, of which it should keep a copy.
     LacksImages(LackingImages),
     /// It has saved the state and the images to the store, or has failed to.

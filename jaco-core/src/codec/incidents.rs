@@ -5,11 +5,13 @@ use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{ProblemKind, Topic};
 
 /// The kinds that have a mark.
-pub(super) const MARKED: [IncidentKind; 13] = [
+pub(super) const MARKED: [IncidentKind; 15] = [
     IncidentKind::StoreConflict,
     IncidentKind::ImageUnprotected,
     IncidentKind::ServiceDown,
     IncidentKind::ChangeStuck,
+    IncidentKind::FloatingDown,
+    IncidentKind::FloatingUnprotected,
     IncidentKind::RouteFailing,
     IncidentKind::ImageOutdated,
     IncidentKind::ImageUnchecked,
@@ -47,6 +49,8 @@ impl IncidentKind {
 
         match self {
             Self::Basic(kind) => (kind, Prefix("")),
+            Self::FloatingDown => (ProblemKind::PortClosed, Prefix("floating address ")),
+            Self::FloatingUnprotected => (ProblemKind::StandbyOld, Prefix("floating address ")),
             Self::RouteFailing => (ReplicaGivenUp, Prefix("route ")),
             Self::ImageOutdated => (RolloutFailed, Prefix("outdated ")),
             Self::ImageUnchecked => (RolloutFailed, Prefix("unchecked ")),

@@ -12,6 +12,7 @@ use crate::cluster::deploy_news::DeploySubscribers;
 use crate::cluster::epoch::{DrillRecord, EpochRecord};
 use crate::cluster::exposure::ApiExposure;
 use crate::cluster::files::{ClusterFile, FileVersion};
+use crate::cluster::floating::FloatingRecord;
 use crate::cluster::generations::GenerationRecord;
 use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::images::ImageGaps;
@@ -68,6 +69,7 @@ records! {
     Drill: DrillRecord = "drill";
     Epoch: EpochRecord = "epoch";
     Exposure: ApiExposure = "exposure";
+    Floating: FloatingRecord = "floating";
     Generations: GenerationRecord = "generations";
     History: HistorySetting = "history";
     HostData: HostDataRecord = "host_data";
@@ -95,6 +97,7 @@ payloads! {
     DeploySubscribers, (0, 3), "the list of receivers of deploys";
     DrillRecord, (0, 3), "the record of the drill";
     EpochRecord, (0, 3), "the record of the epoch";
+    FloatingRecord, (0, 3), "the record of a floating address";
     GenerationRecord, (0, 3), "the record of outdated volumes";
     ImageGaps, (0, 3), "the record of lacking images";
     ImportedPart, (0, 3), "a part of the restored state";

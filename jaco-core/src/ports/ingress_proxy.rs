@@ -81,6 +81,10 @@ pub trait IngressProxy: Send + Sync + 'static {
     /// Continues the handshakes that wait for `host`, with the current table.
     fn resume_handshakes(&self, _host: &Domain) {}
 
+    /// Begins [`Self::leave`]: waits up to `grace` for requests in progress, but still accepts
+    /// connections afterwards.
+    async fn finish_requests(&self, _grace: Duration) {}
+
     /// Shuts down gracefully: waits up to `grace` for requests in progress, then stops accepting
     /// connections. If a service manager holds the sockets, clients queue there for the next
     /// daemon.

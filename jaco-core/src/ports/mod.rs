@@ -16,6 +16,7 @@ pub mod control_plane;
 pub mod dns_provider;
 pub mod dns_responder;
 pub mod firewall;
+pub mod floating_address;
 pub mod git;
 pub mod host_lookup;
 pub mod host_network;

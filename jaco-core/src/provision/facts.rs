@@ -289,6 +289,8 @@ fn interfaces(json: &str) -> Vec<Interface> {
             name: link["ifname"].as_str().unwrap_or_default().to_owned(),
             kind: InterfaceKind::of(about["info_kind"].as_str(), is_port),
             addresses: addresses
+                // A floating address is deprecated.
+                .filter(|address| address["deprecated"] != true)
                 .filter_map(|it| it["local"].as_str()?.parse().ok())
                 .collect(),
         }

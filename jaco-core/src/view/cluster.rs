@@ -1,6 +1,7 @@
 //! Views of the cluster, its nodes, its tokens and its audit log.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use schemars::JsonSchema;
@@ -13,6 +14,7 @@ use crate::cluster::audit::{Event, EventType};
 use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::console_logins::LINK_TTL;
 use crate::cluster::deployment::Replica;
+use crate::cluster::floating;
 use crate::cluster::node::{Isolation, MeshBackend, Node, NodeStatus};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
@@ -90,6 +92,12 @@ pub struct InventoryRow {
     /// The architecture of its engine, such as `amd64`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub arch: Option<String>,
+    /// The floating addresses that it holds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub floating_addresses: Vec<IpAddr>,
+    /// True while another node is taking over one of them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub handing_over: bool,
 }
 
 /// The state and resources of all nodes.
@@ -298,6 +306,8 @@ pub fn inventory(state: &ClusterState) -> NodeInventory {
         let arch = node.and_then(|node| Some(node.engine()?.arch.clone()));
 
         InventoryRow {
+            floating_addresses: floating::held_by(state, &row.hostname),
+            handing_over: floating::is_handing_over(state, &row.hostname),
             node: row,
             version,
             arch,

@@ -14,6 +14,7 @@ use crate::cluster::backup::{catalog, conflicts};
 use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::exposure::ApiExposure;
+use crate::cluster::floating::floating_addresses;
 use crate::cluster::fork::ClusterFork;
 use crate::cluster::images::ImageGaps;
 use crate::cluster::incident_kind::IncidentKind;
@@ -308,6 +309,7 @@ fn severity(state: &ClusterState, topic: &Topic) -> Severity {
     };
 
     match (topic.kind, &topic.node) {
+        _ if topic.exact().0 == IncidentKind::FloatingDown => Severity::Outage,
         (NodeLost | DockerDown, Some(node)) if node_loss::services_down(state, node).is_some() => {
             Severity::Outage
         }
@@ -345,6 +347,7 @@ fn of_cluster(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Problem>
     problems.extend(receivers(state));
     let of_records = super::source_problems::problems(state)
         .into_iter()
+        .chain(super::floating::problems(state))
         .chain(super::unreadable::problems(state));
     for (topic, problem, advice) in of_records {
         problems.push(Problem::new(topic, problem, advice));
@@ -362,6 +365,9 @@ fn votes(state: &ClusterState, consensus: &ConsensusStatus) -> Option<Problem> {
                 ", and the containers on {} are killed when their lease expires (`promote_after`)",
                 leased.join(", ")
             );
+        }
+        if !floating_addresses(state).is_empty() {
+            problem += "; floating addresses cannot move, and those without a hook may be down";
         }
 
         let advice = "bring back enough nodes for a majority; if they are permanently lost, see \

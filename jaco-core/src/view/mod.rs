@@ -17,6 +17,7 @@ pub mod engine_features;
 pub mod exposure;
 pub(crate) mod failing_routes;
 pub mod file;
+pub mod floating;
 pub mod image;
 #[doc(hidden)]
 pub mod image_transfer;

@@ -46,6 +46,7 @@ pub fn report(
         parts: deployment.and_then(|name| parts(state, name)),
         hostnames,
         replica_hostnames,
+        floating_addresses: super::floating::rows(state),
         stale: consensus.is_cut_off(),
         ..collect(state, deployment, service)?
     })

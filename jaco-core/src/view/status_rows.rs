@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::cert::CertRow;
+use super::floating::FloatingRow;
 use super::replica::ReplicaRow;
 use super::route::RouteRow;
 use super::verdict::model::Verdict;
@@ -33,6 +34,8 @@ pub struct StatusReport {
     /// In the status of one deployment, its services and volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parts: Option<DeployedParts>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub floating_addresses: Vec<FloatingRow>,
     #[serde(flatten)]
     pub status: Status,
 }

@@ -27,7 +27,7 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
             RecordKind::Generations => (name, "volume adopt"),
             RecordKind::Store => ("cluster", "volume store"),
             // The next report of a node replaces it.
-            RecordKind::ImageGaps => continue,
+            RecordKind::Floating | RecordKind::ImageGaps => continue,
             RecordKind::Exposure => ("cluster", "api expose"),
             RecordKind::History => ("cluster", "cluster history on"),
             RecordKind::HostData => (name, "volume forget"),

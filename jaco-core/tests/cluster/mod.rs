@@ -8,6 +8,7 @@ mod crashes;
 mod failed_runs;
 mod failure_detection;
 mod files;
+mod floating;
 mod keys_props;
 mod members_props;
 mod pipelines;

@@ -8,6 +8,7 @@ use jaco_core::certs::dns::DnsProviderSettings;
 use jaco_core::cluster::failure_detection::UNREACHABLE_AFTER;
 use jaco_core::node::containers::workloads::Workloads;
 use jaco_core::node::ingress::trust::TrustedProxy;
+use jaco_core::node::network::floating::FloatingSettings;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -24,6 +25,7 @@ pub(super) struct File {
     pub(super) runtime_dir: PathBuf,
     pub(super) http_addr: String,
     pub(super) https_addr: String,
+    pub(super) floating_addresses: Vec<FloatingSettings>,
     pub(super) docker_host: String,
     pub(super) wg_port: u16,
     pub(super) ipam_pool: String,
@@ -139,6 +141,7 @@ impl Default for File {
             runtime_dir: "/run/jaco".into(),
             http_addr: "[::]:80".to_owned(),
             https_addr: "[::]:443".to_owned(),
+            floating_addresses: Vec::new(),
             docker_host: "unix:///var/run/docker.sock".to_owned(),
             wg_port: 51820,
             ipam_pool: "10.244.0.0/16".to_owned(),

@@ -3,6 +3,7 @@
 //! A version accepts only the keys that it implements. See `docs/reference/jacod.md`.
 
 mod file;
+mod floating;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -22,6 +23,7 @@ use jaco_core::node::containers::workloads::Workloads;
 use jaco_core::node::ingress::trust::TrustedPeers;
 use jaco_core::node::network::dns::forward::{self, Upstreams};
 use jaco_core::node::network::firewall::LocalFirewallInputs;
+use jaco_core::node::network::floating::FloatingSettings;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -86,6 +88,14 @@ pub struct Config {
     pub collector: Option<String>,
 }
 
+/// A [`Config`], and the settings that it has no field for.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ExtendedConfig {
+    pub config: Config,
+    pub floating_addresses: Vec<FloatingSettings>,
+}
+
 /// Settings from the `acme_*` keys.
 #[derive(Clone, Debug)]
 pub struct Acme {
@@ -129,6 +139,18 @@ pub struct HostEnvironment {
 ///
 /// Returns all violations, each with the code `config_invalid`.
 pub fn load(path: Option<&Path>, environment: &HostEnvironment) -> Result<Config, Report> {
+    load_extended(path, environment).map(|extended| extended.config)
+}
+
+/// Reads the configuration like [`load`], and returns all of its settings.
+///
+/// # Errors
+///
+/// The same errors as [`load`].
+pub fn load_extended(
+    path: Option<&Path>,
+    environment: &HostEnvironment,
+) -> Result<ExtendedConfig, Report> {
     let text = match std::fs::read_to_string(path.unwrap_or(Path::new(DEFAULT_PATH))) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound && path.is_none() => {
@@ -143,7 +165,7 @@ pub fn load(path: Option<&Path>, environment: &HostEnvironment) -> Result<Config
         }
     };
 
-    parse(&text, environment)
+    parse_extended(&text, environment)
 }
 
 /// Parses and validates the text of a configuration.
@@ -152,6 +174,10 @@ pub fn load(path: Option<&Path>, environment: &HostEnvironment) -> Result<Config
 ///
 /// Returns all violations in file order, each with the code `config_invalid`.
 pub fn parse(text: &str, environment: &HostEnvironment) -> Result<Config, Report> {
+    parse_extended(text, environment).map(|extended| extended.config)
+}
+
+fn parse_extended(text: &str, environment: &HostEnvironment) -> Result<ExtendedConfig, Report> {
     let (settings, mut report) = settings::read(text, FILE);
     for violation in &mut report.violations {
         violation.code = ErrorCode::ConfigInvalid;
@@ -173,7 +199,12 @@ pub fn parse(text: &str, environment: &HostEnvironment) -> Result<Config, Report
 
     let mut errors = Vec::new();
     let file = File::deserialize(&file).unwrap_or_default();
-    let config = check(file, environment, &mut errors);
+    errors.extend(floating::violations(&file).map(|(key, message)| invalid(&key, message)));
+    let floating_addresses = file.floating_addresses.clone();
+    let config = check(file, environment, &mut errors).map(|config| ExtendedConfig {
+        config,
+        floating_addresses,
+    });
     for error in errors {
         let field = error.details.get("field").map_or("", String::as_str);
         // Report nested fields such as `dns.forwarders[0]` at their top-level key.

@@ -3,7 +3,7 @@
 //! Each pass of a driver takes a snapshot of the state, calls `jaco_core` for a decision, acts
 //! through ports and reports the result. This module wires each driver to its ports. Every member
 //! runs all of them, but those of `start_leader_loops` act only on the leader. A member that starts
-//! with a full disk runs only `dns`, `mesh` and `ingress`.
+//! with a full disk runs only `dns`, `mesh`, `ingress` and `floating`.
 //!
 //! A driver implements `Reconciler`. Its `LoopSpec` sets what wakes it and how long a pass may run
 //! without progress. The supervisor retries a failed pass with back-off, and requests a restart of
@@ -45,6 +45,7 @@ mod cleanup;
 mod clock;
 mod dns;
 mod firewall;
+pub(crate) mod floating;
 mod heartbeat;
 mod image_copies;
 mod image_updates;
@@ -112,6 +113,7 @@ pub(crate) fn start(
         Some(Arc::clone(&storage.blobs.store)),
         exposed,
     );
+    floating::FloatingLoop::start(supervisor, &node.member, &node.signals, &ports.floating);
     start_leader_loops(supervisor, node, storage);
     start_container_loops(supervisor, node, storage);
     start_reporting_loops(supervisor, node, storage);
@@ -212,6 +214,12 @@ fn start_leader_loops(
         caught_up: Default::default(),
     };
     supervisor.spawn_loop(member, membership);
+
+    let floating = floating::FloatingAssignLoop {
+        member: member.clone(),
+        planned: Vec::new(),
+    };
+    supervisor.spawn_loop(member, floating);
 
     let cert = certs::CertLoop {
         issuer: Arc::new(certs::CertIssuer {

@@ -19,6 +19,7 @@ mod node;
 use std::sync::Arc;
 
 use derive_new::new;
+use jaco_core::ports::floating_address::FloatingAddress;
 use jaco_core::ports::git::GitClient;
 use jaco_core::ports::{Clock, DataDisk, Ids};
 
@@ -53,6 +54,9 @@ pub struct DaemonPorts {
     /// By default, the files of the host.
     #[new(value = "Arc::new(HostFileSystem)")]
     pub files: Arc<dyn FileSystem>,
+    /// The addresses that this node offers to hold.
+    #[new(default)]
+    pub floating: Vec<Arc<dyn FloatingAddress>>,
     /// Without it, the daemon follows no git sources.
     #[new(default)]
     pub git: Option<Arc<dyn GitClient>>,

@@ -53,6 +53,8 @@ impl Daemon {
         let newer = [
             "alone",
             "bind_watch",
+            "floating",
+            "floating_assign",
             "image_copies",
             "lone_notices",
             "port_forwards",

@@ -28,6 +28,9 @@ pub(crate) async fn check(cluster: &SimCluster) -> Result<(), Broken> {
     let state = cluster.state();
 
     services::check(&state)?;
+    if let Some(link) = &*cluster.checks.floating.lock() {
+        link.check_converged()?;
+    }
     check_copies(&state, cluster.hosts[0].clock.truth())?;
 
     for host in &cluster.hosts {

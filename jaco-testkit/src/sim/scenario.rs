@@ -143,6 +143,13 @@ impl Scenario {
         let deployments = [*first].into_iter().chain(second).collect();
 
         let cluster = SimCluster::new(dice, size, None);
+        if seed.is_multiple_of(3) {
+            cluster.checks.floating.lock().get_or_insert_default();
+            cluster
+                .outside
+                .start(watch_floating_address(Arc::clone(&cluster)));
+        }
+
         Self {
             operator: Arc::new(Operator::new(Arc::clone(&cluster), deployments)),
             cluster,
@@ -174,6 +181,18 @@ impl Scenario {
         std::iter::successors(Some(gap()), |last| Some(*last + gap()))
             .take_while(|at| *at < duration)
             .collect()
+    }
+}
+
+async fn watch_floating_address(cluster: Arc<SimCluster>) {
+    loop {
+        sleep(Duration::from_millis(100)).await;
+        let state = cluster.state();
+        if let Some(link) = &mut *cluster.checks.floating.lock() {
+            cluster
+                .checks
+                .require(link.check(&state, &cluster.hosts, &cluster.network));
+        }
     }
 }
 

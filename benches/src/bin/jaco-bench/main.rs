@@ -6,6 +6,7 @@ mod backup;
 mod conformance;
 mod dns;
 mod failover;
+mod floating;
 mod ingress;
 mod limits;
 mod mesh;
@@ -49,6 +50,8 @@ enum Action {
     Dns,
     /// Loss of the leader and of a host, compared with Docker Swarm.
     Failover,
+    /// Loss of the host with a floating address, compared with keepalived.
+    Floating,
     /// The ingress, compared with nginx, `HAProxy` and Caddy.
     Ingress,
     /// Time and memory for manifests beyond each limit.
@@ -110,6 +113,7 @@ fn main() -> Result<()> {
         Action::Backup { data } => backup::main(data),
         Action::Dns => dns::main(),
         Action::Failover => failover::main(),
+        Action::Floating => floating::main(),
         Action::Ingress => ingress::main(),
         Action::Limits => limits::main(),
         Action::Fuzz => limits::fuzz(),

@@ -11,9 +11,10 @@ mod telemetry;
 
 use std::sync::Arc;
 
+use jaco_adapters::floating::LinuxFloatingAddress;
 use jaco_adapters::git::GitProgram;
 use jaco_adapters::system::{DataDirectory, SystemClock, SystemIds};
-use jaco_daemon::config::Config;
+use jaco_daemon::config::{Config, ExtendedConfig};
 use jaco_daemon::ports::DaemonPorts;
 
 pub(super) use backup::{open_backup, seed_data_dir};
@@ -48,5 +49,16 @@ pub fn ports(config: &Config) -> DaemonPorts {
         &config.runtime_dir,
     )));
     ports.exposed = Some(Arc::new(exposed::LoopbackServer(tunnels)));
+    ports
+}
+
+/// Returns [`ports`], and those of the further settings, such as floating addresses.
+pub fn extended_ports(extended: &ExtendedConfig) -> DaemonPorts {
+    let mut ports = ports(&extended.config);
+    for settings in &extended.floating_addresses {
+        ports
+            .floating
+            .push(Arc::new(LinuxFloatingAddress::new(settings.clone())));
+    }
     ports
 }

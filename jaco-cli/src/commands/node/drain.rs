@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jaco_client::messages;
 use jaco_core::cluster::node::NodeStatus;
-use jaco_core::view::cluster::{NodeInventory, NodeRow};
+use jaco_core::view::cluster::{InventoryRow, NodeInventory};
 use jaco_core::view::receipt::NodeDraining;
 
 use crate::commands::volume_copies;
@@ -51,12 +51,12 @@ pub(super) async fn set(
 }
 
 /// Returns the node's row in the node list, or `None` if it is not a member.
-async fn find_node(context: &Context, hostname: &str) -> Result<Option<NodeRow>, Failure> {
+async fn find_node(context: &Context, hostname: &str) -> Result<Option<InventoryRow>, Failure> {
     let client = client(&context.global)?;
     let request = messages::ReadRequest { consistent: true };
     let list: NodeInventory = with_retries(|| client.nodes(request)).await?;
-    let mut nodes = list.nodes.into_iter().map(|row| row.node);
-    Ok(nodes.find(|node| node.hostname.as_str() == hostname))
+    let mut nodes = list.nodes.into_iter();
+    Ok(nodes.find(|row| row.node.hostname.as_str() == hostname))
 }
 
 /// Returns the node's status, or `None` if it is not a member.
@@ -64,22 +64,29 @@ pub(super) async fn status(
     context: &Context,
     hostname: &str,
 ) -> Result<Option<NodeStatus>, Failure> {
-    Ok(find_node(context, hostname).await?.map(|node| node.status))
+    Ok(find_node(context, hostname)
+        .await?
+        .map(|row| row.node.status))
 }
 
-/// Waits until all movable replicas have left the node.
+/// Waits until all movable replicas and floating addresses have left the node.
 pub(super) async fn wait(context: &Context, hostname: &str) -> Result<(), Failure> {
     let mut shown = None;
     loop {
-        let Some(node) = find_node(context, hostname).await? else {
+        let Some(row) = find_node(context, hostname).await? else {
             return Ok(());
         };
+        let node = &row.node;
         let Some(drain) = &node.drain else {
             // The drain was cancelled.
             return Ok(());
         };
 
-        if drain.remaining.is_empty() {
+        if drain.remaining.is_empty() && !row.handing_over {
+            for address in &row.floating_addresses {
+                let note = format!("{address} stays on {hostname}: no other node can take it");
+                context.printer.note(&note);
+            }
             for replica in &drain.staying {
                 let note = format!("{replica} is pinned to its data");
                 context.printer.note(&note);
@@ -90,7 +97,7 @@ pub(super) async fn wait(context: &Context, hostname: &str) -> Result<(), Failur
             return Err(error.into());
         }
 
-        if shown != Some(drain.remaining.len()) {
+        if !drain.remaining.is_empty() && shown != Some(drain.remaining.len()) {
             shown = Some(drain.remaining.len());
             let note = format!("replicas left on {hostname}: {}", drain.remaining.len());
             context.printer.note(&note);

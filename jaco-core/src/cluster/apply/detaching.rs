@@ -13,6 +13,7 @@ use crate::cluster::console_logins::ConsoleLogin;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::epoch::{DrillRecord, OF_CLUSTER};
 use crate::cluster::exposure::ApiExposure;
+use crate::cluster::floating::FloatingRecord;
 use crate::cluster::generations::GenerationRecord;
 use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::images::ImageGaps;
@@ -45,6 +46,7 @@ pub(crate) fn detach(state: &mut ClusterState) -> Result<(), Error> {
     lose_volumes(state);
     lose_host_data(state);
     state.remove_records::<ConsoleLogin>();
+    state.remove_records::<FloatingRecord>();
     state.remove_records::<ImageGaps>();
     state.store_record(OF_CLUSTER, &StoreRecord::default());
     Ok(())

@@ -50,6 +50,7 @@ mod detaching;
 mod events;
 mod failed_runs;
 mod files;
+mod floating;
 mod hooks;
 mod host_data;
 mod image_updates;

@@ -24,6 +24,7 @@ pub(super) fn apply(state: &mut ClusterState, node: &NodeName, finding: NodeFind
 
     match finding {
         NodeFinding::Moved(api, cluster) => return change_address(state, node, api, cluster),
+        NodeFinding::Floating(address, step) => super::floating::apply(state, node, address, step),
         NodeFinding::LacksImages(lacking) => record_gaps(state, node, lacking),
         NodeFinding::ComparedStore(conflict) => {
             if let Some(StoreConflict::Ahead { epoch, .. }) = &conflict

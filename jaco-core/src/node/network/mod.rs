@@ -6,6 +6,7 @@ pub mod checks;
 pub mod dns;
 pub(crate) mod error;
 pub mod firewall;
+pub mod floating;
 pub mod forwarding;
 pub mod mesh;
 pub mod round_trip;

@@ -2,6 +2,7 @@
 
 mod copies;
 pub(crate) mod data;
+pub(crate) mod floating;
 mod hooks;
 mod jobs;
 mod placement;
@@ -22,6 +23,7 @@ use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 
 use self::data::DataHistory;
+use self::floating::FloatingLink;
 use self::hooks::HookHistory;
 use self::jobs::Jobs;
 use self::rule::{Broken, Commit};
@@ -40,6 +42,8 @@ pub(crate) struct Checks {
     pub(crate) data: Mutex<DataHistory>,
     pub(crate) addresses: Mutex<ResolvedAddresses>,
     pub(crate) writes: Mutex<WriteHistory>,
+    /// `None` in a run without a floating address.
+    pub(crate) floating: Mutex<Option<FloatingLink>>,
     jobs: Mutex<Jobs>,
     pub(crate) hooks: Mutex<HookHistory>,
     /// The number of times that each notable event has happened.

@@ -8,6 +8,7 @@ use jaco_daemon::{Daemon, StopReason};
 use tokio::time::{Instant, sleep};
 
 use super::access::HostAccess;
+use super::floating::SimFloatingAddress;
 use super::guard;
 use crate::fakes::FakeMachine;
 use crate::sim::cluster::SimCluster;
@@ -83,6 +84,11 @@ async fn serve(access: &HostAccess) -> anyhow::Result<()> {
     ports.executor = Arc::new(access.daemon.clone());
     ports.files = Arc::new(access.clone());
     ports.member = Arc::new(access.clone());
+    if access.cluster.checks.floating.lock().is_some() {
+        ports
+            .floating
+            .push(Arc::new(SimFloatingAddress::new(access.clone())));
+    }
     if let Some(guest) = &access.cluster.guest {
         ports.git = Some(Arc::clone(guest) as _);
         // A failing route shows only in these reports, and waiting for them costs processor time.

@@ -4,6 +4,7 @@ pub(crate) mod access;
 mod application;
 mod disk;
 mod engine;
+mod floating;
 mod frontends;
 mod guard;
 pub(crate) mod init;

@@ -11,6 +11,7 @@ use serde_json::json;
 use super::expression::{equal, from, payload, prefix, to};
 use super::ruleset::Ruleset;
 use crate::cluster::addresses::Scope;
+use crate::cluster::floating::floating_addresses;
 use crate::cluster::{ClusterState, previews};
 
 /// The set of the nodes' addresses.
@@ -49,6 +50,7 @@ impl PreviewNetworks {
                 hosts.extend(node.addresses());
                 hosts.extend(resolve(node.host()));
             }
+            hosts.extend(floating_addresses(state));
             hosts.retain(IpAddr::is_ipv4);
         }
         Self {

@@ -1,0 +1,201 @@
+//! The floating addresses, and the choice of their holders. See
+//! `docs/adr/0056-floating-addresses.md`.
+//!
+//! Each node offers to hold the addresses of its `jacod.yaml`. The leader assigns an address, which
+//! begins a turn, and the holder reports when it has announced it. For example, in a drain of `a`:
+//!
+//! | step | holder | announced | on the interface of |
+//! |---|---|---|---|
+//! | before | `a`, turn 1 | `a`, turn 1 | `a` |
+//! | `Assign` | `b`, turn 2 | `a`, turn 1 | `a` and `b` |
+//! | `Announced` | `b`, turn 2 | `b`, turn 2 | `b` |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::consensus::ConsensusStatus;
+use super::entrances::{has_ingress, should_get_clients};
+use super::node::Node;
+use super::state::ClusterState;
+use crate::id::NodeName;
+
+/// Silence after which a node loses its addresses. It is shorter than for replicas, because
+/// containers work without their daemon and the ingress does not.
+const MAX_SILENCE: Duration = Duration::from_millis(1_500);
+
+/// The ability of a node to hold an address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum FloatingOffer {
+    Ready,
+    /// Its daemon is stopping, or has stopped.
+    Leaving,
+    /// Its host cannot have the address, for this reason.
+    Unfit(String),
+    /// Its last attempt has failed. It is tried again if no other node is ready.
+    Failed {
+        turn: u64,
+        reason: String,
+    },
+}
+
+/// A change to the record of an address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum FloatingStep {
+    /// Replaces or withdraws the offer of the reporting node.
+    Offer(Option<FloatingOffer>),
+    /// Ends `turn`, unless it has already ended.
+    Assign { turn: u64, holder: Option<NodeName> },
+    /// Records that clients are now sent to the holder of `turn`.
+    Announced { turn: u64 },
+}
+
+/// The state of one address, which is also the name of the record.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FloatingRecord {
+    pub(crate) offers: BTreeMap<NodeName, FloatingOffer>,
+    pub(crate) holder: Option<NodeName>,
+    pub(crate) turn: u64,
+    /// The node and the turn of the last announcement.
+    pub(crate) announced: Option<(NodeName, u64)>,
+}
+
+impl FloatingRecord {
+    /// Returns the record of an address, without the offers of former members.
+    pub(crate) fn of(state: &ClusterState, address: IpAddr) -> Self {
+        let record: Self = state.record(&address.to_string()).unwrap_or_default();
+        record.among_members(state)
+    }
+
+    /// Returns each address that a member offers to hold.
+    pub(crate) fn all(state: &ClusterState) -> impl Iterator<Item = (IpAddr, Self)> {
+        state
+            .records::<Self>()
+            .into_iter()
+            .filter_map(|(name, record)| Some((name.parse().ok()?, record.among_members(state))))
+            .filter(|(_, record)| !record.offers.is_empty())
+    }
+
+    fn among_members(mut self, state: &ClusterState) -> Self {
+        self.offers.retain(|node, _| state.nodes.contains_key(node));
+        self
+    }
+
+    pub(crate) fn is_holder(&self, node: &NodeName) -> bool {
+        self.holder.as_ref() == Some(node)
+    }
+
+    /// Returns true if the holder has announced the address.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.announced.iter().any(|(_, turn)| *turn == self.turn)
+    }
+
+    /// Returns true for the holder, and for its predecessor until the holder has taken over.
+    pub(crate) fn belongs_on(&self, node: &NodeName) -> bool {
+        let gets_clients = self.announced.iter().any(|(last, _)| last == node);
+
+        self.offers.contains_key(node)
+            && (self.is_holder(node) || gets_clients && self.holder.is_some())
+    }
+
+    /// Returns the place of a node in the choice of a holder, or `None` if it cannot be one. The
+    /// lowest wins.
+    fn rank(&self, node: &Node) -> Option<impl Ord + use<>> {
+        let offer = self.offers.get(&node.name).filter(|_| has_ingress(node))?;
+        let is_holder = self.is_holder(&node.name);
+        let failed_turn = match offer {
+            FloatingOffer::Unfit(_) => return None,
+            FloatingOffer::Leaving if !is_holder => return None,
+            // A failed repetition of the announcement takes no client away.
+            FloatingOffer::Failed { turn, .. } if !(is_holder && self.is_settled()) => Some(*turn),
+            _ => None,
+        };
+
+        Some((
+            *offer == FloatingOffer::Leaving,
+            // Nodes that all fail take turns.
+            failed_turn,
+            !should_get_clients(node),
+            node.report.as_ref()?.closed.len(),
+            // A move resets connections, so the address stays among equals.
+            !is_holder,
+        ))
+    }
+
+    fn best<'a>(
+        &self,
+        state: &'a ClusterState,
+        responds: impl Fn(&Node) -> bool,
+    ) -> Option<&'a NodeName> {
+        let nodes = state.nodes.values().filter(|node| responds(node));
+        let ranked = nodes.filter_map(|node| Some((self.rank(node)?, &node.name)));
+
+        ranked.min().map(|(_, name)| name)
+    }
+}
+
+/// Returns the addresses that any member offers to hold.
+pub fn floating_addresses(state: &ClusterState) -> BTreeSet<IpAddr> {
+    FloatingRecord::all(state)
+        .map(|(address, _)| address)
+        .collect()
+}
+
+/// Returns the addresses that a node offers to hold.
+pub fn offered_by(state: &ClusterState, node: &NodeName) -> Vec<IpAddr> {
+    FloatingRecord::all(state)
+        .filter_map(|(address, record)| record.offers.contains_key(node).then_some(address))
+        .collect()
+}
+
+/// Returns the addresses that belong on a node.
+pub fn held_by(state: &ClusterState, node: &NodeName) -> Vec<IpAddr> {
+    FloatingRecord::all(state)
+        .filter_map(|(address, record)| record.belongs_on(node).then_some(address))
+        .collect()
+}
+
+/// Returns the nodes that are ready to hold an address, including its holder.
+pub(crate) fn possible_holders(state: &ClusterState, address: IpAddr) -> BTreeSet<NodeName> {
+    FloatingRecord::of(state, address)
+        .offers
+        .into_iter()
+        .filter(|(name, offer)| *offer == FloatingOffer::Ready && has_ingress(&state.nodes[name]))
+        .map(|(name, _)| name)
+        .collect()
+}
+
+/// Returns true while a node has an address that another node is about to take over.
+pub fn is_handing_over(state: &ClusterState, node: &NodeName) -> bool {
+    FloatingRecord::all(state).any(|(_, record)| {
+        let is_successor = |best| best != node && record.offers[best] == FloatingOffer::Ready;
+
+        record.belongs_on(node) && record.best(state, |_| true).is_some_and(is_successor)
+    })
+}
+
+/// Returns the leader's steps for the addresses that need another holder.
+pub fn plan(state: &ClusterState, status: &ConsensusStatus) -> Vec<(IpAddr, FloatingStep)> {
+    let responds = |node: &Node| {
+        let follower = status.followers.get(&node.member);
+        node.member == status.me || follower.is_some_and(|other| other.silent_for < MAX_SILENCE)
+    };
+
+    let steps = FloatingRecord::all(state).filter_map(|(address, record)| {
+        // Without a successor, a silent holder stays: its daemon may be restarting.
+        let holder = record
+            .best(state, responds)
+            .or_else(|| record.best(state, |node| record.is_holder(&node.name)))
+            .cloned();
+        let turn = record.turn;
+
+        (holder != record.holder).then_some((address, FloatingStep::Assign { turn, holder }))
+    });
+    steps.collect()
+}
