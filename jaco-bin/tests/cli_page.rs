@@ -27,7 +27,11 @@ const GROUPS: [(&str, &str, &str); 8] = [
         "Data and images",
         "volume env secret config backup restore image registry",
     ),
-    ("networks", "Networks and certificates", "network net cert"),
+    (
+        "networks",
+        "Networks and certificates",
+        "network net cert dns",
+    ),
     ("access", "Access", "token context api"),
     (
         "cluster",

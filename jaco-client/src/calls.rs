@@ -92,6 +92,14 @@ calls! {
         leave_fork = DisastersClient::leave(Empty) -> view::recovery::ForkLeft;
         /// Stops the update in progress, and returns to the last healthy revision.
         abort_rollout = DeployClient::abort_rollout(NameRequest) -> view::changes::AppliedRevision;
+        /// Keeps the address records of a zone on the nodes that serve.
+        manage_zone = DnsRecordsClient::manage(ManageZoneRequest) -> view::dns_records::DnsZoneList;
+        /// Stops changing the records of a zone.
+        unmanage_zone = DnsRecordsClient::unmanage(NameRequest) -> view::dns_records::DnsZoneList;
+        /// Takes over the address records of a name.
+        adopt_dns_name = DnsRecordsClient::adopt(NameRequest) -> view::dns_records::DnsZoneList;
+        /// Stops changing the records of a name.
+        release_dns_name = DnsRecordsClient::release(NameRequest) -> view::dns_records::DnsZoneList;
         /// Orders a certificate now.
         renew_certificate = DeployClient::renew_certificate(RenewCertificateRequest)
             -> view::receipt::CertificateOrdering;
@@ -228,6 +236,8 @@ calls! {
         variables = FileClient::variables(VariablesRequest) -> view::variables::VariableList;
         /// Lists the secrets or configs of the cluster.
         files = FileClient::list(FileRequest) -> view::file::FileList;
+        /// Lists the managed zones.
+        dns_zones = DnsRecordsClient::list(ReadRequest) -> view::dns_records::DnsZoneList;
         /// Lists the receivers of notifications.
         receivers = NotifyClient::list(ReadRequest) -> view::receiver::ReceiverList;
         /// Lists the volumes of deployments.

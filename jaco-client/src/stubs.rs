@@ -14,6 +14,7 @@ macro_rules! calls {
         use crate::transport::proto::v1 as proto;
         use crate::transport::proto::v1::audit_client::AuditClient;
         use crate::transport::proto::v1::canary_client::CanaryClient;
+        use crate::transport::proto::v1::dns_records_client::DnsRecordsClient;
         use crate::transport::proto::v1::host_data_client::HostDataClient;
         use crate::transport::proto::v1::imports_client::ImportsClient;
         use crate::transport::proto::v1::cluster_client::ClusterClient;

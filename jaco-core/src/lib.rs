@@ -9,6 +9,7 @@ pub mod cidr;
 pub mod cluster;
 mod codec;
 pub mod context;
+pub mod dns_records;
 pub mod embed;
 mod engine;
 pub mod error;

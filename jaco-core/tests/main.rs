@@ -6,6 +6,7 @@ mod access;
 mod certs;
 mod cluster;
 mod contexts;
+mod dns_records;
 mod embed;
 mod embed_props;
 mod error_pages;

@@ -28,6 +28,7 @@ use jaco_core::view::plan::DetailedForecast;
 use jaco_core::view::revision_diff::RevisionRange;
 use jaco_testkit::builders::{Cluster, deployment, service};
 
+use crate::dns_records::Site;
 use crate::support::Project;
 
 const FROM_CLUSTER: &str = "deployment: shop\nenvironment: [cluster]";
@@ -38,6 +39,51 @@ fn scale_reports_the_new_count_despite_lag() {
     let applied = Follower::new().scale_web(3);
     assert_eq!((applied.revision, applied.changed), (2, true));
     assert_eq!(applied.changes[0].replicas, Some([1, 3]));
+}
+
+#[test]
+fn plan_of_a_loss_describes_what_clients_see() {
+    let manual = |addresses| {
+        let mut site = Site::unmanaged();
+        site.resolve(addresses);
+        site
+    };
+
+    for (site, lost, expected) in [
+        (
+            manual("192.0.2.2"),
+            "n2",
+            "all clients would fail until you",
+        ),
+        (
+            manual("192.0.2.2 192.0.2.3"),
+            "n2",
+            "some clients would wait",
+        ),
+        (manual("192.0.2.3"), "n2", "no client is sent to n2"),
+        (manual("198.51.100.1"), "n2", "load balancer"),
+        (Site::managed(), "n2", "until JACO has changed the records"),
+        // This is the only voter.
+        (Site::managed(), "n1", "until you"),
+    ] {
+        let node = Follower::new();
+        *node.local.lock().unwrap() = site.cluster.state;
+        let clients = |caller: &Caller| {
+            let query = PlanQuery {
+                lose: Some(lost.into()),
+                ..PlanQuery::default()
+            };
+            ready(node.plan_in_detail(caller, query, &CountingExecutor::default()))
+                .unwrap()
+                .clients
+                .concat()
+        };
+        assert!(clients(&root()).contains(expected), "{}", clients(&root()));
+
+        let mut limited = root();
+        limited.rights.deployments = Some(["blog".into()].into());
+        assert_eq!(clients(&limited), "");
+    }
 }
 
 #[test]
@@ -280,7 +326,7 @@ fn blog() -> PlanQuery {
     }
 }
 
-fn root() -> Caller {
+pub fn root() -> Caller {
     Caller::local(NodeName::new("n1"), 0, "root".to_owned())
 }
 

@@ -41,7 +41,7 @@ const LAYERS: [(&str, &str); 7] = [
     (
         "decisions",
         "images node notify previews scheduler sources view codec::messages::checks \
-         codec::messages::status",
+         codec::messages::status dns_records",
     ),
     (
         "interfaces",

@@ -13,6 +13,7 @@ const KNOWN_BREACHES: usize = 0;
 
 /// The calls that change nothing.
 const READING_CALLS: &str = "\
+    DnsRecords/List \
     Audit/Follow Audit/List Cluster/BackupSchedule Cluster/CheckNetwork Cluster/Diagnose \
     Cluster/Images Cluster/Networks Cluster/Nodes Cluster/Registries Cluster/SlowPaths \
     Cluster/Status Cluster/Top Cluster/UsageHistory Deploy/Diff Deploy/History Deploy/Missing \
@@ -63,6 +64,10 @@ const EXCUSED_CALLS: &[(&str, &str)] = &[
     (
         "no story copies data from one host to another, or gives up writes",
         "HostData/Forget Disasters/AdoptVolume",
+    ),
+    (
+        "the clients of stories use no DNS; the runs with faults check the records",
+        "DnsRecords/Manage DnsRecords/Unmanage DnsRecords/Adopt DnsRecords/Release",
     ),
     (
         "they affect no deployment",

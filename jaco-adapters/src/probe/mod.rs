@@ -97,10 +97,9 @@ impl Probe for HostProbe {
 }
 
 impl HostProbe {
-    /// Requests `path` for the domain `host` from `address` over plain HTTP.
+    /// Requests `path` for the domain `host` from `address`, and follows a redirect to HTTPS.
     pub async fn fetch(&self, address: IpAddr, host: &HostName, path: &str) -> Probed {
-        let address = SocketAddr::new(address, fetch::PORT);
-        self.fetch_from(address, host.as_str(), path).await
+        fetch::fetch_as_ca(address, host.as_str(), path).await
     }
 
     /// Requests `path` from any port over plain HTTP, with `authority` as the `Host` header.

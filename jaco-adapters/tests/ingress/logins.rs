@@ -127,6 +127,37 @@ fn login_server_sees_the_credentials_that_it_replaces() {
 }
 
 #[test]
+fn only_the_login_server_sees_client_headers() {
+    for (option, reply, asked, forwarded) in [
+        (
+            "client_headers: [X-Api-Key]",
+            "X-Api-Key: inner\r\n",
+            "outer",
+            "inner",
+        ),
+        ("client_headers: [X-Api-Key]", "", "outer", ""),
+        ("", "", "", ""),
+    ] {
+        let approval = format!("HTTP/1.1 200 OK\r\n{reply}Content-Length: 0\r\n\r\n");
+        let server = Upstream::answering(move |_| Some(approval.clone()));
+        let upstream = Upstream::text("inside");
+        let keys = "url: 'http://auth:80/', headers: [X-Api-Key, X-User]";
+        let mut policy = asking(&server, &format!("forward_auth: {{{keys}, {option}}}"));
+        policy.service_auth = policy.rules.forward_auth.clone();
+
+        rig(&upstream, policy).ask(&request(
+            "X-Api-Key: outer\r\nX_Api_Key: other\r\nX-User: root\r\n",
+        ));
+
+        for (received, key) in [(server.request(), asked), (upstream.request(), forwarded)] {
+            assert_eq!(received.header("x-api-key").concat(), key);
+            assert!(received.header("x_api_key").is_empty());
+            assert!(received.header("x-user").is_empty());
+        }
+    }
+}
+
+#[test]
 fn login_page_is_neither_replaced_nor_cached() {
     let page = "HTTP/1.1 403 Forbidden\r\nContent-Length: 7\r\n\r\nsign in";
     let server = Upstream::answering(move |_| Some(page.to_owned()));

@@ -8,6 +8,7 @@ mod colleague;
 mod console;
 mod cuts;
 mod data_guides;
+mod dns_records;
 mod floating;
 mod forged;
 mod keys;

@@ -3,6 +3,7 @@
 mod api;
 mod backup;
 mod cluster;
+mod dns;
 pub(crate) mod environment;
 mod exec;
 mod global;
@@ -30,6 +31,7 @@ pub(crate) use backup::{
     StoreAccessArgs,
 };
 pub(crate) use cluster::{ClusterCommand, NodeCommand, StateCommand};
+pub(crate) use dns::DnsCommand;
 pub(crate) use exec::{CopyArgs, Exec, Forward, RunArgs};
 pub(crate) use global::{Format, Global};
 pub(crate) use inputs::{ComposeFiles, InputArgs};
@@ -239,6 +241,9 @@ pub(crate) enum CliCommand {
     /// List certificates, or renew one now
     #[command(subcommand)]
     Cert(CertCommand),
+    /// Keep the DNS records of your domains on the nodes that serve
+    #[command(subcommand)]
+    Dns(DnsCommand),
     /// Show the audit log
     Audit(Audit),
     /// Upgrade this host to a signed release and restart its daemon

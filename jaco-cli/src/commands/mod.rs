@@ -15,6 +15,7 @@ pub(crate) mod copy;
 pub(crate) mod deploy;
 #[cfg(target_os = "linux")]
 pub(crate) mod dial_stdio;
+pub(crate) mod dns;
 pub(crate) mod doctor;
 pub(crate) mod env;
 pub(crate) mod exec;

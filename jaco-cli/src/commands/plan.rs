@@ -157,6 +157,9 @@ async fn read_files(
 fn format_plan(plan: &DetailedForecast) -> String {
     let mut text = format_forecast(&plan.forecast);
 
+    if !plan.clients.is_empty() {
+        text.push_str(&format!("Clients:\n  {}\n", plan.clients.join("\n  ")));
+    }
     for (service, names) in &plan.changed_variables {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         text.push_str(&format!(

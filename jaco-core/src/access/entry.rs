@@ -54,6 +54,7 @@ impl<'a> Operation<'a> {
             Self::ReportFinding { node, .. } => EntryRequirement::Own(node),
             Self::FollowTags(..)
             | Self::DoubtCanaries { .. }
+            | Self::ReportDns(_)
             | Self::ExpirePreviews
             | Self::ReportCommit(..)
             | Self::DeploysNotified(..)
@@ -64,6 +65,7 @@ impl<'a> Operation<'a> {
             | Self::ReportOfNode(..) => EntryRequirement::Member,
             Self::AddSource { .. }
             | Self::SteerSource(_, SourceAction::Remove)
+            | Self::SteerDns(_)
             | Self::Expose(_)
             | Self::UseStore(_)
             | Self::SubscribeToDeploys(_)

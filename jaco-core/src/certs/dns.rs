@@ -7,6 +7,7 @@ use serde::Deserialize;
 
 use crate::cluster::cert_names::is_host_name;
 use crate::cluster::certs::{Certificate, Order};
+use crate::cluster::dns_zones::{ManagedZone, awaits_records};
 use crate::cluster::state::ClusterState;
 use crate::id::Domain;
 use crate::secret::Secret;
@@ -188,13 +189,45 @@ pub fn record_name(domain: &Domain) -> String {
     )
 }
 
-/// Returns the next time after `now` at which the record of a pending order has propagated.
+/// Returns the next time after `now` at which a record that an order needs has propagated.
 pub fn wake(state: &ClusterState, zones: &[ChallengeZone], now: Timestamp) -> Option<Timestamp> {
     let times = state
         .certs
         .values()
         .filter_map(|it| propagated_at(zones, it));
-    times.filter(|at| *at > now).min()
+    let addresses = ManagedZone::all(state).into_iter().flat_map(|zone| {
+        let wait = wait_of(zones, &zone.name);
+        zone.status
+            .names
+            .into_values()
+            .map(move |name| name.changed_at + wait)
+    });
+
+    times.chain(addresses).filter(|at| *at > now).min()
+}
+
+/// Returns true if HTTP-01 must wait for the address records that the cluster creates.
+pub(super) fn awaits_addresses(
+    state: &ClusterState,
+    zones: &[ChallengeZone],
+    domain: &Domain,
+    now: Timestamp,
+) -> bool {
+    zone_for(zones, domain).is_none()
+        && awaits_records(
+            state,
+            &ManagedZone::all(state),
+            domain,
+            |zone| wait_of(zones, zone),
+            now,
+        )
+}
+
+fn wait_of(zones: &[ChallengeZone], name: &Domain) -> Duration {
+    zones
+        .iter()
+        .find(|zone| zone.name == *name)
+        .map_or(DEFAULT_WAIT, |zone| zone.wait)
 }
 
 /// Returns the time from which the CA may check the record of a pending DNS-01 order.

@@ -35,8 +35,8 @@ pub(crate) use expiry::import_warning;
 pub use expiry::{Expiring, expiring, is_routed, warning};
 pub(crate) use preflight::next_attempt_at;
 pub use preflight::{
-    PROBE_PATH, Probed, is_conclusive, no_dns_record, probe_answer, probe_token, prober,
-    retry_after, verdict,
+    PROBE_PATH, Probed, after_redirect, is_conclusive, is_redirect_to_https, no_dns_record,
+    probe_answer, probe_token, prober, retry_after, verdict,
 };
 pub use renewal::{RenewalAdvice, renew_at, renewal};
 
@@ -268,6 +268,11 @@ fn next(
         _ if !settings.enabled => None,
         Some(_) if dns::propagated_at(zones, certificate).is_some_and(|at| at > now) => None,
         Some(order) => advance_order(state, certificate, order, now),
+        None if is_new(certificate)
+            && dns::awaits_addresses(state, zones, &certificate.domain, now) =>
+        {
+            None
+        }
         None if is_due(state, certificate, now) => Some(order(state, settings, zones, certificate)),
         None => renewal_info_action(certificate, now),
     }

@@ -13,6 +13,7 @@ use crate::cluster::state::{Cluster, ClusterState};
 use crate::hash::sha256_hex;
 use crate::id::{Domain, NodeName};
 use crate::time::Timestamp;
+use crate::web_url::WebUrl;
 
 /// The delay after failed preflights. They cost the CA nothing, and a new DNS record often appears
 /// within seconds.
@@ -22,6 +23,8 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_sec
 /// a name after 1,152 in a row.
 const HOURLY_VALIDATIONS: u32 = 48;
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+const REDIRECTS: [u16; 5] = [301, 302, 303, 307, 308];
 
 /// The challenge path at which a node identifies its cluster.
 pub const PROBE_PATH: &str = "/.well-known/acme-challenge/jaco-probe";
@@ -95,6 +98,32 @@ pub fn is_conclusive(probed: &Probed) -> bool {
     matches!(probed, Probed::Answered { .. })
 }
 
+/// Returns true if a response sends the request for `path` on `host` to the same URL with HTTPS.
+/// A CA follows such a redirect, and accepts any certificate there.
+pub fn is_redirect_to_https(status: u16, location: &str, host: &str, path: &str) -> bool {
+    REDIRECTS.contains(&status)
+        && WebUrl::split(location).is_some_and(|url| {
+            let target = url.authority.strip_suffix(":443").unwrap_or(url.authority);
+            url.is_https && target.eq_ignore_ascii_case(host) && url.path == path
+        })
+}
+
+/// Interprets the response over HTTPS that such a redirect has led to.
+///
+/// The ingress accepts TLS for a new domain only once it has an order. Until then, a proxy that
+/// uses TLS towards the nodes returns an error of its own, which proves nothing.
+pub fn after_redirect(probed: Probed) -> Probed {
+    let reason = match probed {
+        Probed::Answered {
+            status: status @ 502..,
+            ..
+        } => format!("HTTP {status}"),
+        Probed::Silent(reason) => reason,
+        Probed::Answered { .. } => return probed,
+    };
+    Probed::Silent(format!("after a redirect to HTTPS: {reason}"))
+}
+
 /// Checks the probe response from one address of a domain.
 ///
 /// # Errors
@@ -115,6 +144,11 @@ pub fn verdict(
     let expected = state.cluster.as_ref().map(probe_answer);
     match probed {
         Probed::Answered { status: 200, body } if Some(body) == expected.as_ref() => Ok(()),
+        Probed::Answered { status, .. } if REDIRECTS.contains(status) => Err(format!(
+            "{domain} resolves to {target}, but a server there redirects to another URL (HTTP \
+             {status}); let it forward /.well-known/acme-challenge/, or use DNS-01 with \
+             `all_domains` in acme_dns"
+        )),
         Probed::Answered { status, .. } => Err(format!(
             "{domain} resolves to {target}, but another server responds there (HTTP {status})"
         )),

@@ -12,6 +12,7 @@ use super::command::Command;
 use super::commit_log::CommitReport;
 use super::console_logins::{ConsoleSession, LoginProof};
 use super::copy_findings::CopyFinding;
+use super::dns_zones::{DnsAction, DnsReport};
 use super::exposure::ApiExposure;
 use super::image_updates::TagCommand;
 use super::node_findings::NodeFinding;
@@ -98,6 +99,10 @@ pub(crate) enum Operation<'a> {
     RestartInPlace(&'a DeploymentName, Option<ServiceName>),
     /// Scales several services in this order, or none of them.
     ScaleTogether(&'a DeploymentName, Vec<(ServiceName, u32)>),
+    /// Changes which zones and names have managed records.
+    SteerDns(DnsAction),
+    /// Records the state of a managed zone, or where the domains point.
+    ReportDns(DnsReport),
     /// Brings a deleted deployment back.
     Undelete(&'a DeploymentName),
     /// Records a fact that a member reports about itself.

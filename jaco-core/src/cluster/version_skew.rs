@@ -81,6 +81,9 @@ fn replicated_feature(operation: &Operation<'_>) -> Option<(&'static str, Versio
         Operation::Basic(Command::Apply { spec, .. }) if has_scrub_from(spec) => {
             Some(("`scrub_from`", FORMAT_3_SINCE))
         }
+        Operation::Basic(Command::Apply { spec, .. }) if has_client_headers(spec) => {
+            Some(("`client_headers`", FORMAT_3_SINCE))
+        }
         Operation::Basic(command) => Some((format_2_feature(command)?, FORMAT_2_SINCE)),
         Operation::SetVariables { .. } => Some(("`jaco env`", operation.since()?)),
         _ => Some(("this command", operation.since()?)),
@@ -105,6 +108,12 @@ fn format_3_key(service: &ServiceSpec) -> Option<&'static str> {
 fn has_scrub_from(spec: &DeploymentSpec) -> bool {
     spec.preview_policy()
         .is_some_and(|policy| policy.data.values().any(|data| data.scrub_from.is_some()))
+}
+
+fn has_client_headers(spec: &DeploymentSpec) -> bool {
+    spec.routes
+        .iter()
+        .any(|route| !route.rules.auth_client_headers.is_empty())
 }
 
 fn format_2_feature(command: &Command) -> Option<&'static str> {

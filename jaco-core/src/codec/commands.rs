@@ -12,6 +12,7 @@ use crate::cluster::command::Command;
 use crate::cluster::commit_log::CommitReport;
 use crate::cluster::console_logins::{ConsoleSession, LoginProof};
 use crate::cluster::copy_findings::CopyFinding;
+use crate::cluster::dns_zones::{DnsAction, DnsReport};
 use crate::cluster::exposure::ApiExposure;
 use crate::cluster::image_updates::TagCommand;
 use crate::cluster::node_findings::NodeFinding;
@@ -73,6 +74,8 @@ enum OperationEnvelope {
     ForgetHostData(String),
     RestartInPlace(Option<ServiceName>),
     ScaleTogether(Vec<(ServiceName, u32)>),
+    SteerDns(DnsAction),
+    ReportDns(DnsReport),
     Undelete,
     ReportOfNode(NodeName, NodeFinding),
     UseStore(StoreStep),
@@ -134,6 +137,8 @@ impl<'a> Operation<'a> {
             | Self::RecordRefusal(_)
             | Self::ForgetHostData(..)
             | Self::ScaleTogether(..)
+            | Self::SteerDns(_)
+            | Self::ReportDns(_)
             | Self::Undelete(_)
             | Self::ReportOfNode(..)
             | Self::UseStore(_)
@@ -225,6 +230,8 @@ impl<'a> Operation<'a> {
             Self::ScaleTogether(deployment, sizes) => {
                 OperationEnvelope::ScaleTogether(sizes).about(deployment)
             }
+            Self::SteerDns(action) => OperationEnvelope::SteerDns(action).about_cluster(),
+            Self::ReportDns(report) => OperationEnvelope::ReportDns(report).about_cluster(),
             Self::Undelete(deployment) => OperationEnvelope::Undelete.about(deployment),
             Self::ReportOfNode(node, finding) => {
                 OperationEnvelope::ReportOfNode(node, finding).about_cluster()
@@ -379,6 +386,8 @@ impl OperationEnvelope {
             Self::ForgetHostData(path) => Operation::ForgetHostData(deployment, path),
             Self::RestartInPlace(service) => Operation::RestartInPlace(deployment, service),
             Self::ScaleTogether(sizes) => Operation::ScaleTogether(deployment, sizes),
+            Self::SteerDns(action) => Operation::SteerDns(action),
+            Self::ReportDns(report) => Operation::ReportDns(report),
             Self::Undelete => Operation::Undelete(deployment),
             Self::ReportOfNode(node, finding) => Operation::ReportOfNode(node, finding),
             Self::ReportCommit(report) => Operation::ReportCommit(deployment, report),
@@ -397,6 +406,13 @@ impl UpdateAction {
     /// Returns the command that performs the action on a deployment.
     pub fn command(self, deployment: &DeploymentName) -> Command {
         Operation::SteerUpdate(deployment, self).into_command()
+    }
+}
+
+impl DnsAction {
+    /// Returns the command that performs the action.
+    pub fn command(self) -> Command {
+        Operation::SteerDns(self).into_command()
     }
 }
 

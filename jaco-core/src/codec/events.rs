@@ -42,6 +42,9 @@ impl EventKind {
             Self::ConsoleLogout => (EventType::TokenRevoke, &[(EXACT_TYPE, self.as_str())]),
             Self::CallRefused => (EventType::LoginFailed, &[(EXACT_TYPE, self.as_str())]),
             Self::HistorySet => (ConfigSet, &[("setting", "history")]),
+            Self::DnsManage | Self::DnsUnmanage | Self::DnsAdopt | Self::DnsRelease => {
+                (ConfigSet, &[(EXACT_TYPE, self.as_str())])
+            }
             Self::SourceAdd => (ConfigSet, &[("setting", "source")]),
             Self::SourceSync => (ConfigSet, &[("setting", "source"), ("value", "sync")]),
             Self::SourcePause => (ConfigSet, &[("setting", "source"), ("value", "pause")]),

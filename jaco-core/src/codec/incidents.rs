@@ -5,13 +5,17 @@ use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{ProblemKind, Topic};
 
 /// The kinds that have a mark.
-pub(super) const MARKED: [IncidentKind; 15] = [
+pub(super) const MARKED: [IncidentKind; 19] = [
     IncidentKind::StoreConflict,
     IncidentKind::ImageUnprotected,
     IncidentKind::ServiceDown,
     IncidentKind::ChangeStuck,
     IncidentKind::FloatingDown,
     IncidentKind::FloatingUnprotected,
+    IncidentKind::DnsFailing,
+    IncidentKind::DnsConflict,
+    IncidentKind::DomainAtLostNode,
+    IncidentKind::DomainAtOneNode,
     IncidentKind::RouteFailing,
     IncidentKind::ImageOutdated,
     IncidentKind::ImageUnchecked,
@@ -56,6 +60,10 @@ impl IncidentKind {
             Self::ImageUnchecked => (RolloutFailed, Prefix("unchecked ")),
             Self::SourceFailing => (RolloutFailed, Prefix("source of ")),
             Self::SourceDrift => (RolloutFailed, Prefix("drift of ")),
+            Self::DnsFailing => (ProblemKind::PortClosed, Prefix("zone ")),
+            Self::DnsConflict => (ProblemKind::PortClosed, Prefix("records of ")),
+            Self::DomainAtLostNode => (ProblemKind::PortClosed, Prefix("domains of ")),
+            Self::DomainAtOneNode => (ProblemKind::HostLimit, Prefix("domains of ")),
             Self::VolumeLost => (ReplicaGivenUp, Separator("/volume ")),
             Self::BackupNewer => (DataSetAside, Suffix(" backup")),
             Self::LoginServerMissing => (ReplicaGivenUp, Suffix(" forward_auth")),

@@ -9,6 +9,7 @@ use crate::cluster::commit_log::{BuildOutputs, CommitLog};
 use crate::cluster::console_logins::ConsoleLogin;
 use crate::cluster::deleted::{DeletedHistory, DeletionRecord};
 use crate::cluster::deploy_news::DeploySubscribers;
+use crate::cluster::dns_zones::{ManagedZone, ResolvedDomains};
 use crate::cluster::epoch::{DrillRecord, EpochRecord};
 use crate::cluster::exposure::ApiExposure;
 use crate::cluster::files::{ClusterFile, FileVersion};
@@ -66,6 +67,8 @@ records! {
     DeploySubscribers: DeploySubscribers = "deploy_subscribers";
     Deletion: DeletionRecord = "deletion";
     DeletedHistory: DeletedHistory = "deleted_history";
+    DnsZone: ManagedZone = "dns_zone";
+    Domains: ResolvedDomains = "domains";
     Drill: DrillRecord = "drill";
     Epoch: EpochRecord = "epoch";
     Exposure: ApiExposure = "exposure";
@@ -95,6 +98,8 @@ payloads! {
     BuildOutputs, (0, 3), "the output of builds";
     CommitLog, (0, 3), "the list of commits";
     DeploySubscribers, (0, 3), "the list of receivers of deploys";
+    ManagedZone, (0, 3), "the record of a managed zone";
+    ResolvedDomains, (0, 3), "the addresses of the domains";
     DrillRecord, (0, 3), "the record of the drill";
     EpochRecord, (0, 3), "the record of the epoch";
     FloatingRecord, (0, 3), "the record of a floating address";

@@ -14,6 +14,7 @@ use crate::cluster::commit_log::{CommitNews, CommitReport};
 use crate::cluster::console_logins::{ConsoleLogin, ConsoleSession, LoginProof};
 use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::deployment::RevisionCause;
+use crate::cluster::dns_zones::{DnsAction, DnsReport};
 use crate::cluster::event_kind::EventKind;
 use crate::cluster::exposure::{ApiExposure, SingleSignOn};
 use crate::cluster::image_updates::{TagCommand, TagRecords, TagStep};
@@ -80,6 +81,8 @@ fn for_each_operation(check: impl FnMut(Operation<'_>)) {
         },
         Operation::KeepHistory(true),
         Operation::ForgetHostData(deployment, text()),
+        Operation::SteerDns(DnsAction::Adopt("a.test".into())),
+        Operation::ReportDns(DnsReport::Resolved(Default::default())),
         Operation::RestartInPlace(deployment, None),
         Operation::ScaleTogether(deployment, vec![("web".into(), 0)]),
         Operation::Undelete(deployment),

@@ -73,12 +73,15 @@ pub(super) fn rules(
     contents: &dyn ContentSource,
 ) -> RouteRules {
     // Keys that restrict access are taken raw: an empty value must not leave the route open.
+    let (forward_auth, client_headers) = fields.take_raw("forward_auth", forward_auth).unzip();
+
     RouteRules {
         redirect: fields.take_raw("redirect", redirect),
         allow: fields.take_raw("allow", addresses).unwrap_or_default(),
         deny: fields.take_raw("deny", addresses).unwrap_or_default(),
         basic_auth: fields.take_raw("basic_auth", basic_auth),
-        forward_auth: fields.take_raw("forward_auth", forward_auth),
+        forward_auth,
+        auth_client_headers: client_headers.unwrap_or_default(),
         request_headers: fields.take_or_default("request_headers", headers),
         response_headers: fields.take_or_default("response_headers", headers),
         security_headers: fields.take_or_default("security_headers", boolean),
@@ -221,16 +224,27 @@ fn realm(view: View<'_>) -> Option<String> {
     Some(realm)
 }
 
-fn forward_auth(view: View<'_>) -> Option<ForwardAuth> {
+/// Decodes the server, and its `client_headers`.
+fn forward_auth(view: View<'_>) -> Option<(ForwardAuth, Vec<String>)> {
     let name = |view: View<'_>| header_name(view, &string(view)?);
+    let names = |view: View<'_>| -> Option<Vec<String>> { list(name)(view.at_most(MAX_ENTRIES)?) };
     let options = |fields: &mut Fields<'_>| {
-        fields.take("headers", |view| list(name)(view.at_most(MAX_ENTRIES)?))
+        (
+            fields.take("headers", names),
+            fields.take_or_default("client_headers", names),
+        )
     };
-    let (auth, headers) = short_or_long(view, "url", auth_url, options)?;
-    Some(ForwardAuth {
-        headers: headers.unwrap_or_else(|| USER_HEADERS.map(str::to_owned).to_vec()),
-        ..auth
-    })
+    let (auth, (headers, client_headers)) = short_or_long(view, "url", auth_url, options)?;
+
+    let replaced = headers.as_deref().unwrap_or_default();
+    if let Some(name) = client_headers.iter().find(|name| !replaced.contains(name)) {
+        return view.invalid(format!(
+            "client_headers has {name}, which headers does not list; add it there, or remove it"
+        ));
+    }
+
+    let headers = headers.unwrap_or_else(|| USER_HEADERS.map(str::to_owned).to_vec());
+    Some((ForwardAuth { headers, ..auth }, client_headers))
 }
 
 fn auth_url(view: View<'_>) -> Option<ForwardAuth> {

@@ -26,6 +26,9 @@ pub struct RouteRules {
     pub basic_auth: Option<BasicAuth>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub forward_auth: Option<ForwardAuth>,
+    /// The `headers` of `forward_auth` whose values from the client the server sees.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub auth_client_headers: Vec<String>,
     /// Headers to set, by lower-case name. An empty value removes the header.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub request_headers: BTreeMap<String, String>,
@@ -172,6 +175,7 @@ impl RouteRules {
     pub fn admits_same_clients(&self, other: &Self) -> bool {
         (&self.allow, &self.deny) == (&other.allow, &other.deny)
             && (&self.basic_auth, &self.forward_auth) == (&other.basic_auth, &other.forward_auth)
+            && self.auth_client_headers == other.auth_client_headers
     }
 
     /// Returns true if the rules check a password or a session, which must not travel in clear

@@ -1,16 +1,37 @@
-//! The service that holds a DNS zone, for the records of DNS-01 challenges.
+//! The service that holds a DNS zone, for DNS-01 challenges and managed address records.
+
+use std::collections::BTreeSet;
 
 use async_trait::async_trait;
 
-/// A client that changes the TXT records of one zone. Names are fully qualified, without a final
-/// dot; values are base64url. Methods return within minutes, and do not wait for propagation.
+use crate::dns_records::{RecordSet, RecordSetChange};
+
+const UNSUPPORTED: &str = "this provider cannot manage address records";
+
+/// A client that changes the records of one zone. Names are fully qualified, without a final dot.
+/// Changes return within minutes, and do not wait for propagation.
 #[async_trait]
 pub trait DnsProvider: Send + Sync + 'static {
-    /// Creates a TXT record.
+    /// Creates a TXT record, whose value is base64url.
     async fn add(&self, name: &str, value: &str) -> Result<(), DnsProviderError>;
 
     /// Deletes the TXT record that has this value.
     async fn remove(&self, name: &str, value: &str) -> Result<(), DnsProviderError>;
+
+    /// Returns the records of these names, without any that a wildcard supplies. The result may
+    /// include other names, and may split a set into several.
+    async fn record_sets(
+        &self,
+        _names: &BTreeSet<String>,
+    ) -> Result<Vec<RecordSet>, DnsProviderError> {
+        Err(DnsProviderError::new(UNSUPPORTED))
+    }
+
+    /// Replaces a set without leaving it empty in between. Where the provider allows, it fails if
+    /// the set has changed since it was read.
+    async fn replace(&self, _change: &RecordSetChange) -> Result<(), DnsProviderError> {
+        Err(DnsProviderError::new(UNSUPPORTED))
+    }
 }
 
 /// A failed change to a zone. The message is shown to operators and contains no credentials.

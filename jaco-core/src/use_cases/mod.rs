@@ -122,6 +122,8 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         if let Some(lost) = &forecast.node {
             let visible = complete.visible_to(&caller.rights);
             notices.extend(recovery::image_notices(self, &visible, lost).await);
+            plan.clients =
+                view::domain_reach::after_loss(&complete, &visible, &self.consensus(), lost);
             forecast.account_for_majority(&visible, &self.consensus());
         }
         forecast.notices.extend(notices);

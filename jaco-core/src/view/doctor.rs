@@ -348,6 +348,8 @@ fn of_cluster(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Problem>
     let of_records = super::source_problems::problems(state)
         .into_iter()
         .chain(super::floating::problems(state))
+        .chain(super::dns_records::problems(state))
+        .chain(super::domain_reach::problems(state))
         .chain(super::unreadable::problems(state));
     for (topic, problem, advice) in of_records {
         problems.push(Problem::new(topic, problem, advice));

@@ -22,6 +22,9 @@ pub struct DetailedForecast {
     /// The names of the variables that each existing service would gain, lose or see changed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub changed_variables: BTreeMap<ServiceName, BTreeSet<String>>,
+    /// The effect of the lost node on the clients of each domain.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clients: Vec<String>,
 }
 
 impl DetailedForecast {

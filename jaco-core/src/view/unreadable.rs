@@ -24,10 +24,11 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
         let (owner, command) = match kind {
             RecordKind::Deletion | RecordKind::DeletedHistory => (name, "delete"),
             RecordKind::Drill | RecordKind::Epoch | RecordKind::Import => ("cluster", "restore"),
+            RecordKind::DnsZone => (name.trim_start_matches('_'), "dns manage"),
             RecordKind::Generations => (name, "volume adopt"),
             RecordKind::Store => ("cluster", "volume store"),
             // The next report of a node replaces it.
-            RecordKind::Floating | RecordKind::ImageGaps => continue,
+            RecordKind::Domains | RecordKind::Floating | RecordKind::ImageGaps => continue,
             RecordKind::Exposure => ("cluster", "api expose"),
             RecordKind::History => ("cluster", "cluster history on"),
             RecordKind::HostData => (name, "volume forget"),

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::certs::{
-    CertAction, CertSettings, Leaf, PRODUCTION, Probed, STAGING, check, expiring, is_conclusive,
-    plan, probe_answer, renew_at, retries, retry_after, verdict, wake,
+    CertAction, CertSettings, Leaf, PRODUCTION, Probed, STAGING, after_redirect, check, expiring,
+    is_conclusive, is_redirect_to_https, plan, probe_answer, renew_at, retries, retry_after,
+    verdict, wake,
 };
 use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
@@ -427,4 +428,31 @@ fn brief_failure_is_retried_for_half_a_minute() {
 
     let seconds: Vec<u64> = pauses.map(|pause| pause.as_secs()).collect();
     assert_eq!(seconds, [1, 2, 4, 8, 15]);
+}
+
+#[test]
+fn preflight_follows_only_a_redirect_to_the_same_url() {
+    for (status, location, follows) in [
+        (301, "https://a.test/p", true),
+        (308, "https://A.test:443/p", true),
+        (200, "https://a.test/p", false),
+        (301, "http://a.test/p", false),
+        (301, "https://www.a.test/p", false),
+        (301, "https://a.test:8443/p", false),
+        (302, "https://a.test/login", false),
+    ] {
+        assert_eq!(
+            is_redirect_to_https(status, location, "a.test", "/p"),
+            follows,
+            "{location}"
+        );
+    }
+
+    for (status, is_other_server) in [(404, true), (301, true), (502, false), (525, false)] {
+        let probed = after_redirect(Probed::Answered {
+            status,
+            body: String::new(),
+        });
+        assert_eq!(is_conclusive(&probed), is_other_server, "{status}");
+    }
 }

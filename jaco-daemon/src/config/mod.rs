@@ -15,7 +15,7 @@ use jaco_core::certs::dns::{ChallengeZone, DEFAULT_WAIT};
 use jaco_core::cidr::Block;
 use jaco_core::cluster::addresses::Pool;
 use jaco_core::cluster::mesh_pool::MeshPool;
-use jaco_core::cluster::voter_label;
+use jaco_core::cluster::{public_addresses, voter_label};
 use jaco_core::error::{Error, ErrorCode, Report, Span, Violation};
 use jaco_core::images::pruning;
 use jaco_core::manifest::settings::{self, Setting};
@@ -252,7 +252,9 @@ fn check(file: File, environment: &HostEnvironment, errors: &mut Vec<Error>) -> 
         record(invalid("log_level", message));
     }
 
-    if let Err(error) = voter_label::check_value(&file.node_labels) {
+    if let Err(error) = voter_label::check_value(&file.node_labels)
+        .and_then(|()| public_addresses::check_label(&file.node_labels))
+    {
         record(invalid("node_labels", error.message));
     }
 

@@ -1,6 +1,5 @@
 //! Creates and removes the TXT records of DNS-01 challenges for the certificate driver.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jaco_core::certs::dns::{self, ChallengeZone};
@@ -8,17 +7,15 @@ use jaco_core::certs::retries;
 use jaco_core::cluster::certs::{Challenge, Order, Stage};
 use jaco_core::id::Domain;
 use jaco_core::ports::certificate_authority::Refusal;
-use jaco_core::ports::{DnsProvider, DnsProviderError, HostLookup};
+use jaco_core::ports::{DnsProviderError, HostLookup};
 use jaco_core::time::Timestamp;
-use tokio::sync::Mutex;
 
-use crate::supervisor::{report_progress, without_deadline};
+use super::zone_providers::ZoneProviders;
 
 pub(super) struct ChallengeRecords {
     pub(super) zones: Vec<ChallengeZone>,
-    /// The provider of each zone, by its name. Some reject a change while another is in progress.
-    providers: BTreeMap<Domain, Mutex<Arc<dyn DnsProvider>>>,
-    lookup: Arc<dyn HostLookup>,
+    pub(super) providers: Arc<ZoneProviders>,
+    pub(super) lookup: Arc<dyn HostLookup>,
 }
 
 #[derive(Clone, Copy)]
@@ -28,21 +25,6 @@ enum RecordChange {
 }
 
 impl ChallengeRecords {
-    pub(super) fn new(
-        zones: Vec<ChallengeZone>,
-        providers: BTreeMap<Domain, Arc<dyn DnsProvider>>,
-        lookup: Arc<dyn HostLookup>,
-    ) -> Self {
-        let providers = providers.into_iter();
-        Self {
-            zones,
-            providers: providers
-                .map(|(zone, provider)| (zone, Mutex::new(provider)))
-                .collect(),
-            lookup,
-        }
-    }
-
     /// Creates the record of a challenge. If a CNAME delegates its name, replaces that by the
     /// target.
     pub(super) async fn add(&self, domain: &Domain, record: &mut Challenge) -> Result<(), Refusal> {
@@ -115,15 +97,11 @@ impl ChallengeRecords {
         record: &Challenge,
         change: RecordChange,
     ) -> Result<(), DnsProviderError> {
-        let zone = dns::zone_of_record(&self.zones, domain, &record.token);
-        let provider = zone
-            .and_then(|zone| self.providers.get(&zone.name))
-            .ok_or_else(|| {
-                DnsProviderError::new("a CNAME points to this name; add its zone to acme_dns")
-            })?;
+        let unknown =
+            || DnsProviderError::new("a CNAME points to this name; add its zone to acme_dns");
+        let zone = dns::zone_of_record(&self.zones, domain, &record.token).ok_or_else(unknown)?;
+        let provider = self.providers.lock(&zone.name).await.ok_or_else(unknown)?;
 
-        let provider = without_deadline(provider.lock()).await;
-        report_progress();
         match change {
             RecordChange::Add => provider.add(&record.token, &record.answer).await,
             RecordChange::Remove => provider.remove(&record.token, &record.answer).await,

@@ -44,6 +44,8 @@ mod certs;
 mod cleanup;
 mod clock;
 mod dns;
+mod dns_records;
+mod domain_lookups;
 mod firewall;
 pub(crate) mod floating;
 mod heartbeat;
@@ -71,6 +73,7 @@ mod sources;
 mod usage;
 mod usage_history;
 mod volume_copies;
+mod zone_providers;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -221,15 +224,18 @@ fn start_leader_loops(
     };
     supervisor.spawn_loop(member, floating);
 
+    let providers = Arc::new(zone_providers::ZoneProviders::new(
+        &node.ports.ingress.dns_providers,
+    ));
     let cert = certs::CertLoop {
         issuer: Arc::new(certs::CertIssuer {
             member: member.clone(),
             authority: Arc::clone(&node.ports.ingress.authority),
-            records: cert_records::ChallengeRecords::new(
-                node.config.acme.zones.clone(),
-                node.ports.ingress.dns_providers.clone(),
-                Arc::clone(&node.ports.ingress.lookup),
-            ),
+            records: cert_records::ChallengeRecords {
+                zones: node.config.acme.zones.clone(),
+                providers: Arc::clone(&providers),
+                lookup: Arc::clone(&node.ports.ingress.lookup),
+            },
             lookup: Arc::clone(&node.ports.ingress.lookup),
             web: Arc::clone(&node.ports.ingress.web),
             sealer: Arc::clone(&node.sealer),
@@ -240,6 +246,22 @@ fn start_leader_loops(
         warned: Default::default(),
     };
     supervisor.spawn_loop(member, cert);
+
+    let dns_record = dns_records::DnsRecordLoop {
+        member: member.clone(),
+        providers,
+        tasks: TaskSet::new(supervisor, "dns_zone"),
+        follower: Default::default(),
+    };
+    supervisor.spawn_loop(member, dns_record);
+
+    let domain_lookup = domain_lookups::DomainLookupLoop {
+        member: member.clone(),
+        resolver: Arc::clone(&node.ports.ingress.lookup),
+        web: Arc::clone(&node.ports.ingress.web),
+        survey: Default::default(),
+    };
+    supervisor.spawn_loop(member, domain_lookup);
 
     let notify = notify::NotifyLoop {
         member: member.clone(),

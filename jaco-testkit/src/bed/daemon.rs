@@ -55,6 +55,8 @@ impl Daemon {
             "bind_watch",
             "floating",
             "floating_assign",
+            "dns_records",
+            "domain_lookups",
             "image_copies",
             "lone_notices",
             "port_forwards",

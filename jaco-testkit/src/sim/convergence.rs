@@ -45,6 +45,13 @@ pub(crate) async fn check(cluster: &SimCluster) -> Result<(), Broken> {
             .map_err(|broken| format!("{}: {broken}", host.name))?;
     }
 
+    let has_web = state.deployments.contains_key("web");
+    cluster
+        .checks
+        .records
+        .lock()
+        .check_converged(&cluster.hosts, has_web)?;
+
     let addresses = cluster.checks.addresses.lock().clone();
     addresses.check_reachable(&cluster.hosts).await
 }

@@ -18,11 +18,17 @@ use super::world::host::{CrashKind, RECOVERY_TIME, SimHost};
 /// The time for failure detection, `promote_after`, the promotion and a start.
 const FAILOVER_BOUND: Duration = Duration::from_secs(45);
 const PAUSE_BOUND: Duration = Duration::from_secs(6);
+/// The times within which a host leaves the DNS records, and returns to them.
+const WITHDRAWAL_BOUND: Duration = Duration::from_secs(15);
+const RETURN_BOUND: Duration = Duration::from_secs(20 * 60);
 
 /// Runs a drill that suits the deployments.
 pub(crate) async fn run(operator: &Operator) -> Result<(), Broken> {
     let cluster = &operator.cluster;
     cluster.checks.count("drills");
+    if cluster.checks.records.lock().is_managed {
+        return lose_listed_host(cluster).await;
+    }
     if cluster.state().deployments.contains_key("batch") {
         return restart_job(operator).await;
     }
@@ -53,6 +59,25 @@ pub(crate) async fn run(operator: &Operator) -> Result<(), Broken> {
         host.name
     );
     host.faults.lock().down_until = None;
+    Ok(())
+}
+
+async fn lose_listed_host(cluster: &SimCluster) -> Result<(), Broken> {
+    let host = cluster.dice.pick(&cluster.hosts);
+    let is_listed = || cluster.checks.records.lock().lists(host);
+    sleep(RECOVERY_TIME).await;
+    hold!(
+        happens_within(RETURN_BOUND, is_listed).await,
+        "no record: {} serves, but gets no clients",
+        host.name
+    );
+
+    host.crash(CrashKind::Power { keeps_names: false }, WITHDRAWAL_BOUND);
+    hold!(
+        happens_within(WITHDRAWAL_BOUND, || !is_listed()).await,
+        "dead record: clients are still sent to {}",
+        host.name
+    );
     Ok(())
 }
 

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use jaco_core::cluster::Command;
+use jaco_core::dns_records::DnsAction;
 use jaco_core::error::Error;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::checks::records::{ADOPTED_NAME, ZONES};
 use super::checks::rule::{Broken, hold};
 use super::cluster::SimCluster;
 use super::faults::{self, FaultKind};
@@ -43,8 +45,11 @@ impl Scenario {
             let scenario = Self::new(seed, kind);
             let cluster = Arc::clone(&scenario.cluster);
 
-            (cluster, async {
+            (cluster, async move {
                 scenario.set_up().await?;
+                if seed % 3 == 1 {
+                    scenario.manage_records().await?;
+                }
                 script(scenario).await
             })
         })
@@ -163,6 +168,20 @@ impl Scenario {
         formed
             .map_err(|_| "the cluster does not form")?
             .map_err(|error| format!("the cluster does not form: {error:?}"))
+    }
+
+    async fn manage_records(&self) -> Result<(), Broken> {
+        self.cluster.checks.records.lock().is_managed = true;
+        let zones = ZONES.map(|zone| DnsAction::Manage(zone.into(), None));
+
+        for action in zones
+            .into_iter()
+            .chain([DnsAction::Adopt(ADOPTED_NAME.into())])
+        {
+            let written = self.operator.write(self.operator.admin(), action.command());
+            written.await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
     }
 
     async fn check_converged(&self) -> Result<(), Broken> {

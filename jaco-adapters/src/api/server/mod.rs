@@ -7,6 +7,7 @@ mod cluster;
 mod containers;
 mod deploy;
 mod disasters;
+mod dns_records;
 mod exec;
 mod exposure;
 mod files;
@@ -47,6 +48,7 @@ use crate::transport::proto::v1::commits_server::CommitsServer;
 use crate::transport::proto::v1::containers_server::ContainersServer;
 use crate::transport::proto::v1::deploy_server::DeployServer;
 use crate::transport::proto::v1::disasters_server::DisastersServer;
+use crate::transport::proto::v1::dns_records_server::DnsRecordsServer;
 use crate::transport::proto::v1::exec_server::ExecServer;
 use crate::transport::proto::v1::exposure_server::ExposureServer;
 use crate::transport::proto::v1::file_server::FileServer;
@@ -118,6 +120,7 @@ pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
         .add_service(ReleasesServer::new(api.clone()))
         .add_service(ImportsServer::new(api.clone()))
         .add_service(DisastersServer::new(api.clone()))
+        .add_service(DnsRecordsServer::new(api.clone()))
         .add_service(HostDataServer::new(api.clone()))
         .add_service(CommitsServer::new(api.clone()))
         .add_service(SourceServer::new(api.clone()))

@@ -1,14 +1,61 @@
 //! Cloudflare's API, version 4.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
 use http::Method;
 use jaco_core::certs::dns::RECORD_TTL;
+use jaco_core::dns_records::{RecordSet, RecordSetChange, RecordSetKind};
 use jaco_core::ports::{DnsProvider, DnsProviderError};
+use serde::Deserialize;
 use serde_json::json;
 
+use super::failure::unreadable_listing;
 use super::rest::JsonApi;
 
 pub(super) const API: &str = "https://api.cloudflare.com/client/v4";
+
+const PAGE_SIZE: usize = 500;
+/// The TTL that stands for Cloudflare's own choice.
+const AUTOMATIC_TTL: u32 = 1;
+
+#[derive(Deserialize)]
+struct CloudflareRecord {
+    id: String,
+    name: String,
+    #[serde(rename = "type")]
+    kind: String,
+    #[serde(default)]
+    content: String,
+    ttl: u32,
+    #[serde(default)]
+    proxied: bool,
+}
+
+impl CloudflareRecord {
+    fn value(&self) -> &str {
+        self.content.trim_matches('"')
+    }
+
+    /// Returns the time for which clients cache the address. Behind the proxy, they never see it.
+    fn seconds(&self) -> u32 {
+        match self.ttl {
+            _ if self.proxied => 0,
+            AUTOMATIC_TTL => 300,
+            seconds => seconds,
+        }
+    }
+
+    fn to_set(&self) -> Option<RecordSet> {
+        let kind = RecordSetKind::parse(&self.kind)?;
+        Some(RecordSet::new(
+            &self.name,
+            kind,
+            self.seconds(),
+            [self.value()],
+        ))
+    }
+}
 
 pub(super) struct Cloudflare {
     pub(super) api: JsonApi,
@@ -16,12 +63,7 @@ pub(super) struct Cloudflare {
 }
 
 impl Cloudflare {
-    /// Returns the path of the zone's records, and the ID of this record if it exists.
-    async fn find(
-        &self,
-        name: &str,
-        value: &str,
-    ) -> Result<(String, Option<String>), DnsProviderError> {
+    async fn records_path(&self) -> Result<String, DnsProviderError> {
         let zone = &self.zone;
         let zones = format!("/zones?name={zone}");
         let zones = self.api.call(Method::GET, &zones, None).await?;
@@ -30,7 +72,39 @@ impl Cloudflare {
                 "the token has no access to the zone {zone}"
             )));
         };
-        let path = format!("/zones/{id}/dns_records");
+        Ok(format!("/zones/{id}/dns_records"))
+    }
+
+    async fn list(
+        &self,
+        path: &str,
+        filter: &str,
+    ) -> Result<Vec<CloudflareRecord>, DnsProviderError> {
+        let mut records = Vec::new();
+
+        for page in 1_u64.. {
+            let query = format!("{path}?page={page}&per_page={PAGE_SIZE}{filter}");
+            let listed = self.api.call(Method::GET, &query, None).await?;
+            let found = Vec::<CloudflareRecord>::deserialize(&listed["result"])
+                .map_err(|_| unreadable_listing())?;
+
+            let pages = listed["result_info"]["total_pages"].as_u64();
+            let is_last = found.is_empty() || pages.is_some_and(|pages| page >= pages);
+            records.extend(found);
+            if is_last {
+                break;
+            }
+        }
+        Ok(records)
+    }
+
+    /// Returns the path of the zone's records, and the ID of this TXT record if it exists.
+    async fn find(
+        &self,
+        name: &str,
+        value: &str,
+    ) -> Result<(String, Option<String>), DnsProviderError> {
+        let path = self.records_path().await?;
         let query = format!("{path}?type=TXT&name.exact={name}");
         let records = self.api.call(Method::GET, &query, None).await?;
         let mut records = records["result"].as_array().into_iter().flatten();
@@ -60,6 +134,66 @@ impl DnsProvider for Cloudflare {
             self.api
                 .call(Method::DELETE, &format!("{path}/{id}"), None)
                 .await?;
+        }
+        Ok(())
+    }
+
+    async fn record_sets(&self, _: &BTreeSet<String>) -> Result<Vec<RecordSet>, DnsProviderError> {
+        let records = self.list(&self.records_path().await?, "").await?;
+        Ok(records
+            .iter()
+            .filter_map(CloudflareRecord::to_set)
+            .collect())
+    }
+
+    async fn replace(&self, change: &RecordSetChange) -> Result<(), DnsProviderError> {
+        let RecordSetChange { old, new, .. } = change;
+        let path = self.records_path().await?;
+        let mut records = self
+            .list(&path, &format!("&name.exact={}", new.name))
+            .await?;
+
+        // A record without the proxy would reveal an address that the proxy hides.
+        let is_proxied = records.iter().any(|record| record.proxied);
+        records.retain(|record| record.kind == new.kind.as_str());
+        if records
+            .iter()
+            .any(|record| !old.values.contains(record.value()))
+        {
+            return Err(DnsProviderError::new(
+                "the records have changed since they were read",
+            ));
+        }
+
+        // A batch would delete first, and does not reach the name servers as one change.
+        for value in &new.values {
+            match records.iter().find(|record| record.value() == value) {
+                Some(record) if record.seconds() <= new.ttl => {}
+                Some(record) => {
+                    let body = json!({"type": record.kind, "name": new.name, "ttl": new.ttl});
+                    self.api
+                        .call(Method::PATCH, &format!("{path}/{}", record.id), Some(body))
+                        .await?;
+                }
+                None => {
+                    let body = json!({
+                        "type": new.kind.as_str(),
+                        "name": new.name,
+                        "content": new.quoted(value),
+                        "ttl": if is_proxied { AUTOMATIC_TTL } else { new.ttl },
+                        "proxied": is_proxied,
+                    });
+                    self.api.call(Method::POST, &path, Some(body)).await?;
+                }
+            }
+        }
+
+        for record in &records {
+            if !new.values.contains(record.value()) {
+                self.api
+                    .call(Method::DELETE, &format!("{path}/{}", record.id), None)
+                    .await?;
+            }
         }
         Ok(())
     }

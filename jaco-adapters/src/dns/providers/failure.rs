@@ -18,3 +18,8 @@ pub(super) fn refused(status: impl std::fmt::Display, message: &str) -> DnsProvi
     let separator = if message.is_empty() { "" } else { ": " };
     DnsProviderError(format!("{status}{separator}{message}"))
 }
+
+/// Returns the error for a malformed listing. An empty one would make foreign names look free.
+pub(super) fn unreadable_listing() -> DnsProviderError {
+    DnsProviderError::new("the provider's list of records is malformed")
+}

@@ -1,4 +1,5 @@
-//! Creates and deletes the TXT records of DNS-01 challenges. See `docs/concepts/certificates.md`.
+//! Changes the TXT records of DNS-01 challenges, and the address records of managed zones. See
+//! `docs/concepts/certificates.md` and `docs/guides/dns-records.md`.
 
 mod cloudflare;
 mod failure;

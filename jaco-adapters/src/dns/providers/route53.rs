@@ -1,16 +1,19 @@
 //! Amazon Route 53, with requests signed by Signature Version 4.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
 use aws_lc_rs::hmac;
-use http::Request;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{Method, Request};
 use jaco_core::certs::dns::RECORD_TTL;
+use jaco_core::dns_records::{RecordSet, RecordSetChange, RecordSetKind};
 use jaco_core::hash::{hex, sha256_hex};
 use jaco_core::ports::{Clock, DnsProvider, DnsProviderError};
 use jaco_core::secret::Secret;
 use jaco_core::time::Timestamp;
 
-use super::failure::refused;
+use super::failure::{refused, unreadable_listing};
 use super::rest;
 use crate::system::SystemClock;
 
@@ -29,43 +32,58 @@ pub(super) struct Route53 {
 
 impl Route53 {
     async fn change(&self, action: &str, name: &str, value: &str) -> Result<(), DnsProviderError> {
+        let set = RecordSet::new(name, RecordSetKind::Txt, RECORD_TTL, [value]);
+        self.send_batch(&change_element(action, &set)).await
+    }
+
+    async fn send_batch(&self, changes: &str) -> Result<(), DnsProviderError> {
         let body = format!(
             "<ChangeResourceRecordSetsRequest \
-             xmlns=\"https://route53.amazonaws.com/doc/2013-04-01/\"><ChangeBatch><Changes><Change>\
-             <Action>{action}</Action><ResourceRecordSet><Name>{name}.</Name><Type>TXT</Type>\
-             <TTL>{RECORD_TTL}</TTL><ResourceRecords><ResourceRecord><Value>\"{value}\"</Value>\
-             </ResourceRecord></ResourceRecords></ResourceRecordSet></Change></Changes>\
-             </ChangeBatch></ChangeResourceRecordSetsRequest>"
+             xmlns=\"https://route53.amazonaws.com/doc/2013-04-01/\"><ChangeBatch><Changes>\
+             {changes}</Changes></ChangeBatch></ChangeResourceRecordSetsRequest>"
         );
-        let path = format!("/2013-04-01/hostedzone/{}/rrset/", self.hosted_zone_id);
+        self.send(Method::POST, "rrset/", body).await.map(drop)
+    }
+
+    /// Requests a resource of the hosted zone, and returns the body of a successful response.
+    async fn send(
+        &self,
+        method: Method,
+        resource: &str,
+        body: String,
+    ) -> Result<String, DnsProviderError> {
+        let target = format!("/2013-04-01/hostedzone/{}/{resource}", self.hosted_zone_id);
         let time = basic_format(SystemClock.now());
-        let request = Request::post(format!("{}{path}", self.api))
+        let request = Request::builder()
+            .method(&method)
+            .uri(format!("{}{target}", self.api))
             .header(
                 AUTHORIZATION,
-                self.authorization("route53", &path, &time, &body),
+                self.authorization("route53", &method, &target, &time, &body),
             )
             .header(CONTENT_TYPE, "application/xml")
             .header("x-amz-date", time);
         let (status, text) = rest::send(request, body).await?;
         if status.is_success() {
-            return Ok(());
+            return Ok(text);
         }
-        let message = text.split_once("<Message>");
-        let message = message.and_then(|(_, rest)| rest.split('<').next());
+        let message = elements(&text, "Message").next();
         Err(refused(status, message.unwrap_or_default()))
     }
 
-    /// Returns the `Authorization` header of a POST request without a query.
+    /// Returns the `Authorization` header of a request, whose query must be sorted and encoded.
     pub(super) fn authorization(
         &self,
         service: &str,
-        path: &str,
+        method: &Method,
+        target: &str,
         time: &str,
         body: &str,
     ) -> String {
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let host = self.api.rsplit('/').next().unwrap_or_default();
         let request = format!(
-            "POST\n{path}\n\nhost:{host}\nx-amz-date:{time}\n\n{SIGNED_HEADERS}\n{}",
+            "{method}\n{path}\n{query}\nhost:{host}\nx-amz-date:{time}\n\n{SIGNED_HEADERS}\n{}",
             sha256_hex(body.as_bytes())
         );
         let scope = format!("{}/{REGION}/{service}/aws4_request", &time[..8]);
@@ -95,6 +113,132 @@ impl DnsProvider for Route53 {
     async fn remove(&self, name: &str, value: &str) -> Result<(), DnsProviderError> {
         self.change("DELETE", name, value).await
     }
+
+    async fn record_sets(&self, _: &BTreeSet<String>) -> Result<Vec<RecordSet>, DnsProviderError> {
+        let mut sets = Vec::new();
+        let mut query = String::new();
+
+        loop {
+            let page = self
+                .send(Method::GET, &format!("rrset{query}"), String::new())
+                .await?;
+            for xml in elements(&page, "ResourceRecordSet") {
+                sets.extend(record_set(xml)?);
+            }
+
+            let next = next_query(&page);
+            match elements(&page, "IsTruncated").next() {
+                Some("false") => return Ok(sets),
+                Some("true") if next != query => query = next,
+                _ => return Err(unreadable_listing()),
+            }
+        }
+    }
+
+    async fn replace(&self, change: &RecordSetChange) -> Result<(), DnsProviderError> {
+        // The batch is one transaction, which fails unless the deleted set matches exactly.
+        let steps = [("DELETE", &change.old), ("CREATE", &change.new)];
+        let changes: String = steps
+            .into_iter()
+            .filter(|(_, set)| !set.values.is_empty())
+            .map(|(action, set)| change_element(action, set))
+            .collect();
+
+        self.send_batch(&changes).await
+    }
+}
+
+fn change_element(action: &str, set: &RecordSet) -> String {
+    let RecordSet { name, ttl, .. } = set;
+    let kind = set.kind.as_str();
+    let mut records = String::new();
+    for value in &set.values {
+        let value = set.quoted(value).replace('&', "&amp;").replace('<', "&lt;");
+        records += &format!("<ResourceRecord><Value>{value}</Value></ResourceRecord>");
+    }
+
+    format!(
+        "<Change><Action>{action}</Action><ResourceRecordSet><Name>{name}.</Name>\
+         <Type>{kind}</Type><TTL>{ttl}</TTL><ResourceRecords>{records}</ResourceRecords>\
+         </ResourceRecordSet></Change>"
+    )
+}
+
+/// Reads a `ResourceRecordSet`. Returns `None` for an unrelated type.
+fn record_set(xml: &str) -> Result<Option<RecordSet>, DnsProviderError> {
+    let field = |tag| elements(xml, tag).next().ok_or_else(unreadable_listing);
+    let name = field("Name")?.replace("\\052", "*");
+    let has_policy = ["AliasTarget", "SetIdentifier", "TrafficPolicyInstanceId"]
+        .into_iter()
+        .any(|tag| field(tag).is_ok());
+
+    let (kind, ttl) = match RecordSetKind::parse(field("Type")?) {
+        None => return Ok(None),
+        Some(_) if has_policy => (RecordSetKind::Alias, 0),
+        Some(kind) => (
+            kind,
+            field("TTL")?.parse().map_err(|_| unreadable_listing())?,
+        ),
+    };
+    Ok(Some(RecordSet::new(
+        &name,
+        kind,
+        ttl,
+        elements(xml, "Value").map(unescaped),
+    )))
+}
+
+/// Returns the query for the page after this one.
+fn next_query(page: &str) -> String {
+    let parameters = [
+        ("identifier", "NextRecordIdentifier"),
+        ("name", "NextRecordName"),
+        ("type", "NextRecordType"),
+    ];
+    let encode = |byte: u8| {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
+    };
+
+    let pairs = parameters.into_iter().filter_map(|(key, tag)| {
+        let value: String = unescaped(elements(page, tag).next()?)
+            .bytes()
+            .map(encode)
+            .collect();
+        Some(format!("{key}={value}"))
+    });
+    format!("?{}", Vec::from_iter(pairs).join("&"))
+}
+
+/// Returns the content of each element with this tag. Below the root, the API uses no attributes.
+fn elements<'a>(mut xml: &'a str, tag: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    let start = format!("<{tag}>");
+    let end = format!("</{tag}>");
+
+    std::iter::from_fn(move || {
+        let (content, rest) = xml.split_once(&start)?.1.split_once(&end)?;
+        xml = rest;
+        Some(content)
+    })
+}
+
+fn unescaped(text: &str) -> String {
+    let entities = [
+        ("&quot;", "\""),
+        ("&#34;", "\""),
+        ("&apos;", "'"),
+        ("&lt;", "<"),
+        ("&gt;", ">"),
+        ("&amp;", "&"),
+    ];
+    entities
+        .into_iter()
+        .fold(text.to_owned(), |text, (entity, plain)| {
+            text.replace(entity, plain)
+        })
 }
 
 /// Formats a time like `20150830T123600Z`.

@@ -5,12 +5,14 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{Method, Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use jaco_core::dns_records::RecordSetKind::{A, Aaaa, Alias, Txt};
+use jaco_core::dns_records::{RecordSet, RecordSetChange};
 use jaco_core::ports::DnsProvider;
 use jaco_core::time::Timestamp;
 use parking_lot::Mutex;
@@ -160,7 +162,13 @@ fn route53_signature_matches_the_aws_test_suite() {
     let time = basic_format(Timestamp::parse("2015-08-30T12:36:00.5Z").unwrap());
     // The case `post-vanilla`. Nothing is sent.
     assert_eq!(
-        route53("https://example.amazonaws.com").authorization("service", "/", &time, ""),
+        route53("https://example.amazonaws.com").authorization(
+            "service",
+            &Method::POST,
+            "/",
+            &time,
+            ""
+        ),
         "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/service/aws4_request, \
          SignedHeaders=host;x-amz-date, \
          Signature=5da7c1a2acd57cee7505fc6676e4e544621c30862966e37dddb68e92efbe5d6b"
@@ -195,7 +203,8 @@ async fn route53_request_matches_that_of_botocore() {
     // botocore 1.45.8 computes this for the same change. The signature covers the host, the path
     // and the body. Nothing is sent to this host.
     let signature = "51bf292d551321eebeb974e72384ea93fb7eaca3db2a6424f41f6162cfb2b61a";
-    let signed = route53(API).authorization("route53", path, "20150830T123600Z", body);
+    let signed =
+        route53(API).authorization("route53", &Method::POST, path, "20150830T123600Z", body);
     assert!(signed.ends_with(signature), "{signed} {body}");
 }
 
@@ -215,5 +224,227 @@ async fn failed_hook_reports_its_last_line() {
         failure(&missing)
             .await
             .starts_with("cannot run /missing/hook")
+    );
+}
+
+const APEX: &str = "example.com";
+
+fn addresses(ttl: u32, old: &[&str], new: &[&str]) -> RecordSetChange {
+    RecordSetChange::new(RecordSet::new(APEX, A, ttl, old), 60, new)
+}
+
+async fn listing(provider: &dyn DnsProvider) -> Option<Vec<RecordSet>> {
+    provider.record_sets(&[APEX.to_owned()].into()).await.ok()
+}
+
+const CLOUDFLARE_ZONE: (&str, u16, &str) = (
+    "GET /zones?name=example.com",
+    200,
+    r#"{"result":[{"id":"z"}]}"#,
+);
+
+/// Returns a page of A records with an automatic TTL. Each has its address as its ID.
+fn cloudflare_page(addresses: &[&str], proxied: bool, pages: u32) -> String {
+    let record = |address| {
+        json!({
+            "id": address, "name": APEX, "type": "A",
+            "content": address, "ttl": 1, "proxied": proxied,
+        })
+    };
+    let records: Value = addresses.iter().map(record).collect();
+    json!({"result": records, "result_info": {"total_pages": pages}}).to_string()
+}
+
+#[tokio::test]
+async fn cloudflare_lists_every_page() {
+    let [first, second] =
+        [1, 2].map(|page| format!("GET /zones/z/dns_records?page={page}&per_page=500"));
+    let mock = MockApi::start(&[
+        CLOUDFLARE_ZONE,
+        (&first, 200, &cloudflare_page(&["192.0.2.1"], false, 2)),
+        (&second, 200, &cloudflare_page(&["192.0.2.2"], true, 2)),
+        CLOUDFLARE_ZONE,
+        (&first, 200, r#"{"result":null}"#),
+    ])
+    .await;
+    let provider = Cloudflare {
+        api: mock.api(),
+        zone: APEX.to_owned(),
+    };
+
+    let expected = [
+        RecordSet::new(APEX, A, 300, ["192.0.2.1"]),
+        RecordSet::new(APEX, A, 0, ["192.0.2.2"]),
+    ];
+    assert_eq!(listing(&provider).await.unwrap(), expected);
+    assert_eq!(listing(&provider).await, None);
+}
+
+#[tokio::test]
+async fn cloudflare_adds_before_it_deletes_and_keeps_the_proxy() {
+    let list = "GET /zones/z/dns_records?page=1&per_page=500&name.exact=example.com";
+    let mock = MockApi::start(&[
+        CLOUDFLARE_ZONE,
+        (list, 200, &cloudflare_page(&["192.0.2.1"], true, 1)),
+        ("POST /zones/z/dns_records", 200, "{}"),
+        ("DELETE /zones/z/dns_records/192.0.2.1", 200, "{}"),
+        CLOUDFLARE_ZONE,
+        (list, 200, &cloudflare_page(&["192.0.2.2"], false, 1)),
+        ("PATCH /zones/z/dns_records/192.0.2.2", 200, "{}"),
+        CLOUDFLARE_ZONE,
+        (list, 200, &cloudflare_page(&["192.0.2.9"], false, 1)),
+    ])
+    .await;
+    let provider = Cloudflare {
+        api: mock.api(),
+        zone: APEX.to_owned(),
+    };
+
+    let moved = addresses(0, &["192.0.2.1"], &["192.0.2.2"]);
+    provider.replace(&moved).await.unwrap();
+    assert_eq!(
+        mock.json(2),
+        json!({"type": "A", "name": APEX, "content": "192.0.2.2", "ttl": 1, "proxied": true})
+    );
+
+    provider
+        .replace(&addresses(300, &["192.0.2.2"], &["192.0.2.2"]))
+        .await
+        .unwrap();
+    assert_eq!(mock.json(6), json!({"type": "A", "name": APEX, "ttl": 60}));
+    assert!(
+        provider
+            .replace(&moved)
+            .await
+            .unwrap_err()
+            .0
+            .contains("have changed")
+    );
+}
+
+#[tokio::test]
+async fn hetzner_lists_creates_replaces_and_deletes_sets() {
+    let done = r#"{"action":{"id":7,"status":"success"}}"#;
+    let first = r#"{"meta":{"pagination":{"next_page":2}},"rrsets":[
+        {"name":"@","type":"A","ttl":null,"records":[{"value":"192.0.2.1"}]},
+        {"name":"@","type":"MX","ttl":60,"records":[{"value":"1 mail"}]}]}"#;
+    let second = r#"{"meta":{"pagination":{"next_page":null}},"rrsets":[
+        {"name":"_m","type":"TXT","ttl":60,"records":[{"value":"\"v\""}]}]}"#;
+    let mock = MockApi::start(&[
+        (
+            "GET /zones/example.com/rrsets?page=1&per_page=50",
+            200,
+            first,
+        ),
+        (
+            "GET /zones/example.com/rrsets?page=2&per_page=50",
+            200,
+            second,
+        ),
+        ("POST /zones/example.com/rrsets", 201, done),
+        (
+            "POST /zones/example.com/rrsets/@/A/actions/set_records",
+            201,
+            done,
+        ),
+        (
+            "POST /zones/example.com/rrsets/@/A/actions/change_ttl",
+            201,
+            done,
+        ),
+        ("DELETE /zones/example.com/rrsets/@/A", 201, done),
+    ])
+    .await;
+    let provider = Hetzner {
+        api: mock.api(),
+        zone: APEX.to_owned(),
+    };
+
+    let expected = [
+        RecordSet::new(APEX, A, u32::MAX, ["192.0.2.1"]),
+        RecordSet::new("_m.example.com", Txt, 60, ["v"]),
+    ];
+    assert_eq!(listing(&provider).await.unwrap(), expected);
+    for change in [
+        addresses(60, &[], &["192.0.2.2"]),
+        addresses(3_600, &["192.0.2.1"], &["192.0.2.2"]),
+        addresses(60, &["192.0.2.2"], &[]),
+    ] {
+        provider.replace(&change).await.unwrap();
+    }
+
+    let records = json!([{"value": "192.0.2.2"}]);
+    assert_eq!(
+        mock.json(2),
+        json!({"name": "@", "type": "A", "ttl": 60, "records": records})
+    );
+    assert_eq!(mock.json(3), json!({"records": records}));
+    assert_eq!(mock.json(4), json!({"ttl": 60}));
+}
+
+#[tokio::test]
+async fn route53_lists_pages_wildcards_and_aliases() {
+    let first = r"<ResourceRecordSets><ResourceRecordSet><Name>example.com.</Name><Type>A</Type>
+        <AliasTarget><DNSName>lb.test.</DNSName></AliasTarget></ResourceRecordSet>
+        </ResourceRecordSets><IsTruncated>true</IsTruncated>
+        <NextRecordName>\052.example.com.</NextRecordName><NextRecordType>A</NextRecordType>";
+    let second = r"<ResourceRecordSets><ResourceRecordSet><Name>\052.example.com.</Name>
+        <Type>TXT</Type><TTL>300</TTL><ResourceRecords><ResourceRecord><Value>&quot;v&quot;</Value>
+        </ResourceRecord></ResourceRecords></ResourceRecordSet></ResourceRecordSets>
+        <IsTruncated>false</IsTruncated>";
+    let start = "GET /2013-04-01/hostedzone/Z1/rrset";
+    let next = "/2013-04-01/hostedzone/Z1/rrset?name=%5C052.example.com.&type=A";
+    let mock = MockApi::start(&[
+        (start, 200, first),
+        (&format!("GET {next}"), 200, second),
+        (start, 200, "<html>"),
+    ])
+    .await;
+
+    let expected = [
+        RecordSet::new(APEX, Alias, 0, None::<&str>),
+        RecordSet::new("*.example.com", Txt, 300, ["v"]),
+    ];
+    assert_eq!(listing(&route53(&mock.url)).await.unwrap(), expected);
+    assert_eq!(listing(&route53(&mock.url)).await, None);
+
+    // botocore 1.45.11 computes this for the second request. Nothing is sent to this host.
+    let signature = "1a7945d2decaaecc2654d20f8d5098119300df636bb97d541c655ec2ede1c5fc";
+    let signed = route53(API).authorization("route53", &Method::GET, next, "20150830T123600Z", "");
+    assert!(signed.ends_with(signature), "{signed}");
+}
+
+#[tokio::test]
+async fn route53_replaces_a_set_in_one_batch() {
+    let mock = MockApi::start(&[("POST /2013-04-01/hostedzone/Z1/rrset/", 200, "")]).await;
+    let change = addresses(300, &["192.0.2.1"], &["192.0.2.2", "192.0.2.3"]);
+    route53(&mock.url).replace(&change).await.unwrap();
+
+    // botocore 1.45.11 writes a body with this hash for a DELETE and a CREATE of these sets.
+    let hash = "a8289d7d1f0cc3cb8f693c65bbc6f3471be8d906d18c43edee266e56bc26c491";
+    let (_, body) = &mock.seen.lock()[0];
+    assert_eq!(jaco_core::hash::sha256_hex(body.as_bytes()), hash, "{body}");
+}
+
+#[tokio::test]
+async fn hook_lists_and_sets_records() {
+    let hook = |script| DnsHook(["/bin/sh", "-c", script, "hook"].map(str::to_owned).into());
+
+    let lists = hook(r#"[ "$*" = "list example.com." ] && printf 'MX 1 a\n\nAAAA 2001:db8::1\n'"#);
+    assert_eq!(
+        listing(&lists).await.unwrap(),
+        [RecordSet::new(APEX, Aaaa, 0, ["2001:db8::1"])]
+    );
+    assert_eq!(listing(&hook("echo 192.0.2.1")).await, None);
+    assert_eq!(
+        listing(&hook("echo example.com. 60 IN A 192.0.2.1")).await,
+        None
+    );
+
+    let sets = hook(r#"[ "$*" = "set example.com. A 60 192.0.2.1 192.0.2.2" ]"#);
+    assert_eq!(
+        sets.replace(&addresses(0, &[], &["192.0.2.1", "192.0.2.2"]))
+            .await,
+        Ok(())
     );
 }

@@ -55,7 +55,7 @@ pub(crate) fn config(table: Arc<ArcSwap<Table>>) -> Result<Arc<ServerConfig>, ru
 /// A resolver that selects the certificate by the server name in the ClientHello.
 struct SniResolver {
     table: Arc<ArcSwap<Table>>,
-    /// The certificate for clients without a server name, such as load balancers.
+    /// The certificate for clients without a server name, such as load balancers, and for a CA.
     fallback: OnceLock<Option<Arc<CertifiedKey>>>,
 }
 
@@ -68,10 +68,14 @@ impl fmt::Debug for SniResolver {
 impl ResolvesServerCert for SniResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let table = self.table.load();
+        let fallback = || self.fallback.get_or_init(self_signed).clone();
+
         match hello.server_name() {
-            Some(name) => table.certificate(name).cloned(),
-            None => (table.address_certificate().cloned())
-                .or_else(|| self.fallback.get_or_init(self_signed).clone()),
+            Some(name) => table
+                .certificate(name)
+                .cloned()
+                .or_else(|| table.in_validation.contains(name).then(fallback)?),
+            None => table.address_certificate().cloned().or_else(fallback),
         }
     }
 }

@@ -51,6 +51,14 @@ impl Exchange<'_> {
         target: &Uri,
     ) -> Result<Option<Response<ResponseBody>>, ProxyError> {
         let policy = &rules.policy;
+        let login = policy.rules.forward_auth.as_ref().map(|auth| {
+            let for_proxy = rules.proxy_credentials.take();
+            (
+                auth,
+                forward_auth::credentials(&policy.rules, &head.headers, for_proxy),
+            )
+        });
+
         if let Some(auth) = &policy.service_auth {
             headers::remove_if(&mut head.headers, |name| is_forged_identity(auth, name));
         }
@@ -64,10 +72,9 @@ impl Exchange<'_> {
             head.headers.insert(headers::X_FORWARDED_USER, user);
         }
 
-        let Some(auth) = &policy.rules.forward_auth else {
+        let Some((auth, credentials)) = login else {
             return Ok(None);
         };
-        let credentials = rules.proxy_credentials.take();
         let question = forward_auth::question(auth, &policy.auth_path, head, target, credentials);
         let mut attempts = RequestAttempts {
             context: self.context,

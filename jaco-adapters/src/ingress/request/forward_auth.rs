@@ -9,8 +9,10 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use hyper::{Request, Response, Uri};
-use jaco_core::manifest::route_rules::ForwardAuth;
-use jaco_core::node::ingress::route_rules::{is_hidden_from_auth, is_identity_header};
+use jaco_core::manifest::route_rules::{ForwardAuth, RouteRules};
+use jaco_core::node::ingress::route_rules::{
+    is_hidden_from_auth, is_identity_header, is_shown_to_auth,
+};
 
 use super::headers::{X_FORWARDED_HOST, remove_if};
 use super::response_body::ResponseBody;
@@ -24,6 +26,20 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(50);
 const X_FORWARDED_METHOD: HeaderName = HeaderName::from_static("x-forwarded-method");
 const X_FORWARDED_URI: HeaderName = HeaderName::from_static("x-forwarded-uri");
 
+/// Collects the client's headers that the server sees and the service does not.
+pub(super) fn credentials(
+    rules: &RouteRules,
+    request: &HeaderMap,
+    proxy_credentials: Option<HeaderValue>,
+) -> HeaderMap {
+    request
+        .iter()
+        .filter(|(name, _)| is_shown_to_auth(rules, name.as_str()))
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .chain(proxy_credentials.map(|value| (PROXY_AUTHORIZATION, value)))
+        .collect()
+}
+
 /// Builds the question: a GET without a body that describes the request. `head` must already have
 /// its headers for the upstream, and `target` is the target that the client sent.
 pub(super) fn question(
@@ -31,7 +47,7 @@ pub(super) fn question(
     path: &str,
     head: &Parts,
     target: &Uri,
-    proxy_credentials: Option<HeaderValue>,
+    credentials: HeaderMap,
 ) -> Option<RequestHead> {
     let (mut question, ()) = Request::get(path).body(()).ok()?.into_parts();
     let mut headers = head.headers.clone();
@@ -40,7 +56,7 @@ pub(super) fn question(
         headers.remove(name);
     }
     remove_if(&mut headers, |name| is_hidden_from_auth(auth, name));
-    headers.extend(proxy_credentials.map(|value| (PROXY_AUTHORIZATION, value)));
+    headers.extend(credentials);
     let authority = match auth.port {
         Some(port) => format!("{}:{port}", auth.host),
         None => auth.host.clone(),

@@ -3,7 +3,7 @@
 mod certificate;
 mod upstream;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddrV4;
 use std::sync::Arc;
 
@@ -30,6 +30,8 @@ pub(super) struct Table {
     certificates: HashMap<Domain, Arc<ServedCertificate>>,
     /// The IP address whose certificate a client without a server name gets.
     address: Option<Domain>,
+    /// The domains that get a self-signed certificate, for a CA that follows a redirect.
+    pub(super) in_validation: BTreeSet<Domain>,
     upstreams: BTreeMap<SocketAddrV4, Arc<UpstreamState>>,
     /// Upstreams of earlier tables that may still be in use.
     withdrawn: Vec<Arc<UpstreamState>>,
@@ -92,6 +94,7 @@ impl Table {
             udp_ports: ports.filter(|(_, it)| *it == Protocol::Udp).count(),
             has_on_demand: routes.has_on_demand(),
             address: routes.address_certificate().cloned(),
+            in_validation: routes.domains_in_validation(),
             counts: counted.collect(),
             certificates: certificates.collect(),
             previews: previous.previews.clone(),
@@ -147,7 +150,7 @@ impl Table {
     }
 
     pub(super) fn has_certificates(&self) -> bool {
-        !self.certificates.is_empty()
+        !self.certificates.is_empty() || !self.in_validation.is_empty()
     }
 
     /// Returns the counters of a route in this table, or `None` if requests are not counted.

@@ -499,6 +499,30 @@ fn orders_survive_a_slow_provider_and_follow_a_cname() {
 }
 
 #[test]
+fn first_certificate_is_issued_behind_a_redirect_to_https() {
+    let bed = form(bed("redirect", 1), &[], &json!([]));
+    let address = balancer::start_redirecting(&bed, "shop.test");
+    let domains = ["shop.test", "other.test"].map(str::to_owned);
+    for domain in &domains {
+        bed.acme().set_addresses(domain, &[address]).unwrap();
+    }
+    let host = bed.host(1);
+    let project = Project::new("redirect").unwrap();
+    write(&bed, &project, &domains);
+    apply(host, &project);
+
+    wait_for(host, "shop.test", "issued");
+    let is_served = || fetched(&bed, host, address, "shop.test") == "2 200";
+    poll_until(SOON, "the domain is served over TLS", is_served).unwrap();
+
+    let row = wait_for(host, "other.test", "failed");
+    assert!(
+        row["last_error"].as_str().unwrap().contains("DNS-01"),
+        "{row}"
+    );
+}
+
+#[test]
 fn address_gets_a_certificate_after_a_brief_outage_of_the_ca() {
     let bed = form(bed("ipcert", 1), &[], &json!([]));
     let (host, project) = (bed.host(1), Project::new("ipcert").unwrap());

@@ -49,11 +49,19 @@ fn row(bed: &Bed) -> Value {
 fn shown(from: &Host, address: Ipv4Addr) -> String {
     let line = format!(
         "openssl s_client -connect {address}:443 -servername {DOMAIN} </dev/null 2>/dev/null \
-         | openssl x509 -noout -serial 2>/dev/null"
+         | openssl x509 -noout -serial -subject 2>/dev/null"
     );
     let output = from.run(Command::new("sh").args(["-c", &line])).unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
-    let serial = text.trim().trim_start_matches("serial=");
+    // This one serves the CA during a validation.
+    if text.contains("JACO default certificate") {
+        return String::new();
+    }
+    let serial = text
+        .lines()
+        .next()
+        .unwrap_or_default()
+        .trim_start_matches("serial=");
     serial.trim_start_matches('0').to_lowercase()
 }
 

@@ -11,6 +11,7 @@ use super::records::forget_replica;
 use super::{deploy, migration, previews};
 use crate::cluster::console_logins::ConsoleLogin;
 use crate::cluster::deployment::Deployment;
+use crate::cluster::dns_zones;
 use crate::cluster::epoch::{DrillRecord, OF_CLUSTER};
 use crate::cluster::exposure::ApiExposure;
 use crate::cluster::floating::FloatingRecord;
@@ -43,6 +44,7 @@ pub(crate) fn detach(state: &mut ClusterState) -> Result<(), Error> {
         state.certs.insert(domain, certificate);
     }
 
+    dns_zones::pause_after_restore(state);
     lose_volumes(state);
     lose_host_data(state);
     state.remove_records::<ConsoleLogin>();

@@ -47,6 +47,7 @@ mod crashes;
 mod deleted;
 mod deploy;
 mod detaching;
+mod dns_zones;
 mod events;
 mod failed_runs;
 mod files;
@@ -279,6 +280,8 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, operation: Operation<'_>)
         Operation::ScaleTogether(name, sizes) => {
             deploy::scale_together(state, caller, name, &sizes)
         }
+        Operation::SteerDns(action) => dns_zones::steer(state, by, &action),
+        Operation::ReportDns(report) => dns_zones::report(state, report),
         Operation::Undelete(name) => rollbacks::undelete(state, caller, name),
         Operation::ReportOfNode(node, finding) => node_findings::apply(state, &node, finding),
         Operation::UseStore(step) => imports::step(state, by, step),

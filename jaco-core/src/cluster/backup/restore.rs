@@ -4,6 +4,7 @@ use crate::cluster::apply::{
     end_previews, pause_sources, replace_members, reseal, revoke_all_tokens,
 };
 use crate::cluster::command::NewNode;
+use crate::cluster::dns_zones;
 use crate::cluster::keys::{Resealed, sealed_values};
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
@@ -34,6 +35,7 @@ pub fn restored(
 
     pause_sources(&mut state);
     end_previews(&mut state)?;
+    dns_zones::pause_after_restore(&mut state);
     Ok((state, member))
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::access::Rights;
 use crate::certs::on_demand::DemandRoutes;
+use crate::cluster::dns_zones::ManagedZone;
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{ANY_DOMAIN, Domain, wildcard_of};
@@ -20,6 +21,7 @@ pub(super) fn check(
     let had: BTreeSet<&str> = current.into_iter().flat_map(domains).collect();
     let others = ForeignDomains::of(state, rights);
     let listed: Vec<&str> = rights.domains().collect();
+    let zones = ManagedZone::all(state);
 
     let new_zone = of_previews(spec).filter(|_| of_previews(spec) != current.and_then(of_previews));
 
@@ -41,6 +43,10 @@ pub(super) fn check(
             "another deployment needs it for a rollback"
         } else if others.serve(domain) {
             "a wildcard route of another deployment serves it"
+        } else if ManagedZone::containing(&zones, domain).is_some()
+            && !had_earlier(state, spec, domain)
+        {
+            "JACO would create DNS records for it"
         } else {
             continue;
         };
@@ -53,6 +59,16 @@ pub(super) fn check(
     }
     check_login_servers(state, spec, current, rights)?;
     check_skipped_rules(state, spec, rights)
+}
+
+/// Returns true if a kept revision of the deployment has the domain, as in a rollback.
+fn had_earlier(state: &ClusterState, spec: &DeploymentSpec, domain: &str) -> bool {
+    state.deployments.get(&spec.name).is_some_and(|deployment| {
+        deployment.revisions.values().any(|revision| {
+            domains(&revision.spec).any(|earlier| earlier == domain)
+                || of_previews(&revision.spec).as_deref() == Some(domain)
+        })
+    })
 }
 
 /// Checks that each new `forward_auth` names a domain that has a route, or that the token lists.

@@ -25,7 +25,7 @@ use super::sources::{SourceAction, SourceRecord};
 use super::state::ClusterState;
 use super::update_action::UpdateAction;
 use super::volumes::VolumeId;
-use super::{version_skew, voter_label};
+use super::{public_addresses, version_skew, voter_label};
 use crate::access::entry::EntryRequirement;
 use crate::access::{Author, Caller, Role};
 use crate::cluster::volume_users::volume_users;
@@ -166,6 +166,8 @@ fn check_arguments(
         | Operation::LogOut { .. }
         | Operation::RecordRefusal(_)
         | Operation::ForgetHostData(..)
+        | Operation::SteerDns(_)
+        | Operation::ReportDns(_)
         | Operation::Undelete(_)
         | Operation::ReportOfNode(..)
         | Operation::UseStore(_)
@@ -237,7 +239,10 @@ fn check_for_admin(state: &ClusterState, command: &Command) -> Result<(), Error>
             force: false,
             is_compromised: false,
         } => check_volumes(state, node),
-        Command::NodeLabel { node, set, .. } => voter_label::check_change(state, node, set),
+        Command::NodeLabel { node, set, .. } => {
+            public_addresses::check_label(set)?;
+            voter_label::check_change(state, node, set)
+        }
         // A repeated logout is harmless, but a logout that silently misses the login is not.
         Command::RegistryLogout { registry } if !state.registries.contains_key(registry) => {
             let logins = state.registries.keys();

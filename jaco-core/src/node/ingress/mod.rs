@@ -159,6 +159,22 @@ impl RouteTable {
         route.is_some_and(Route::is_on_demand) && is_domain(host)
     }
 
+    /// Returns the domains that a CA is validating for their first certificate.
+    pub fn domains_in_validation(&self) -> BTreeSet<Domain> {
+        let is_marked = |route: &Route| {
+            route
+                .policy
+                .as_ref()
+                .is_some_and(|policy| policy.is_being_validated)
+        };
+
+        self.domains
+            .iter()
+            .filter(|(_, routes)| routes.iter().any(is_marked))
+            .map(|(domain, _)| domain.clone())
+            .collect()
+    }
+
     /// Returns true if any domain has certificates on demand.
     pub fn has_on_demand(&self) -> bool {
         self.domains.values().flatten().any(Route::is_on_demand)
@@ -511,6 +527,14 @@ fn add_certificates(table: &mut RouteTable, state: &ClusterState) {
         if let Some(challenge) = certificate.order.as_ref().and_then(|o| o.http_challenge()) {
             let Challenge { token, answer } = challenge.clone();
             table.challenges.insert(token, answer);
+
+            if certificate.newest().is_none()
+                && let Some(routes) = table.domains.get_mut(&certificate.domain)
+            {
+                for route in routes.iter_mut().filter(|route| is_served(route)) {
+                    Arc::make_mut(route.policy.get_or_insert_default()).is_being_validated = true;
+                }
+            }
         }
         let routes = table.domains.get(&certificate.domain);
         let routed = routes.is_some_and(|routes| routes.iter().any(is_served));

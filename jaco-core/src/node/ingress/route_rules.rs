@@ -103,6 +103,9 @@ pub struct RoutePolicy {
     pub maintenance: Option<Maintenance>,
     /// True while the route has no replica, and a new one is on its way.
     pub awaits_replica: bool,
+    /// True while a CA validates the domain for its first certificate. A proxy may redirect the CA
+    /// to HTTPS, so the ingress accepts TLS with a self-signed certificate.
+    pub is_being_validated: bool,
     /// The versions behind the route, while its deployment is being updated.
     pub versions: Option<Arc<RouteVersions>>,
     /// The replicas of the canary service.
@@ -302,6 +305,15 @@ pub fn is_forged_identity(auth: &ForwardAuth, name: &str) -> bool {
 pub fn is_hidden_from_auth(auth: &ForwardAuth, name: &str) -> bool {
     let mut original = ORIGINAL_REQUEST_HEADERS.iter();
     original.any(|known| is_same_header(known, name)) || is_forged_identity(auth, name)
+}
+
+/// Returns true if the server sees a client's header `name` only because of `client_headers`.
+pub fn is_shown_to_auth(rules: &RouteRules, name: &str) -> bool {
+    rules.auth_client_headers.iter().any(|shown| shown == name)
+        && !CREDENTIAL_HEADERS.contains(&name)
+        && !ORIGINAL_REQUEST_HEADERS
+            .iter()
+            .any(|known| is_same_header(known, name))
 }
 
 /// Compares header names as many applications do, with `_` equal to `-`.

@@ -372,3 +372,15 @@ fn salt_that_cannot_be_checked_is_named() {
     assert!(notices("my.salt").is_empty());
     assert!(notices("my_salt")[0].contains("salt"));
 }
+
+#[test]
+fn client_headers_must_be_among_the_replaced_ones() {
+    let jaco = "deployment: shop\nroutes: [{domain: a.test, service: web, port: 80, \
+                forward_auth: {url: 'http://web:80/', client_headers: [Remote-User]}}]";
+
+    let refusal = crate::support::Project::default().refused(jaco, "services: {web: {image: w}}");
+    assert!(
+        refusal.contains("remote-user, which headers does not list"),
+        "{refusal}"
+    );
+}

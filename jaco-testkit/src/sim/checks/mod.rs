@@ -6,6 +6,7 @@ pub(crate) mod floating;
 mod hooks;
 mod jobs;
 mod placement;
+pub(crate) mod records;
 mod rollouts;
 pub(crate) mod rule;
 pub(crate) mod services;
@@ -26,6 +27,7 @@ use self::data::DataHistory;
 use self::floating::FloatingLink;
 use self::hooks::HookHistory;
 use self::jobs::Jobs;
+use self::records::ProviderRecords;
 use self::rule::{Broken, Commit};
 use self::traffic::ResolvedAddresses;
 use self::writes::WriteHistory;
@@ -44,6 +46,7 @@ pub(crate) struct Checks {
     pub(crate) writes: Mutex<WriteHistory>,
     /// `None` in a run without a floating address.
     pub(crate) floating: Mutex<Option<FloatingLink>>,
+    pub(crate) records: Mutex<ProviderRecords>,
     jobs: Mutex<Jobs>,
     pub(crate) hooks: Mutex<HookHistory>,
     /// The number of times that each notable event has happened.

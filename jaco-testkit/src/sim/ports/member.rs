@@ -23,6 +23,7 @@ use super::log::SimLog;
 use crate::fakes::{
     FakeBlobStore, FakePki, FakeRemoteNode, FakeRepositories, NodeLink, ServedNode,
 };
+use crate::sim::checks::records::ZONES;
 use crate::sim::world::host::SimHost;
 
 #[async_trait]
@@ -129,6 +130,9 @@ impl NodeAdapters for HostAccess {
         ports.network.firewall = this();
         ports.network.dns = this();
         ports.ingress.proxy = this();
+        for zone in ZONES {
+            ports.ingress.dns_providers.insert(zone.into(), this());
+        }
         ports.health.system = this();
         if let Some(guest) = &self.cluster.guest {
             ports.health.webhook = Arc::clone(guest) as _;

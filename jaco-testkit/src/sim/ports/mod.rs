@@ -3,6 +3,7 @@
 pub(crate) mod access;
 mod application;
 mod disk;
+mod dns_provider;
 mod engine;
 mod floating;
 mod frontends;

@@ -1,0 +1,76 @@
+//! The records that a zone should have.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use crate::cluster::dns_zones::{DnsReport, ManagedZone, ZoneStatus};
+use crate::cluster::operation::Operation;
+use crate::cluster::{ClusterState, Command};
+use crate::hash::sha256_hex;
+use crate::id::Domain;
+
+/// The names of a zone, and the addresses that each should have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ZoneGoal {
+    pub(super) zone: Domain,
+    pub(super) revision: u64,
+    pub(super) addresses: BTreeSet<IpAddr>,
+    pub(super) kept: BTreeSet<Domain>,
+    /// The names whose records are to be deleted.
+    pub(super) expired: BTreeSet<Domain>,
+}
+
+impl ZoneGoal {
+    /// Returns the name of the zone.
+    pub fn zone(&self) -> &Domain {
+        &self.zone
+    }
+
+    /// Returns the names whose records a plan needs.
+    pub fn names_to_read(&self) -> BTreeSet<String> {
+        self.kept
+            .union(&self.expired)
+            .flat_map(|name| [name.to_string(), self.mark_name(name)])
+            .collect()
+    }
+
+    /// Returns false once an admin has changed the settings of the zone.
+    pub fn is_current(&self, state: &ClusterState) -> bool {
+        self.settings(state).is_some()
+    }
+
+    /// Returns the command that records why the zone cannot be read, unless the state has that.
+    pub fn failure(&self, state: &ClusterState, reason: String) -> Option<Command> {
+        let known = self.settings(state)?.status;
+        let status = ZoneStatus {
+            is_checked: true,
+            failure: Some(reason),
+            ..known.clone()
+        };
+
+        (status != known).then(|| self.report(status))
+    }
+
+    pub(super) fn settings(&self, state: &ClusterState) -> Option<ManagedZone> {
+        ManagedZone::named(state, &self.zone).filter(|zone| zone.revision == self.revision)
+    }
+
+    /// Returns the name of the TXT record with the owner of `name`. A record below `name` would
+    /// hide it from a wildcard (RFC 4592, section 2.2.2), so this one is directly below the zone.
+    pub(super) fn mark_name(&self, name: &Domain) -> String {
+        format!(
+            "_jaco-{:.16}.{}",
+            sha256_hex(name.as_str().as_bytes()),
+            self.zone
+        )
+    }
+
+    pub(super) fn report(&self, status: ZoneStatus) -> Command {
+        let report = DnsReport::Zone {
+            name: self.zone.clone(),
+            revision: self.revision,
+            status,
+        };
+        Operation::ReportDns(report).into_command()
+    }
+}

@@ -1,0 +1,432 @@
+//! Managed DNS records, and the findings about where domains point.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use jaco_core::access::{Caller, Rights};
+use jaco_core::certs::{self, CertSettings};
+use jaco_core::cluster::backup::restored;
+use jaco_core::cluster::node::NodeCondition;
+use jaco_core::cluster::{Command, precheck};
+use jaco_core::dns_records::RecordSetKind::{self, A, Aaaa, Alias};
+use jaco_core::dns_records::{
+    DnsAction, DnsNameState, DomainSurvey, RecordSet, ZoneFollower, ZoneGoal, ZonePlan,
+};
+use jaco_core::ports::consensus::ConsensusStatus;
+use jaco_core::view::{dns_records, doctor};
+use jaco_testkit::builders::{Cluster, capacity, new_node, node_report};
+
+use crate::support::shop;
+
+const NAME: &str = "shop.example.com";
+const ROUTE: &str = "routes: [{domain: shop.example.com, service: web, port: 80}]\n";
+const COMPOSE: &str = "services: {web: {image: nginx}}";
+const ALL: &str = "192.0.2.1 192.0.2.2 192.0.2.3";
+
+/// A cluster of three, its leader, and the records at the provider.
+pub struct Site {
+    pub cluster: Cluster,
+    follower: ZoneFollower,
+    records: Vec<RecordSet>,
+    writes: usize,
+    /// The number of writes after which the provider fails.
+    quota: usize,
+}
+
+impl Site {
+    pub fn unmanaged() -> Self {
+        let mut site = Self {
+            cluster: shop::running(ROUTE, COMPOSE),
+            follower: ZoneFollower::default(),
+            records: Vec::new(),
+            writes: 0,
+            quota: usize::MAX,
+        };
+        for number in 1..=3 {
+            site.label(&format!("n{number}"), &format!("192.0.2.{number}"));
+        }
+        site
+    }
+
+    pub fn managed() -> Self {
+        let mut site = Self::unmanaged();
+        site.manage();
+        site
+    }
+
+    /// Records a lookup of the domain that returns these addresses.
+    pub fn resolve(&mut self, addresses: &str) {
+        let state = &self.cluster.state;
+        let addresses = addresses
+            .split(' ')
+            .map(|text| text.parse().unwrap())
+            .collect();
+        let mut lookups = DomainSurvey::default().due(state, self.cluster.now);
+        lookups[0].resolve(state, &addresses);
+
+        if let Some(report) = DomainSurvey::report(state, lookups) {
+            self.cluster.must(report);
+        }
+    }
+
+    fn manage(&mut self) {
+        self.steer(DnsAction::Manage("example.com".into(), None));
+    }
+
+    fn steer(&mut self, action: DnsAction) {
+        self.cluster.must(action.command());
+        self.run(1);
+    }
+
+    fn label(&mut self, node: &str, addresses: &str) {
+        self.cluster.must(label(node, addresses));
+    }
+
+    fn lose(&mut self, node: &str) {
+        shop::lose(&mut self.cluster, &node.into());
+    }
+
+    fn bring_back(&mut self, node: &str) {
+        self.cluster.must(Command::NodeCondition {
+            node: node.into(),
+            condition: NodeCondition::Reachable,
+        });
+        self.cluster.report(node, capacity());
+    }
+
+    fn remove(&mut self, node: &str) {
+        self.cluster.must(Command::NodeRemove {
+            node: node.into(),
+            force: true,
+            is_compromised: false,
+        });
+    }
+
+    fn run(&mut self, seconds: u32) {
+        for _ in 0..seconds {
+            self.cluster.now = self.cluster.now + Duration::from_secs(1);
+            for goal in self
+                .follower
+                .due(&self.cluster.state, &BTreeSet::new(), self.cluster.now)
+            {
+                self.attempt(&goal);
+            }
+        }
+    }
+
+    fn attempt(&mut self, goal: &ZoneGoal) {
+        let plan = |site: &Self| {
+            ZonePlan::new(&site.cluster.state, goal, &site.records, site.cluster.now).unwrap()
+        };
+        let first = plan(self);
+        self.cluster.must(first.claim());
+
+        for change in first
+            .changes
+            .into_values()
+            .flatten()
+            .take(self.quota - self.writes)
+        {
+            self.writes += 1;
+            self.records
+                .retain(|set| set.name != change.new.name || set.kind != change.new.kind);
+            self.records
+                .extend(Some(change.new).filter(|set| !set.values.is_empty()));
+        }
+        if let Some(outcome) = plan(self).outcome(BTreeMap::new()) {
+            self.cluster.must(outcome);
+        }
+    }
+
+    fn values(&self, kind: RecordSetKind) -> String {
+        let sets = self
+            .records
+            .iter()
+            .filter(|set| set.name == NAME && set.kind == kind);
+        Vec::from_iter(sets.flat_map(|set| set.values.clone())).join(" ")
+    }
+
+    fn state(&self) -> DnsNameState {
+        dns_records::list(&self.cluster.state).zones[0].names[0].state
+    }
+
+    fn problems(&self) -> String {
+        let findings = doctor::examine(&self.cluster.state, &ConsensusStatus::default()).findings;
+        let problems = findings.into_iter().map(|finding| finding.problem);
+        problems
+            .filter(|problem| problem.contains("example.com"))
+            .collect()
+    }
+}
+
+fn label(node: &str, addresses: &str) -> Command {
+    Command::NodeLabel {
+        node: node.into(),
+        set: [("jaco.public-address".to_owned(), addresses.to_owned())].into(),
+        remove: BTreeSet::new(),
+    }
+}
+
+#[test]
+fn node_leaves_quickly_and_returns_more_slowly_each_time() {
+    let mut site = Site::managed();
+
+    for delay in [30, 60, 120] {
+        site.lose("n3");
+        site.run(4);
+        site.bring_back("n3");
+        site.run(delay);
+        assert_eq!(site.values(A), "192.0.2.1 192.0.2.2");
+        site.run(1);
+        assert_eq!(site.values(A), ALL);
+    }
+}
+
+#[test]
+fn brief_loss_and_new_leader_change_nothing() {
+    let mut site = Site::managed();
+    let writes = site.writes;
+
+    site.follower = ZoneFollower::default();
+    site.lose("n3");
+    site.run(2);
+    site.bring_back("n3");
+    site.run(600);
+    assert_eq!((site.writes, site.problems()), (writes, String::new()));
+}
+
+#[test]
+fn last_records_stay_until_any_node_serves() {
+    let mut site = Site::managed();
+    for node in ["n1", "n2", "n3"] {
+        site.lose(node);
+        site.run(5);
+    }
+    assert_eq!(site.values(A), "192.0.2.3");
+    assert!(site.problems().contains("no node that serves"));
+
+    site.bring_back("n1");
+    site.run(1);
+    assert_eq!(site.values(A), "192.0.2.1");
+}
+
+#[test]
+fn dead_ipv6_address_goes_and_last_ipv4_address_stays() {
+    for (lost, ipv6) in [("n1", "2001:db8::2"), ("n2", "")] {
+        let mut site = Site::managed();
+        site.label("n2", "2001:db8::2");
+        site.label("n3", "none");
+        site.run(1);
+
+        site.lose(lost);
+        site.run(5);
+        assert_eq!([site.values(A), site.values(Aaaa)], ["192.0.2.1", ipv6]);
+    }
+}
+
+#[test]
+fn private_and_temporary_addresses_are_not_published() {
+    let mut site = Site {
+        cluster: shop::running(ROUTE, COMPOSE),
+        ..Site::unmanaged()
+    };
+    site.manage();
+    assert!(site.records.is_empty() && site.problems().contains("behind NAT"));
+
+    for (node, addresses) in [
+        ("n1", "10.0.0.1 192.0.2.1 2001:db8::1 fe80::1"),
+        ("n2", "100.64.0.2 2001:db8::2 2001:db8::ab"),
+    ] {
+        let mut report = Box::new(node_report(node, capacity()));
+        report.addresses = addresses
+            .split(' ')
+            .map(|text| text.parse().unwrap())
+            .collect();
+        site.cluster.must(Command::NodeReport {
+            node: node.into(),
+            report,
+        });
+    }
+    site.run(1);
+    assert_eq!(
+        [site.values(A), site.values(Aaaa)],
+        ["192.0.2.1", "2001:db8::1"]
+    );
+}
+
+#[test]
+fn foreign_addresses_stay_until_adopted_and_aliases_always() {
+    for (kind, adopted) in [(A, ALL), (Alias, "")] {
+        let mut site = Site::unmanaged();
+        site.records
+            .push(RecordSet::new(NAME, kind, 3_600, ["198.51.100.1"]));
+        site.manage();
+        assert_eq!((site.writes, site.problems()), (0, String::new()));
+
+        site.steer(DnsAction::Adopt(NAME.into()));
+        assert_eq!(site.values(A), adopted);
+    }
+}
+
+#[test]
+fn edit_at_the_provider_stands_even_after_an_adoption() {
+    let mut site = Site::managed();
+    site.steer(DnsAction::Adopt(NAME.into()));
+    site.records
+        .push(RecordSet::new(NAME, A, 60, ["198.51.100.1"]));
+    let edited = site.records.clone();
+
+    site.lose("n3");
+    site.run(60);
+    assert_eq!(site.state(), DnsNameState::Edited);
+    assert!(site.problems().contains("added at the provider"));
+
+    site.steer(DnsAction::Release(NAME.into()));
+    site.run(700);
+    assert_eq!((site.problems(), site.records), (String::new(), edited));
+}
+
+#[test]
+fn restored_cluster_waits_and_then_keeps_the_original_out() {
+    let mut original = Site::managed();
+    let mut copy = Site::unmanaged();
+    copy.cluster.state = restored(
+        &original.cluster.state,
+        &new_node("n9"),
+        original.cluster.now,
+    )
+    .unwrap()
+    .0;
+    copy.cluster.report("n9", capacity());
+    copy.label("n9", "192.0.2.9");
+    copy.records = original.records.clone();
+    copy.run(60);
+    assert!(copy.writes == 0 && copy.problems().contains("paused"));
+
+    copy.manage();
+    original.records = copy.records;
+    original.run(600);
+    assert_eq!(original.values(A), "192.0.2.9");
+    assert_eq!(original.state(), DnsNameState::Contested);
+}
+
+#[test]
+fn new_leader_completes_a_change_that_failed_at_any_step() {
+    for quota in 0..3 {
+        let mut site = Site {
+            quota,
+            ..Site::unmanaged()
+        };
+        site.label("n3", "192.0.2.3,2001:db8::3");
+        site.manage();
+        assert_eq!(site.state(), DnsNameState::Failed);
+        assert!(site.problems().contains("do not follow the nodes"));
+
+        site.remove("n3");
+        site.follower = ZoneFollower::default();
+        site.quota = usize::MAX;
+        site.run(1);
+        assert_eq!(
+            [site.values(A), site.problems()],
+            ["192.0.2.1 192.0.2.2", ""]
+        );
+    }
+}
+
+#[test]
+fn records_of_routes_and_previews_go_after_ten_minutes() {
+    let mut site = Site::managed();
+    let previews = format!("{ROUTE}previews: {{domain: '{{name}}.pr.example.com'}}");
+    shop::apply(&mut site.cluster, &previews, COMPOSE).unwrap();
+    site.run(1);
+    assert!(
+        site.records
+            .iter()
+            .any(|set| set.name == "*.pr.example.com")
+    );
+
+    shop::apply(&mut site.cluster, "", COMPOSE).unwrap();
+    site.run(600);
+    assert_eq!(site.values(A), ALL);
+    site.run(1);
+    assert_eq!(site.records, []);
+    assert_eq!(dns_records::list(&site.cluster.state).zones[0].names, []);
+}
+
+#[test]
+fn limited_token_claims_no_name_in_a_managed_zone() {
+    let state = Site::managed().cluster.state;
+    let rights = Rights {
+        deployments: Some(["shop".into()].into()),
+        ..Rights::every()
+    };
+
+    for (domain, is_allowed) in [
+        (NAME, true),
+        ("notexample.com", true),
+        ("login.example.com", false),
+    ] {
+        let Command::Apply { spec, .. } = shop::command(&ROUTE.replace(NAME, domain), COMPOSE)
+        else {
+            unreachable!()
+        };
+        assert_eq!(
+            precheck::check_revision(&state, &spec, &rights).is_ok(),
+            is_allowed,
+            "{domain}"
+        );
+    }
+}
+
+#[test]
+fn malformed_address_label_is_refused() {
+    let state = Cluster::of(1).state;
+    let root: Caller = crate::use_cases::root();
+
+    for value in ["", "example.com", "192.0.2.1/24", "127.0.0.1", "192.0.2.1,"] {
+        assert!(
+            precheck::check(&state, &root, &label("n1", value)).is_err(),
+            "{value}"
+        );
+    }
+}
+
+#[test]
+fn first_certificate_waits_for_its_records() {
+    let mut site = Site::managed();
+    let settings = CertSettings::new(true, "", "", true);
+    let actions = |site: &Site| {
+        certs::plan(
+            &site.cluster.state,
+            &settings,
+            &BTreeSet::new(),
+            site.cluster.now,
+        )
+        .len()
+    };
+
+    assert_eq!(actions(&site), 0);
+    site.run(60);
+    assert_eq!(actions(&site), 1);
+}
+
+#[test]
+fn doctor_reports_a_domain_at_one_node_or_a_lost_one() {
+    let mut site = Site::unmanaged();
+    site.resolve("192.0.2.3");
+    assert!(site.problems().contains("are sent only to n3"));
+    for healthy in ["198.51.100.1", ALL] {
+        site.resolve(healthy);
+        assert_eq!(site.problems(), "");
+    }
+
+    let lost = "clients of shop.example.com are sent to n3, which is lost";
+    site.lose("n3");
+    assert_eq!(site.problems(), lost);
+    site.remove("n3");
+    site.resolve(ALL);
+    assert_eq!(site.problems(), lost);
+
+    site.resolve("192.0.2.1 192.0.2.2");
+    assert_eq!(site.problems(), "");
+}
