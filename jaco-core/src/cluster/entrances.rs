@@ -2,7 +2,9 @@
 
 use std::net::SocketAddr;
 
+use super::deployment::Phase;
 use super::node::{Node, NodeStatus};
+use super::state::ClusterState;
 
 /// Returns true if a floating address or a DNS record should lead to this node.
 pub(crate) fn should_get_clients(node: &Node) -> bool {
@@ -20,4 +22,19 @@ pub(crate) fn has_ingress(node: &Node) -> bool {
         .filter_map(|listener| listener.parse::<SocketAddr>().ok());
 
     node.is_live() && !closed.any(|listener| matches!(listener.port(), 80 | 443))
+}
+
+/// Returns the number of services whose ports with `mode: host` are not open on a node.
+pub(crate) fn absent_host_services(state: &ClusterState, node: &Node) -> usize {
+    let absent = state.deployments.values().flat_map(|deployment| {
+        deployment.spec().services.iter().filter(|(name, service)| {
+            !service.ports.is_empty()
+                && !service.extras().host_ports.is_empty()
+                && !deployment
+                    .replicas_of(name)
+                    .any(|replica| replica.node == node.name && replica.phase == Phase::Active)
+        })
+    });
+
+    absent.count()
 }

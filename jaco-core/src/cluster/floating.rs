@@ -17,7 +17,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::consensus::ConsensusStatus;
-use super::entrances::{has_ingress, should_get_clients};
+use super::entrances::{absent_host_services, has_ingress, should_get_clients};
 use super::node::Node;
 use super::state::ClusterState;
 use crate::id::NodeName;
@@ -106,7 +106,7 @@ impl FloatingRecord {
 
     /// Returns the place of a node in the choice of a holder, or `None` if it cannot be one. The
     /// lowest wins.
-    fn rank(&self, node: &Node) -> Option<impl Ord + use<>> {
+    fn rank(&self, state: &ClusterState, node: &Node) -> Option<impl Ord + use<>> {
         let offer = self.offers.get(&node.name).filter(|_| has_ingress(node))?;
         let is_holder = self.is_holder(&node.name);
         let failed_turn = match offer {
@@ -123,6 +123,7 @@ impl FloatingRecord {
             failed_turn,
             !should_get_clients(node),
             node.report.as_ref()?.closed.len(),
+            absent_host_services(state, node),
             // A move resets connections, so the address stays among equals.
             !is_holder,
         ))
@@ -134,7 +135,7 @@ impl FloatingRecord {
         responds: impl Fn(&Node) -> bool,
     ) -> Option<&'a NodeName> {
         let nodes = state.nodes.values().filter(|node| responds(node));
-        let ranked = nodes.filter_map(|node| Some((self.rank(node)?, &node.name)));
+        let ranked = nodes.filter_map(|node| Some((self.rank(state, node)?, &node.name)));
 
         ranked.min().map(|(_, name)| name)
     }
