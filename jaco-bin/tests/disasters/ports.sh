@@ -32,7 +32,7 @@ main() {
 
 # The service sends each client its address, and then echoes. Its first network has no way out.
 deploy_mirror() {
-    echo '{deployment: shop, services: [{name: mirror, placement: hosts, hosts: [node-1]}]}' >jaco.yaml
+    echo 'deployment: shop' >jaco.yaml
     cat >compose.yaml <<END
 networks: {back: {internal: true}, front: {}}
 services:
@@ -40,7 +40,7 @@ services:
     image: $REGISTRY/tcp-echo:1
     networks: [back, front]
     ports: ['53:7', '2001:7', {target: 7, published: 2000, mode: host}]
-    deploy: {update_config: {monitor: 1s}}
+    deploy: {update_config: {monitor: 1s}, placement: {constraints: [node.hostname == node-1]}}
     stop_signal: SIGKILL
     stop_grace_period: 10m
     configs: [{source: serve, target: /serve, mode: 0o755}]

@@ -28,8 +28,7 @@ pub(crate) fn has_ingress(node: &Node) -> bool {
 pub(crate) fn absent_host_services(state: &ClusterState, node: &Node) -> usize {
     let absent = state.deployments.values().flat_map(|deployment| {
         deployment.spec().services.iter().filter(|(name, service)| {
-            !service.ports.is_empty()
-                && !service.extras().host_ports.is_empty()
+            service.has_host_ports()
                 && !deployment
                     .replicas_of(name)
                     .any(|replica| replica.node == node.name && replica.phase == Phase::Active)

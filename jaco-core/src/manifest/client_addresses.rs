@@ -3,6 +3,13 @@
 use super::spec::{DeploymentSpec, Placement, ServiceSpec};
 use crate::id::NetworkName;
 
+impl ServiceSpec {
+    /// Returns true if a port has `mode: host`, so clients depend on the nodes of the replicas.
+    pub(crate) fn has_host_ports(&self) -> bool {
+        !self.ports.is_empty() && !self.extras().host_ports.is_empty()
+    }
+}
+
 impl DeploymentSpec {
     pub(crate) fn is_internal(&self, network: &NetworkName) -> bool {
         self.networks

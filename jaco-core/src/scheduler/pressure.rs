@@ -200,6 +200,7 @@ impl<'a> MoveContext<'a> {
             return Err(Skip::Stateful);
         }
         if !is_movable(service)
+            || service.has_host_ports()
             || has_network_followers(self.deployment.spec(), &self.replica.service)
         {
             return Err(Skip::Bound);

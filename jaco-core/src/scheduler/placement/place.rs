@@ -30,7 +30,7 @@ pub fn place(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<No
     }
 
     let holders = data_holders(demand, occupancy);
-    let count = demand.count - holders.len();
+    let mut count = demand.count - holders.len();
     let mut chosen = Vec::new();
     for i in holders {
         let node = occupancy.nodes[i].node.name.clone();
@@ -38,11 +38,40 @@ pub fn place(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<No
             chosen.push(node);
         }
     }
+    for node in nodes_of_host_ports(demand) {
+        if count > 0 && !chosen.contains(node) && place_at(demand, node, occupancy) {
+            chosen.push(node.clone());
+            count -= 1;
+        }
+    }
+
     chosen.extend(place_anywhere(
         &PlacementRequest { count, ..*demand },
         occupancy,
     ));
     chosen
+}
+
+/// Returns the nodes on which an update would close a port with `mode: host`, in the order in which
+/// their replicas stop.
+fn nodes_of_host_ports<'a>(demand: &PlacementRequest<'a>) -> Vec<&'a NodeName> {
+    if !demand.service.has_host_ports() {
+        return Vec::new();
+    }
+
+    let (current, mut outdated): (Vec<_>, Vec<_>) = demand
+        .deployment
+        .replicas_of(demand.name)
+        .partition(|replica| demand.deployment.is_up_to_date(replica));
+    outdated.sort_by_key(|replica| Reverse(replica.number));
+
+    outdated
+        .into_iter()
+        .map(|replica| &replica.node)
+        .filter(|node| {
+            demand.avoid != Some(node) && current.iter().all(|replica| replica.node != **node)
+        })
+        .collect()
 }
 
 fn has_one_node(demand: &PlacementRequest<'_>, occupancy: &Occupancy) -> bool {

@@ -231,3 +231,39 @@ fn proxy_headers_loopback_and_old_members_keep_the_listener() {
         assert_eq!(forwards(&cluster, "n1"), None);
     }
 }
+
+#[test]
+fn update_keeps_a_port_in_host_mode_on_its_nodes() {
+    let mut cluster = Cluster::of(5);
+    let mut open_after = |hash: &str| {
+        let mut spec = publishing(25);
+        let store = spec.services.get_mut("store").unwrap();
+        store.replicas = 2;
+        store.spec_hash = service(2, hash).spec_hash;
+
+        let mut extras = store.extras();
+        extras.host_ports.insert((25, Protocol::Tcp));
+        store.set_extras(&extras);
+        cluster.deploy(spec).unwrap();
+        cluster.settle();
+
+        let state = &cluster.state;
+        assert!(
+            state
+                .replicas()
+                .all(|replica| replica.spec_hash == service(2, hash).spec_hash)
+        );
+        Vec::from_iter(
+            state
+                .nodes
+                .keys()
+                .filter(|node| !ingress::table(state, node).ports.is_empty())
+                .cloned(),
+        )
+    };
+
+    let first = open_after("a");
+    assert_eq!(first.len(), 2);
+    assert_eq!(open_after("b"), first);
+    assert_eq!(open_after("c"), first);
+}

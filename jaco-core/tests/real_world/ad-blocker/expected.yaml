@@ -1,11 +1,9 @@
-# A DNS server for the house: its port belongs to the node, and so do some others.
+# A DNS server for the house: some of its ports belong to the node.
 valid: false
 refused:
-  - compose.yml:5 reserved_port services.sinkhole.ports[0]: 53 is used by the containers' DNS server
-  - compose.yml:6 reserved_port services.sinkhole.ports[1]: 53 is used by the containers' DNS server
-  - compose.yml:7 services.sinkhole.ports[2]: is an address of one host
-  - compose.yml:8 services.sinkhole.ports[3]: must be tcp or udp
-  - compose.yml:10 reserved_port services.sinkhole.ports[5]: 22 is used by the host's SSH server
+  - jaco.yaml:14 services.sinkhole.ports[2]: is an address of one host
+  - jaco.yaml:14 services.sinkhole.ports[3]: must be tcp or udp
+  - jaco.yaml:14 reserved_port services.sinkhole.ports[5]: 22 is used by the host's SSH server
   - compose.yml:13 unknown_network services.sinkhole.networks.dmz: 'declared networks: guests wifi, iot, lan, old'
   - compose.yml:19 reserved_port services.vpn.ports[0]: 51820 is used by the mesh
   - compose.yml:20 reserved_port services.vpn.ports[1]: reserved host port 7000

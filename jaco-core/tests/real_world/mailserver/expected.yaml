@@ -1,4 +1,4 @@
-# Mail ports are open on every node, and the mailboxes are volumes.
+# Mail ports open only where the server runs, and the mailboxes are volumes.
 valid: true
 ignored: [expose]
 notices:
@@ -17,6 +17,7 @@ services:
       SPAM_FILTER: 1
       SPAM_PREFIX: "***SPAM*** "
     ports: ["25:25", "465:465", "587:587", "993:993"]
+    host_ports: [[25, tcp], [465, tcp], [587, tcp], [993, tcp]]
     mounts:
       /var/mail: volume ./data/mail
       /var/mail-state: volume ./data/state

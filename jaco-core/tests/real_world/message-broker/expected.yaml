@@ -27,7 +27,7 @@ services:
     hostname: broker-1
     environment: {ERLANG_COOKIE: nom nom nom, NODENAME: pigeon@broker-1}
     mounts: {<<: *files, /var/lib/carrierpigeon: volume queue-1}
-    ports: ["5672:5672 v2", "127.0.0.1:15672:15672"]
+    ports: ["127.0.0.1:5672:5672 v2", "127.0.0.1:15672:15672"]
     shares_volumes: true
   broker-2:
     <<: *broker
