@@ -6,11 +6,13 @@ use std::time::Duration;
 use jaco_core::access::{Caller, Rights};
 use jaco_core::certs::{self, CertSettings};
 use jaco_core::cluster::backup::restored;
+use jaco_core::cluster::floating::{FloatingOffer, FloatingStep};
 use jaco_core::cluster::node::NodeCondition;
+use jaco_core::cluster::node_findings::NodeFinding;
 use jaco_core::cluster::{Command, precheck};
 use jaco_core::dns_records::RecordSetKind::{self, A, Aaaa, Alias};
 use jaco_core::dns_records::{
-    DnsAction, DnsNameState, DomainSurvey, RecordSet, ZoneFollower, ZoneGoal, ZonePlan,
+    DnsAction, DnsNameState, DomainSurvey, RecordSet, ZoneAddresses, ZoneFollower, ZoneGoal, ZonePlan,
 };
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::view::{dns_records, doctor};
@@ -429,4 +431,37 @@ fn doctor_reports_a_domain_at_one_node_or_a_lost_one() {
 
     site.resolve("192.0.2.1 192.0.2.2");
     assert_eq!(site.problems(), "");
+}
+
+#[test]
+fn foreign_wildcard_keeps_its_clients_until_an_adoption() {
+    for adopted in [NAME, "*.example.com"] {
+        let mut site = Site::unmanaged();
+        site.records = vec![RecordSet::new("*.example.com", A, 60, ["198.51.100.1"])];
+        site.manage();
+        assert_eq!((site.writes, site.state()), (0, DnsNameState::Foreign));
+
+        site.steer(DnsAction::Adopt(adopted.into()));
+        assert_eq!([site.values(A), site.problems()], [ALL, ""]);
+    }
+}
+
+#[test]
+fn floating_address_is_healthy_and_can_be_published() {
+    let floating = "192.0.2.10";
+    let mut site = Site::unmanaged();
+    for node in ["n2", "n3"] {
+        let offer = FloatingStep::Offer(Some(FloatingOffer::Ready));
+        let finding = NodeFinding::Floating(floating.parse().unwrap(), offer);
+        let command = finding.command(&site.cluster.state, &node.into());
+        site.cluster.must(command.unwrap());
+    }
+
+    site.resolve(floating);
+    site.lose("n3");
+    assert_eq!(site.problems(), "");
+
+    let addresses = Some(ZoneAddresses::Floating);
+    site.steer(DnsAction::Manage("example.com".into(), addresses));
+    assert_eq!([site.values(A), site.problems()], [floating, ""]);
 }

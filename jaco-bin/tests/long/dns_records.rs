@@ -113,7 +113,8 @@ fn records_follow_the_nodes_and_foreign_ones_stay() {
     // The TTL sets the foreign records apart.
     knot.add(&format!("manual 777 A {}", lost.address()));
     for record in [
-        "* 777 CNAME ns",
+        "* 777 TXT any",
+        "*.cdn 777 CNAME ns",
         "alias 777 CNAME ns",
         "@ 777 TXT spf",
         "@ 777 MX 1 ns",
@@ -132,6 +133,7 @@ fn records_follow_the_nodes_and_foreign_ones_stay() {
         MANAGED[3],
         "manual.example.com",
         "alias.example.com",
+        "a.cdn.example.com",
     ]
     .map(|domain| route(domain, "off"))
     .concat();
@@ -184,5 +186,6 @@ fn records_follow_the_nodes_and_foreign_ones_stay() {
         })
         .unwrap();
     }
+    assert!(knot.lines("a.cdn.").is_empty());
     assert_eq!(knot.lines(" 777 "), foreign);
 }

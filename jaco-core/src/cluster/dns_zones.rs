@@ -85,7 +85,7 @@ pub enum DnsNameState {
     Managed,
     /// The provider has refused a change.
     Failed,
-    /// It has addresses that no cluster has marked.
+    /// It has addresses that no cluster has marked, or gets them from a foreign wildcard.
     Foreign,
     /// It has a CNAME, a delegation or a routing policy.
     Alias,

@@ -142,3 +142,30 @@ fn is_reached(goal: &ZoneGoal, status: &ZoneStatus) -> bool {
             _ => true,
         })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::apply::make_drill;
+
+    #[test]
+    fn drill_has_no_goal() {
+        let mut state = ClusterState::default();
+        let zone = ManagedZone {
+            name: "example.com".into(),
+            revision: 1,
+            addresses: Default::default(),
+            is_paused: false,
+            choices: BTreeMap::new(),
+            status: ZoneStatus::default(),
+        };
+        zone.store(&mut state);
+        let due = |state: &ClusterState| {
+            ZoneFollower::default().due(state, &BTreeSet::new(), state.clock)
+        };
+        assert_eq!(due(&state).len(), 1);
+
+        make_drill(&mut state).unwrap();
+        assert_eq!(due(&state), []);
+    }
+}

@@ -30,7 +30,8 @@ impl ZoneGoal {
     pub fn names_to_read(&self) -> BTreeSet<String> {
         self.kept
             .union(&self.expired)
-            .flat_map(|name| [name.to_string(), self.mark_name(name)])
+            .flat_map(|name| self.wildcards_above(name).into_iter().chain([name.clone()]))
+            .flat_map(|name| [name.to_string(), self.mark_name(&name)])
             .collect()
     }
 
@@ -53,6 +54,17 @@ impl ZoneGoal {
 
     pub(super) fn settings(&self, state: &ClusterState) -> Option<ManagedZone> {
         ManagedZone::named(state, &self.zone).filter(|zone| zone.revision == self.revision)
+    }
+
+    /// Returns the wildcards of the zone that can answer for a name, the nearest first.
+    pub(super) fn wildcards_above(&self, name: &Domain) -> Vec<Domain> {
+        let name = name.as_str();
+
+        name.match_indices('.')
+            .map(|(position, _)| &name[position..])
+            .filter(|suffix| suffix.len() > self.zone.as_str().len())
+            .map(|suffix| Domain::new(format!("*{suffix}")))
+            .collect()
     }
 
     /// Returns the name of the TXT record with the owner of `name`. A record below `name` would

@@ -56,11 +56,26 @@ impl<'a> ZonePlan<'a> {
             known: zone.status,
         };
 
+        let is_adopting = |name: &Domain| {
+            !goal.expired.contains(name) && zone.choices.get(name) == Some(&NameChoice::Adopting)
+        };
+        // A new record would take clients away from such a wildcard, which may lead to a CDN.
+        let has_foreign_wildcard = |name: &Domain| {
+            let nearest = goal.wildcards_above(name).into_iter().find_map(|wildcard| {
+                let records = NameRecords::select(goal, &wildcard, found);
+                let obstacle = owner.obstacle(&wildcard, &records, is_adopting(&wildcard));
+                (!records.is_free()).then_some(obstacle)
+            });
+            nearest.flatten().is_some()
+        };
+
         for name in goal.kept.union(&goal.expired) {
             let records = NameRecords::select(goal, name, found);
             let is_expired = goal.expired.contains(name);
-            let is_adopting = !is_expired && zone.choices.get(name) == Some(&NameChoice::Adopting);
-            let obstacle = owner.obstacle(name, &records, is_adopting);
+            let mut obstacle = owner.obstacle(name, &records, is_adopting(name));
+            if records.is_free() && !is_adopting(name) && has_foreign_wildcard(name) {
+                obstacle = Some(DnsNameState::Foreign);
+            }
 
             let changes = match obstacle {
                 None if is_expired => records.deletion(),
@@ -205,6 +220,10 @@ impl NameRecords {
                 .iter()
                 .any(|set| set.kind == RecordSetKind::Alias && set.name == name.as_str()),
         }
+    }
+
+    fn is_free(&self) -> bool {
+        !self.is_alias && self.marks().chain(self.values()).next().is_none()
     }
 
     fn marks(&self) -> impl Iterator<Item = &String> {

@@ -137,7 +137,7 @@ fn name_row(zone: &ManagedZone, name: Domain) -> DnsNameRow {
 
 fn obstacle(state: DnsNameState) -> Option<&'static str> {
     match state {
-        DnsNameState::Foreign => Some("JACO did not create the records"),
+        DnsNameState::Foreign => Some("JACO did not create its records or its wildcard"),
         DnsNameState::Alias => Some("the name has a CNAME, a delegation or a routing policy"),
         DnsNameState::Edited => Some("an address was added at the provider"),
         DnsNameState::Contested => Some("another cluster manages the name"),

@@ -48,12 +48,15 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
     }
 
     let lost = at_lost.into_iter().map(|(node, domains)| {
+        let target = if state.nodes.get(node).is_some_and(|node| node.is_live()) {
+            format!("a former address of {node}")
+        } else {
+            format!("{node}, which is lost")
+        };
+
         (
             IncidentKind::DomainAtLostNode.topic(node.as_str()),
-            format!(
-                "clients of {} are sent to {node}, which is lost",
-                listed(&domains)
-            ),
+            format!("clients of {} are sent to {target}", listed(&domains)),
             "point the records at the other nodes; to let JACO do that, see `jaco dns --help`"
                 .to_owned(),
         )
