@@ -19,6 +19,7 @@
 //! data are recorded, and replicas with data pass their identity on. Each revision records its
 //! release, each step the time at which it passed, and a deleted deployment is kept for a week.
 //! Volumes have generations, members can change their address, and a state can come from a store.
+//! The label `jaco.public-address` can hold a list of IPv4 and IPv6 addresses.
 
 use super::state::{ClusterState, STATE_FORMAT};
 use crate::id::NodeName;

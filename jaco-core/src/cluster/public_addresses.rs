@@ -9,6 +9,7 @@ use crate::error::Error;
 
 /// The key of the label. Its value is a comma-separated list of addresses, or `none`.
 pub(crate) const ADDRESS_LABEL: &str = "jaco.public-address";
+const MAX_VALUE_BYTES: usize = 255;
 
 /// Checks the value of the label, if `labels` has it.
 ///
@@ -26,6 +27,11 @@ pub fn check_label(labels: &BTreeMap<String, String>) -> Result<(), Error> {
         )),
         _ => Ok(()),
     }
+}
+
+/// Returns true for this label with a valid value. Unlike others, it may have colons and commas.
+pub(crate) fn is_address_label(key: &str, value: &str) -> bool {
+    key == ADDRESS_LABEL && value.len() <= MAX_VALUE_BYTES && parse(value).is_some()
 }
 
 /// Returns the addresses for clients on the Internet: those of the label, or one of each family.

@@ -12,6 +12,7 @@ use crate::cluster::kept_data::keeps_data;
 use crate::cluster::keys::Keys;
 use crate::cluster::mesh_pool::MeshPool;
 use crate::cluster::node::{Drain, Isolation, Node, NodeCondition, NodeReport};
+use crate::cluster::public_addresses;
 use crate::cluster::state::{Cluster, ClusterState};
 use crate::cluster::token::{BOOTSTRAP, OperatorToken};
 use crate::error::{Error, ErrorCode};
@@ -145,7 +146,10 @@ pub(super) fn label(
         Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "labels"))
     };
     for (key, value) in set {
-        if !is_label(key) || !(value.is_empty() || is_label(value)) {
+        let is_valid = value.is_empty()
+            || is_label(value)
+            || public_addresses::is_address_label(key, value) && state.enter_format_3();
+        if !is_label(key) || !is_valid {
             return invalid(format!(
                 "\"{key}={value}\" is not a valid label, such as zone=north-1"
             ));
