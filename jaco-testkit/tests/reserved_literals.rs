@@ -16,7 +16,7 @@ const MATCHING_OTHER_TEXT: &[&str] = &[
     "jaco-adapters/src/docker/images.rs",
     "jaco-adapters/src/docker/observe.rs",
     "jaco-adapters/src/git/session.rs",
-    "jaco-adapters/src/nftables/mod.rs",
+    "jaco-adapters/src/nftables/nft.rs",
     "jaco-cli/src/commands/source.rs",
     "jaco-cli/src/ssh.rs",
     "jaco-core/src/access/rpc.rs",
