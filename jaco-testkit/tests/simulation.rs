@@ -24,6 +24,11 @@ fn every_seed_keeps_the_invariants_and_converges() {
 }
 
 #[test]
+fn holder_that_only_hears_the_leader_loses_its_address() {
+    assert_eq!(sim::run(255).err(), None);
+}
+
+#[test]
 fn replay_prints_the_same_log_in_each_process() {
     let replay = || {
         let mut command = Command::new(env!("CARGO_BIN_EXE_jaco-sim"));

@@ -9,6 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use jaco_core::cluster::ClusterState;
+use jaco_core::cluster::failure_detection::LEADER_PROBE_TIMEOUT;
 use jaco_core::cluster::floating::{self, FloatingOffer, FloatingStep};
 use jaco_core::cluster::node_findings::NodeFinding;
 use jaco_core::id::NodeName;
@@ -18,6 +19,7 @@ use jaco_core::node::network::floating::{
     FloatingClaim, FloatingWork, LINGER, QuorumContact, RENEW_INTERVAL,
 };
 use jaco_core::ports::HostError;
+use jaco_core::ports::consensus::MemberProbe;
 use jaco_core::ports::floating_address::FloatingAddress;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -117,9 +119,16 @@ impl FloatingLoop {
         }
 
         let member = self.member.clone();
-        let command = NodeFinding::Floating(address, step)
-            .command(&member.state(), &member.name)
-            .ok_or("floating addresses need version 0.3 on every node")?;
+        let state = member.state();
+        let Some(command) = NodeFinding::Floating(address, step).command(&state, &member.name)
+        else {
+            // The version of a node that is joining is unknown until its first report.
+            if state.nodes.values().any(|node| node.report.is_none()) {
+                return Ok(());
+            }
+            return Err("floating addresses need version 0.3 on every node");
+        };
+
         self.reports
             .spawn(address, async move { member.write(command).await });
         Ok(())
@@ -179,15 +188,8 @@ impl Reconciler for FloatingLoop {
             steps.extend(step.map(|step| (own.port.settings().address, step)));
         }
 
-        // Before its first report, the version of this node is unknown too.
-        if state
-            .nodes
-            .get(&node)
-            .is_some_and(|own| own.report.is_some())
-        {
-            for (address, step) in steps {
-                self.report(address, step)?;
-            }
+        for (address, step) in steps {
+            self.report(address, step)?;
         }
 
         let is_expiring = holds_any && contact != QuorumContact::Current;
@@ -247,9 +249,26 @@ async fn ask_leader(member: &LocalMember) -> QuorumContact {
         _ if member.consensus.status().leader.is_none() => QuorumContact::Lost,
         // An answer that has waited for a frozen daemon proves nothing.
         Ok(Ok(())) if asked_at.elapsed() <= READ_TIMEOUT => QuorumContact::Current,
-        Err(_) if !member.consensus.status().is_cut_off() => QuorumContact::Slow,
+        Err(_) if reaches_leader(member).await => QuorumContact::Slow,
         _ => QuorumContact::Lost,
     }
+}
+
+/// Distinguishes a slow read from a partition in which this node only hears the leader.
+async fn reaches_leader(member: &LocalMember) -> bool {
+    let status = member.consensus.status();
+    if status.is_leader() {
+        return !status.is_cut_off();
+    }
+
+    let state = member.state();
+    let Some(leader) = status.leader.and_then(|id| state.member(id)) else {
+        return false;
+    };
+    let probe = member
+        .consensus
+        .probe_member(&leader.cluster_address, LEADER_PROBE_TIMEOUT);
+    probe.await == MemberProbe::Accepted
 }
 
 /// Reports that this daemon is stopping, and waits until other nodes have its addresses. Returns at

@@ -58,7 +58,7 @@ impl FloatingSettings {
 #[non_exhaustive]
 pub enum QuorumContact {
     Current,
-    /// The leader is heard and has not refused, but the read is slow, as with a busy disk.
+    /// The leader is reachable and has not refused, but the read is slow, as with a busy disk.
     Slow,
     Lost,
 }
