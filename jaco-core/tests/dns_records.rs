@@ -12,7 +12,8 @@ use jaco_core::cluster::node_findings::NodeFinding;
 use jaco_core::cluster::{Command, precheck};
 use jaco_core::dns_records::RecordSetKind::{self, A, Aaaa, Alias};
 use jaco_core::dns_records::{
-    DnsAction, DnsNameState, DomainSurvey, RecordSet, ZoneAddresses, ZoneFollower, ZoneGoal, ZonePlan,
+    DnsAction, DnsNameState, DomainSurvey, RecordSet, ZoneAddresses, ZoneFollower, ZoneGoal,
+    ZonePlan,
 };
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::view::{dns_records, doctor};
