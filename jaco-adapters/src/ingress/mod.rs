@@ -391,7 +391,9 @@ impl IngressControl {
 
     fn next_table(&self, routes: Arc<RouteTable>) -> Table {
         let counts = self.is_counting.then_some(&*self.counts);
-        Table::new(routes, &self.table.load(), &*self.sealer, counts)
+        let mut table = Table::new(routes, &self.table.load(), &*self.sealer, counts);
+        table.port_sources = self.shared.port_sources.load_full();
+        table
     }
 
     fn open(&self, kind: ListenerKind) -> std::io::Result<Listening> {

@@ -1,14 +1,13 @@
 //! The state behind route rules that all workers share.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::route_rules::RateLimit;
-use jaco_core::manifest::spec::Protocol;
 use jaco_core::node::ingress::port_forwards::PortForwards;
 use jaco_core::node::ingress::rate_limit::{RateLimiter, RateUsage};
 use jaco_core::node::ingress::response_samples::ResponseSamples;
@@ -32,6 +31,7 @@ pub(crate) struct SharedState {
     pub(crate) handshakes: WaitingHandshakes,
     /// Notified after each new table.
     pub(crate) published: Notify,
+    /// The sources for the next table.
     pub(super) port_sources: ArcSwapOption<PortForwards>,
 }
 
@@ -60,11 +60,6 @@ impl SharedState {
             published: Notify::new(),
             port_sources: ArcSwapOption::empty(),
         }
-    }
-
-    /// Returns the address to connect from for a client of a published port.
-    pub(super) fn source_for(&self, port: (u16, Protocol), client: IpAddr) -> Option<Ipv4Addr> {
-        self.port_sources.load().as_ref()?.source_for(port, client)
     }
 
     /// Returns the PROXY header policy for a peer, or `None` if it is not a trusted load balancer.

@@ -1,5 +1,5 @@
-# shellcheck shell=bash
-# Published ports of two nodes. The third host is a client outside the cluster.
+# shellcheck shell=bash disable=SC2154
+# Published ports of two nodes. The third host is a client outside the cluster. `run.sh` sets `tests`.
 
 run() (enter "$@")
 

@@ -29,6 +29,7 @@ pub(crate) fn absent_host_services(state: &ClusterState, node: &Node) -> usize {
     let absent = state.deployments.values().flat_map(|deployment| {
         deployment.spec().services.iter().filter(|(name, service)| {
             service.has_host_ports()
+                && service.replicas > 0
                 && !deployment
                     .replicas_of(name)
                     .any(|replica| replica.node == node.name && replica.phase == Phase::Active)

@@ -33,7 +33,8 @@ pub trait IngressProxy: Send + Sync + 'static {
         BTreeSet::new()
     }
 
-    /// Connects to the replicas of published ports from [`PortForwards::source_for`].
+    /// Connects to the replicas of published ports from [`PortForwards::source_for`], beginning
+    /// with the next table.
     fn set_port_sources(&self, _forwards: Option<&PortForwards>) {}
 
     /// Returns the published ports that are open on all addresses, which the kernel may then

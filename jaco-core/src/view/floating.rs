@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::entrances::has_ingress;
+use crate::cluster::entrances::{absent_host_services, has_ingress};
 use crate::cluster::floating::{FloatingOffer, FloatingRecord, possible_holders};
 use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::Topic;
@@ -80,6 +80,11 @@ fn problem(
             IncidentKind::FloatingDown,
             format!("is on no node: {failures}"),
             "fix the cause; JACO retries automatically",
+        ),
+        Some(node) if absent_host_services(state, &state.nodes[node]) > 0 => (
+            IncidentKind::FloatingUnprotected,
+            format!("is on {node}, where a port with `mode: host` is closed"),
+            "run the services with such ports on the same nodes, or use `placement: global`",
         ),
         Some(_) if !failures.is_empty() => (
             IncidentKind::FloatingUnprotected,

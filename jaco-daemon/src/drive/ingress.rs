@@ -33,6 +33,8 @@ pub(super) struct IngressLoop {
     pub(super) ingress: Arc<dyn IngressProxy>,
     pub(super) signals: Arc<Signals>,
     pub(super) published: Option<Arc<RouteTable>>,
+    /// The forwards with which that table was published.
+    pub(super) sources: Option<PortForwards>,
     /// `None` if the store could not be opened on a full disk.
     pub(super) store: Option<Arc<dyn BlobStore>>,
     /// The users and error pages of the routes, by hash.
@@ -136,10 +138,10 @@ impl Reconciler for IngressLoop {
         self.ingress.confine_previews(&previews);
 
         let forwards = PortForwards::of(state, &self.member.name, &table);
-        self.ingress.set_port_sources(forwards.as_ref());
-
         let table = Arc::new(table);
-        if self.published.as_ref() != Some(&table) {
+        if self.published.as_ref() != Some(&table) || self.sources != forwards {
+            self.ingress.set_port_sources(forwards.as_ref());
+            self.sources.clone_from(&forwards);
             self.ingress.publish(Arc::clone(&table));
             self.published = Some(table);
         }

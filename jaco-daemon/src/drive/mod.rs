@@ -174,6 +174,7 @@ pub(crate) fn start_front_ends(
         published: None,
         store,
         blobs: Default::default(),
+        sources: None,
         was_cut_off: false,
         exposed,
         failed: Vec::new(),

@@ -33,7 +33,14 @@ pub(crate) async fn serve(
     let Some(route) = table.routes.ports.get(&(port, Protocol::Tcp)) else {
         return;
     };
-    let source = context.shared.source_for((port, Protocol::Tcp), peer.ip());
+    if !route.admits(peer.ip()) {
+        return;
+    }
+
+    let source = table
+        .port_sources
+        .as_ref()
+        .and_then(|sources| sources.source_for((port, Protocol::Tcp), peer.ip()));
     let Some((mut upstream, _upstream_use)) = connect(&context, &table, route, source).await else {
         return;
     };

@@ -136,6 +136,10 @@ impl Port {
         let Some(route) = table.routes.ports.get(&(self.number, Protocol::Udp)) else {
             return;
         };
+        if !route.admits(endpoints.client.ip()) {
+            return;
+        }
+
         if let Some(flow) = flows.get(&endpoints) {
             let is_routed = route.upstreams.iter().any(|u| u.address == flow.to);
             if is_routed && flow.send(datagram, &self.context) {
@@ -152,7 +156,7 @@ impl Port {
         };
         let upstream = &route.upstreams[at];
         let upstream_use = table.begin(upstream, UseKind::Lasting);
-        match self.begin(endpoints, upstream.address, upstream_use) {
+        match self.begin(table, endpoints, upstream.address, upstream_use) {
             Ok(flow) => {
                 flow.send(datagram, &self.context);
                 let mut unanswered = self.unanswered.borrow_mut();
@@ -179,12 +183,16 @@ impl Port {
 
     fn begin(
         self: &Rc<Self>,
+        table: &Table,
         endpoints: FlowEndpoints,
         to: SocketAddrV4,
         upstream_use: UpstreamUse,
     ) -> io::Result<Flow> {
         let port = (self.number, Protocol::Udp);
-        let source = self.context.shared.source_for(port, endpoints.client.ip());
+        let source = table
+            .port_sources
+            .as_ref()
+            .and_then(|sources| sources.source_for(port, endpoints.client.ip()));
         let socket = StdUdpSocket::bind((source.unwrap_or(Ipv4Addr::UNSPECIFIED), 0))?;
         socket.set_nonblocking(true)?;
         socket.connect(to)?;

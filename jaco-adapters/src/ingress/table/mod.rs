@@ -11,6 +11,7 @@ use jaco_core::cluster::certs::Issued;
 use jaco_core::id::{Domain, ReplicaId, find_by_host};
 use jaco_core::manifest::spec::Protocol;
 use jaco_core::node::ingress::balance::UpstreamLoad;
+use jaco_core::node::ingress::port_forwards::PortForwards;
 use jaco_core::node::ingress::previews::PreviewClients;
 use jaco_core::node::ingress::{InFlight, Route, RouteTable, Upstream};
 use jaco_core::ports::Sealer;
@@ -27,6 +28,8 @@ pub(super) use upstream::{UpstreamUse, UseKind};
 pub(super) struct Table {
     pub(super) routes: Arc<RouteTable>,
     pub(super) previews: PreviewClients,
+    /// The source addresses of published ports. They change together with the routes.
+    pub(crate) port_sources: Option<Arc<PortForwards>>,
     certificates: HashMap<Domain, Arc<ServedCertificate>>,
     /// The IP address whose certificate a client without a server name gets.
     address: Option<Domain>,
@@ -98,6 +101,7 @@ impl Table {
             counts: counted.collect(),
             certificates: certificates.collect(),
             previews: previous.previews.clone(),
+            port_sources: None,
             routes,
             upstreams,
             withdrawn,

@@ -105,6 +105,13 @@ impl PortForwards {
     }
 }
 
+impl PortRoute {
+    /// Returns false for a client that has arrived while the port was moving to loopback.
+    pub fn admits(&self, client: IpAddr) -> bool {
+        !self.is_local || client.is_loopback()
+    }
+}
+
 /// Returns true if the replicas of a port see the source of its packets, and can answer any.
 fn is_plain(state: &ClusterState, route: &PortRoute) -> bool {
     let is_enclosed = state
