@@ -4,7 +4,7 @@ Version: %{jaco_version}
 Release: 1
 Summary: Container orchestrator for a handful of Docker hosts
 License: Apache-2.0
-Requires: nftables, iptables, iproute, shadow-utils
+Requires: nftables, iptables, iproute, iproute-tc, shadow-utils
 Recommends: (docker-ce or moby-engine or docker), ca-certificates
 Suggests: git-core
 

@@ -36,7 +36,7 @@ const CHAINS: [[&str; 2]; 3] = [
 /// Adds missing rules and removes those of our rules that are no longer needed.
 ///
 /// Every accept rule is bound to an interface or a flow, so an address alone grants no access. The
-/// order of the rules does not matter, because no rule accepts what another drops.
+/// order of our rules does not matter, because none accepts what another drops.
 pub(super) async fn ensure(engine_rules: &[EngineRule]) -> Result<(), HostError> {
     let mut changes: BTreeMap<&str, String> = BTreeMap::new();
     for [table, chain] in CHAINS {
@@ -53,7 +53,7 @@ pub(super) async fn ensure(engine_rules: &[EngineRule]) -> Result<(), HostError>
                     let open = |way: &&[&str]| [words(way), accept_between(from, to)].concat();
                     wanted.extend(ways.iter().map(open));
                     if chain == USER_CHAIN {
-                        wanted.extend([drop_inbound(to), accept_published(to)]);
+                        wanted.insert(drop_inbound(to));
                     }
                 }
                 // Drop these packets before the routing decision.
@@ -87,7 +87,65 @@ pub(super) async fn ensure(engine_rules: &[EngineRule]) -> Result<(), HostError>
             .or_default()
             .extend(stale.chain(missing));
     }
-    commit(&changes).await
+    commit(&changes).await?;
+    ensure_published(engine_rules).await
+}
+
+/// Accepts flows to published ports after the operator's rules, and before those of the engine.
+///
+/// The rule in `FORWARD` takes the flows that the operator's rules return. It is not enough,
+/// because an engine that starts puts its own rules first.
+async fn ensure_published(engine_rules: &[EngineRule]) -> Result<(), HostError> {
+    let wanted: BTreeSet<String> = engine_rules
+        .iter()
+        .filter_map(|rule| match rule {
+            EngineRule::Accept { to, .. } => Some(accept_published(to).join(" ")),
+            EngineRule::Confine { .. } => None,
+        })
+        .collect();
+
+    let mut commands = String::new();
+    for chain in [USER_CHAIN, "FORWARD"] {
+        let listing = iptables("filter", &["-S", chain]).await?;
+        commands.extend(placement(chain, &listing, &wanted));
+    }
+    commit(&[("filter", commands)].into()).await
+}
+
+/// Returns the commands that put the rules for published ports in their place in a chain.
+fn placement(chain: &str, listing: &str, wanted: &BTreeSet<String>) -> Vec<String> {
+    let prefix = format!("-A {chain}");
+    let found: Vec<&str> = listing
+        .lines()
+        .filter_map(|line| Some(line.strip_prefix(&prefix)?.trim()))
+        .collect();
+    let (ours, mut ordered): (Vec<&str>, Vec<&str>) =
+        found.iter().partition(|rule| is_for_published(rule));
+
+    let position_of = |target: &str| {
+        ordered
+            .iter()
+            .position(|rule| rule.strip_prefix("-j ") == Some(target))
+    };
+    let place = if chain == USER_CHAIN {
+        position_of("RETURN").unwrap_or(ordered.len())
+    } else {
+        position_of(USER_CHAIN).map_or(ordered.len(), |jump| jump + 1)
+    };
+    ordered.splice(place..place, wanted.iter().map(String::as_str));
+    if ordered == found {
+        return Vec::new();
+    }
+
+    let removals = ours.iter().map(|rule| format!("-D {chain} {rule}\n"));
+    let insertions = (place + 1..)
+        .zip(wanted)
+        .map(|(number, rule)| format!("-I {chain} {number} {rule}\n"));
+    removals.chain(insertions).collect()
+}
+
+fn is_for_published(rule: &str) -> bool {
+    rule.contains("--ctreplsrc") && rule.contains(&format!("--comment {COMMENT} "))
 }
 
 /// Applies the commands for each table as one transaction.
@@ -117,15 +175,18 @@ pub(super) async fn ensure_chain(table: &str, chain: &str) -> Result<bool, HostE
     Ok(was_missing)
 }
 
-/// Lists our rules in a chain.
+/// Lists our rules in a chain, apart from those for published ports.
 async fn our_rules(table: &str, chain: &str) -> Result<Vec<Vec<String>>, HostError> {
     let listing = iptables(table, &["-S", chain]).await?;
-    let marked = listing.lines().filter_map(|line| {
-        let rule: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-        let is_ours = rule.windows(2).any(|pair| pair == ["--comment", COMMENT]);
-        // Skip the leading `-A <chain>`.
-        is_ours.then(|| rule.get(2..).unwrap_or_default().to_vec())
-    });
+    let marked = listing
+        .lines()
+        .filter(|line| !is_for_published(line))
+        .filter_map(|line| {
+            let rule: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+            let is_ours = rule.windows(2).any(|pair| pair == ["--comment", COMMENT]);
+            // Skip the leading `-A <chain>`.
+            is_ours.then(|| rule.get(2..).unwrap_or_default().to_vec())
+        });
     Ok(marked.collect())
 }
 

@@ -7,6 +7,7 @@
 mod conntrack;
 mod nft;
 mod port_link;
+mod port_passage;
 mod port_rules;
 mod port_table;
 
@@ -18,6 +19,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use jaco_core::cluster::addresses::Pool;
 use jaco_core::node::ingress::port_forwards::PortForwards;
+use jaco_core::node::ingress::port_passage::PortPassage;
 use jaco_core::node::network::firewall::{Ruleset, TABLE};
 use jaco_core::node::network::forwarding::{AddressForward, is_misdirected};
 use jaco_core::ports::{Firewall, HostError};
@@ -109,6 +111,10 @@ impl Firewall for Nftables {
             Some(forwards) => table.ensure(forwards).await,
             None => table.remove().await,
         }
+    }
+
+    async fn observe_port_passage(&self) -> Result<PortPassage, HostError> {
+        self.ports.lock().await.observe_passage().await
     }
 
     async fn port_rules_changed(&self) {

@@ -20,7 +20,26 @@ pub(super) type TableName = (&'static str, &'static str);
 
 /// Returns a table as JSON, or `None` if it does not exist.
 pub(super) async fn list(table: TableName) -> Result<Option<Vec<u8>>, HostError> {
-    match run(&["-j", "list", "table", table.0, table.1], b"").await {
+    list_as("--json", table).await
+}
+
+/// Returns a table in a form for comparisons, without the elements of its sets.
+pub(super) async fn list_rules(table: TableName) -> Result<Option<Vec<u8>>, HostError> {
+    // Newer versions add the number of elements as a comment.
+    let without_comments = |listing: Vec<u8>| {
+        listing
+            .split(|byte| *byte == b'\n')
+            .filter_map(|line| line.split(|byte| *byte == b'#').next())
+            .flat_map(<[u8]>::trim_ascii)
+            .copied()
+            .collect()
+    };
+
+    Ok(list_as("--terse", table).await?.map(without_comments))
+}
+
+async fn list_as(option: &str, table: TableName) -> Result<Option<Vec<u8>>, HostError> {
+    match run(&[option, "list", "table", table.0, table.1], b"").await {
         // nft exits with 1 for every failure. Only its output shows that the table is missing.
         Err(HostError::Failed(reason)) if reason.contains("No such file") => Ok(None),
         listing => listing.map(Some),

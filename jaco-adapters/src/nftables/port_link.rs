@@ -1,31 +1,40 @@
 //! The pair of interfaces through which an admitted packet enters the host a second time.
+//!
+//! Only traffic control can make a packet arrive on an interface of choice. Its filters are on our
+//! own interface, so those of the host keep their queues and filters.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use futures::TryStreamExt;
+use jaco_core::node::ingress::port_forwards::faces_clients;
 use jaco_core::node::network::stand_ins::INTERFACE;
 use jaco_core::ports::HostError;
+use nix::net::if_::if_indextoname;
+use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressScope};
-use rtnetlink::packet_route::link::{InfoData, InfoVeth};
 use rtnetlink::{LinkUnspec, LinkVeth};
 
-use crate::transport::links::{Links, failed, io_failed};
+use crate::command::{command, output_with_input};
+use crate::transport::links::{Links, failed};
 
 /// The end into which packets are sent.
 pub(super) const ENTRANCE: &str = "jaco-admit";
-/// Without ARP, an interface sends frames to its own hardware address, so both ends have this one.
-const HARDWARE_ADDRESS: [u8; 6] = [0x02, 0x6a, 0x61, 0x63, 0x6f, 0x01];
 const MTU: u32 = 65_535;
 
+/// The interfaces that a table refers to. One that is created again has another index.
+#[derive(Default, PartialEq, Eq)]
+pub(super) struct PortLinks {
+    entrance: u32,
+    /// The names of the interfaces on which clients arrive, by index.
+    pub(super) uplinks: BTreeMap<u32, String>,
+}
+
 /// Creates or repairs the pair, and assigns the stand-in address.
-pub(super) async fn ensure(stand_in: Ipv4Addr) -> Result<(), HostError> {
+pub(super) async fn ensure(stand_in: Ipv4Addr) -> Result<PortLinks, HostError> {
     let links = Links::open()?;
     if links.index(INTERFACE).await?.is_none() {
-        // udev replaces a hardware address that was not set at the creation.
-        let peer = LinkUnspec::new_with_name(ENTRANCE).address(HARDWARE_ADDRESS.into());
-        let pair = LinkVeth::new(INTERFACE, ENTRANCE)
-            .set_info_data(InfoData::Veth(InfoVeth::Peer(peer.build())))
-            .address(HARDWARE_ADDRESS.into());
+        let pair = LinkVeth::new(INTERFACE, ENTRANCE);
         links
             .handle
             .link()
@@ -52,15 +61,45 @@ pub(super) async fn ensure(stand_in: Ipv4Addr) -> Result<(), HostError> {
         .await
         .map_err(|error| failed(&error))?;
 
-    // The route back to a client leads through another interface, which needs the loose filter.
-    for (setting, value) in [("rp_filter", "2"), ("forwarding", "1")] {
-        std::fs::write(
-            format!("/proc/sys/net/ipv4/conf/{INTERFACE}/{setting}"),
-            value,
+    Ok(PortLinks {
+        entrance: links.existing(ENTRANCE).await?,
+        uplinks: uplinks(&links).await.map_err(|error| failed(&error))?,
+    })
+}
+
+/// Makes each packet that is sent into the entrance arrive on the interface that it came from.
+pub(super) async fn ensure_returns(links: &PortLinks) -> Result<(), HostError> {
+    // A filter for an interface that is gone matches nothing, and can stay.
+    let filters = links.uplinks.values().zip(1_u32..).map(|(name, number)| {
+        format!(
+            "filter replace dev {ENTRANCE} egress protocol ip pref 1 handle 800::{number:x} \
+             u32 match u32 0 0 indev {name} action mirred ingress redirect dev {name}\n"
         )
-        .map_err(|error| io_failed(&error))?;
+    });
+    let mut script = format!("qdisc replace dev {ENTRANCE} clsact\n");
+    script.extend(filters);
+
+    let output = output_with_input(command("tc").args(["-batch", "-"]), script.as_bytes())
+        .await
+        .map_err(|error| HostError::Unavailable(format!("tc of iproute2: {error}")))?;
+    if output.status.success() {
+        return Ok(());
     }
-    Ok(())
+
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    Err(HostError::Failed(format!("tc: {}", stderr.trim())))
+}
+
+async fn uplinks(links: &Links) -> Result<BTreeMap<u32, String>, rtnetlink::Error> {
+    let addresses: Vec<_> = links.handle.address().get().execute().try_collect().await?;
+
+    Ok(addresses
+        .iter()
+        .filter(|address| address.header.family == AddressFamily::Inet)
+        .map(|address| address.header.index)
+        .filter_map(|index| Some((index, if_indextoname(index).ok()?.into_string().ok()?)))
+        .filter(|(_, name)| faces_clients(name))
+        .collect())
 }
 
 pub(super) async fn exists() -> Result<bool, HostError> {

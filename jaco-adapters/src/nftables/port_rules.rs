@@ -2,8 +2,8 @@
 //!
 //! NAT happens before the host's firewall sees a packet, so a port that Docker publishes bypasses
 //! ufw. Here, the first packet of a flow arrives unchanged, and passes every filter of the input
-//! hook. The last one sends it through a pair of interfaces, and only that second arrival is
-//! translated. All later packets match the tracked flow, and go straight to the replica.
+//! hook. The last one makes it arrive again on the same interface, and only that second arrival is
+//! translated. From there on, the flow passes the same rules as one to a port of Docker.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -19,6 +19,14 @@ use super::port_link::ENTRANCE;
 /// The family `inet` has no statement `dup`.
 pub(super) const TABLE: TableName = ("ip", "jaco_ports");
 
+/// The ports for which the input rules have recently accepted a flow.
+pub(super) const ADMITTED: &str = "admitted";
+/// The ports for which the forward rules have too.
+pub(super) const DELIVERED: &str = "delivered";
+
+/// The packet priority that identifies a second arrival. Unlike a packet mark, it selects no route.
+const SECOND_ARRIVAL: &str = "6a61:636f";
+
 /// Returns the commands that remove the table, also if it does not exist.
 pub(super) fn removal() -> String {
     let (family, name) = TABLE;
@@ -27,32 +35,44 @@ pub(super) fn removal() -> String {
 }
 
 /// Returns the commands that replace the table in one transaction.
-pub(super) fn replacement(forwards: &PortForwards) -> String {
+pub(super) fn replacement(forwards: &PortForwards, uplinks: &[u32]) -> String {
     let (family, name) = TABLE;
     let PortForwards { stand_in, pool, .. } = forwards;
+    let uplinks: Vec<String> = uplinks
+        .iter()
+        .map(|index| format!("iif {index} goto admit"))
+        .collect();
 
     format!(
         r#"{removal}
 table {family} {name} {{
-    chain admit {{
+    set {ADMITTED} {{ type inet_service; flags dynamic, timeout; timeout 60s; }}
+    set {DELIVERED} {{ type inet_service; flags dynamic, timeout; timeout 61s; }}
+    chain input {{
         type filter hook input priority 1000000
         ct state != new accept
-        iifname "lo" accept
-        iifname "jaco-*" accept
+{uplinks}
+    }}
+    chain admit {{
+        meta priority {SECOND_ARRIVAL} accept
+        # A second translation would undo a redirect of the host, so the listener takes that flow.
+        ct status dnat accept
         fib daddr type != local accept
         tcp flags & (syn | ack) != syn accept
-        # A copy cannot be fragmented, so the listener of the ingress takes such a flow.
-        ip length > {mtu} ip length <= 1500 accept
 {admissions}
     }}
     chain translate {{
         type nat hook prerouting priority -110
-        iifname != "{admitted}" accept
+        meta priority != {SECOND_ARRIVAL} accept
 {translations}
     }}
     chain stand_in {{
         type nat hook postrouting priority 80
-        iifname "{admitted}" oifname "{mesh}" snat to {stand_in}
+        ct status dnat ip daddr {pool} iif != 0 iifname != "jaco-*" goto deliver
+    }}
+    chain deliver {{
+        meta l4proto {{ tcp, udp }} update @{DELIVERED} {{ ct original proto-dst }}
+        oifname "{mesh}" snat to {stand_in}
     }}
     chain confine {{
         type filter hook forward priority -20
@@ -62,9 +82,8 @@ table {family} {name} {{
 }}
 "#,
         removal = removal(),
-        mtu = mesh::MTU,
         mesh = mesh::INTERFACE,
-        admitted = stand_ins::INTERFACE,
+        uplinks = uplinks.join("\n"),
         admissions = admissions(forwards),
         translations = translations(forwards),
     )
@@ -77,7 +96,11 @@ fn admissions(forwards: &PortForwards) -> String {
     }
 
     // Any next hop will do that is not an address of this host.
-    let action = format!("dup to {} device \"{ENTRANCE}\" drop", stand_ins::NETWORK);
+    let action = format!(
+        "update @{ADMITTED} {{ th dport }} meta priority set {SECOND_ARRIVAL} \
+         dup to {} device \"{ENTRANCE}\" drop",
+        stand_ins::NETWORK
+    );
     let mut rules = String::new();
     for (protocol, ports) in ports {
         let _ = writeln!(

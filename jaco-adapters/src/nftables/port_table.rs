@@ -5,12 +5,15 @@ use std::net::Ipv4Addr;
 
 use jaco_core::manifest::spec::Protocol;
 use jaco_core::node::ingress::port_forwards::PortForwards;
+use jaco_core::node::ingress::port_passage::PortPassage;
 use jaco_core::ports::HostError;
 use nix::ifaddrs::getifaddrs;
 
 use super::conntrack::{self, FlowStage};
+use super::nft;
+use super::port_link::{self, PortLinks};
+use super::port_passage;
 use super::port_rules::{self, TABLE};
-use super::{nft, port_link};
 
 #[derive(Default)]
 pub(super) struct PortTable {
@@ -18,30 +21,54 @@ pub(super) struct PortTable {
     loaded: Option<PortForwards>,
     /// The table as the kernel has listed it after that load.
     listing: Option<Vec<u8>>,
+    links: PortLinks,
 }
 
 impl PortTable {
     pub(super) async fn ensure(&mut self, forwards: &PortForwards) -> Result<(), HostError> {
-        port_link::ensure(forwards.stand_in).await?;
+        let links = port_link::ensure(forwards.stand_in).await?;
         if self.loaded.as_ref() == Some(forwards)
+            && self.links == links
             && self.listing.is_some()
-            && nft::list(TABLE).await? == self.listing
+            && nft::list_rules(TABLE).await? == self.listing
         {
             return Ok(());
         }
 
         self.listing = None;
-        if let Err(error) = load(&port_rules::replacement(forwards)).await {
+        if let Err(error) = self.replace(forwards, links).await {
             // Old rules may lead to the wrong replicas, while the listener knows the right ones.
             load(&port_rules::removal()).await?;
             return Err(error);
         }
-        let listing = nft::list(TABLE).await?;
+        let listing = nft::list_rules(TABLE).await?;
         self.loaded = Some(forwards.clone());
 
         forget_misdirected(forwards.clone()).await?;
         self.listing = listing;
         Ok(())
+    }
+
+    async fn replace(
+        &mut self,
+        forwards: &PortForwards,
+        links: PortLinks,
+    ) -> Result<(), HostError> {
+        if self.links != links {
+            self.links = PortLinks::default();
+            port_link::ensure_returns(&links).await?;
+            self.links = links;
+        }
+
+        let uplinks: Vec<u32> = self.links.uplinks.keys().copied().collect();
+        load(&port_rules::replacement(forwards, &uplinks)).await
+    }
+
+    pub(super) async fn observe_passage(&self) -> Result<PortPassage, HostError> {
+        if self.listing.is_none() {
+            return Ok(PortPassage::default());
+        }
+        port_passage::observe().await
     }
 
     pub(super) async fn remove(&mut self) -> Result<(), HostError> {
@@ -87,11 +114,9 @@ async fn forget_misdirected(forwards: PortForwards) -> Result<(), HostError> {
             FlowStage::Datagrams => Protocol::Udp,
             FlowStage::Unanswered | FlowStage::Closed => Protocol::Tcp,
         };
-        let is_inbound = own.contains(flow.destination.ip())
-            && !own.contains(&flow.client)
-            && !forwards.pool.contains(flow.client);
 
-        is_inbound && forwards.is_misdirected(protocol, flow.destination, flow.receiver)
+        forwards.is_inbound(&own, flow.client, *flow.destination.ip())
+            && forwards.is_misdirected(protocol, flow.destination, flow.receiver)
     })
     .await
 }

@@ -23,6 +23,7 @@ main() {
 
     addresses_are_kept_or_foreign
     firewall_of_the_host_applies
+    forward_rules_apply_as_under_docker
     rules_return_after_a_flush
     connection_outlasts_a_daemon_and_an_update
 
@@ -79,6 +80,29 @@ firewall_of_the_host_applies() {
         fails refused client greet $node 53
         on $node run iptables --wait --delete INPUT --source "$own" --jump REJECT
     done
+}
+
+forward_rules_apply_as_under_docker() {
+    local ban=(DOCKER-USER --in-interface eth0 --source "$own" --match conntrack --ctstate NEW)
+    run iptables --wait --insert "${ban[@]}" --jump REJECT
+    fails refused client greet 1 53
+
+    run iptables --wait --insert "${ban[@]}" --jump RETURN
+    run nft 'table inet host {
+        chain path { type filter hook prerouting priority -140; fib saddr . iif oif missing drop; };
+        chain alias { type nat hook prerouting priority -100; tcp dport 2053 redirect to 53; };
+    }'
+    prints "$own" client greet 1 53
+    prints 192.88.99.1 client greet 1 2053
+
+    run nft 'add chain inet host closed { type filter hook forward priority 0; policy drop; }'
+    run nft flush set ip jaco_ports delivered
+    expect 28 . on 3 curl --connect-timeout 1 "http://$(address):53"
+    fails 'published port 53.*inet host closed' jaco doctor
+
+    run nft add rule inet host closed ct status dnat accept
+    prints "$own" client greet 1 53
+    run nft delete table inet host
 }
 
 rules_return_after_a_flush() {

@@ -43,12 +43,12 @@ const STEPS: &[(&str, MachineStep)] = &[
     ("journal", journal_shows_fields),
     ("second node", second_node_joins),
     ("published port", published_port_shows_the_client),
+    ("floating address", floating_address_moves),
     ("MTU", mtu_survives_a_restart),
     ("user-space peer", user_space_node_joins),
     ("removal", removed_node_is_added_again),
     ("out of memory", why_reports_an_oom_kill),
     ("restore", volume_is_restored),
-    ("floating address", floating_address_moves),
     ("guard", guard_kills_before_the_promotion),
     ("power cut", data_survives_a_power_cut),
     ("reboot", reboot_is_no_crash),
@@ -326,9 +326,11 @@ fn why_reports_an_oom_kill(site: &Site<'_>) -> Result<()> {
     let keys = format!("entrypoint: [sh, -c, '{script}'], mem_limit: 16m, restart: 'no'");
     site.apply_on("node-2", "hungry", &keys)?;
 
-    let has_seen_kill = "docker inspect --format '{{.State.OOMKilled}}' hungry-app-1 | grep true";
-    wait_on(site.second(), has_seen_kill)?;
-    site.second().shell("docker kill hungry-app-1")?;
+    wait_on(
+        site.second(),
+        "id=$(docker ps --quiet --filter name=hungry-app)
+         docker inspect --format '{{.State.OOMKilled}}' $id | grep true && docker kill $id",
+    )?;
 
     site.wait_for(&["why", "hungry/app"], "ran out of memory")
 }

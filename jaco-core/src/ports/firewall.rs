@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use super::HostError;
 use crate::cluster::addresses::Pool;
 use crate::node::ingress::port_forwards::PortForwards;
+use crate::node::ingress::port_passage::PortPassage;
 use crate::node::network::firewall::Ruleset;
 use crate::node::network::forwarding::AddressForward;
 
@@ -38,6 +39,11 @@ pub trait Firewall: Send + Sync + 'static {
     /// has admitted a flow. Assigns the stand-in address, and forgets misdirected flows.
     async fn forward_ports(&self, _forwards: Option<&PortForwards>) -> Result<(), HostError> {
         Ok(())
+    }
+
+    /// Returns how far recent flows to those ports have come through the host's own firewall.
+    async fn observe_port_passage(&self) -> Result<PortPassage, HostError> {
+        Ok(PortPassage::default())
     }
 
     /// Waits for any change to the rules of [`Self::forward_ports`]. Callers must also poll.

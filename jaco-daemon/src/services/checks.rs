@@ -173,12 +173,14 @@ impl MemberChecks {
         };
 
         let resolve = |host: &str| hosts.get(host).copied();
-        Ok(checks::differences(
+        let mut differences = checks::differences(
             &state,
             &member.name,
             &member.local_rules(&self.configured),
             resolve,
             &found,
-        ))
+        );
+        differences.extend(self.firewall.observe_port_passage().await?.obstacle());
+        Ok(differences)
     }
 }

@@ -40,6 +40,7 @@ pub mod listeners;
 #[doc(hidden)]
 pub mod login_servers;
 pub mod port_forwards;
+pub mod port_passage;
 #[doc(hidden)]
 pub mod previews;
 pub mod protocol;

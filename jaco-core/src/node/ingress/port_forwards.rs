@@ -77,6 +77,11 @@ impl PortForwards {
         self.pool.contains(*receiver.ip()) && !self.pool.contains(*destination.ip())
     }
 
+    /// Returns true for a flow from another host to one of this host's `own` addresses.
+    pub fn is_inbound(&self, own: &BTreeSet<Ipv4Addr>, client: Ipv4Addr, to: Ipv4Addr) -> bool {
+        own.contains(&to) && !own.contains(&client) && !self.pool.contains(client)
+    }
+
     /// Returns true if a flow from another host to this one must choose its replica again.
     pub fn is_misdirected(
         &self,
@@ -110,6 +115,12 @@ impl PortRoute {
     pub fn admits(&self, client: IpAddr) -> bool {
         !self.is_local || client.is_loopback()
     }
+}
+
+/// Returns true if the kernel forwards the flows that arrive on an interface. The listener serves
+/// the node itself and the cluster's containers.
+pub fn faces_clients(interface: &str) -> bool {
+    !interface.is_empty() && interface != "lo" && !interface.starts_with("jaco-")
 }
 
 /// Returns true if the replicas of a port see the source of its packets, and can answer any.

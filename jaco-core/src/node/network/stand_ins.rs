@@ -12,7 +12,7 @@ use crate::id::NodeName;
 
 /// The first address of the /24. No node has it.
 pub const NETWORK: Ipv4Addr = Ipv4Addr::new(192, 88, 99, 0);
-/// The interface that has the node's address, and on which admitted connections arrive.
+/// The interface that has the node's address.
 pub const INTERFACE: &str = "jaco-ports";
 
 /// Returns the address of each node. It ends like its mesh address, unless that number is taken.

@@ -267,3 +267,13 @@ fn update_keeps_a_port_in_host_mode_on_its_nodes() {
     assert_eq!(open_after("b"), first);
     assert_eq!(open_after("c"), first);
 }
+
+#[test]
+fn port_on_loopback_rejects_clients_of_its_old_listener() {
+    let cluster = with_two_replicas(["0.3.0"; 3], |port| port.is_local = true);
+    let table = ingress::table(&cluster.state, &NodeName::new("n1"));
+    let route = &table.ports[&(25, Protocol::Tcp)];
+
+    assert!(route.admits([127, 0, 0, 1].into()));
+    assert!(!route.admits("2001:db8::1".parse().unwrap()));
+}

@@ -145,10 +145,7 @@ impl FirewallBasis {
         let denied = cidr::without_covered(local.deny.iter().copied());
         let denied = denied.iter().map(|it| prefix(it.base(), it.length()));
         ruleset.interval_set(DENY, &denied.collect::<Vec<_>>());
-        let known = bridges
-            .values()
-            .map(|name| json!(name))
-            .chain([json!(stand_ins::INTERFACE)]);
+        let known = bridges.values().map(|name| json!(name));
         ruleset.set(KNOWN, json!("ifname"), None, &known.collect::<Vec<_>>());
         ruleset.forward(&names, bridges);
         previews.forward(&mut ruleset, &names);
