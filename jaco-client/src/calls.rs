@@ -97,7 +97,8 @@ calls! {
         /// Stops changing the records of a zone.
         unmanage_zone = DnsRecordsClient::unmanage(NameRequest) -> view::dns_records::DnsZoneList;
         /// Takes over the address records of a name.
-        adopt_dns_name = DnsRecordsClient::adopt(NameRequest) -> view::dns_records::DnsZoneList;
+        adopt_dns_name = DnsRecordsClient::adopt(AdoptNameRequest)
+            -> view::dns_records::DnsZoneList;
         /// Stops changing the records of a name.
         release_dns_name = DnsRecordsClient::release(NameRequest) -> view::dns_records::DnsZoneList;
         /// Orders a certificate now.

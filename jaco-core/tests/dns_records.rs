@@ -10,13 +10,14 @@ use jaco_core::cluster::floating::{FloatingOffer, FloatingStep};
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::node_findings::NodeFinding;
 use jaco_core::cluster::{Command, precheck};
-use jaco_core::dns_records::RecordSetKind::{self, A, Aaaa, Alias};
+use jaco_core::dns_records::RecordSetKind::{self, A, Aaaa, Alias, Mx};
 use jaco_core::dns_records::{
     DnsAction, DnsNameState, DomainSurvey, RecordSet, ZoneAddresses, ZoneFollower, ZoneGoal,
     ZonePlan,
 };
+use jaco_core::id::NodeName;
 use jaco_core::ports::consensus::ConsensusStatus;
-use jaco_core::view::{dns_records, doctor};
+use jaco_core::view::{dns_records, doctor, status};
 use jaco_testkit::builders::{Cluster, capacity, new_node, node_report};
 
 use crate::support::shop;
@@ -24,6 +25,8 @@ use crate::support::shop;
 const NAME: &str = "shop.example.com";
 const ROUTE: &str = "routes: [{domain: shop.example.com, service: web, port: 80}]\n";
 const COMPOSE: &str = "services: {web: {image: nginx}}";
+const MAIL: &str =
+    "services: {smtp: {image: postfix, ports: [{target: 25, published: 25, mode: host}]}}";
 const ALL: &str = "192.0.2.1 192.0.2.2 192.0.2.3";
 
 /// A cluster of three, its leader, and the records at the provider.
@@ -57,6 +60,20 @@ impl Site {
         site
     }
 
+    /// Returns a site whose name has no route, and is adopted for a port with `mode: host`.
+    pub fn with_mail(port: Option<u16>) -> Self {
+        let mut site = Self::unmanaged();
+        shop::apply(&mut site.cluster, "", MAIL).unwrap();
+        shop::converge(&mut site.cluster, |_| {});
+        site.manage();
+        site.steer(DnsAction::Adopt(NAME.into(), port));
+        site
+    }
+
+    pub fn mail_node(&self) -> NodeName {
+        shop::only(&self.cluster, "smtp").node
+    }
+
     /// Records a lookup of the domain that returns these addresses.
     pub fn resolve(&mut self, addresses: &str) {
         let state = &self.cluster.state;
@@ -87,6 +104,30 @@ impl Site {
 
     fn lose(&mut self, node: &str) {
         shop::lose(&mut self.cluster, &node.into());
+    }
+
+    fn drain(&mut self, node: &str, drain: bool) {
+        self.cluster.must(Command::NodeDrain {
+            node: node.into(),
+            drain,
+        });
+    }
+
+    fn fail_to_read(&mut self) {
+        let state = &self.cluster.state;
+        let goals = ZoneFollower::default().due(state, &BTreeSet::new(), self.cluster.now);
+        let report = goals[0].failure(state, "no response".to_owned()).unwrap();
+        self.cluster.must(report);
+    }
+
+    fn overwrite(&mut self, addresses: &str) {
+        self.records.retain(|set| set.kind != A);
+        self.records
+            .push(RecordSet::new(NAME, A, 60, addresses.split(' ')));
+    }
+
+    fn list(&self) -> dns_records::DnsZoneList {
+        dns_records::list(&self.cluster.state)
     }
 
     fn bring_back(&mut self, node: &str) {
@@ -266,7 +307,7 @@ fn foreign_addresses_stay_until_adopted_and_aliases_always() {
         site.manage();
         assert_eq!((site.writes, site.problems()), (0, String::new()));
 
-        site.steer(DnsAction::Adopt(NAME.into()));
+        site.steer(DnsAction::Adopt(NAME.into(), None));
         assert_eq!(site.values(A), adopted);
     }
 }
@@ -274,7 +315,7 @@ fn foreign_addresses_stay_until_adopted_and_aliases_always() {
 #[test]
 fn edit_at_the_provider_stands_even_after_an_adoption() {
     let mut site = Site::managed();
-    site.steer(DnsAction::Adopt(NAME.into()));
+    site.steer(DnsAction::Adopt(NAME.into(), None));
     site.records
         .push(RecordSet::new(NAME, A, 60, ["198.51.100.1"]));
     let edited = site.records.clone();
@@ -282,7 +323,7 @@ fn edit_at_the_provider_stands_even_after_an_adoption() {
     site.lose("n3");
     site.run(60);
     assert_eq!(site.state(), DnsNameState::Edited);
-    assert!(site.problems().contains("added at the provider"));
+    assert!(site.problems().contains("added or removed at the provider"));
 
     site.steer(DnsAction::Release(NAME.into()));
     site.run(700);
@@ -442,7 +483,7 @@ fn foreign_wildcard_keeps_its_clients_until_an_adoption() {
         site.manage();
         assert_eq!((site.writes, site.state()), (0, DnsNameState::Foreign));
 
-        site.steer(DnsAction::Adopt(adopted.into()));
+        site.steer(DnsAction::Adopt(adopted.into(), None));
         assert_eq!([site.values(A), site.problems()], [ALL, ""]);
     }
 }
@@ -465,4 +506,133 @@ fn floating_address_is_healthy_and_can_be_published() {
     let addresses = Some(ZoneAddresses::Floating);
     site.steer(DnsAction::Manage("example.com".into(), addresses));
     assert_eq!([site.values(A), site.problems()], [floating, ""]);
+}
+
+#[test]
+fn adopted_name_follows_its_port() {
+    let address = |node: &NodeName| node.as_str().replace('n', "192.0.2.");
+    let mut site = Site::with_mail(Some(25));
+    let first = site.mail_node();
+    assert_eq!(
+        [site.values(A), site.problems()],
+        [address(&first), String::new()]
+    );
+
+    // The name stays on a drained node for as long as the replica does.
+    site.drain(first.as_str(), true);
+    site.run(5);
+    assert_eq!(site.values(A), address(&first));
+
+    shop::converge(&mut site.cluster, |_| {});
+    site.run(1);
+    let second = site.mail_node();
+    assert_ne!(first, second);
+    assert_eq!(site.values(A), address(&second));
+
+    site.lose(second.as_str());
+    site.run(5);
+    assert_eq!(site.values(A), address(&second));
+    assert!(site.problems().contains("port 25 is open on no node"));
+}
+
+#[test]
+fn doctor_asks_for_the_port_of_a_name_without_a_route() {
+    let mut site = Site::with_mail(None);
+    assert!(site.problems().contains("port 25 is closed on"));
+
+    let mistyped = DnsAction::Adopt(NAME.into(), Some(26));
+    assert!(site.cluster.apply(mistyped.command()).is_err());
+
+    site.steer(DnsAction::Adopt(NAME.into(), Some(443)));
+    assert_eq!([site.values(A), site.problems()], [ALL, ""]);
+}
+
+#[test]
+fn wildcard_mx_is_not_hidden() {
+    let mx = |name: &str| RecordSet::new(name, Mx, 60, ["1 mail.test."]);
+    let mut site = Site::unmanaged();
+    site.records.push(mx("*.example.com"));
+    site.manage();
+    assert_eq!((site.writes, site.state()), (0, DnsNameState::WildcardMx));
+    assert!(site.problems().contains("would hide the MX records"));
+
+    site.records.push(mx(NAME));
+    site.run(60);
+    assert_eq!([site.values(A), site.problems()], [ALL, ""]);
+}
+
+#[test]
+fn drain_and_status_report_a_provider_that_is_down() {
+    let node: NodeName = "n3".into();
+    let mut site = Site::managed();
+    site.drain("n3", true);
+    assert!(site.list().is_withdrawing(&node));
+
+    site.fail_to_read();
+    assert_eq!(site.state(), DnsNameState::Failed);
+    assert!(!site.list().is_withdrawing(&node));
+    assert_eq!(
+        site.list().drain_warnings(&node),
+        ["shop.example.com still leads to n3: no response"]
+    );
+    let report = status::report(&site.cluster.state, &ConsensusStatus::default(), None, None);
+    assert_eq!(report.unwrap().dns_problems, [site.problems()]);
+
+    site.run(5);
+    assert!(site.list().drain_warnings(&node).is_empty());
+}
+
+#[test]
+fn zone_that_was_never_read_differs_from_an_outage() {
+    for (mut site, is_found) in [(Site::unmanaged(), false), (Site::managed(), true)] {
+        site.cluster
+            .must(DnsAction::Manage("example.com".into(), None).command());
+        site.fail_to_read();
+        assert_eq!(site.list().zones[0].found, is_found);
+    }
+}
+
+#[test]
+fn drains_do_not_slow_a_return_and_the_list_explains_the_wait() {
+    let node: NodeName = "n3".into();
+    let mut site = Site::managed();
+
+    for _ in 0..3 {
+        site.drain("n3", true);
+        site.run(5);
+        assert_eq!(site.list().zones[0].absent_nodes[&node], "it is drained");
+
+        site.drain("n3", false);
+        site.run(30);
+        assert!(site.list().zones[0].absent_nodes[&node].contains("returns at"));
+        site.run(1);
+        assert_eq!(site.values(A), ALL);
+        assert!(site.list().zones[0].absent_nodes.is_empty());
+    }
+}
+
+#[test]
+fn narrowed_records_stand_until_an_adoption() {
+    let mut site = Site::managed();
+    site.overwrite("192.0.2.1");
+    site.drain("n3", true);
+    site.run(700);
+    assert_eq!(site.state(), DnsNameState::Edited);
+    assert_eq!(site.values(A), "192.0.2.1");
+
+    site.steer(DnsAction::Adopt(NAME.into(), None));
+    assert_eq!(site.values(A), "192.0.2.1 192.0.2.2");
+}
+
+#[test]
+fn late_request_of_a_former_leader_is_no_edit() {
+    let mut site = Site::managed();
+    site.lose("n3");
+    site.run(4);
+    site.bring_back("n3");
+    site.run(31);
+
+    site.overwrite("192.0.2.1 192.0.2.2");
+    site.run(60);
+    assert_eq!([site.values(A), site.problems()], [ALL, ""]);
 }

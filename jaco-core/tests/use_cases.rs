@@ -87,6 +87,21 @@ fn plan_of_a_loss_describes_what_clients_see() {
 }
 
 #[test]
+fn plan_of_a_loss_covers_adopted_names_and_ports() {
+    let site = Site::with_mail(Some(25));
+    let query = PlanQuery {
+        lose: Some(site.mail_node().as_str().into()),
+        ..PlanQuery::default()
+    };
+    let node = Follower::new();
+    *node.local.lock().unwrap() = site.cluster.state;
+
+    let plan = ready(node.plan_in_detail(&root(), query, &CountingExecutor::default())).unwrap();
+    assert!(plan.clients[0].starts_with("shop.example.com: all clients would fail"));
+    assert!(plan.clients[1].starts_with("port 25: all clients would fail"));
+}
+
+#[test]
 fn scale_to_the_same_count_creates_no_revision() {
     let applied = Follower::new().scale_web(1);
     assert_eq!((applied.revision, applied.changed), (1, false));

@@ -21,6 +21,9 @@ pub(crate) enum DnsCommand {
     Adopt {
         /// Name in a managed zone, such as shop.example.com
         name: String,
+        /// Lead only to the nodes on which this published port is open (default: unchanged)
+        #[arg(long)]
+        port: Option<u16>,
     },
     /// Stop changing the records of a name, and leave them as they are
     Release {

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use jaco_client::messages::{ManageZoneRequest, NameRequest, ReadRequest};
+use jaco_client::messages::{AdoptNameRequest, ManageZoneRequest, NameRequest, ReadRequest};
 use jaco_core::dns_records::DnsNameState;
-use jaco_core::id::Domain;
+use jaco_core::id::{Domain, NodeName};
 use jaco_core::view::dns_records::{DnsZoneList, DnsZoneRow};
 
 use crate::args::DnsCommand;
@@ -13,6 +13,8 @@ use crate::printer::{table, upper};
 use crate::{Context, Failure};
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(300);
+/// It is longer than the timeout of a request to the provider, whose failure is the better message.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(45);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(context: &Context, command: DnsCommand) -> Result<(), Failure> {
@@ -35,23 +37,60 @@ pub(crate) async fn run(context: &Context, command: DnsCommand) -> Result<(), Fa
             let request = ManageZoneRequest { zone, addresses };
             with_retries(|| client.manage_zone(request.clone())).await?;
 
-            return follow(context, |row| {
+            let (list, failure) = follow(context, |row| {
                 is_named(&row.zone, &request.zone).then(|| row.problem.clone())
             })
-            .await;
-        }
-        DnsCommand::Adopt { name } => {
-            with_retries(|| client.adopt_dns_name(named(&name))).await?;
+            .await?;
 
-            return follow(context, |zone| {
+            let is_unknown =
+                |row: &DnsZoneRow| is_named(&row.zone, &request.zone) && row.checked && !row.found;
+            if let Some(reason) = &failure
+                && list.zones.iter().any(is_unknown)
+            {
+                let rest = with_retries(|| client.unmanage_zone(named(&request.zone))).await?;
+                print(context, &rest)?;
+                return Err(Failure::NotConverged(format!(
+                    "{reason}; the zone is not managed"
+                )));
+            }
+            return conclude(context, &list, failure);
+        }
+        DnsCommand::Adopt { name, port } => {
+            let request = AdoptNameRequest {
+                name: name.clone(),
+                port: port.map(u32::from),
+            };
+            with_retries(|| client.adopt_dns_name(request.clone())).await?;
+
+            let (list, failure) = follow(context, |zone| {
                 let row = zone.names.iter().find(|row| is_named(&row.name, &name))?;
                 let reason = row.reason.clone().or_else(|| zone.problem.clone());
                 Some(reason.filter(|_| row.state != DnsNameState::Managed))
             })
-            .await;
+            .await?;
+            return conclude(context, &list, failure);
         }
     };
     print(context, &list)
+}
+
+/// Waits until a drained node has left the records, and warns of the names that keep it.
+pub(super) async fn wait_for_withdrawal(context: &Context, hostname: &str) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let node: NodeName = hostname.into();
+    let began = Instant::now();
+
+    // The drain has succeeded even if the daemon is too old to list zones.
+    while let Ok(list) = with_retries(|| client.dns_zones(ReadRequest { consistent: true })).await {
+        if !list.is_withdrawing(&node) || began.elapsed() >= WITHDRAWAL_TIMEOUT {
+            for warning in list.drain_warnings(&node) {
+                context.printer.note(&format!("warning: {warning}"));
+            }
+            break;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 /// Waits for the leader's first attempt. `judge` returns `None` for an unrelated zone, and
@@ -59,7 +98,7 @@ pub(crate) async fn run(context: &Context, command: DnsCommand) -> Result<(), Fa
 async fn follow(
     context: &Context,
     judge: impl Fn(&DnsZoneRow) -> Option<Option<String>>,
-) -> Result<(), Failure> {
+) -> Result<(DnsZoneList, Option<String>), Failure> {
     let client = client(&context.global)?;
     let began = Instant::now();
 
@@ -79,13 +118,17 @@ async fn follow(
             }
         };
 
-        print(context, &list)?;
-        return failure.map_or(Ok(()), |reason| {
-            Err(Failure::NotConverged(format!(
-                "{reason}; JACO keeps trying, see `jaco dns list`"
-            )))
-        });
+        return Ok((list, failure));
     }
+}
+
+fn conclude(context: &Context, list: &DnsZoneList, failure: Option<String>) -> Result<(), Failure> {
+    print(context, list)?;
+    failure.map_or(Ok(()), |reason| {
+        Err(Failure::NotConverged(format!(
+            "{reason}; JACO keeps trying, see `jaco dns list`"
+        )))
+    })
 }
 
 fn is_named(domain: &Domain, typed: &str) -> bool {
@@ -119,6 +162,9 @@ fn render(zone: &DnsZoneRow) -> String {
     if let Some(problem) = &zone.problem {
         text += &format!("Problem: {problem}\n");
     }
+    for (node, reason) in &zone.absent_nodes {
+        text += &format!("Without {node}: {reason}\n");
+    }
     if zone.names.is_empty() {
         return text + "No route has a domain in it.\n";
     }
@@ -127,9 +173,10 @@ fn render(zone: &DnsZoneRow) -> String {
         vec![
             row.name.to_string(),
             upper(&row.state),
+            row.port.map(|port| port.to_string()).unwrap_or_default(),
             Vec::from_iter(row.addresses.iter().map(ToString::to_string)).join(" "),
             row.reason.clone().unwrap_or_default(),
         ]
     });
-    text + &table(&["NAME", "STATE", "ADDRESSES", "REASON"], rows)
+    text + &table(&["NAME", "STATE", "PORT", "ADDRESSES", "REASON"], rows)
 }

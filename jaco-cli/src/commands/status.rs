@@ -104,6 +104,12 @@ fn render(report: &StatusReport) -> String {
     if !report.floating_addresses.is_empty() {
         parts.push(floating_addresses(&report.floating_addresses));
     }
+    if !report.dns_problems.is_empty() {
+        parts.push(format!(
+            "DNS records:\n  {}\n",
+            report.dns_problems.join("\n  ")
+        ));
+    }
     if !status.certs.is_empty() {
         parts.push(cert::render(&status.certs));
     }

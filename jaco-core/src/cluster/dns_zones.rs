@@ -25,6 +25,8 @@ pub(crate) struct ManagedZone {
     /// True after a restore, since the original cluster may still run.
     pub(crate) is_paused: bool,
     pub(crate) choices: BTreeMap<Domain, NameChoice>,
+    /// The port that the clients of an adopted name use.
+    pub(crate) ports: BTreeMap<Domain, u16>,
     pub(crate) status: ZoneStatus,
 }
 
@@ -58,6 +60,10 @@ pub(crate) enum NameChoice {
 pub(crate) struct ZoneStatus {
     /// False from an admin's change until the end of the next attempt.
     pub(crate) is_checked: bool,
+    /// True once the provider has listed the zone.
+    pub(crate) was_read: bool,
+    /// The time at which each node that serves again returns to the records.
+    pub(crate) returning: BTreeMap<NodeName, Timestamp>,
     pub(crate) failure: Option<String>,
     /// The addresses that the cluster may have written. Each is recorded before it is used.
     pub(crate) claimed: BTreeSet<IpAddr>,
@@ -70,6 +76,11 @@ pub(crate) struct NameStatus {
     /// The addresses that the provider had.
     pub(crate) addresses: BTreeSet<IpAddr>,
     pub(crate) changed_at: Timestamp,
+    /// The addresses that all recent changes have kept, so that not even a late or partial request
+    /// removes one. `None` before the first change.
+    pub(crate) firm: Option<BTreeSet<IpAddr>>,
+    /// The time at which the last change was planned.
+    pub(crate) planned_at: Timestamp,
     pub(crate) failure: Option<String>,
 }
 
@@ -89,7 +100,9 @@ pub enum DnsNameState {
     Foreign,
     /// It has a CNAME, a delegation or a routing policy.
     Alias,
-    /// It has this cluster's mark, and an address that the cluster has not written.
+    /// It gets MX records from a wildcard, which any record of its own would hide.
+    WildcardMx,
+    /// It has this cluster's mark, and someone else has added or removed an address.
     Edited,
     /// It has the mark of another cluster.
     Contested,
@@ -119,8 +132,9 @@ pub enum DnsAction {
     Manage(Domain, Option<ZoneAddresses>),
     /// Stops changing a zone, and leaves its records.
     Unmanage(Domain),
-    /// Takes over the records of a name.
-    Adopt(Domain),
+    /// Takes over the records of a name, for the clients of a port. `None` leaves its port
+    /// unchanged.
+    Adopt(Domain, Option<u16>),
     /// Stops changing a name, and leaves its records.
     Release(Domain),
 }
@@ -236,6 +250,16 @@ pub(crate) fn served_domains(state: &ClusterState) -> BTreeSet<Domain> {
     domains
 }
 
+/// Returns the names that an admin has adopted, with or without a route.
+pub(crate) fn adopted_names(state: &ClusterState) -> BTreeSet<Domain> {
+    ManagedZone::all(state)
+        .into_iter()
+        .flat_map(|zone| zone.choices)
+        .filter(|(_, choice)| *choice != NameChoice::Released)
+        .map(|(name, _)| name)
+        .collect()
+}
+
 /// Returns true while the records of a domain are about to be written, or are younger than the
 /// `wait` of their zone. A lookup would then leave a negative answer in the resolver's cache.
 pub(crate) fn awaits_records(
@@ -261,7 +285,8 @@ pub(crate) fn awaits_records(
             .names
             .get(name)
             .is_none_or(|status| match status.state {
-                DnsNameState::Pending => true,
+                // The records wait for the port, whose service may wait for a certificate.
+                DnsNameState::Pending => !zone.ports.contains_key(name) || !zone.status.is_checked,
                 DnsNameState::Managed => now < status.changed_at + wait(&zone.name),
                 _ => false,
             })

@@ -53,6 +53,7 @@ pub mod node_findings;
 pub mod one_off;
 pub(crate) mod operation;
 mod outcome;
+pub(crate) mod port_reach;
 pub mod precheck;
 pub(crate) mod previews;
 pub mod public_addresses;

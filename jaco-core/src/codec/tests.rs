@@ -81,7 +81,7 @@ fn for_each_operation(check: impl FnMut(Operation<'_>)) {
         },
         Operation::KeepHistory(true),
         Operation::ForgetHostData(deployment, text()),
-        Operation::SteerDns(DnsAction::Adopt("a.test".into())),
+        Operation::SteerDns(DnsAction::Adopt("a.test".into(), None)),
         Operation::ReportDns(DnsReport::Resolved(Default::default())),
         Operation::RestartInPlace(deployment, None),
         Operation::ScaleTogether(deployment, vec![("web".into(), 0)]),

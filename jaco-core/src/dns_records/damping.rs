@@ -30,6 +30,8 @@ struct NodeStanding {
     /// The time at which `is_fit` last changed.
     since: Timestamp,
     withdrawals: u32,
+    /// True if it last left for a drain, which does not count as a failure.
+    was_drained: bool,
 }
 
 impl NodeDamper {
@@ -54,8 +56,9 @@ impl NodeDamper {
                 is_fit,
                 since: now,
                 withdrawals: 0,
+                was_drained: false,
             });
-            standing.advance(is_fit, now);
+            standing.advance(is_fit, node.drain.is_some(), now);
             offers.push(addresses);
         }
 
@@ -73,10 +76,28 @@ impl NodeDamper {
         }
         listed
     }
+
+    /// Returns the time at which each fit node that is not in the records returns to them.
+    pub(super) fn returning(&self) -> BTreeMap<NodeName, Timestamp> {
+        self.0
+            .iter()
+            .filter(|(_, standing)| standing.is_fit && !standing.is_listed)
+            .map(|(name, standing)| (name.clone(), standing.since + standing.delay()))
+            .collect()
+    }
 }
 
 impl NodeStanding {
-    fn advance(&mut self, is_fit: bool, now: Timestamp) {
+    fn delay(&self) -> Duration {
+        let failures = if self.was_drained {
+            0
+        } else {
+            self.withdrawals
+        };
+        RETURN_AFTER.delay(failures)
+    }
+
+    fn advance(&mut self, is_fit: bool, is_drained: bool, now: Timestamp) {
         if is_fit != self.is_fit || now < self.since {
             self.is_fit = is_fit;
             self.since = now;
@@ -84,13 +105,14 @@ impl NodeStanding {
         let elapsed = now.since(self.since);
 
         if is_fit {
-            self.is_listed |= elapsed >= RETURN_AFTER.delay(self.withdrawals);
+            self.is_listed |= elapsed >= self.delay();
             if elapsed >= RESET_AFTER {
                 self.withdrawals = 0;
             }
         } else if self.is_listed && elapsed >= WITHDRAW_AFTER {
             self.is_listed = false;
-            self.withdrawals += 1;
+            self.was_drained = is_drained;
+            self.withdrawals += u32::from(!is_drained);
         }
     }
 }

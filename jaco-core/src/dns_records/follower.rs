@@ -1,6 +1,7 @@
 //! Decides when the leader compares a zone with its goal.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use super::damping::NodeDamper;
@@ -8,6 +9,7 @@ use super::goal::ZoneGoal;
 use crate::backoff::Backoff;
 use crate::cluster::ClusterState;
 use crate::cluster::dns_zones::{DnsNameState, ManagedZone, ZoneStatus};
+use crate::cluster::port_reach::PortReach;
 use crate::id::Domain;
 use crate::time::Timestamp;
 
@@ -97,10 +99,19 @@ impl ZoneMemory {
             }
         }
 
+        let addresses = self.damper.addresses(state, zone, now);
+        let by_port = zone
+            .ports
+            .iter()
+            .map(|(name, port)| (name.clone(), port_addresses(state, zone, *port, &addresses)))
+            .collect();
+
         ZoneGoal {
             zone: zone.name.clone(),
             revision: zone.revision,
-            addresses: self.damper.addresses(state, zone, now),
+            addresses,
+            by_port,
+            returning: self.damper.returning(),
             kept,
             expired,
         }
@@ -128,6 +139,27 @@ impl ZoneMemory {
     }
 }
 
+/// Returns those of the `steady` addresses at which a port is open. Failing that, a drained or
+/// unsteady node with the port is better than none.
+fn port_addresses(
+    state: &ClusterState,
+    zone: &ManagedZone,
+    port: u16,
+    steady: &BTreeSet<IpAddr>,
+) -> BTreeSet<IpAddr> {
+    let nodes = PortReach::nodes_of(state, port).unwrap_or_default();
+    let open: BTreeSet<IpAddr> = nodes
+        .iter()
+        .flat_map(|name| zone.addresses_of(state, &state.nodes[name]))
+        .collect();
+
+    if open.is_disjoint(steady) {
+        open
+    } else {
+        &open & steady
+    }
+}
+
 fn is_active(state: &ClusterState, zone: &ManagedZone) -> bool {
     !zone.is_paused && !state.is_drill()
 }
@@ -136,9 +168,9 @@ fn is_reached(goal: &ZoneGoal, status: &ZoneStatus) -> bool {
     status.is_checked
         && status.failure.is_none()
         && status.names.keys().eq(&goal.kept)
-        && status.names.values().all(|name| match name.state {
+        && status.names.iter().all(|(name, found)| match found.state {
             DnsNameState::Pending | DnsNameState::Failed => false,
-            DnsNameState::Managed => name.addresses == goal.addresses,
+            DnsNameState::Managed => found.addresses == *goal.addresses_for(name),
             _ => true,
         })
 }
@@ -157,6 +189,7 @@ mod tests {
             addresses: Default::default(),
             is_paused: false,
             choices: BTreeMap::new(),
+            ports: BTreeMap::new(),
             status: ZoneStatus::default(),
         };
         zone.store(&mut state);

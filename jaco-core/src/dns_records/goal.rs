@@ -1,13 +1,14 @@
 //! The records that a zone should have.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crate::cluster::dns_zones::{DnsReport, ManagedZone, ZoneStatus};
 use crate::cluster::operation::Operation;
 use crate::cluster::{ClusterState, Command};
 use crate::hash::sha256_hex;
-use crate::id::Domain;
+use crate::id::{Domain, NodeName};
+use crate::time::Timestamp;
 
 /// The names of a zone, and the addresses that each should have.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +16,9 @@ pub struct ZoneGoal {
     pub(super) zone: Domain,
     pub(super) revision: u64,
     pub(super) addresses: BTreeSet<IpAddr>,
+    /// The addresses of the names that follow a port.
+    pub(super) by_port: BTreeMap<Domain, BTreeSet<IpAddr>>,
+    pub(super) returning: BTreeMap<NodeName, Timestamp>,
     pub(super) kept: BTreeSet<Domain>,
     /// The names whose records are to be deleted.
     pub(super) expired: BTreeSet<Domain>,
@@ -46,10 +50,16 @@ impl ZoneGoal {
         let status = ZoneStatus {
             is_checked: true,
             failure: Some(reason),
+            returning: self.returning.clone(),
             ..known.clone()
         };
 
         (status != known).then(|| self.report(status))
+    }
+
+    /// Returns the addresses that a name should have. Without any, its records stay as they are.
+    pub(super) fn addresses_for(&self, name: &Domain) -> &BTreeSet<IpAddr> {
+        self.by_port.get(name).unwrap_or(&self.addresses)
     }
 
     pub(super) fn settings(&self, state: &ClusterState) -> Option<ManagedZone> {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use super::goal::ZoneGoal;
 use super::record_set::{RecordSet, RecordSetChange, RecordSetKind};
@@ -15,6 +16,8 @@ use crate::id::Domain;
 use crate::time::Timestamp;
 
 const MARK_PREFIX: &str = "jaco-owner=";
+/// The time after which a request to the provider no longer takes effect.
+const IN_FLIGHT_FOR: Duration = Duration::from_secs(5 * 60);
 
 /// The changes that bring a zone to its goal.
 #[derive(Debug)]
@@ -46,11 +49,19 @@ impl<'a> ZonePlan<'a> {
             goal,
             status: ZoneStatus {
                 is_checked: zone.status.is_checked,
+                was_read: true,
+                returning: goal.returning.clone(),
                 failure: goal
                     .addresses
                     .is_empty()
                     .then(|| no_address(zone.addresses)),
-                claimed: goal.addresses.clone(),
+                claimed: goal
+                    .by_port
+                    .values()
+                    .flatten()
+                    .chain(&goal.addresses)
+                    .copied()
+                    .collect(),
                 names: BTreeMap::new(),
             },
             known: zone.status,
@@ -75,13 +86,23 @@ impl<'a> ZonePlan<'a> {
             let mut obstacle = owner.obstacle(name, &records, is_adopting(name));
             if records.is_free() && !is_adopting(name) && has_foreign_wildcard(name) {
                 obstacle = Some(DnsNameState::Foreign);
+            } else if records.is_free() && !is_adopting(name) && inherits_mx(goal, name, found) {
+                obstacle = Some(DnsNameState::WildcardMx);
             }
 
+            // Under the mark of an ancestor, the state may be older than the records.
+            let own_mark = mark(&state.epoch(), name);
+            if records.marks().eq([&own_mark])
+                && !is_adopting(name)
+                && plan.is_narrowed(name, &records.addresses())
+            {
+                obstacle = obstacle.or(Some(DnsNameState::Edited));
+            }
+
+            let wanted = goal.addresses_for(name);
             let changes = match obstacle {
                 None if is_expired => records.deletion(),
-                None if !goal.addresses.is_empty() => {
-                    records.update(mark(&state.epoch(), name), &goal.addresses, &offered)
-                }
+                None if !wanted.is_empty() => records.update(own_mark, wanted, &offered),
                 _ => Vec::new(),
             };
             if !is_expired || !changes.is_empty() {
@@ -111,6 +132,20 @@ impl<'a> ZonePlan<'a> {
         (self.status != self.known).then(|| self.goal.report(self.status))
     }
 
+    /// Returns true if someone else has removed some, but not all, of the addresses of a name.
+    fn is_narrowed(&self, name: &Domain, found: &BTreeSet<IpAddr>) -> bool {
+        let Some(known) = self.known.names.get(name) else {
+            return false;
+        };
+        let expected = &known.addresses & self.goal.addresses_for(name);
+
+        !found.is_empty()
+            && known.firm.iter().flatten().any(|address| {
+                !found.contains(address)
+                    && (known.state == DnsNameState::Edited || expected.contains(address))
+            })
+    }
+
     fn add(
         &mut self,
         name: &Domain,
@@ -129,10 +164,24 @@ impl<'a> ZonePlan<'a> {
             status.changed_at = now;
         }
 
+        let wanted = self.goal.addresses_for(name);
+        if !changes.is_empty() {
+            status.planned_at = now;
+        }
+        if self.goal.expired.contains(name) {
+            status.firm = Some(BTreeSet::new());
+        } else if obstacle.is_none() && !wanted.is_empty() {
+            let is_recent = now.since(status.planned_at) < IN_FLIGHT_FOR;
+            status.firm = Some(match status.firm.take() {
+                Some(firm) if is_recent => &firm & wanted,
+                _ => wanted.clone(),
+            });
+        }
+
         // A name keeps its state during a change, so that a retry resolves no incident.
         if !changes.is_empty() {
             self.changes.insert(name.clone(), changes);
-        } else if obstacle.is_some() || !self.goal.addresses.is_empty() {
+        } else if obstacle.is_some() || !wanted.is_empty() {
             status.state = obstacle.unwrap_or(DnsNameState::Managed);
             status.failure = None;
         }
@@ -279,6 +328,22 @@ impl NameRecords {
             .map(|old| RecordSetChange::new(old.clone(), RECORD_TTL, None::<&str>))
             .collect()
     }
+}
+
+/// Returns true if a wildcard supplies MX records for a name. It does so only while the name has
+/// no record of any type (RFC 4592, section 2.2.1).
+fn inherits_mx(goal: &ZoneGoal, name: &Domain, found: &[RecordSet]) -> bool {
+    let exists = |name: &Domain| found.iter().any(|set| set.name == name.as_str());
+    if exists(name) {
+        return false;
+    }
+
+    let nearest = goal.wildcards_above(name).into_iter().find(exists);
+    nearest.is_some_and(|wildcard| {
+        found
+            .iter()
+            .any(|set| set.kind == RecordSetKind::Mx && set.name == wildcard.as_str())
+    })
 }
 
 fn addresses_in(set: &RecordSet) -> BTreeSet<IpAddr> {

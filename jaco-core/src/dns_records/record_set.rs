@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-/// The types of record that affect the addresses of a name, or mark its owner.
+/// The types of record that affect the addresses or the mail of a name, or mark its owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum RecordSetKind {
@@ -11,12 +11,14 @@ pub enum RecordSetKind {
     Txt,
     /// A CNAME, or another record that takes the place of plain addresses. It is never changed.
     Alias,
+    /// It is never changed, and only its presence matters.
+    Mx,
 }
 
 impl RecordSetKind {
     /// Parses the name of a type, such as `AAAA`. Returns `None` for an unrelated one.
     pub fn parse(name: &str) -> Option<Self> {
-        [Self::A, Self::Aaaa, Self::Txt, Self::Alias]
+        [Self::A, Self::Aaaa, Self::Txt, Self::Alias, Self::Mx]
             .into_iter()
             .find(|kind| kind.as_str().eq_ignore_ascii_case(name))
     }
@@ -28,6 +30,7 @@ impl RecordSetKind {
             Self::Aaaa => "AAAA",
             Self::Txt => "TXT",
             Self::Alias => "CNAME",
+            Self::Mx => "MX",
         }
     }
 }

@@ -1,26 +1,28 @@
 //! Judges whether clients reach the cluster through its domains, now and after the loss of a node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::certs::dns::RECORD_TTL;
 use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::dns_zones::{
-    DnsNameState, DomainTargets, ManagedZone, ResolvedDomains, served_domains,
+    DnsNameState, DomainTargets, ManagedZone, ResolvedDomains, adopted_names, served_domains,
 };
 use crate::cluster::entrances::should_get_clients;
 use crate::cluster::epoch::OF_CLUSTER;
-use crate::cluster::floating::possible_holders;
+use crate::cluster::floating::{held_by, possible_holders};
 use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::Topic;
 use crate::cluster::node::NodeCondition;
+use crate::cluster::port_reach::PortReach;
 use crate::cluster::{ClusterState, public_addresses};
 use crate::id::{Domain, NodeName, is_address};
 
 /// The time after a change of a managed name during which a lookup may show its old addresses.
 const CACHED_FOR: Duration = Duration::from_secs(5 * 60);
-/// Maximum number of domains in one message.
+/// Maximum number of domains or ports in one message.
 const MAX_LISTED: usize = 5;
 
 /// The way from a domain to the nodes.
@@ -29,6 +31,8 @@ struct DomainReach {
     targets: DomainTargets,
     /// The nodes to which the cluster can point the domain, if it manages its records.
     substitutes: Option<BTreeSet<NodeName>>,
+    /// The port whose nodes its records follow.
+    port: Option<u16>,
 }
 
 /// Returns each problem with its topic and advice. The domains of one node share a problem.
@@ -76,7 +80,7 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
     lost.chain(single).collect()
 }
 
-/// Describes what the clients of the domains in `visible` would see after the loss of a node.
+/// Describes what the clients of the domains and ports in `visible` would see without a node.
 pub(crate) fn after_loss(
     state: &ClusterState,
     visible: &ClusterState,
@@ -89,17 +93,54 @@ pub(crate) fn after_loss(
     let has_majority = left.count() > consensus.voters.len() / 2;
 
     let reaches = reaches(state);
-    let shown = served_domains(visible);
+    let shown = &served_domains(visible) | &adopted_names(visible);
     let mut outlooks: BTreeMap<String, BTreeSet<&Domain>> = BTreeMap::new();
     for reach in reaches.iter().filter(|reach| shown.contains(&reach.domain)) {
         let outlook = reach.outlook(state, lost, has_majority);
         outlooks.entry(outlook).or_default().insert(&reach.domain);
     }
 
+    let mut by_outlook: BTreeMap<String, BTreeSet<u16>> = BTreeMap::new();
+    for (port, reach) in PortReach::all(visible) {
+        if let Some(outlook) = port_outlook(state, &reach, lost) {
+            by_outlook.entry(outlook).or_default().insert(port);
+        }
+    }
+    let of_ports = by_outlook.iter().map(|(outlook, ports)| {
+        let noun = if ports.len() == 1 { "port" } else { "ports" };
+        format!("{noun} {}: {outlook}", listed(ports))
+    });
+
     outlooks
         .iter()
         .map(|(outlook, domains)| format!("{}: {outlook}", listed(domains)))
+        .chain(of_ports)
         .collect()
+}
+
+/// Describes the effect of a loss on a published port, if the port is open on that node.
+fn port_outlook(state: &ClusterState, reach: &PortReach, lost: &NodeName) -> Option<String> {
+    let mut others = reach.nodes.clone();
+    if !others.remove(lost) {
+        return None;
+    }
+
+    let mut effects = vec![if others.is_empty() {
+        "all clients would fail until the service runs on another node".to_owned()
+    } else {
+        format!("would stay open on {}", listed(&others))
+    }];
+    for address in held_by(state, lost) {
+        let mut successors = possible_holders(state, address);
+        successors.remove(lost);
+
+        if successors.is_disjoint(&others) {
+            effects.push(format!("would close on the floating address {address}"));
+        } else if !successors.is_subset(&others) {
+            effects.push(format!("may close on the floating address {address}"));
+        }
+    }
+    Some(effects.join("; "))
 }
 
 impl DomainReach {
@@ -146,13 +187,28 @@ impl DomainReach {
             } else {
                 "all clients would fail"
             };
-            if self.substitutes.as_ref().is_some_and(has_other) {
+            let can_follow = self.substitutes.as_ref().is_some_and(has_other);
+            if can_follow
+                && let Some(port) = self.port
+                && !PortReach::nodes_of(state, port)
+                    .as_ref()
+                    .is_some_and(has_other)
+            {
+                format!(
+                    "{effect} until port {port} is open on another node, and for up to \
+                     {RECORD_TTL} s more"
+                )
+            } else if can_follow {
                 format!(
                     "{effect} until JACO has changed the records, and for up to {RECORD_TTL} s more"
                 )
             } else {
                 format!("{effect} until you send them to another address")
             }
+        } else if !floating.is_empty()
+            && let Some(port) = self.port
+        {
+            format!("clients would reach the floating address, whose holder must have port {port}")
         } else if !floating.is_empty() {
             "clients would reach another node at the floating address within seconds".to_owned()
         } else if *has_others {
@@ -173,6 +229,7 @@ fn reaches(state: &ClusterState) -> Vec<DomainReach> {
             Err(_) => resolved.remove(&domain).unwrap_or_default(),
         };
         let mut substitutes = None;
+        let mut port = None;
 
         if let Some(zone) = ManagedZone::containing(&zones, domain.as_str())
             && let Some(status) = zone.status.names.get(&domain)
@@ -185,14 +242,17 @@ fn reaches(state: &ClusterState) -> Vec<DomainReach> {
             }
             let follows = status.failure.is_none() && zone.status.failure.is_none();
             substitutes = follows.then(|| candidates(state, zone));
+            port = zone.ports.get(&domain).copied();
         }
         DomainReach {
             domain,
             targets,
             substitutes,
+            port,
         }
     };
-    served_domains(state).into_iter().map(reach).collect()
+    let domains = &served_domains(state) | &adopted_names(state);
+    domains.into_iter().map(reach).collect()
 }
 
 fn candidates(state: &ClusterState, zone: &ManagedZone) -> BTreeSet<NodeName> {
@@ -210,14 +270,14 @@ fn responds(state: &ClusterState, node: &NodeName, address: &IpAddr) -> bool {
     })
 }
 
-fn listed(domains: &BTreeSet<&Domain>) -> String {
-    let names: Vec<&str> = domains
+fn listed<T: Display>(items: &BTreeSet<T>) -> String {
+    let names: Vec<String> = items
         .iter()
         .take(MAX_LISTED)
-        .map(|domain| domain.as_str())
+        .map(ToString::to_string)
         .collect();
 
-    match domains.len() - names.len() {
+    match items.len() - names.len() {
         0 => names.join(", "),
         more => format!("{} and {more} more", names.join(", ")),
     }

@@ -44,6 +44,10 @@ pub fn report(
 
     Ok(StatusReport {
         parts: deployment.and_then(|name| parts(state, name)),
+        dns_problems: super::dns_records::problems(state)
+            .into_iter()
+            .map(|(_, problem, _)| problem)
+            .collect(),
         hostnames,
         replica_hostnames,
         floating_addresses: super::floating::rows(state),

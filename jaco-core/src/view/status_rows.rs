@@ -34,6 +34,9 @@ pub struct StatusReport {
     /// In the status of one deployment, its services and volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parts: Option<DeployedParts>,
+    /// The problems of managed DNS records, in the words of `jaco doctor`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dns_problems: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub floating_addresses: Vec<FloatingRow>,
     #[serde(flatten)]

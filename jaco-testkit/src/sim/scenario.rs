@@ -176,7 +176,7 @@ impl Scenario {
 
         for action in zones
             .into_iter()
-            .chain([DnsAction::Adopt(ADOPTED_NAME.into())])
+            .chain([DnsAction::Adopt(ADOPTED_NAME.into(), None)])
         {
             let written = self.operator.write(self.operator.admin(), action.command());
             written.await.map_err(|error| error.to_string())?;

@@ -40,9 +40,15 @@ impl DnsRecords for Api {
             .await
     }
 
-    async fn adopt(&self, request: Request<proto::NameRequest>) -> JsonReply<DnsZoneList> {
+    async fn adopt(&self, request: Request<proto::AdoptNameRequest>) -> JsonReply<DnsZoneList> {
         let (caller, request) = self.authenticated(request)?;
-        self.steer_dns(&caller, DnsAction::Adopt(domain(&request.name)))
+        let port = request
+            .port
+            .map(u16::try_from)
+            .transpose()
+            .map_err(|_| refuse(Error::invalid("port", "the port must be at most 65535")))?;
+
+        self.steer_dns(&caller, DnsAction::Adopt(domain(&request.name), port))
             .await
     }
 

@@ -102,7 +102,12 @@ impl DynamicUpdates {
         let owner = absolute(name)?;
         let mut sets = Vec::new();
 
-        for kind in [RecordType::A, RecordType::AAAA, RecordType::TXT] {
+        for kind in [
+            RecordType::A,
+            RecordType::AAAA,
+            RecordType::TXT,
+            RecordType::MX,
+        ] {
             let mut query = Message::new(exchange::id(), MessageType::Query, OpCode::Query);
             query.add_query(Query::query(owner.clone(), kind));
             let response = self.send(query).await?;

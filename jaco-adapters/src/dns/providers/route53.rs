@@ -174,6 +174,7 @@ fn record_set(xml: &str) -> Result<Option<RecordSet>, DnsProviderError> {
 
     let (kind, ttl) = match RecordSetKind::parse(field("Type")?) {
         None => return Ok(None),
+        Some(RecordSetKind::Mx) => (RecordSetKind::Mx, 0),
         Some(_) if has_policy => (RecordSetKind::Alias, 0),
         Some(kind) => (
             kind,

@@ -7,7 +7,7 @@ use jaco_core::cluster::node::NodeStatus;
 use jaco_core::view::cluster::{InventoryRow, NodeInventory};
 use jaco_core::view::receipt::NodeDraining;
 
-use crate::commands::volume_copies;
+use crate::commands::{dns, volume_copies};
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
 
@@ -26,6 +26,7 @@ pub(super) async fn run(
     }
     if waits {
         wait(context, &hostname).await?;
+        dns::wait_for_withdrawal(context, &hostname).await?;
     }
 
     let message = if waits {

@@ -8,6 +8,7 @@ use crate::cluster::dns_zones::{
 };
 use crate::cluster::epoch::OF_CLUSTER;
 use crate::cluster::event_kind::EventKind;
+use crate::cluster::port_reach::PortReach;
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::{Domain, Identity, is_address};
@@ -20,15 +21,15 @@ pub(super) fn steer(state: &mut ClusterState, by: &Identity, action: &DnsAction)
             (EventKind::DnsManage, zone, manage(state, zone, *addresses))
         }
         DnsAction::Unmanage(zone) => (EventKind::DnsUnmanage, zone, unmanage(state, zone)),
-        DnsAction::Adopt(name) => (
+        DnsAction::Adopt(name, port) => (
             EventKind::DnsAdopt,
             name,
-            choose(state, name, NameChoice::Adopting),
+            choose(state, name, NameChoice::Adopting, *port),
         ),
         DnsAction::Release(name) => (
             EventKind::DnsRelease,
             name,
-            choose(state, name, NameChoice::Released),
+            choose(state, name, NameChoice::Released, None),
         ),
     };
 
@@ -79,6 +80,7 @@ fn manage(state: &mut ClusterState, name: &Domain, addresses: Option<ZoneAddress
         addresses: ZoneAddresses::default(),
         is_paused: false,
         choices: Default::default(),
+        ports: Default::default(),
         status: ZoneStatus::default(),
     });
     zone.addresses = addresses.unwrap_or(zone.addresses);
@@ -97,7 +99,12 @@ fn unmanage(state: &mut ClusterState, name: &Domain) -> Applied {
     Ok(Outcome::Done)
 }
 
-fn choose(state: &mut ClusterState, name: &Domain, choice: NameChoice) -> Applied {
+fn choose(
+    state: &mut ClusterState,
+    name: &Domain,
+    choice: NameChoice,
+    port: Option<u16>,
+) -> Applied {
     let text = name.as_str();
     if !is_host_name(text.strip_prefix("*.").unwrap_or(text)) {
         return Err(Error::invalid(
@@ -116,6 +123,16 @@ fn choose(state: &mut ClusterState, name: &Domain, choice: NameChoice) -> Applie
             zone.name
         );
         return Err(Error::invalid("name", message));
+    }
+
+    if let Some(port) = port {
+        if PortReach::nodes_of(state, port).is_none() {
+            let message = format!("no service publishes port {port} to other hosts");
+            return Err(Error::invalid("port", message));
+        }
+        zone.ports.insert(name.clone(), port);
+    } else if choice == NameChoice::Released {
+        zone.ports.remove(name);
     }
 
     zone.choices.insert(name.clone(), choice);
