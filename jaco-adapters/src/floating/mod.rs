@@ -82,6 +82,13 @@ impl FloatingAddress for LinuxFloatingAddress {
         }
     }
 
+    async fn probe(&self) -> Result<Option<String>, HostError> {
+        let index = self.interface(&Links::open()?).await?;
+        neighbours::probe(index, self.0.address)
+            .await
+            .map_err(|error| io_failed(&error))
+    }
+
     async fn hold(&self, lifetime: Duration) -> Result<(), HostError> {
         let links = Links::open()?;
         let index = self.interface(&links).await?;

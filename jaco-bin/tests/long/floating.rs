@@ -103,10 +103,16 @@ fn failing_floating_hook_is_reported_and_retried() -> Result<()> {
             {"address": V4, "command": ["/bin/sh", "-c", script, calls]},
             {"address": host.address()},
             {"address": "10.98.0.1"},
+            {"address": "10.99.0.254"},
         ]),
     )?;
 
-    for reason in ["token expired", "own network settings", "no interface"] {
+    for reason in [
+        "token expired",
+        "own network settings",
+        "no interface",
+        "another machine",
+    ] {
         for command in ["status", "doctor"] {
             poll_ok(SOON, reason, || {
                 let printed = String::from_utf8(host.jaco(&[command])?.stdout)?;

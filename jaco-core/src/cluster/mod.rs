@@ -36,6 +36,7 @@ pub mod format;
 pub(crate) mod generations;
 pub(crate) mod holds;
 pub(crate) mod host_data;
+mod host_ports;
 pub(crate) mod image_updates;
 pub mod images;
 pub(crate) mod incident_kind;

@@ -17,6 +17,10 @@ pub trait FloatingAddress: Send + Sync + 'static {
     /// Checks that the host could hold the address, and changes nothing.
     async fn check(&self) -> Result<(), HostError>;
 
+    /// Returns the hardware address of another machine that answers for the address. It takes a
+    /// fraction of a second, and changes no neighbour cache.
+    async fn probe(&self) -> Result<Option<String>, HostError>;
+
     /// Adds or renews the address. It must vanish after `lifetime` even if this process is dead,
     /// and must not become the source address of the host's own connections.
     async fn hold(&self, lifetime: Duration) -> Result<(), HostError>;

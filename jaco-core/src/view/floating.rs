@@ -25,9 +25,19 @@ pub struct FloatingRow {
     pub problem: Option<String>,
 }
 
-pub(super) fn rows(state: &ClusterState) -> Vec<FloatingRow> {
+pub(super) fn rows(state: &ClusterState, is_cut_off: bool) -> Vec<FloatingRow> {
     let rows = FloatingRecord::all(state).map(|(address, record)| {
         let node = serving(state, &record);
+        // The state does not show whether the lease has ended, or a majority has moved the address.
+        if let Some(last) = node.filter(|last| is_cut_off && !record.is_last_running(last)) {
+            return FloatingRow {
+                address,
+                node: None,
+                standby: Vec::new(),
+                problem: Some(format!("no majority: it was on {last}, and may be down")),
+            };
+        }
+
         let possible = possible_holders(state, address).into_iter();
 
         FloatingRow {

@@ -50,7 +50,7 @@ pub fn report(
             .collect(),
         hostnames,
         replica_hostnames,
-        floating_addresses: super::floating::rows(state),
+        floating_addresses: super::floating::rows(state, consensus.is_cut_off()),
         stale: consensus.is_cut_off(),
         ..collect(state, deployment, service)?
     })

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::failure_detection::LEADER_PROBE_TIMEOUT;
 use jaco_core::cluster::floating::{self, FloatingOffer, FloatingStep};
@@ -175,6 +175,16 @@ impl Reconciler for FloatingLoop {
         };
         let state = self.member.state();
 
+        // The probes run together, since they delay the renewal of other addresses.
+        let mut probes = Vec::new();
+        for own in &mut self.addresses {
+            let now = self.started_at.elapsed();
+            if own.claim.needs_probe(&state, now) {
+                probes.push(own.probe(now));
+            }
+        }
+        join_all(probes).await;
+
         let mut steps = Vec::new();
         for own in &mut self.addresses {
             let obstacle = own.port.check().await.err().map(|error| error.to_string());
@@ -202,6 +212,16 @@ impl Reconciler for FloatingLoop {
 }
 
 impl ClaimedAddress {
+    async fn probe(&mut self, now: Duration) {
+        let address = self.port.settings().address;
+        let rival = self.port.probe().await.unwrap_or_else(|error| {
+            tracing::warn!(subsystem = "ingress", %address, %error, "failed to probe address");
+            None
+        });
+
+        self.claim.record_probe(rival, now);
+    }
+
     async fn execute(&mut self, node: &NodeName, work: FloatingWork, now: Duration) {
         let address = self.port.settings().address;
         self.announcing
@@ -294,7 +314,9 @@ pub(crate) async fn hand_over(member: &LocalMember, signals: &Signals) {
         sleep(POLL_INTERVAL).await;
     }
 
-    if held() != before {
+    // The loop needs a pass to release an address, or to lengthen its lease.
+    let is_kept = floating::is_kept_for_restart(&member.state(), &member.name);
+    if is_kept || held() != before {
         sleep(LINGER + RENEW_INTERVAL).await;
     }
 }

@@ -85,7 +85,7 @@ pub(super) async fn wait(context: &Context, hostname: &str) -> Result<(), Failur
 
         if drain.remaining.is_empty() && !row.handing_over {
             for address in &row.floating_addresses {
-                let note = format!("{address} stays on {hostname}: no other node can take it");
+                let note = format!("{address} stays on {hostname}: no other node can serve it");
                 context.printer.note(&note);
             }
             for replica in &drain.staying {

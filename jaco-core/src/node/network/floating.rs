@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::cluster::floating::{FloatingOffer, FloatingRecord, FloatingStep};
+use crate::cluster::floating::{FloatingOffer, FloatingRecord, FloatingStep, RESTART_GRACE};
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
 
@@ -28,6 +28,7 @@ const SECOND_HOOK_AFTER: Duration = Duration::from_secs(60);
 const HOOK_INTERVAL: Duration = Duration::from_secs(600);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 const REFUSAL_RETRY_AFTER: Duration = Duration::from_secs(60);
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_REASON: usize = 300;
 
 /// An entry of `floating_addresses` in `jacod.yaml`.
@@ -82,6 +83,8 @@ pub struct FloatingClaim {
     has_hook: bool,
     obstacle: Option<String>,
     refusal: Option<(Duration, String)>,
+    /// The time at which another machine last answered a probe, and its hardware address.
+    rival: Option<(Duration, String)>,
     /// The time of the last renewal, and its lifetime.
     renewed: Option<(Duration, Duration)>,
     is_released: bool,
@@ -105,11 +108,29 @@ impl FloatingClaim {
             has_hook: settings.command.is_some(),
             obstacle: None,
             refusal: None,
+            rival: None,
             renewed: None,
             is_released: false,
             announced: None,
             failure: None,
         }
+    }
+
+    /// Returns true if the link must be asked for another owner before [`Self::plan`]. Only the
+    /// cluster's first claim asks: later the former holder would answer, and clients are waiting.
+    pub fn needs_probe(&self, state: &ClusterState, now: Duration) -> bool {
+        let record = FloatingRecord::of(state, self.address);
+        let is_due = match &self.rival {
+            Some((at, _)) => now >= *at + PROBE_INTERVAL,
+            None => record.is_holder(&self.node) && self.renewed.is_none(),
+        };
+
+        is_due && !self.has_hook && record.announced.is_none()
+    }
+
+    /// Records the hardware address that has answered a probe, if any.
+    pub fn record_probe(&mut self, rival: Option<String>, now: Duration) {
+        self.rival = rival.map(|hardware| (now, hardware));
     }
 
     /// Returns the work that is due. `obstacle` is the reason why the host cannot have the address.
@@ -123,6 +144,7 @@ impl FloatingClaim {
         let record = FloatingRecord::of(state, self.address);
         self.refusal
             .take_if(|(at, _)| now >= *at + REFUSAL_RETRY_AFTER);
+        self.rival.take_if(|_| record.announced.is_some());
         let refusal = self.refusal.clone().map(|(_, reason)| reason);
         self.obstacle = obstacle.or(refusal).or_else(|| self.conflict(state));
 
@@ -139,7 +161,7 @@ impl FloatingClaim {
             };
         }
 
-        let lease = self.lease(&record, contact, now);
+        let lease = self.lease(state, &record, contact, now);
         if let Some(lifetime) = lease {
             self.renewed = Some((now, lifetime));
             self.is_released = false;
@@ -198,6 +220,10 @@ impl FloatingClaim {
     }
 
     fn conflict(&self, state: &ClusterState) -> Option<String> {
+        if let Some((_, hardware)) = &self.rival {
+            return Some(format!("another machine ({hardware}) has it"));
+        }
+
         let mut nodes = state.nodes.values();
         let owner = nodes.find(|node| node.addresses().any(|own| own == self.address))?;
 
@@ -206,6 +232,7 @@ impl FloatingClaim {
 
     fn lease(
         &self,
+        state: &ClusterState,
         record: &FloatingRecord,
         contact: QuorumContact,
         now: Duration,
@@ -213,10 +240,7 @@ impl FloatingClaim {
         let has_lease = self
             .renewed
             .is_some_and(|(at, lifetime)| now < at + lifetime);
-        let is_last_running = record
-            .offers
-            .iter()
-            .all(|(node, offer)| *node == self.node || *offer == FloatingOffer::Leaving);
+        let is_last_running = record.is_last_running(&self.node);
 
         // A provider sends clients to one host, however many have the address. The last running
         // node needs no majority either, or two nodes could not restart their only voter.
@@ -224,9 +248,14 @@ impl FloatingClaim {
             return Some(LONG_LEASE);
         }
 
+        let lifetime = if record.awaits_restart(state, self.address, &self.node) {
+            RESTART_GRACE + LINGER
+        } else {
+            LEASE
+        };
         match contact {
-            QuorumContact::Current => Some(LEASE),
-            QuorumContact::Slow => has_lease.then_some(LEASE),
+            QuorumContact::Current => Some(lifetime),
+            QuorumContact::Slow => has_lease.then_some(lifetime),
             QuorumContact::Lost => None,
         }
     }

@@ -11,6 +11,7 @@ use sha2::Sha256;
 
 use super::sidecars;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
+use crate::cluster::floating::homes_for_host_ports;
 use crate::cluster::host_data::{self, HostDataRecord};
 use crate::cluster::lineage::{LineageRecord, VacantIdentity};
 use crate::cluster::lost_volumes;
@@ -44,6 +45,8 @@ pub struct Occupancy {
     lost: BTreeSet<String>,
     /// The node on which a service must run because its sidecar has data there.
     pub(super) with_sidecar: BTreeMap<ServiceName, usize>,
+    /// The nodes on which a floating address can reach its ports with `mode: host`, best first.
+    pub(super) entrances: Vec<usize>,
     /// The replicas of the selected deployment that this plan has placed.
     placed: Vec<(ServiceName, usize)>,
 }
@@ -87,6 +90,7 @@ impl Occupancy {
             homeless: BTreeSet::new(),
             lost: BTreeSet::new(),
             with_sidecar: BTreeMap::new(),
+            entrances: Vec::new(),
             placed: Vec::new(),
         };
         for replica in state.replicas() {
@@ -156,6 +160,20 @@ impl Occupancy {
         let required = sidecars::required_nodes(state, deployment, &self.volumes).into_iter();
         let required = required.filter_map(|(service, node)| Some((service, self.position(node)?)));
         self.with_sidecar = required.collect();
+
+        self.entrances.clear();
+        if deployment
+            .spec()
+            .services
+            .values()
+            .any(ServiceSpec::has_host_ports)
+        {
+            let homes = homes_for_host_ports(state);
+            self.entrances = homes
+                .iter()
+                .filter_map(|node| self.position(node))
+                .collect();
+        }
 
         self.per_service.clear();
         self.placed.clear();

@@ -30,18 +30,12 @@ pub fn place(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<No
     }
 
     let holders = data_holders(demand, occupancy);
-    let mut count = demand.count - holders.len();
+    let count = demand.count - holders.len();
     let mut chosen = Vec::new();
     for i in holders {
         let node = occupancy.nodes[i].node.name.clone();
         if place_at(demand, &node, occupancy) {
             chosen.push(node);
-        }
-    }
-    for node in nodes_of_host_ports(demand) {
-        if count > 0 && !chosen.contains(node) && place_at(demand, node, occupancy) {
-            chosen.push(node.clone());
-            count -= 1;
         }
     }
 
@@ -50,28 +44,6 @@ pub fn place(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<No
         occupancy,
     ));
     chosen
-}
-
-/// Returns the nodes on which an update would close a port with `mode: host`, in the order in which
-/// their replicas stop.
-fn nodes_of_host_ports<'a>(demand: &PlacementRequest<'a>) -> Vec<&'a NodeName> {
-    if !demand.service.has_host_ports() {
-        return Vec::new();
-    }
-
-    let (current, mut outdated): (Vec<_>, Vec<_>) = demand
-        .deployment
-        .replicas_of(demand.name)
-        .partition(|replica| demand.deployment.is_up_to_date(replica));
-    outdated.sort_by_key(|replica| Reverse(replica.number));
-
-    outdated
-        .into_iter()
-        .map(|replica| &replica.node)
-        .filter(|node| {
-            demand.avoid != Some(node) && current.iter().all(|replica| replica.node != **node)
-        })
-        .collect()
 }
 
 fn has_one_node(demand: &PlacementRequest<'_>, occupancy: &Occupancy) -> bool {
@@ -140,7 +112,8 @@ fn place_anywhere(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> V
     chosen
 }
 
-/// Works like [`place_by_scan`], and prefers the nodes of services with the same writable bind.
+/// Works like [`place_by_scan`], and prefers the nodes of services with the same writable bind,
+/// and then the node of a floating address.
 fn place_next_to_binds(
     demand: &PlacementRequest<'_>,
     occupancy: &mut Occupancy,
@@ -154,7 +127,39 @@ fn place_next_to_binds(
     {
         return vec![node.clone()];
     }
-    place_by_scan(demand, occupancy, eligible)
+
+    let mut chosen = Vec::from_iter(place_at_entrance(demand, occupancy, eligible));
+    let count = demand.count - chosen.len();
+    chosen.extend(place_by_scan(
+        &PlacementRequest { count, ..*demand },
+        occupancy,
+        eligible,
+    ));
+    chosen
+}
+
+/// Places one replica of a service with `mode: host` next to the other such services, unless it has
+/// one there. A floating address leads to the ports of a single node.
+fn place_at_entrance(
+    demand: &PlacementRequest<'_>,
+    occupancy: &mut Occupancy,
+    eligible: &[usize],
+) -> Option<NodeName> {
+    if demand.count == 0 || occupancy.entrances.is_empty() || !demand.service.has_host_ports() {
+        return None;
+    }
+
+    let counts = occupancy.counts(demand.name).to_vec();
+    let best = occupancy
+        .entrances
+        .iter()
+        .copied()
+        .filter(|i| eligible.contains(i))
+        .take_while(|i| counts[*i] == 0)
+        .find(|i| score_if_room(demand, &occupancy.nodes[*i], 0).is_some())?;
+
+    occupancy.reserve(demand, best);
+    Some(occupancy.nodes[best].node.name.clone())
 }
 
 fn place_by_scan(

@@ -10,9 +10,10 @@ use super::blocker::Blocker;
 use super::deployment_plan::{DeploymentPlan, MAX_STEPS, is_gone};
 use super::placement::{place, place_at};
 use super::waiting::moving_dependency;
-use super::{barrier, canary, relocate, restart, ties};
+use super::{barrier, canary, relocate, restart};
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Replica, ReplicaState};
+use crate::cluster::floating::needs_host_ports;
 use crate::cluster::node::NodeStatus;
 use crate::cluster::stranded::{is_last_resort, is_stranded, runs_behind_slow_engine};
 use crate::manifest::spec::{Placement, ServiceKind};
@@ -61,6 +62,11 @@ pub(super) fn plan<'a>(
         held::outgoing(view, plan.deployment).unwrap_or_else(|| view.outgoing(have))
     };
     outgoing.retain(|replica| view.migration.is_none() || !replica.is_started());
+    if view.wanted > 0 && view.spec.has_host_ports() {
+        outgoing.retain(|replica| {
+            !replica.is_serving() || !needs_host_ports(plan.state, &replica.node)
+        });
+    }
     for replica in &outgoing {
         plan.retire(replica);
     }
@@ -100,11 +106,15 @@ pub(super) fn plan<'a>(
         _ => view.missing(have).max(view.substitutes(have)),
     };
     let returning = drop_removed_replicas(view, missing, plan);
-    let mut placed = place_missing(view, missing - returning, plan);
-    if view.keeps_data {
+    let open = missing - returning;
+    let placed = if view.keeps_data {
         let count = view.substitutes(have).saturating_sub(missing);
-        placed += returning + place_next_to_outdated(view, count, plan);
-    }
+        returning + place_missing(view, open, plan) + place_next_to_outdated(view, count, plan)
+    } else {
+        // Without data, a replacement that does not fit there can run anywhere.
+        let kept = place_next_to_outdated(view, open, plan);
+        kept + place_missing(view, open - kept, plan)
+    };
 
     // A global replica has no other node, so nothing ever takes its place.
     if view.spec.placement != Placement::Global {
@@ -163,17 +173,22 @@ fn relocate<'a>(
     true
 }
 
-/// Places up to `count` replacements on the nodes of the outdated replicas, whose volumes they
-/// share for a while. Returns their number.
+/// Places up to `count` replacements on the nodes of the outdated replicas, whose volumes or
+/// ports with `mode: host` they take over. Returns their number.
 fn place_next_to_outdated<'a>(
     view: &ServiceView<'a>,
     count: usize,
     plan: &mut DeploymentPlan<'a, '_>,
 ) -> usize {
+    let keeps_node = view.keeps_data || view.spec.has_host_ports() && view.update.starts_first();
+    if !keeps_node {
+        return 0;
+    }
+
     let mut placed = 0;
     for replica in view.without_substitute().into_iter().take(count) {
         let demand = plan.demand(view.name, view.spec, 1);
-        if !ties::has_data_elsewhere(plan.state, plan.deployment.spec(), view.spec, replica)
+        if view.passes_node_on(plan.deployment, replica)
             && plan.addressable(view.spec) > 0
             && place_at(&demand, &replica.node, plan.occupancy)
         {

@@ -14,6 +14,7 @@ use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{Placement, ServiceKind, ServiceSpec};
 use crate::scheduler::deployment_plan::{DeploymentPlan, is_gone};
 use crate::scheduler::placement::{bind_home, is_misplaced};
+use crate::scheduler::relocate::has_network_followers;
 use crate::scheduler::restart::is_exhausted;
 use crate::scheduler::rollout::Update;
 use crate::scheduler::turns::awaited_service;
@@ -35,6 +36,8 @@ pub(in crate::scheduler) struct ServiceView<'a> {
     pub(super) migration: Option<&'a Arc<Replica>>,
     /// True if the replicas have data on their nodes.
     pub(super) keeps_data: bool,
+    /// True if sidecars share the network of a misplaced replica. They may be what listens there.
+    has_sidecars: bool,
     /// The node on which a bind of the service was written, if replicas elsewhere must move there.
     bind_home: Option<&'a NodeName>,
     /// The desired number of replicas.
@@ -89,6 +92,7 @@ impl<'a> ServiceView<'a> {
             awaited_service,
             migration,
             keeps_data,
+            has_sidecars: false,
             bind_home: bind_home::destination(plan.state, plan.deployment, (name, spec)),
             wanted: converged::wanted(plan.state, spec),
             canaries: plan
@@ -135,6 +139,8 @@ impl<'a> ServiceView<'a> {
             };
             list.push(replica);
         }
+        view.has_sidecars =
+            !view.misplaced.is_empty() && has_network_followers(plan.deployment.spec(), name);
         view
     }
 
@@ -282,6 +288,38 @@ impl<'a> ServiceView<'a> {
         outdated
     }
 
+    /// Returns true if an outdated replica's node has data or a port for its replacement.
+    pub(super) fn passes_node_on(&self, deployment: &Deployment, replica: &Replica) -> bool {
+        if self.keeps_data {
+            return !ties::has_data_elsewhere(self.state, deployment.spec(), self.spec, replica);
+        }
+
+        self.update.replaces(replica)
+            && !self.is_away(deployment, replica)
+            && self.current_on(&replica.node).next().is_none()
+    }
+
+    /// Returns the number of stable replacements that do not yet listen on a port on which the
+    /// misplaced replicas do. In a rollout, such replicas are not stable.
+    fn silent_replacements(&self) -> usize {
+        let old = || self.misplaced.iter().filter(|replica| replica.is_serving());
+        if self.update.is_moving() || self.has_sidecars || old().next().is_none() {
+            return 0;
+        }
+        let unused: BTreeSet<u16> = old()
+            .flat_map(|replica| replica.observed.silent_ports())
+            .collect();
+
+        let mut newest = self.current.clone();
+        newest.sort_by_key(|replica| Reverse(replica.number));
+        newest
+            .into_iter()
+            .take(self.active().saturating_sub(self.wanted))
+            .filter(|replica| self.update.is_stable(replica))
+            .filter(|replica| !replica.observed.silent_ports().is_subset(&unused))
+            .count()
+    }
+
     fn current_on(&self, node: &NodeName) -> impl Iterator<Item = &&'a Arc<Replica>> {
         self.current
             .iter()
@@ -325,7 +363,8 @@ impl<'a> ServiceView<'a> {
                 !new.any(|replica| self.update.is_stable(replica))
             });
         }
-        let replaced = (self.remaining_replicas() + outdated.len()).saturating_sub(self.wanted);
+        let replaced = (self.remaining_replicas() + outdated.len())
+            .saturating_sub(self.wanted + self.silent_replacements());
         let surplus = if self.update.is_paused() {
             // Keep failed replicas so that the operator can inspect them.
             0

@@ -45,6 +45,10 @@ impl FloatingAddress for SimFloatingAddress {
         Ok(())
     }
 
+    async fn probe(&self) -> Result<Option<String>, HostError> {
+        Ok(None)
+    }
+
     async fn hold(&self, lifetime: Duration) -> Result<(), HostError> {
         let name = self.access.host.name.clone();
         self.change(|link| link.leases.insert(name, (Instant::now(), lifetime)))
