@@ -67,7 +67,7 @@ pub(super) async fn ensure(stand_in: Ipv4Addr) -> Result<PortLinks, HostError> {
     })
 }
 
-/// Makes each packet that is sent into the entrance arrive on the interface that it came from.
+/// Redirects each packet that is sent into the entrance to the interface that it came from.
 pub(super) async fn ensure_returns(links: &PortLinks) -> Result<(), HostError> {
     // A filter for an interface that is gone matches nothing, and can stay.
     let filters = links.uplinks.values().zip(1_u32..).map(|(name, number)| {

@@ -1,4 +1,4 @@
-//! A deterministic simulation of real daemons under faults. See `docs/operations/reliability.md`.
+//! A deterministic simulation of real daemons under faults. See `docs/testing.md`.
 //!
 //! Each host runs `jaco_daemon::Daemon` on fake ports. Tasks share one thread and tokio's paused
 //! clock, and the seed chooses their order, every delay and every fault.

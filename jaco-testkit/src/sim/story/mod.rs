@@ -1,5 +1,5 @@
 //! Stories: runs that play a user, and judge JACO by its promises alone. See
-//! `docs/operations/reliability.md`.
+//! `docs/testing.md`.
 //!
 //! A story is plain data: the features of a project, and the steps that its users take. Playing it
 //! on the simulated hosts yields a transcript of all that is visible from outside. The oracle reads
