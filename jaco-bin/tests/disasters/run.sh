@@ -6,7 +6,7 @@
 # `support/operator.rs` sets HOME, HOSTS and REGISTRY, and serves the requests of `daemon`.
 set -Eeuo pipefail
 trap 'echo "failed at ${BASH_SOURCE[0]}:$LINENO: $BASH_COMMAND" >&2' ERR
-trap 'jobs -p | xargs -r kill' EXIT
+trap '(($? == 0)) || describe_cluster; jobs -p | xargs -r kill' EXIT
 exec 3>&1 4<&0 >&2 </dev/null
 
 tests=$(dirname "$0")/..
@@ -40,6 +40,11 @@ curl() (enter curl --noproxy '*' "$@")
 ip() (enter ip "$@")
 
 address() (enter printenv ADDRESS)
+
+describe_cluster() {
+    jaco cluster status || true
+    jaco status || true
+}
 
 systemctl() {
     [[ $1 != @(stop|restart) ]] || daemon kill "$host"
