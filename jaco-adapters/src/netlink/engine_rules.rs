@@ -125,7 +125,7 @@ fn placement(chain: &str, listing: &str, wanted: &BTreeSet<String>) -> Vec<Strin
     let position_of = |target: &str| {
         ordered
             .iter()
-            .position(|rule| rule.strip_prefix("-j ") == Some(target))
+            .position(|rule| rule.split_whitespace().eq(["-j", target]))
     };
     let place = if chain == USER_CHAIN {
         position_of("RETURN").unwrap_or(ordered.len())
@@ -145,7 +145,9 @@ fn placement(chain: &str, listing: &str, wanted: &BTreeSet<String>) -> Vec<Strin
 }
 
 fn is_for_published(rule: &str) -> bool {
-    rule.contains("--ctreplsrc") && rule.contains(&format!("--comment {COMMENT} "))
+    let words: Vec<&str> = rule.split_whitespace().collect();
+
+    words.contains(&"--ctreplsrc") && words.windows(2).any(|pair| pair == ["--comment", COMMENT])
 }
 
 /// Applies the commands for each table as one transaction.
