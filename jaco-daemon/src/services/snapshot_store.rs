@@ -229,7 +229,7 @@ impl StoreService {
         password: &str,
     ) -> Result<StateStore, CopyError> {
         let files = DeploymentRepositories {
-            // This folder has no `config` of a repository.
+            // This folder has no `config` of a repository, so `StateStore` checks the mount.
             is_mount: false,
             ..self.open_at(destination, password, &STATES_FOLDER.into())?
         };
@@ -238,7 +238,7 @@ impl StoreService {
             Arc::new(files),
             password,
             &*self.crypto,
-            Arc::clone(&self.member.executor),
+            self.member.clone(),
         ))
     }
 

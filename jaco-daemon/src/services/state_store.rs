@@ -29,7 +29,8 @@ use zeroize::Zeroizing;
 
 use super::copy_error::CopyError;
 use super::store_files::StoreFiles;
-use crate::ports::{Cryptography, Executor};
+use crate::member::LocalMember;
+use crate::ports::Cryptography;
 
 /// The folder at the top of the store. No deployment's name has an underscore.
 pub(crate) const STATES_FOLDER: &str = "jaco_cluster";
@@ -42,7 +43,7 @@ const COMPRESSION_LEVEL: i32 = 1;
 pub(crate) struct StateStore {
     pub(crate) files: Arc<dyn RepositoryFiles>,
     pub(crate) sealer: Arc<dyn Sealer>,
-    executor: Arc<dyn Executor>,
+    member: LocalMember,
     key: Zeroizing<[u8; 32]>,
 }
 
@@ -52,7 +53,7 @@ impl StateStore {
         files: Arc<dyn RepositoryFiles>,
         password: &str,
         crypto: &dyn Cryptography,
-        executor: Arc<dyn Executor>,
+        member: LocalMember,
     ) -> Self {
         let key = Sha256::new_with_prefix("jaco saved states\n")
             .chain_update(password)
@@ -62,7 +63,7 @@ impl StateStore {
         Self {
             files,
             sealer: crypto.keyring(&[key]),
-            executor,
+            member,
             key: Zeroizing::new(key),
         }
     }
@@ -241,6 +242,7 @@ impl StateStore {
         let name = path.to_owned();
 
         let opened = self
+            .member
             .executor
             .unblock(move || zstd::decode_all(&*sealer.open(&name, &sealed).ok()?).ok());
         opened
@@ -255,6 +257,7 @@ impl StateStore {
         let sealer = Arc::clone(&self.sealer);
         let name = path.to_owned();
         let sealed = self
+            .member
             .executor
             .unblock(move || {
                 zstd::bulk::compress(&plain, COMPRESSION_LEVEL)
@@ -262,6 +265,11 @@ impl StateStore {
             })
             .await
             .map_err(|_| io::Error::other("the compression has panicked"))??;
+
+        // A save with images takes minutes, in which the store can be unmounted.
+        StoreFiles(&*self.files)
+            .require_mounted(&self.member)
+            .await?;
         self.files
             .call(&FileCall::Write(path.to_owned()), sealed)
             .await?;
