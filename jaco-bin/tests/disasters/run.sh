@@ -83,7 +83,13 @@ join() {
     done
 }
 
-await_voters() { eventually prints '( VOTER.*){3}' jaco cluster status; }
+# Only the leader shows who votes, and a busy machine can cause an election.
+await_voters() { eventually prints '( VOTER.*){3}' status_from_each_node; }
+
+status_from_each_node() {
+    local host
+    for host in 1 2 3; do jaco cluster status; done
+}
 
 # Waits for two saved states, of which the second has begun after this call.
 await_saved_state() {
