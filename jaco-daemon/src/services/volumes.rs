@@ -23,6 +23,7 @@ use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::adopted;
 use jaco_core::volumes::places::mark_filled;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::bind_copies::NodeBinds;
 use super::pauses::{MAX_STALL, Pauses, while_paused};
@@ -41,6 +42,9 @@ const PAUSED: &str = "paused";
 const GRANT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before retrying a failed engine call.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// Maximum time that a removal waits for a volume to become unused.
+const HELPER_TIMEOUT: Duration = Duration::from_secs(8);
+const HELPER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Manages the volumes of this node.
 pub(crate) struct VolumeService {
@@ -415,10 +419,15 @@ impl NodeVolumes for VolumeService {
 
         // For the volume of another owner, only the caller's record of it is dropped.
         if self.belongs_to(id, &name).await? {
-            self.store
-                .remove_volume(&name)
-                .await
-                .map_err(VolumeError::Engine)?;
+            // A helper may be reading the volume's mark, and Docker refuses until it has ended.
+            let deadline = Instant::now() + HELPER_TIMEOUT;
+            while let Err(error) = self.store.remove_volume(&name).await {
+                if !matches!(error, RuntimeError::Refused(_)) || Instant::now() > deadline {
+                    return Err(VolumeError::Engine(error).into());
+                }
+                tokio::time::sleep(HELPER_POLL_INTERVAL).await;
+            }
+
             self.unnamed.forget(&name);
             self.binds.forget(&name).map_err(VolumeError::Engine)?;
         }
