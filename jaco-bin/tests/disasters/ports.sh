@@ -72,6 +72,9 @@ addresses_are_kept_or_foreign() {
     prints 'Name:.mirror' jaco exec shop/mirror -- nslookup -type=a mirror
     prints compose.yaml on 3 get "http://$(address):2001"
     kill %%
+
+    # Taking the port replaces the table, with its record of recent flows.
+    eventually prints "$own" client greet 1 2001
 }
 
 firewall_of_the_host_applies() {
