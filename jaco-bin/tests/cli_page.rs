@@ -7,39 +7,32 @@ use jaco_bin::cli::Cli;
 use jaco_bin::daemon::lifecycle::Args as Daemon;
 use jaco_testkit::docs::assert_page_ends_with;
 
-/// The pages of the reference, each with its file name, its title and its commands.
-const GROUPS: [(&str, &str, &str); 8] = [
-    (
-        "deploying",
-        "Deploying",
-        "deploy move-out init validate \
-         plan apply scale restart stop start maintenance rollout rollback \
-         delete undelete preview source",
-    ),
-    (
-        "inspecting",
-        "Inspecting",
-        "status ps get why history top doctor audit console mcp notify",
-    ),
-    ("containers", "Containers", "logs exec run cp forward"),
-    (
-        "data",
-        "Data and images",
-        "volume env secret config backup restore image registry",
-    ),
-    (
-        "networks",
-        "Networks and certificates",
-        "network net cert dns",
-    ),
-    ("access", "Access", "token context api"),
-    (
-        "cluster",
-        "Cluster and hosts",
-        "up down cluster node state self-upgrade migrate",
-    ),
-    ("help", "Help", "explain schema completion version"),
+/// The pages of the reference, in the order of the groups of `jaco --help`.
+const FILES: [&str; 8] = [
+    "deploying",
+    "inspecting",
+    "containers",
+    "data",
+    "networks",
+    "access",
+    "cluster",
+    "help",
 ];
+
+/// Returns the file name, the title and the commands of each page.
+fn groups() -> Vec<(&'static str, String, Vec<String>)> {
+    let help = Cli::command().render_help().to_string();
+    let sections = help.split("\n\n").filter_map(|text| text.split_once(":\n"));
+
+    FILES
+        .into_iter()
+        .zip(sections)
+        .map(|(file, (title, rows))| {
+            let names = rows.lines().filter_map(|row| row.split_whitespace().next());
+            (file, title.to_owned(), names.map(str::to_owned).collect())
+        })
+        .collect()
+}
 
 /// Converts help text to Markdown, escaping angle brackets.
 fn prose(text: &str) -> String {
@@ -102,15 +95,16 @@ fn section(page: &mut String, command: &mut Command, level: usize) {
         "#".repeat(level),
         about(command)
     );
-    // `jaco backup` has both its own arguments and subcommands.
+    // `jaco backup schedule` has both its own arguments and subcommands.
     let has_own = command.get_arguments().any(is_own);
     if has_own || !command.has_subcommands() {
         let usage = command.render_usage().to_string();
         let usage = usage.trim_start_matches("Usage: ");
         let _ = write!(
             page,
-            "\n```text\n{}\n```\n",
-            usage.replace("\n       ", "\n")
+            "\n```text\n{}\n\n{}\n```\n",
+            usage.replace("\n       ", "\n"),
+            command.get_after_help().unwrap()
         );
         arguments(
             page,
@@ -123,7 +117,9 @@ fn section(page: &mut String, command: &mut Command, level: usize) {
 }
 
 fn is_own(argument: &Arg) -> bool {
-    !argument.is_global_set() && !matches!(argument.get_id().as_str(), "help" | "version")
+    !argument.is_global_set()
+        && !argument.is_hide_set()
+        && !matches!(argument.get_id().as_str(), "help" | "version")
 }
 
 fn is_shown(command: &&mut Command) -> bool {
@@ -132,12 +128,12 @@ fn is_shown(command: &&mut Command) -> bool {
 
 fn index(jaco: &mut Command) -> String {
     let mut page = "## Commands\n".to_owned();
-    for (file, title, names) in GROUPS {
+    for (file, title, names) in groups() {
         let _ = write!(
             page,
             "\n### {title}\n\n| command | what it does |\n|---|---|\n"
         );
-        for name in names.split(' ') {
+        for name in &names {
             let about = about(jaco.find_subcommand(name).unwrap());
             let _ = writeln!(page, "| [`{name}`]({file}.md#jaco-{name}) | {about} |");
         }
@@ -158,10 +154,10 @@ fn reference_matches_help() {
     let mut jaco = Cli::command();
     jaco.build();
     assert_page_ends_with("reference/cli/index.md", &index(&mut jaco));
-    for (file, title, names) in GROUPS {
+    for (file, title, names) in groups() {
         let mut page = format!("# {title}\n\nAll commands accept the ");
         page.push_str("[general options](index.md#general-options).\n");
-        for name in names.split(' ') {
+        for name in &names {
             section(&mut page, jaco.find_subcommand_mut(name).unwrap(), 2);
         }
         assert_page_ends_with(&format!("reference/cli/{file}.md"), &page);
@@ -173,7 +169,7 @@ fn every_command_is_on_one_page() {
     let mut jaco = Cli::command();
     let commands = jaco.get_subcommands_mut().filter(is_shown);
     let mut commands: Vec<&str> = commands.map(|command| command.get_name()).collect();
-    let mut listed: Vec<&str> = GROUPS.iter().flat_map(|group| group.2.split(' ')).collect();
+    let mut listed: Vec<String> = groups().into_iter().flat_map(|group| group.2).collect();
     commands.sort_unstable();
     listed.sort_unstable();
     assert_eq!(listed, commands);

@@ -134,3 +134,24 @@ fn regression_documented_commands_exist() {
     assert!(count > 100, "only {count} commands were found");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
+
+#[test]
+fn every_command_has_complete_examples() {
+    let mut parser = Cli::command();
+    let jaco = Cli::command();
+    let mut pending = Vec::from_iter(jaco.get_subcommands());
+
+    while let Some(command) = pending.pop() {
+        if command.is_hide_set() {
+            continue;
+        }
+        pending.extend(command.get_subcommands());
+
+        let examples = command.get_after_help();
+        let examples = examples.unwrap_or_else(|| panic!("{command} has no example"));
+        for line in examples.to_string().lines().skip(1) {
+            let parsed = parser.try_get_matches_from_mut(words(line));
+            parsed.unwrap_or_else(|error| panic!("{line}: {error}"));
+        }
+    }
+}

@@ -5,10 +5,12 @@
 mod bed;
 mod cli_page;
 mod documented_commands;
+mod help;
 mod installer;
 mod local_socket;
 mod long;
 mod schema;
+mod spellings;
 #[path = "../../jaco-adapters/tests/store/mod.rs"]
 mod store;
 mod support;

@@ -106,7 +106,7 @@ fn names(path: &str, value: &str, is_positional: bool) -> Option<&'static [Compl
 
     match (path, value) {
         // These commands create a new name, so there is nothing to complete.
-        ("network create" | "notify add", _) => None,
+        ("network create" | "notify add", _) | ("token issue" | "context export", "NAME") => None,
         ("status" | "ps" | "restart" | "stop" | "start", "TARGET") => {
             Some(&[N::Deployments, N::Services])
         }

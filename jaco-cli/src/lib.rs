@@ -18,6 +18,7 @@ mod exit;
 pub mod failed_upgrade;
 mod git;
 mod go_output;
+mod habits;
 mod image_export;
 #[cfg(target_os = "linux")]
 mod installation;
@@ -41,9 +42,8 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches};
 use futures::future::LocalBoxFuture;
 use jaco_core::manifest::spec::FileKind;
-use jaco_core::view::keys::RotatedKey;
 
-use args::{CliCommand, Format, StateCommand, environment};
+use args::{CliCommand, ClusterCommand, Format, GetCommand, environment};
 use context::Context;
 use ports::CliPorts;
 use printer::Printer;
@@ -65,16 +65,32 @@ impl Invocation {
         arguments: Vec<OsString>,
         ports: &'static dyn CliPorts,
     ) -> Result<Self, clap::Error> {
-        let matches = Cli::command().try_get_matches_from(spellings::translated(arguments))?;
+        let mut parser = Cli::command();
+        if arguments.len() == 1 {
+            // This parser has no flag that a variable such as `JACO_TOKEN` could set.
+            parser = clap::Command::new("jaco")
+                .arg_required_else_help(true)
+                .override_help(args::overview(&parser));
+        }
+
+        let arguments = spellings::translated(arguments);
+        let matches = parser
+            .try_get_matches_from(&arguments)
+            .map_err(|error| habits::explained(error, &arguments))?;
         let cli = Cli::from_arg_matches(&matches)?;
         let name = matches.subcommand_name().unwrap_or_default();
+        let below = matches
+            .subcommand()
+            .and_then(|(_, below)| below.subcommand_name())
+            .unwrap_or_default();
         let environment = environment::selected(&matches);
 
         let unsupported = |flag: &str| {
-            let message = format!("`jaco {name}` does not support {flag}");
+            let command = format!("jaco {name} {below}");
+            let message = format!("`{}` does not support {flag}", command.trim_end());
             Cli::command().error(ErrorKind::ArgumentConflict, message)
         };
-        if environment.is_some() && !environment::is_supported_by(name) {
+        if environment.is_some() && !environment::is_supported_by(name, below) {
             return Err(unsupported("--env"));
         }
         if cli.global.format == Format::Markdown && name != "plan" {
@@ -93,7 +109,7 @@ impl Invocation {
         })
     }
 
-    /// Returns the name of the command, such as `apply`.
+    /// Returns the name of the command, such as `deploy`.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -143,12 +159,18 @@ fn report(printer: Printer, failure: &Failure) -> u8 {
 
 async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure> {
     match command {
-        CliCommand::Up(args) => commands::up::run(context, args).await,
-        CliCommand::Down(args) => commands::up::down::run(context, args).await,
+        CliCommand::Up(args) => {
+            habits::note(context, "up", &args.hosts);
+            commands::up::run(context, args).await
+        }
+        CliCommand::Down(args) => {
+            habits::note(context, "down", &args.hosts);
+            commands::up::down::run(context, args).await
+        }
         CliCommand::Cluster(command) => commands::cluster::run(context, command).await,
         CliCommand::Node(command) => commands::node::run(context, command).await,
-        CliCommand::State(StateCommand::RotateKey) => {
-            commands::rotate::run(context, RotatedKey::StateKey).await
+        CliCommand::State(command) => {
+            commands::cluster::run(context, ClusterCommand::State(command)).await
         }
         CliCommand::Deploy(args) => commands::deploy::run(context, args).await,
         CliCommand::MoveOut(args) => commands::moving::outbound::run(context, &args).await,
@@ -157,6 +179,7 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Validate(args) => commands::validate::run(context, &args).await,
         CliCommand::Status(args) => commands::status::run(context, &args).await,
         CliCommand::Ps { target } => commands::status::ps(context, target.as_deref()).await,
+        CliCommand::Ls => commands::get::run(context, GetCommand::Deployments).await,
         CliCommand::Get(command) => commands::get::run(context, command).await,
         CliCommand::Net(command) => commands::net::run(context, command).await,
         CliCommand::Network(command) => commands::network::run(context, command).await,
@@ -185,11 +208,7 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         }
         CliCommand::Volume(command) => commands::volume::run(context, command).await,
         CliCommand::Backup(args) => commands::backup::run(context, args).await,
-        CliCommand::Restore(args) if args.input.is_none() => {
-            commands::restore::run(context, args).await
-        }
-        #[cfg(target_os = "linux")]
-        CliCommand::Restore(args) => commands::offline::restore(context, &args).await,
+        CliCommand::Restore(args) => commands::backup::restore_cluster(context, args).await,
         CliCommand::Exec(args) => commands::exec::exec(context, args).await,
         CliCommand::Run(args) => commands::exec::run(context, args).await,
         CliCommand::Cp(args) => commands::copy::run(context, &args).await,
@@ -203,7 +222,7 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Undelete {
             deployment,
             waiting,
-        } => commands::revisions::undelete(context, &deployment, waiting).await,
+        } => commands::revisions::undelete(context, deployment, waiting).await,
         CliCommand::Rollback(args) => commands::rollback::run(context, args).await,
         CliCommand::Rollout(command) => commands::rollout::run(context, command).await,
         CliCommand::History(args) => commands::history::run(context, args).await,
@@ -245,8 +264,7 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         #[cfg(target_os = "linux")]
         CliCommand::DialStdio => commands::dial_stdio::run(context),
         #[cfg(not(target_os = "linux"))]
-        CliCommand::Restore(_)
-        | CliCommand::SelfUpgrade(_)
+        CliCommand::SelfUpgrade(_)
         | CliCommand::Migrate(_)
         | CliCommand::ManPages { .. }
         | CliCommand::DialStdio => Err(exit::needs_node()),

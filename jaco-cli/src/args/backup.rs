@@ -1,16 +1,24 @@
-//! Arguments of `jaco backup` and `jaco restore`.
+//! Arguments of `jaco backup`.
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::builder::{NonEmptyStringValueParser, Resettable};
+use clap::{Arg, Args, Subcommand};
 
+use super::store::{BucketArgs, StoreAccessArgs, VolumeStoreArgs};
 use super::values::seconds;
+use super::volume::{CreateBackupArgs, ExportVolumeArgs, RestoreRisks, VolumeName};
+use super::waiting::WaitArgs;
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(
+    arg_required_else_help = true,
+    override_usage = "jaco backup <COMMAND>"
+)]
 pub(crate) struct BackupArgs {
-    /// File to write the archive to, encrypted with the state key (- for standard output)
-    #[arg(long, value_name = "FILE", required = true)]
+    /// Same as `jaco backup export-state`
+    #[arg(long, value_name = "FILE", required = true, hide = true)]
     pub(crate) output: Option<PathBuf>,
     #[command(subcommand)]
     pub(crate) command: Option<BackupCommand>,
@@ -18,23 +26,75 @@ pub(crate) struct BackupArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Schedule regular backups, or show the schedule and the latest backups
-    Schedule(BackupScheduleArgs),
-    /// List what a store holds (default: the cluster's store)
+    /// Set the store that keeps all backups, and print its password
+    Store(VolumeStoreArgs),
+    /// Back up volumes to the store now, and test the backups
+    Create(CreateBackupArgs),
+    /// Show when each volume was last backed up and tested
+    Status {
+        /// Show only volumes of this deployment
+        deployment: Option<String>,
+    },
+    /// List the backups of a deployment, or summarize a store
+    #[command(mut_arg("destination", deployment_or_store))]
     List(StoreAccessArgs),
+    /// Restore a volume, or a deployment with its files, secrets and volumes, from the store
+    Restore(RestoreBackupArgs),
+    /// Bring every deployment back from a store into a new cluster, with its data and images
+    #[command(mut_arg("destination", |store| store.required(true)))]
+    RestoreCluster(RestoreArgs),
+    /// Save a volume to a compressed tar archive
+    Export(ExportVolumeArgs),
+    /// Restore such an archive into a new or empty volume
+    Import {
+        #[command(flatten)]
+        volume: VolumeName,
+        /// Tar archive, or - for standard input
+        file: PathBuf,
+        /// File with the state key that encrypted the archive, if it differs from the current key
+        #[arg(long, value_name = "FILE")]
+        state_key: Option<PathBuf>,
+    },
+    /// Save the cluster state to a file: deployments, secrets, certificates and tokens
+    ExportState {
+        /// File to write, encrypted with the state key, or - for standard output
+        file: PathBuf,
+    },
+    /// Restore such a file, with this stopped host as the first member
+    ImportState(ImportStateArgs),
+    /// Export the cluster state regularly, or show that schedule
+    Schedule(BackupScheduleArgs),
 }
 
-/// A store that the cluster need not have set.
+fn deployment_or_store(argument: Arg) -> Arg {
+    argument
+        .value_name("DEPLOYMENT")
+        .requires(Resettable::Reset)
+        .help("Deployment name or, with --password-file, a store (default: the cluster's store)")
+}
+
 #[derive(Debug, Args)]
-pub(crate) struct StoreAccessArgs {
-    /// The store: a directory that every node has mounted, or s3://<bucket>/<folder>
-    #[arg(value_name = "STORE", requires = "password_file")]
-    pub(crate) destination: Option<String>,
-    /// File with the password of the store
-    #[arg(long, value_name = "FILE", requires = "destination")]
-    pub(crate) password_file: Option<PathBuf>,
+pub(crate) struct RestoreBackupArgs {
+    /// <deployment>/<volume>, <volume> next to jaco.yaml, or <deployment> for all of it
+    #[arg(value_name = "VOLUME")]
+    pub(crate) target: String,
+    /// Backup of a volume: an ID from `jaco backup list` (default: the newest)
+    #[arg(long, value_name = "ID", conflicts_with = "at")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) snapshot: Option<String>,
+    /// Use the newest backup from this time or earlier, such as "yesterday 14:30"
+    #[arg(long, value_name = "TIME", value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) at: Option<String>,
+    /// Node that gets the volume
+    #[arg(long)]
+    pub(crate) node: Option<String>,
     #[command(flatten)]
-    pub(crate) bucket: BucketArgs,
+    pub(crate) risks: RestoreRisks,
+    /// Do not ask for confirmation on a terminal
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) waiting: WaitArgs,
 }
 
 #[derive(Debug, Args)]
@@ -99,43 +159,62 @@ pub(crate) struct RestoreArgs {
     /// Maximum time to wait for each deployment once it has its data, such as 90s or 10m
     #[arg(long, default_value = "10m", value_parser = seconds)]
     pub(crate) timeout: u64,
-    /// Restore only the state, from an archive of `jaco backup`, with this stopped host as the
-    /// first member
+    /// Same as `jaco backup import-state`, to which the other hidden flags belong
     #[arg(
         long,
         value_name = "FILE",
         required_unless_present = "destination",
-        conflicts_with = "destination"
+        conflicts_with = "destination",
+        hide = true
     )]
     pub(crate) input: Option<PathBuf>,
     /// Copy of the cluster's state key (default: the daemon's key, /etc/jaco/state.key)
-    #[arg(long, value_name = "FILE", conflicts_with = "destination")]
+    #[arg(long, value_name = "FILE", conflicts_with = "destination", hide = true)]
     pub(crate) state_key: Option<PathBuf>,
     /// Fail unless this host has the specified hostname
-    #[arg(long, value_name = "HOSTNAME", conflicts_with = "destination")]
+    #[arg(
+        long,
+        value_name = "HOSTNAME",
+        conflicts_with = "destination",
+        hide = true
+    )]
     pub(crate) name: Option<String>,
     /// Revoke all tokens in the backup; otherwise, tokens revoked after the backup become valid
     /// again
     #[arg(long)]
     pub(crate) revoke_tokens: bool,
     /// Configuration file of jacod
-    #[arg(long, env = "JACO_CONFIG", value_name = "FILE")]
+    #[arg(long, env = "JACO_CONFIG", value_name = "FILE", hide = true)]
     pub(crate) config: Option<PathBuf>,
 }
 
-/// The settings of an S3-compatible store, for a command with a `destination`.
+impl RestoreArgs {
+    /// Returns the arguments of `jaco backup import-state` that `--input` stands for.
+    pub(crate) fn as_import(&self) -> Option<ImportStateArgs> {
+        Some(ImportStateArgs {
+            file: self.input.clone()?,
+            state_key: self.state_key.clone(),
+            name: self.name.clone(),
+            keep_tokens: !self.revoke_tokens,
+            config: self.config.clone(),
+        })
+    }
+}
+
 #[derive(Debug, Args)]
-pub(crate) struct BucketArgs {
-    /// Access key ID for the store; the secret key is prompted for or read from standard input
-    #[arg(long, value_name = "ID", requires = "destination")]
-    pub(crate) access_key: Option<String>,
-    /// URL of the store (default: Amazon S3)
-    #[arg(long, value_name = "URL", requires = "destination")]
-    pub(crate) endpoint: Option<String>,
-    /// Region of the store
-    #[arg(long, default_value = "us-east-1", requires = "destination")]
-    pub(crate) region: String,
-    /// Put the bucket name in the URL's hostname, as is always done for Amazon S3
-    #[arg(long, requires = "endpoint")]
-    pub(crate) virtual_host: bool,
+pub(crate) struct ImportStateArgs {
+    /// File from `jaco backup export-state` or `jaco backup schedule`
+    pub(crate) file: PathBuf,
+    /// Copy of the cluster's state key (default: the daemon's key, /etc/jaco/state.key)
+    #[arg(long, value_name = "FILE")]
+    pub(crate) state_key: Option<PathBuf>,
+    /// Fail unless this host has the specified hostname
+    #[arg(long, value_name = "HOSTNAME")]
+    pub(crate) name: Option<String>,
+    /// Keep the file's tokens valid, even those that were revoked after it was written
+    #[arg(long)]
+    pub(crate) keep_tokens: bool,
+    /// Configuration file of jacod
+    #[arg(long, env = "JACO_CONFIG", value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
 }

@@ -1,14 +1,19 @@
-//! Arguments of `jaco cluster`, `jaco node` and `jaco state`.
+//! Arguments of `jaco cluster` and `jaco node`.
 
 use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use super::upgrade::ClusterUpgrade;
+use super::up::{Down, Up};
+use super::upgrade::{ClusterUpgrade, MigrateCommand, SelfUpgrade};
 use super::values::{LabelChange, label_change, seconds};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
+    /// Install JACO on hosts over SSH, and create a cluster or add them to it
+    Up(Up),
+    /// Remove hosts from their cluster and uninstall JACO from them
+    Down(Down),
     /// Create a cluster with this node as its first member
     Init {
         /// Display name of the cluster
@@ -22,9 +27,17 @@ pub(crate) enum ClusterCommand {
     Status,
     /// Upgrade all nodes to a signed release over SSH, one at a time
     Upgrade(ClusterUpgrade),
+    /// Upgrade this host to a signed release and restart its daemon
+    SelfUpgrade(SelfUpgrade),
+    /// Migrate from the Go version of JACO
+    #[command(subcommand)]
+    FromGo(MigrateCommand),
+    #[command(flatten)]
+    State(StateCommand),
     /// Replace the CA that signs the nodes' certificates
     RotateCa,
     /// Make every node keep a week of usage for the console, or remove it
+    #[command(name = "keep-usage", alias = "history")]
     History {
         /// The new setting
         #[arg(value_parser = ["on", "off"])]

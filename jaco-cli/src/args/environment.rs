@@ -9,9 +9,52 @@ use super::waiting::WaitArgs;
 const ID: &str = "environment";
 
 /// The commands that read a project's files, or take the deployment from them.
-const WITH_FLAG: [&str; 18] = [
-    "apply", "cp", "deploy", "env", "forward", "history", "logs", "mcp", "plan", "ps", "restart",
-    "rollback", "rollout", "scale", "start", "status", "stop", "validate",
+const WITH_FLAG: [&str; 23] = [
+    "apply",
+    "cp",
+    "deploy",
+    "env",
+    "forward",
+    "history",
+    "logs",
+    "maintenance",
+    "mcp",
+    "plan",
+    "ps",
+    "restart",
+    "rollback",
+    "rollout",
+    "scale",
+    "start",
+    "status",
+    "stop",
+    "undelete",
+    "validate",
+    "why",
+    "exec",
+    "run",
+];
+
+/// The commands of which only some subcommands do so.
+const PARTLY_WITH_FLAG: [(&str, &[&str]); 5] = [
+    (
+        "backup",
+        &["create", "export", "import", "list", "restore", "status"],
+    ),
+    ("get", &["deployment"]),
+    ("image", &["update"]),
+    (
+        "source",
+        &[
+            "approve", "commits", "logs", "pause", "plan", "remove", "resume", "sync",
+        ],
+    ),
+    (
+        "volume",
+        &[
+            "adopt", "cancel", "forget", "list", "move", "promote", "remove", "status",
+        ],
+    ),
 ];
 
 /// The commands whose own `--env` sets a variable, so that the flag must precede them.
@@ -26,12 +69,16 @@ pub(super) fn flag() -> Arg {
 
 /// Adds the flag to a command that supports it. A global flag would collide with that of `exec`.
 pub(super) fn with_flag(command: Command) -> Command {
-    if !WITH_FLAG.contains(&command.get_name()) {
-        command
-    } else if command.has_subcommands() {
-        command.mut_subcommands(|below| below.arg(flag()))
+    let name = command.get_name().to_owned();
+
+    if command.has_subcommands() {
+        command.mut_subcommands(|below| {
+            let is_supported = is_supported_by(&name, below.get_name());
+            below.args(is_supported.then(flag))
+        })
     } else {
-        command.arg(flag())
+        let is_supported = is_supported_by(&name, "") && !WITH_LEADING_FLAG.contains(&&*name);
+        command.args(is_supported.then(flag))
     }
 }
 
@@ -42,13 +89,16 @@ pub(crate) fn selected(matches: &ArgMatches) -> Option<String> {
     below.or_else(|| matches.try_get_one(ID).ok().flatten().cloned())
 }
 
-pub(crate) fn is_supported_by(command: &str) -> bool {
-    WITH_FLAG.contains(&command) || WITH_LEADING_FLAG.contains(&command)
+pub(crate) fn is_supported_by(command: &str, subcommand: &str) -> bool {
+    WITH_FLAG.contains(&command)
+        || PARTLY_WITH_FLAG
+            .iter()
+            .any(|(name, below)| *name == command && below.contains(&subcommand))
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EnvCommand {
-    /// Set variables for the next apply
+    /// Set variables for the next deploy
     Set {
         /// Deployment name (default: the deployment of ./jaco.yaml), then NAME=value, or NAME to
         /// prompt for the value or read it from standard input

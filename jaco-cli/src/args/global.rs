@@ -9,6 +9,7 @@ use super::values::absolute;
 
 /// Flags that every command accepts.
 #[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "General options")]
 pub(crate) struct Global {
     /// Output format (markdown is only for `plan`)
     #[arg(short = 'o', long, global = true, value_enum, default_value_t = Format::Table)]

@@ -1,4 +1,4 @@
-//! Arguments that `jaco apply`, `jaco deploy` and `jaco plan` share.
+//! Arguments that `jaco deploy` and `jaco plan` share.
 
 use std::path::PathBuf;
 
@@ -21,7 +21,7 @@ pub(crate) struct InputArgs {
 pub(crate) struct ComposeFiles {
     /// Compose file, or - for standard input (default: the compose file next to jaco.yaml, plus its
     /// override file); repeat to merge later files over earlier ones
-    #[arg(long)]
+    #[arg(short = 'f', long, value_name = "FILE")]
     pub(crate) compose: Vec<PathBuf>,
     /// Compose profile to enable; can be repeated (default: COMPOSE_PROFILES in .env)
     #[arg(long = "profile")]

@@ -7,11 +7,14 @@ mod dns;
 pub(crate) mod environment;
 mod exec;
 mod global;
+mod help;
 mod inputs;
 mod past;
 mod preview;
+mod project;
 mod rollout;
 mod source;
+mod store;
 mod up;
 mod upgrade;
 mod values;
@@ -22,33 +25,37 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
+use help::WithHelp;
 use values::{scaling, seconds};
 
 pub(crate) use api::{ApiCommand, ConsoleArgs, ExposeArgs};
-pub(crate) use backup::BucketArgs;
 pub(crate) use backup::{
-    BackupArgs, BackupCommand, BackupScheduleArgs, BackupScheduleCommand, RestoreArgs,
-    StoreAccessArgs,
+    BackupArgs, BackupCommand, BackupScheduleArgs, BackupScheduleCommand, ImportStateArgs,
+    RestoreArgs, RestoreBackupArgs,
 };
 pub(crate) use cluster::{ClusterCommand, NodeCommand, StateCommand};
 pub(crate) use dns::DnsCommand;
 pub(crate) use exec::{CopyArgs, Exec, Forward, RunArgs};
 pub(crate) use global::{Format, Global};
+pub(crate) use help::overview;
 pub(crate) use inputs::{ComposeFiles, InputArgs};
 pub(crate) use past::{Audit, HistoryArgs, Logs};
 pub(crate) use preview::{PreviewCommand, PreviewUp};
+pub(crate) use project::{Apply, DeployArgs, Init, MoveOutArgs, PlanArgs, ProjectData, Validate};
 pub(crate) use rollout::{RollbackArgs, RolloutCommand};
 pub(crate) use source::{AddSource, FollowedSource, SourceCommand};
+pub(crate) use store::{BucketArgs, StoreAccessArgs, VolumeStoreArgs};
 pub(crate) use up::{Down, Up};
-pub(crate) use upgrade::{ClusterUpgrade, SelfUpgrade};
+pub(crate) use upgrade::{ClusterUpgrade, MigrateCommand, SelfUpgrade};
 pub(crate) use values::{LabelChange, Scaling, domain};
-pub(crate) use volume::{VolumeCommand, VolumeName, VolumeStoreArgs};
+pub(crate) use volume::{CreateBackupArgs, ExportVolumeArgs, VolumeCommand, VolumeName};
 pub(crate) use waiting::WaitArgs;
 
 /// JACO runs compose files on a cluster of Docker hosts.
 #[derive(Debug, Parser)]
 #[command(name = "jaco", version, propagate_version = true)]
 #[command(arg = environment::flag(), mut_subcommands = environment::with_flag)]
+#[command(with_help())]
 pub struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -56,30 +63,34 @@ pub struct Cli {
     pub(crate) command: CliCommand,
 }
 
+// A hidden command with "Same as" is a released spelling, which scripts may still use.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CliCommand {
-    /// Create a cluster from hosts reachable over SSH, or add hosts to it
+    /// Same as `jaco cluster up`
+    #[command(hide = true)]
     Up(Up),
-    /// Remove hosts from their cluster and uninstall JACO from them
+    /// Same as `jaco cluster down`
+    #[command(hide = true)]
     Down(Down),
-    /// Create, inspect and recover the cluster
+    /// Install, add, upgrade and uninstall hosts; recover the cluster
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Add, list and remove nodes
+    /// List, label, drain and remove the cluster's members
     #[command(subcommand)]
     Node(NodeCommand),
-    /// Manage the key that encrypts the cluster state
-    #[command(subcommand)]
+    /// Same as `jaco cluster rotate-key`
+    #[command(subcommand, hide = true)]
     State(StateCommand),
-    /// Deploy a directory: create jaco.yaml if it is missing, build, apply and print the URLs
+    /// Build and deploy a compose project, and print its URLs
     Deploy(DeployArgs),
-    /// Write a folder for docker compose with the current data, then delete the deployment
+    /// Return a deployment and its data to docker compose, and delete it
     MoveOut(MoveOutArgs),
     /// Create a jaco.yaml for a compose file
     Init(Init),
-    /// Create or update a deployment from its files
+    /// Same as `jaco deploy --no-build --start-empty`, but waits only on a terminal
+    #[command(hide = true)]
     Apply(Apply),
-    /// Run a branch next to production, under its own names and for a limited time
+    /// Run a branch next to production for a limited time
     #[command(subcommand)]
     Preview(PreviewCommand),
     /// Let the cluster deploy a git branch whenever it changes
@@ -89,6 +100,9 @@ pub(crate) enum CliCommand {
     Validate(Validate),
     /// Show deployments, replicas and routes
     Status(StatusArgs),
+    /// List the deployments
+    #[command(alias = "list")]
+    Ls,
     /// List the replicas of a deployment or service
     Ps {
         /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml, or all)
@@ -97,7 +111,7 @@ pub(crate) enum CliCommand {
     /// Show deployments, replicas, routes or networks in detail
     #[command(subcommand)]
     Get(GetCommand),
-    /// Show five-minute averages of CPU and memory, route traffic and changes in progress
+    /// Show CPU, memory and traffic as five-minute averages
     Top {
         /// Show the paths of requests that took a second or more in the last hour
         #[arg(long)]
@@ -105,7 +119,7 @@ pub(crate) enum CliCommand {
     },
     /// Open a web console on this machine, using your own rights
     Console(ConsoleArgs),
-    /// Serve tools for an AI assistant on standard input and output (Model Context Protocol)
+    /// Serve tools for an AI assistant (Model Context Protocol)
     Mcp {
         /// Directory of the project to validate, plan and apply
         #[arg(default_value = ".")]
@@ -119,35 +133,36 @@ pub(crate) enum CliCommand {
     /// Manage problem notifications by chat, email or webhook
     #[command(subcommand)]
     Notify(NotifyCommand),
-    /// Test the network between nodes
-    #[command(subcommand)]
+    /// Same as `jaco network check`
+    #[command(subcommand, hide = true)]
     Net(NetCommand),
-    /// Create, list and remove networks shared between deployments
+    /// Test the network, and share networks between deployments
     #[command(subcommand)]
     Network(NetworkCommand),
-    /// List, push and remove images on the nodes, and find outdated ones
+    /// List, push, update and remove images
     #[command(subcommand)]
     Image(ImageCommand),
     /// Manage registry logins for pulling private images
     #[command(subcommand)]
     Registry(RegistryCommand),
-    /// Set, list and remove the variables that the cluster stores for a deployment
+    /// Manage the variables that the cluster stores for a deployment
     #[command(subcommand)]
     Env(environment::EnvCommand),
-    /// Set, list and remove secrets that compose files use as `external: true`
+    /// Manage secrets that compose files use as `external: true`
     #[command(subcommand)]
     Secret(FileCommand),
-    /// Set, list and remove configs that compose files use as `external: true`
+    /// Manage configs that compose files use as `external: true`
     #[command(subcommand)]
     Config(FileCommand),
-    /// List, back up, restore, move and remove the volumes of deployments
+    /// List, fill, move and remove volumes
     #[command(subcommand)]
     Volume(VolumeCommand),
-    /// Back up the cluster state: deployments, secrets, certificates and tokens, but not volumes
+    /// Back up and restore volumes, deployments and the cluster
     Backup(BackupArgs),
-    /// Bring every deployment back from a store, with its data and images
+    /// Same as `jaco backup restore-cluster`
+    #[command(hide = true)]
     Restore(RestoreArgs),
-    /// Show the logs of a deployment, a service or a replica in order of time
+    /// Show the logs of a deployment, a service or a replica
     Logs(Logs),
     /// Run a command in a container
     Exec(Exec),
@@ -158,6 +173,7 @@ pub(crate) enum CliCommand {
     /// Forward a local port to a service until interrupted
     Forward(Forward),
     /// Stop and delete a deployment
+    #[command(alias = "rm")]
     Delete {
         /// Deployment name
         deployment: String,
@@ -169,8 +185,8 @@ pub(crate) enum CliCommand {
     },
     /// Bring back a deployment that was deleted in the last week
     Undelete {
-        /// Deployment name
-        deployment: String,
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
         #[command(flatten)]
         waiting: WaitArgs,
     },
@@ -192,11 +208,11 @@ pub(crate) enum CliCommand {
         #[command(flatten)]
         waiting: WaitArgs,
     },
-    /// Preview the effect of an apply or of losing a node
+    /// Preview the effect of a deploy or of losing a node
     Plan(PlanArgs),
-    /// Explain a replica's placement and crashes, or why it is not running
+    /// Explain where a replica runs, or why it does not
     Why {
-        /// Replica ID, such as shop-web-1, or <deployment>/<service>
+        /// Replica ID, such as shop-web-1, <deployment>/<service>, or <service> next to jaco.yaml
         replica: String,
     },
     /// Restart a deployment or service with a rolling update
@@ -219,7 +235,7 @@ pub(crate) enum CliCommand {
         #[command(flatten)]
         waiting: WaitArgs,
     },
-    /// Return a stopped deployment or service to its number of replicas before the stop
+    /// Start a stopped deployment or service again
     Start {
         /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml)
         target: Option<String>,
@@ -232,13 +248,13 @@ pub(crate) enum CliCommand {
     /// Issue, revoke and list operator tokens
     #[command(subcommand)]
     Token(TokenCommand),
-    /// Manage access to clusters from other machines, such as a laptop or a CI runner
+    /// Connect a laptop or a CI runner to a cluster
     #[command(subcommand)]
     Context(ContextCommand),
-    /// Serve the API and the console on a public domain, for hosted CI and colleagues
+    /// Serve the API and the console on a public domain
     #[command(subcommand)]
     Api(ApiCommand),
-    /// List certificates, or renew one now
+    /// List, renew and import certificates
     #[command(subcommand)]
     Cert(CertCommand),
     /// Keep the DNS records of your domains on the nodes that serve
@@ -246,10 +262,11 @@ pub(crate) enum CliCommand {
     Dns(DnsCommand),
     /// Show the audit log
     Audit(Audit),
-    /// Upgrade this host to a signed release and restart its daemon
+    /// Same as `jaco cluster self-upgrade`
+    #[command(hide = true)]
     SelfUpgrade(SelfUpgrade),
-    /// Migrate from the Go version of JACO
-    #[command(subcommand)]
+    /// Same as `jaco cluster from-go`
+    #[command(subcommand, hide = true)]
     Migrate(MigrateCommand),
     /// Explain an error code
     Explain {
@@ -337,6 +354,8 @@ pub(crate) enum NetCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NetworkCommand {
+    #[command(flatten)]
+    Net(NetCommand),
     /// Create a network that compose files join with `external: true`
     Create {
         /// Network name
@@ -352,149 +371,6 @@ pub(crate) enum NetworkCommand {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Init {
-    #[command(flatten)]
-    pub(crate) files: ComposeFiles,
-    /// Domain for the services that publish a web port, or <domain>=<service>:<port> (default:
-    /// prompt on a terminal)
-    #[arg(long, value_parser = domain)]
-    pub(crate) domain: Option<String>,
-    /// Use a node's public IP address, or else a temporary domain over plain HTTP
-    #[arg(long = "try", conflicts_with = "domain")]
-    pub(crate) is_trial: bool,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct DeployArgs {
-    /// Directory that contains the compose file
-    #[arg(default_value = ".")]
-    pub(crate) directory: PathBuf,
-    #[command(flatten)]
-    pub(crate) inputs: InputArgs,
-    /// Compose profile to enable; can be repeated (default: COMPOSE_PROFILES in .env)
-    #[arg(long = "profile")]
-    pub(crate) profiles: Vec<String>,
-    /// Domain for the services that publish a web port, or <domain>=<service>:<port>, used to write
-    /// a missing jaco.yaml
-    #[arg(long, value_parser = domain)]
-    pub(crate) domain: Option<String>,
-    /// Build on this node instead of with the local Docker
-    #[arg(long, value_name = "NODE")]
-    pub(crate) on: Option<String>,
-    /// Build every step again, and replace the images even if their inputs are unchanged
-    #[arg(long)]
-    pub(crate) no_cache: bool,
-    /// Deploy for the first time without the data that the project has on this machine
-    #[arg(long)]
-    pub(crate) start_empty: bool,
-    /// Copy that data to the cluster and stop its docker compose stack, without asking
-    #[arg(long, conflicts_with_all = ["start_empty", "no_wait"])]
-    pub(crate) move_in: bool,
-    #[command(flatten)]
-    pub(crate) waiting: WaitArgs,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct MoveOutArgs {
-    /// New folder for the project of the current folder
-    pub(crate) folder: PathBuf,
-    /// Compose profile to enable; can be repeated (default: COMPOSE_PROFILES in .env)
-    #[arg(long = "profile")]
-    pub(crate) profiles: Vec<String>,
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    pub(crate) yes: bool,
-}
-
-/// The treatment of the data that a new deployment's project has on this machine.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum ProjectData {
-    #[default]
-    Ignore,
-    Ask,
-    MoveIn,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Apply {
-    /// Path to the deployment's jaco.yaml
-    pub(crate) jaco: PathBuf,
-    #[command(flatten)]
-    pub(crate) inputs: InputArgs,
-    #[command(flatten)]
-    pub(crate) files: ComposeFiles,
-    /// Reject files outside the project and variables from your environment
-    #[arg(long)]
-    pub(crate) strict: bool,
-    /// Build the images of services with `build:` first, using the local Docker; a dry run builds
-    /// nothing and assumes the current images
-    #[arg(long, conflicts_with = "images_from")]
-    pub(crate) build: bool,
-    /// Build on this node instead of with the local Docker
-    #[arg(long, value_name = "NODE", requires = "build")]
-    pub(crate) on: Option<String>,
-    /// Build every step again, and replace the images even if their inputs are unchanged
-    #[arg(long, requires = "build")]
-    pub(crate) no_cache: bool,
-    /// Resolve image tags again and update to the images that they now point to
-    #[arg(long, conflicts_with = "images_from")]
-    pub(crate) pull: bool,
-    /// Show what would change without applying it
-    #[arg(long)]
-    pub(crate) dry_run: bool,
-    #[arg(skip)]
-    pub(crate) project_data: ProjectData,
-    #[command(flatten)]
-    pub(crate) waiting: WaitArgs,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct PlanArgs {
-    /// Path to the deployment's jaco.yaml (default: ./jaco.yaml, or none with --lose)
-    pub(crate) jaco: Option<PathBuf>,
-    #[command(flatten)]
-    pub(crate) files: ComposeFiles,
-    /// Simulate the loss of this node, after applying jaco.yaml if you specify one
-    #[arg(long, value_name = "NODE")]
-    pub(crate) lose: Option<String>,
-    #[command(flatten)]
-    pub(crate) inputs: InputArgs,
-    /// Reject files outside the project and variables from your environment
-    #[arg(long)]
-    pub(crate) strict: bool,
-    /// Resolve image tags again, as `apply --pull` does
-    #[arg(long, conflicts_with = "images_from")]
-    pub(crate) pull: bool,
-    /// Build the images, and try the update and its rollback on a copy with the newest backups
-    #[arg(long, conflicts_with_all = ["lose", "if_revision"])]
-    pub(crate) rehearse: bool,
-    /// Rehearse with the `image` of services with `build:` instead of building them
-    #[arg(long, requires = "rehearse")]
-    pub(crate) no_build: bool,
-    /// Maximum time for each stage of the rehearsal
-    #[arg(long, default_value = "1h", value_parser = seconds, requires = "rehearse")]
-    pub(crate) timeout: u64,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Validate {
-    /// Path to the deployment's jaco.yaml (default: ./jaco.yaml, if it exists)
-    #[arg(long)]
-    pub(crate) jaco: Option<PathBuf>,
-    #[command(flatten)]
-    pub(crate) files: ComposeFiles,
-    /// Reject files outside the project and variables from your environment
-    #[arg(long)]
-    pub(crate) strict: bool,
-    /// Print the resolved compose document
-    #[arg(long)]
-    pub(crate) print: bool,
-    /// List every key, not only those that are not honoured
-    #[arg(long)]
-    pub(crate) all: bool,
-}
-
-#[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
     /// <deployment> or <deployment>/<service>
     pub(crate) target: Option<String>,
@@ -505,12 +381,13 @@ pub(crate) struct StatusArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GetCommand {
-    /// List deployments
+    /// Same as `jaco ls`
+    #[command(hide = true)]
     Deployments,
     /// Show a deployment and its manifests
     Deployment {
-        /// Deployment name
-        name: String,
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        name: Option<String>,
         /// Show values instead of redacting them
         #[arg(long)]
         show_secrets: bool,
@@ -604,22 +481,6 @@ pub(crate) enum FileCommand {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum MigrateCommand {
-    /// Show how migrating affects the settings, deployments and volumes of the Go version of JACO;
-    /// exit with 1 if you must change something first
-    Check {
-        /// Path to each deployment's jaco.yaml (default: ./jaco.yaml, if it exists)
-        deployments: Vec<PathBuf>,
-        /// Compose file (default: the compose file next to each jaco.yaml); can be repeated
-        #[arg(long)]
-        compose: Vec<PathBuf>,
-        /// Configuration file of jacod (default: /etc/jaco/jacod.yaml, if it exists)
-        #[arg(long, env = "JACO_CONFIG", value_name = "FILE")]
-        config: Option<PathBuf>,
-    },
-}
-
-#[derive(Debug, Subcommand)]
 pub(crate) enum NotifyCommand {
     /// Add a receiver of problem notifications and send it a test message
     ///
@@ -692,8 +553,11 @@ pub(crate) enum TokenCommand {
 #[derive(Debug, Args)]
 pub(crate) struct IssueToken {
     /// Name of the user or program, as shown in the audit log
-    #[arg(long)]
-    pub(crate) name: String,
+    #[arg(value_name = "NAME", required = true, conflicts_with = "name")]
+    pub(crate) holder: Option<String>,
+    /// Same as NAME
+    #[arg(long, hide = true)]
+    pub(crate) name: Option<String>,
     /// Role of the token; each role includes the rights of the roles before it
     #[arg(long, default_value = "deploy", value_parser = ["read", "deploy", "admin"])]
     pub(crate) role: String,
@@ -722,8 +586,8 @@ pub(crate) struct IssueToken {
 pub(crate) enum MaintenanceCommand {
     /// Answer new requests with 503 and a page, or hold them
     On {
-        /// Deployment name
-        deployment: String,
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
         /// Text for clients, unless the route has an error page for 503
         #[arg(long)]
         message: Option<String>,
@@ -733,8 +597,8 @@ pub(crate) enum MaintenanceCommand {
     },
     /// Forward requests again, including those that are being held
     Off {
-        /// Deployment name
-        deployment: String,
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
         #[command(flatten)]
         waiting: WaitArgs,
     },

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use super::inputs::{ComposeFiles, InputArgs};
+use super::values::manifest_path;
 use super::waiting::WaitArgs;
 
 #[derive(Debug, Subcommand)]
@@ -28,8 +29,9 @@ pub(crate) enum PreviewCommand {
 pub(crate) struct PreviewUp {
     /// Name of the preview, such as pr-12
     pub(crate) name: String,
-    /// Path to the deployment's jaco.yaml
-    #[arg(long, default_value = "jaco.yaml")]
+    /// Folder of the project, or its jaco.yaml
+    #[arg(long = "project", alias = "jaco", default_value = "jaco.yaml")]
+    #[arg(value_name = "PROJECT", value_parser = manifest_path())]
     pub(crate) jaco: PathBuf,
     #[command(flatten)]
     pub(crate) files: ComposeFiles,

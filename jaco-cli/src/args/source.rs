@@ -15,25 +15,27 @@ pub(crate) enum SourceCommand {
     List,
     /// List the latest commits of a source, each with its state
     Commits {
-        /// Deployment name
-        deployment: String,
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
     },
     /// Print the output of a commit's builds
     Logs {
-        /// Deployment name
-        deployment: String,
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
         /// The start of the commit's ID (default: the latest that was built)
         commit: Option<String>,
     },
     /// Show what a sync would build and change
     Plan {
-        /// Deployment name
-        deployment: String,
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
     },
     /// Deploy a commit that is held because it leaves data behind or loses variables
     Approve {
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
         #[command(flatten)]
-        followed: FollowedSource,
+        waiting: WaitArgs,
         /// The start of the commit's ID (default: the held commit)
         commit: Option<String>,
         /// Do not ask for confirmation
@@ -41,21 +43,26 @@ pub(crate) enum SourceCommand {
         yes: bool,
     },
     /// Apply the branch now, even if its files failed or were rolled back, and wait for the rollout
-    Sync(FollowedSource),
+    Sync {
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
+        #[command(flatten)]
+        waiting: WaitArgs,
+    },
     /// Stop applying new commits
     Pause {
-        /// Deployment name
-        deployment: String,
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
     },
     /// Apply new commits again
     Resume {
-        /// Deployment name
-        deployment: String,
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
     },
     /// Stop following the branch; the deployment keeps running
     Remove {
-        /// Deployment name
-        deployment: String,
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
     },
 }
 

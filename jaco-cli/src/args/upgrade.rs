@@ -1,8 +1,8 @@
-//! Arguments of `jaco self-upgrade` and `jaco cluster upgrade`.
+//! Arguments of the commands that upgrade hosts.
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 
 use super::up::host;
 
@@ -27,4 +27,20 @@ pub(crate) struct ClusterUpgrade {
     /// Do not ask for confirmation
     #[arg(short, long)]
     pub(crate) yes: bool,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum MigrateCommand {
+    /// Show how migrating affects the settings, deployments and volumes of the Go version of JACO;
+    /// exit with 1 if you must change something first
+    Check {
+        /// Path to each deployment's jaco.yaml (default: ./jaco.yaml, if it exists)
+        deployments: Vec<PathBuf>,
+        /// Compose file (default: the compose file next to each jaco.yaml); can be repeated
+        #[arg(long)]
+        compose: Vec<PathBuf>,
+        /// Configuration file of jacod (default: /etc/jaco/jacod.yaml, if it exists)
+        #[arg(long, env = "JACO_CONFIG", value_name = "FILE")]
+        config: Option<PathBuf>,
+    },
 }

@@ -1,8 +1,10 @@
 //! Parsers for structured argument values.
 
 use std::convert::Infallible;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use clap::builder::{PathBufValueParser, TypedValueParser};
+use jaco_client::project::JACO;
 use jaco_core::id::is_address;
 use jaco_core::manifest::{DomainChoice, is_domain};
 use jaco_core::view::revision_diff::RevisionRange;
@@ -148,4 +150,17 @@ pub(super) fn ports(text: &str) -> Result<(u16, u16), InvalidArgument> {
     parsed
         .filter(|(_, port)| *port != 0)
         .ok_or(InvalidArgument::Ports)
+}
+
+/// Returns a parser that turns a project's folder into the path of its `jaco.yaml`.
+pub(super) fn manifest_path() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().map(|path| {
+        if path == Path::new(".") {
+            PathBuf::from(JACO)
+        } else if path.is_dir() {
+            path.join(JACO)
+        } else {
+            path
+        }
+    })
 }

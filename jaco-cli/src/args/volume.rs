@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use jaco_client::project;
 
-use super::backup::BucketArgs;
-use super::values::{InvalidArgument, seconds};
+use super::store::VolumeStoreArgs;
+use super::values::InvalidArgument;
 use super::waiting::WaitArgs;
 
 #[derive(Debug, Subcommand)]
@@ -15,29 +16,26 @@ pub(crate) enum VolumeCommand {
         /// Show only volumes of this deployment
         deployment: Option<String>,
     },
-    /// Show the backups and standby copies of volumes
+    /// Show the node, the copies and any move of each volume
     Status {
         /// Show only volumes of this deployment
         deployment: Option<String>,
     },
-    /// Set the store for scheduled backups of volumes, and print its password
+    /// Same as `jaco backup store`
+    #[command(hide = true)]
     Store(VolumeStoreArgs),
-    /// Back up volumes to the store now, and test the backups
-    Snapshot {
-        /// <deployment>, or <deployment>/<volume>
-        target: String,
-        /// Return as soon as the backup has begun; `jaco volume status` shows its end
-        #[arg(long)]
-        no_wait: bool,
-    },
-    /// List the backups of a deployment in the store
+    /// Same as `jaco backup create`
+    #[command(hide = true)]
+    Snapshot(CreateBackupArgs),
+    /// Same as `jaco backup list`
+    #[command(hide = true)]
     Snapshots {
         /// Name of the deployment, which need not exist in this cluster
         deployment: String,
     },
     /// Move a volume and its services to another node, with a short stop at the end
     Move {
-        /// <deployment>/<volume>
+        /// <deployment>/<volume>, or <volume> next to jaco.yaml
         #[arg(value_name = "VOLUME", value_parser = named)]
         name: (String, String),
         /// Node to move to (default: that of the standby copy, or the least busy one)
@@ -48,7 +46,7 @@ pub(crate) enum VolumeCommand {
     },
     /// Continue from the standby copy of a volume whose node is lost
     Promote {
-        /// <deployment>/<volume>
+        /// <deployment>/<volume>, or <volume> next to jaco.yaml
         #[arg(value_name = "VOLUME", value_parser = named)]
         name: (String, String),
         /// Do not ask for confirmation on a terminal
@@ -59,7 +57,7 @@ pub(crate) enum VolumeCommand {
     },
     /// Abandon the move, promotion or restore of a volume
     Cancel {
-        /// <deployment>/<volume>
+        /// <deployment>/<volume>, or <volume> next to jaco.yaml
         #[arg(value_name = "VOLUME", value_parser = named)]
         name: (String, String),
     },
@@ -79,21 +77,11 @@ pub(crate) enum VolumeCommand {
         #[arg(value_name = "VOLUME", value_parser = named)]
         name: (String, String),
     },
-    /// Save a volume to a compressed tar archive
-    Backup {
-        #[command(flatten)]
-        volume: VolumeName,
-        /// File to write, or - for standard output
-        file: PathBuf,
-        /// Do not pause the containers that use the volume
-        #[arg(long)]
-        live: bool,
-        /// Encrypt the archive with the cluster's state key
-        #[arg(long)]
-        sealed: bool,
-    },
-    /// Restore an archive into a new or empty volume, or replace a volume with a backup from the
-    /// store
+    /// Same as `jaco backup export`
+    #[command(hide = true)]
+    Backup(ExportVolumeArgs),
+    /// Same as `jaco backup restore` or, with a file, `jaco backup import`
+    #[command(hide = true)]
     Restore {
         #[command(flatten)]
         volume: VolumeName,
@@ -118,7 +106,8 @@ pub(crate) enum VolumeCommand {
         #[command(flatten)]
         waiting: WaitArgs,
     },
-    /// Restore a deployment from the store, with its files, secrets and volumes
+    /// Same as `jaco backup restore`
+    #[command(hide = true)]
     RestoreDeployment {
         /// Name of the deployment
         deployment: String,
@@ -150,6 +139,31 @@ pub(crate) enum VolumeCommand {
     },
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct CreateBackupArgs {
+    /// <deployment>, <deployment>/<volume>, or <volume> next to jaco.yaml (default: the deployment
+    /// of ./jaco.yaml)
+    #[arg(value_name = "VOLUME")]
+    pub(crate) target: Option<String>,
+    /// Return as soon as the backup has begun; `jaco backup status` shows its end
+    #[arg(long)]
+    pub(crate) no_wait: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ExportVolumeArgs {
+    #[command(flatten)]
+    pub(crate) volume: VolumeName,
+    /// File to write, or - for standard output
+    pub(crate) file: PathBuf,
+    /// Do not pause the containers that use the volume
+    #[arg(long)]
+    pub(crate) live: bool,
+    /// Encrypt the archive with the cluster's state key
+    #[arg(long)]
+    pub(crate) sealed: bool,
+}
+
 /// The safeguards that a restore from the store can do without.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct RestoreRisks {
@@ -161,33 +175,11 @@ pub(crate) struct RestoreRisks {
     pub(crate) overwrite: bool,
 }
 
-#[derive(Debug, Args)]
-pub(crate) struct VolumeStoreArgs {
-    /// s3://<bucket>/<folder>, or a directory that is mounted on every node
-    pub(crate) destination: String,
-    #[command(flatten)]
-    pub(crate) bucket: BucketArgs,
-    /// File with the password of the backups that the store has already
-    #[arg(long, value_name = "FILE")]
-    pub(crate) password_file: Option<PathBuf>,
-    /// Write the password to this new file instead of printing it
-    #[arg(long, value_name = "FILE")]
-    pub(crate) save_password: Option<PathBuf>,
-    /// Start an empty store with a new password
-    #[arg(long, conflicts_with = "password_file")]
-    pub(crate) new: bool,
-    /// Write nothing to the store, for restores with a key that can only read
-    #[arg(long, conflicts_with_all = ["new", "min_age"])]
-    pub(crate) read_only: bool,
-    /// Keep every backup at least this long, regardless of a deployment's `keep`, such as 7d
-    #[arg(long, value_name = "DURATION", value_parser = seconds)]
-    pub(crate) min_age: Option<u64>,
-}
-
 /// A volume name, with a node if the name is ambiguous.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct VolumeName {
-    /// <deployment>/<volume>, or <deployment>/<path> for a relative bind mount
+    /// <deployment>/<volume>, <volume> next to jaco.yaml, or <deployment>/<path> for a relative
+    /// bind mount
     #[arg(value_name = "VOLUME", value_parser = named)]
     pub(crate) name: (String, String),
     /// Node that holds the volume, if several nodes have a volume with this name
@@ -195,10 +187,14 @@ pub(crate) struct VolumeName {
     pub(crate) node: Option<String>,
 }
 
+/// Splits a volume's name. An empty deployment stands for that of the current folder.
 fn named(text: &str) -> Result<(String, String), InvalidArgument> {
     match text.split_once('/') {
         Some((deployment, volume)) if !deployment.is_empty() && !volume.is_empty() => {
             Ok((deployment.to_owned(), volume.to_owned()))
+        }
+        None if !text.is_empty() && project::local_deployment().is_some() => {
+            Ok((String::new(), text.to_owned()))
         }
         _ => Err(InvalidArgument::Volume(text.to_owned())),
     }

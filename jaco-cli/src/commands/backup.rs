@@ -1,16 +1,20 @@
-//! `jaco backup` and `jaco backup schedule`: back up the cluster state.
+//! `jaco backup`: exports the cluster state, and dispatches the other subcommands.
 
 use std::path::Path;
 use std::time::Duration;
 
 use futures::StreamExt;
 use jaco_client::messages;
+use jaco_core::error::Error;
 use jaco_core::time::{Timestamp, format_duration};
 use jaco_core::view::backup::ScheduledBackups;
 use serde_json::json;
 
-use super::restore;
-use super::volume_store::store_request;
+#[cfg(target_os = "linux")]
+use super::offline::restore as import_state;
+use super::target::{list_filter, volumes_exactly};
+use super::volume_store::{self, store_request};
+use super::{restore, volume, volume_copies};
 use crate::archive::{ArchiveWriter, size};
 use crate::args::{self, BackupCommand, BackupScheduleArgs, BackupScheduleCommand};
 use crate::connection::{client, with_retries};
@@ -18,12 +22,89 @@ use crate::printer::{plain, row, table};
 use crate::{Context, Failure, go_output};
 
 pub(crate) async fn run(context: &Context, args: args::BackupArgs) -> Result<(), Failure> {
-    match (args.command, args.output) {
-        (Some(BackupCommand::Schedule(args)), _) => schedule(context, args).await,
-        (Some(BackupCommand::List(store)), _) => restore::list(context, store).await,
-        // clap requires `--output` when there is no subcommand.
-        (None, output) => backup(context, &output.unwrap_or_default()).await,
+    // clap requires `--output` when there is no subcommand.
+    let file = args.output.unwrap_or_default();
+
+    match args.command.unwrap_or(BackupCommand::ExportState { file }) {
+        BackupCommand::Store(args) => volume_store::set(context, args).await,
+        BackupCommand::Create(args) => volume_copies::snapshot(context, args).await,
+        BackupCommand::Status { deployment } => volume_copies::status(context, deployment).await,
+        BackupCommand::List(args) => list(context, args).await,
+        BackupCommand::Restore(args) => restore_data(context, args).await,
+        BackupCommand::RestoreCluster(args) => restore_cluster(context, args).await,
+        BackupCommand::Export(args) => volume::export(context, args).await,
+        BackupCommand::Import {
+            volume,
+            file,
+            state_key,
+        } => volume::import_archive(context, volume, &file, state_key.as_deref()).await,
+        BackupCommand::ExportState { file } => export_state(context, &file).await,
+        BackupCommand::ImportState(args) => import_state(context, &args).await,
+        BackupCommand::Schedule(args) => schedule(context, args).await,
     }
+}
+
+async fn list(context: &Context, args: args::StoreAccessArgs) -> Result<(), Failure> {
+    if args.password_file.is_some() {
+        return restore::list(context, args).await;
+    }
+
+    match list_filter(context, args.destination.clone())? {
+        Some(name) if name.contains('/') => {
+            let message = format!(
+                "\"{name}\" is not a deployment; name only the deployment, or pass \
+                 --password-file if it is a store"
+            );
+            Err(Error::invalid("deployment", message).into())
+        }
+        Some(name) => volume_store::snapshots(context, name).await,
+        None => {
+            restore::list(context, args).await?;
+            context
+                .printer
+                .note("`jaco backup list <deployment>` shows each backup with its ID.");
+            Ok(())
+        }
+    }
+}
+
+async fn restore_data(context: &Context, args: args::RestoreBackupArgs) -> Result<(), Failure> {
+    let (deployment, volume) = volumes_exactly(context, &args.target).await?;
+    if volume.is_empty() && (args.snapshot.is_some() || args.node.is_some()) {
+        let message = format!(
+            "--snapshot and --node apply to one volume; write {deployment}/<volume>, or choose \
+             the backups with --at"
+        );
+        return Err(Error::invalid("volume", message).into());
+    }
+
+    let is_newest = !volume.is_empty() && args.at.is_none();
+    let snapshot = args.snapshot.or(is_newest.then(|| "latest".to_owned()));
+    let request = messages::SnapshotRequest {
+        deployment,
+        volume,
+        node: args.node.unwrap_or_default(),
+        snapshot: snapshot.unwrap_or_default(),
+        at: volume_copies::time_argument(args.at.as_deref())?,
+        no_save: args.risks.no_save,
+        overwrite: args.risks.overwrite,
+    };
+    volume_copies::restore(context, request, args.yes, args.waiting).await
+}
+
+pub(crate) async fn restore_cluster(
+    context: &Context,
+    args: args::RestoreArgs,
+) -> Result<(), Failure> {
+    match args.as_import() {
+        Some(import) => import_state(context, &import).await,
+        None => restore::run(context, args).await,
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+async fn import_state(_: &Context, _: &args::ImportStateArgs) -> Result<(), Failure> {
+    Err(crate::exit::needs_node())
 }
 
 async fn schedule(context: &Context, args: BackupScheduleArgs) -> Result<(), Failure> {
@@ -94,7 +175,7 @@ fn render(shown: &ScheduledBackups) -> String {
     plain(&head) + &table(&["NODE", "LAST BACKUP", "SIZE", "NEXT", "LAST ERROR"], rows)
 }
 
-async fn backup(context: &Context, output: &Path) -> Result<(), Failure> {
+async fn export_state(context: &Context, output: &Path) -> Result<(), Failure> {
     let client = client(&context.global)?;
     // Encrypted data does not compress.
     let mut saved = ArchiveWriter::new(output, true)?;

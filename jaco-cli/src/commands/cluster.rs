@@ -10,8 +10,8 @@ use serde_json::json;
 
 use super::confirm::confirm;
 use super::rotate;
-use super::up::upgrade;
-use crate::args::ClusterCommand;
+use super::up::{self, upgrade};
+use crate::args::{ClusterCommand, StateCommand};
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table, upper};
 use crate::{Context, Failure, go_output, systemd};
@@ -26,18 +26,29 @@ pub(crate) async fn run(context: &Context, command: ClusterCommand) -> Result<()
             systemd::enable(context, no_systemd_enable);
             Ok(())
         }
+        ClusterCommand::Up(args) => up::run(context, args).await,
+        ClusterCommand::Down(args) => up::down::run(context, args).await,
         ClusterCommand::Status => status(context).await,
         ClusterCommand::Upgrade(args) => upgrade::run(context, args).await,
         ClusterCommand::History { setting } => keep_history(context, &setting).await,
         ClusterCommand::Leave { yes } => leave(context, yes).await,
         ClusterCommand::RotateCa => rotate::run(context, RotatedKey::Ca).await,
+        ClusterCommand::State(StateCommand::RotateKey) => {
+            rotate::run(context, RotatedKey::StateKey).await
+        }
+        #[cfg(target_os = "linux")]
+        ClusterCommand::SelfUpgrade(args) => super::self_upgrade::run(context, &args).await,
+        #[cfg(target_os = "linux")]
+        ClusterCommand::FromGo(command) => super::migrate::run(context, command),
         // `--force-new-cluster` is a required confirmation, so it is always true here.
         #[cfg(target_os = "linux")]
         ClusterCommand::Recover { config, .. } => {
             super::offline::recover(context, config.as_deref()).await
         }
         #[cfg(not(target_os = "linux"))]
-        ClusterCommand::Recover { .. } => Err(crate::exit::needs_node()),
+        ClusterCommand::Recover { .. }
+        | ClusterCommand::SelfUpgrade(_)
+        | ClusterCommand::FromGo(_) => Err(crate::exit::needs_node()),
     }
 }
 

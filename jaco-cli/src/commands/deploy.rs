@@ -10,50 +10,42 @@ use super::{apply, init};
 use crate::args::{Apply, ComposeFiles, DeployArgs, ProjectData};
 use crate::{Context, Failure, exit};
 
-pub(crate) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failure> {
-    let directory = &args.directory;
-    if directory.is_file() {
-        let message = format!(
-            "{} is a file; name its folder, and choose an environment with --env",
-            directory.display()
-        );
-        return Err(Error::new(ErrorCode::ValidationFailed, message).into());
-    }
-
-    std::env::set_current_dir(directory).map_err(|error| exit::file("open", directory, &error))?;
+pub(crate) async fn run(context: &Context, mut args: DeployArgs) -> Result<(), Failure> {
+    enter_project(&mut args)?;
 
     // An environment needs files that cannot be generated.
-    let has_files = Path::new(JACO).exists() || context.environment.is_some();
-    match (has_files, args.domain) {
-        (false, domain) => create_jaco_yaml(context, &args.profiles, domain.as_deref()).await?,
-        (true, None) => {}
-        (true, Some(domain)) => check_domain(context, &args.profiles, &domain)?,
+    let is_new =
+        args.jaco == Path::new(JACO) && !args.jaco.exists() && context.environment.is_none();
+    if is_new && !args.dry_run {
+        create_jaco_yaml(context, &args.files, args.domain.as_deref()).await?;
+    } else if let Some(domain) = &args.domain {
+        check_domain(context, &args, domain)?;
     }
 
     let project_data = if args.move_in {
         ProjectData::MoveIn
-    } else if args.start_empty || context.environment.is_some() {
+    } else if args.start_empty || args.dry_run || context.environment.is_some() {
         ProjectData::Ignore
     } else {
         ProjectData::Ask
     };
     let apply = Apply {
-        jaco: PathBuf::from(JACO),
-        files: ComposeFiles {
-            profiles: args.profiles,
-            ..ComposeFiles::default()
-        },
+        jaco: args.jaco,
+        files: args.files,
         inputs: args.inputs,
-        strict: false,
-        build: true,
+        strict: args.strict,
+        build: !args.no_build,
         on: args.on,
         no_cache: args.no_cache,
-        pull: false,
-        dry_run: false,
+        pull: args.pull,
+        dry_run: args.dry_run,
         project_data,
         waiting: args.waiting.by_default(),
     };
     let applied = apply::apply(context, &apply).await?;
+    if args.dry_run {
+        return Ok(());
+    }
 
     let name = &applied.deployment;
     context.printer.note(&format!(
@@ -62,13 +54,57 @@ pub(crate) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
     Ok(())
 }
 
+/// Changes to the project's folder, and adjusts the paths of the arguments to it.
+fn enter_project(args: &mut DeployArgs) -> Result<(), Failure> {
+    let name = PathBuf::from(args.jaco.file_name().unwrap_or_default());
+    if name != Path::new(JACO) {
+        check_named_file(&args.jaco, &name.to_string_lossy())?;
+    }
+
+    let Some(folder) = args.jaco.parent().filter(|folder| *folder != Path::new("")) else {
+        return Ok(());
+    };
+    for file in &mut args.files.compose {
+        if file != Path::new("-") {
+            *file =
+                std::path::absolute(&*file).map_err(|error| exit::file("open", file, &error))?;
+        }
+    }
+
+    std::env::set_current_dir(folder).map_err(|error| exit::file("open", folder, &error))?;
+    args.jaco = name;
+    Ok(())
+}
+
+/// Rejects the files that are easily mistaken for a project's manifest.
+fn check_named_file(path: &Path, name: &str) -> Result<(), Failure> {
+    std::fs::metadata(path).map_err(|error| exit::file("open", path, &error))?;
+
+    let environment = name
+        .strip_prefix("jaco.")
+        .and_then(|rest| rest.strip_suffix(".yaml"))
+        .filter(|_| path.with_file_name(JACO).exists());
+    let advice = match environment {
+        Some(environment) => format!("--env {environment}"),
+        None if name.contains("compose") => format!("--compose {}", path.display()),
+        None => return Ok(()),
+    };
+
+    let message = format!("{name} is only part of a project; name its folder, and pass {advice}");
+    Err(Error::new(ErrorCode::ValidationFailed, message).into())
+}
+
 /// Checks that the existing `jaco.yaml` has the route that `--domain` asks for, so that the same
 /// command can be repeated.
-fn check_domain(context: &Context, profiles: &[String], text: &str) -> Result<(), Failure> {
-    let mut manifests =
-        project::read_environment(Path::new(JACO), &[], context.environment.as_deref(), false)?;
+fn check_domain(context: &Context, args: &DeployArgs, text: &str) -> Result<(), Failure> {
+    let mut manifests = project::read_environment(
+        &args.jaco,
+        &args.files.compose,
+        context.environment.as_deref(),
+        args.strict,
+    )?;
     manifests.inputs_mut().is_offline = true;
-    let resolved = manifests.resolve(profiles, false, Builds::Assumed);
+    let resolved = manifests.resolve(&args.files.profiles, args.strict, Builds::Assumed);
     let (Some(spec), Some(choice)) = (resolved.spec, DomainChoice::parse(text)) else {
         // The apply reports what is wrong with the files.
         return Ok(());
@@ -89,10 +125,11 @@ fn check_domain(context: &Context, profiles: &[String], text: &str) -> Result<()
 /// Creates the missing `jaco.yaml`, using a trial domain if no domain is specified.
 async fn create_jaco_yaml(
     context: &Context,
-    profiles: &[String],
+    files: &ComposeFiles,
     domain: Option<&str>,
 ) -> Result<(), Failure> {
-    let manifests = project::read_for_init(&[])?;
+    let profiles = &files.profiles;
+    let manifests = project::read_for_init(&files.compose)?;
     let mut starter = init::generate(context, &manifests, profiles, domain)?;
     if !starter.without_domain.is_empty() {
         let domain = match init::prompt_domain(&starter, "use a temporary domain")? {

@@ -9,6 +9,7 @@ use jaco_core::view::route::DomainDetail;
 use jaco_core::view::status::StatusReport;
 
 use super::status;
+use super::target::deployment_or_local;
 use crate::args::GetCommand;
 use crate::connection::{client, with_retries};
 use crate::printer::{row, sorted, table, upper};
@@ -50,6 +51,7 @@ pub(crate) async fn run(context: &Context, command: GetCommand) -> Result<(), Fa
             printer.document(&sorted(&list)?, |_| status::routes(&list.routes))
         }
         GetCommand::Deployment { name, show_secrets } => {
+            let name = deployment_or_local(context, name)?;
             let query = GetQuery {
                 show_secrets,
                 ..query(&name)

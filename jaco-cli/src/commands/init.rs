@@ -59,7 +59,7 @@ pub(crate) async fn run(context: &Context, args: &Init) -> Result<(), Failure> {
         } else if args.files.compose.is_empty() {
             "Next: `jaco validate`, then `jaco deploy`."
         } else {
-            "Next: `jaco validate`, then `jaco apply jaco.yaml --build`, with the same --compose."
+            "Next: `jaco validate`, then `jaco deploy`, with the same --compose."
         };
         format!("Wrote {JACO}. {next}\n")
     })

@@ -4,6 +4,7 @@ use jaco_client::messages;
 use jaco_core::view::receipt::MaintenanceSet;
 use jaco_core::view::verdict::ServingState;
 
+use super::target::deployment_or_local;
 use super::waiting::{for_deployment, is_wanted, read};
 use crate::args::MaintenanceCommand;
 use crate::connection::{client, with_retries};
@@ -22,13 +23,13 @@ pub(crate) async fn run(context: &Context, command: MaintenanceCommand) -> Resul
             message,
             hold,
         } => messages::MaintenanceRequest {
-            deployment,
+            deployment: deployment_or_local(context, deployment)?,
             on: true,
             message: message.unwrap_or_default(),
             hold_seconds: hold.unwrap_or_default(),
         },
         MaintenanceCommand::Off { deployment, .. } => messages::MaintenanceRequest {
-            deployment,
+            deployment: deployment_or_local(context, deployment)?,
             ..messages::MaintenanceRequest::default()
         },
     };

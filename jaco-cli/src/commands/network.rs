@@ -17,6 +17,7 @@ pub(crate) async fn run(context: &Context, command: NetworkCommand) -> Result<()
     };
 
     match command {
+        NetworkCommand::Net(command) => super::net::run(context, command).await,
         NetworkCommand::List => {
             let read = || client.networks(messages::ReadRequest { consistent });
             let networks: SharedNetworks = with_retries(read).await?;

@@ -60,14 +60,16 @@ fn lost_nodes(recovery: &Recovery) -> Vec<&str> {
         .collect()
 }
 
-pub(crate) async fn restore(context: &Context, args: &args::RestoreArgs) -> Result<(), Failure> {
+pub(crate) async fn restore(
+    context: &Context,
+    args: &args::ImportStateArgs,
+) -> Result<(), Failure> {
     let wanted = Restore {
-        // clap requires it without a store.
-        input: args.input.as_deref().unwrap_or(Path::new("")),
+        input: &args.file,
         state_key: args.state_key.as_deref(),
         name: args.name.as_deref(),
         config: args.config.as_deref(),
-        revoke_tokens: args.revoke_tokens,
+        revoke_tokens: !args.keep_tokens,
     };
     let Restored {
         backup,

@@ -21,6 +21,7 @@ use super::change_line;
 use super::inputs::{BundlePurpose, LoadedProject, print_notices};
 use super::plan_markdown;
 use super::rehearsal::{self, RehearsedUpdate};
+use super::target::container;
 use crate::args::{Format, PlanArgs};
 use crate::connection::{client, with_retries};
 use crate::printer::upper;
@@ -221,7 +222,7 @@ pub(crate) async fn why(context: &Context, replica: String) -> Result<(), Failur
     let client = client(&context.global)?;
     let query = GetQuery {
         consistent: context.global.consistent,
-        ..GetQuery::named(replica)
+        ..GetQuery::named(container(context, &replica).await?)
     };
     let detail = with_retries(|| client.get_replica(query.clone())).await?;
     let explained = ExplainedReplica::of(context, detail).await?;

@@ -44,9 +44,10 @@ pub(crate) async fn delete(
 
 pub(crate) async fn undelete(
     context: &Context,
-    deployment: &str,
+    deployment: Option<String>,
     waiting: WaitArgs,
 ) -> Result<(), Failure> {
+    let deployment: &str = &deployment_or_local(context, deployment)?;
     let client = client(&context.global)?;
     let applied = with_retries(|| client.undelete(named(&deployment.into()))).await?;
     super::source::note_pause(context, &client, deployment).await;
@@ -98,7 +99,7 @@ pub(crate) async fn scale(
 
     if applied.changed {
         context.printer.note(
-            "notice: the next `jaco deploy` or `jaco apply` returns to the number of replicas in \
+            "notice: the next `jaco deploy` returns to the number of replicas in \
              the files; to keep this one, set `replicas` in jaco.yaml",
         );
     }

@@ -16,6 +16,7 @@ use jaco_core::view::verdict::ChangeState;
 use super::file::read_secret;
 use super::follow::require_converged;
 use super::source_commits::{self, named};
+use super::target::deployment_or_local;
 use super::waiting::known_revision;
 use crate::args::{AddSource, FollowedSource, SourceCommand};
 use crate::connection::{client, with_retries};
@@ -40,33 +41,51 @@ pub(crate) async fn run(context: &Context, command: SourceCommand) -> Result<(),
         }
         SourceCommand::Add(args) => add(context, &client, &args).await?,
         SourceCommand::Commits { deployment } => {
+            let deployment = deployment_or_local(context, deployment)?;
             return source_commits::list(context, &client, &deployment).await;
         }
         SourceCommand::Logs { deployment, commit } => {
+            let deployment = deployment_or_local(context, deployment)?;
             return source_commits::logs(context, &client, deployment, commit).await;
         }
         SourceCommand::Plan { deployment } => {
+            let deployment = deployment_or_local(context, deployment)?;
             return source_commits::plan(context, &client, &deployment).await;
         }
         SourceCommand::Approve {
-            followed,
+            deployment,
+            waiting,
             commit,
             yes,
         } => {
+            let followed = FollowedSource {
+                deployment: deployment_or_local(context, deployment)?,
+                waiting,
+            };
             source_commits::approve(context, &client, &followed.deployment, commit, yes).await?;
             require_applied(follow(context, &client, &followed, None).await?, &followed)?
         }
-        SourceCommand::Sync(args) => {
+        SourceCommand::Sync {
+            deployment,
+            waiting,
+        } => {
+            let args = FollowedSource {
+                deployment: deployment_or_local(context, deployment)?,
+                waiting,
+            };
             with_retries(|| client.sync_source(named(&args.deployment))).await?;
             follow(context, &client, &args, None).await?
         }
         SourceCommand::Pause { deployment } => {
+            let deployment = deployment_or_local(context, deployment)?;
             with_retries(|| client.pause_source(named(&deployment))).await?
         }
         SourceCommand::Resume { deployment } => {
+            let deployment = deployment_or_local(context, deployment)?;
             with_retries(|| client.resume_source(named(&deployment))).await?
         }
         SourceCommand::Remove { deployment } => {
+            let deployment = deployment_or_local(context, deployment)?;
             let list = with_retries(|| client.remove_source(named(&deployment))).await?;
             return context
                 .printer

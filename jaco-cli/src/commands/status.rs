@@ -89,7 +89,7 @@ fn render(report: &StatusReport) -> String {
     if status.deployments.iter().any(DeploymentRow::is_listed) {
         parts.push(deployments(report, &status.deployments));
     } else {
-        parts.push("no deployments: run `jaco apply <jaco.yaml>` to create one\n".to_owned());
+        parts.push("no deployments: run `jaco deploy` next to a compose file\n".to_owned());
     }
 
     if !status.replicas.is_empty() {

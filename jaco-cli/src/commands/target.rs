@@ -110,6 +110,66 @@ pub(super) fn deployment_or_local(
     })
 }
 
+/// Returns the deployment to which a list is limited: the named one, or that of `--env`.
+pub(super) fn list_filter(
+    context: &Context,
+    name: Option<String>,
+) -> Result<Option<String>, Failure> {
+    match name {
+        Some(name) => deployment_or_local(context, Some(name)).map(Some),
+        None => deployment_of_environment(context),
+    }
+}
+
+/// Resolves an argument into a deployment and one of its volumes, which is empty for all of them.
+/// A single name follows the same rule as in [`CommandTarget::resolve`].
+pub(super) async fn volumes(
+    context: &Context,
+    text: Option<&str>,
+) -> Result<(String, String), Failure> {
+    if let Some(name) = text
+        && let Some(local) = owner_of_local_volume(context, name).await?
+        && (context.environment.is_some() || find_deployment(context, name).await?.is_none())
+    {
+        return Ok((local, name.to_owned()));
+    }
+
+    let text = deployment_or_local(context, text.map(str::to_owned))?;
+    Ok(target(Some(&text)))
+}
+
+/// Resolves an argument like [`volumes`] for a command that replaces data, and so must not guess.
+pub(super) async fn volumes_exactly(
+    context: &Context,
+    text: &str,
+) -> Result<(String, String), Failure> {
+    let (deployment, volume) = volumes(context, Some(text)).await?;
+
+    if volume.is_empty()
+        && let Some(local) = owner_of_local_volume(context, text).await?
+    {
+        let message = format!(
+            "\"{text}\" is both a deployment and a volume of ./jaco.yaml; write {text}/ or \
+             {local}/{text}"
+        );
+        return Err(invalid("target", message));
+    }
+    Ok((deployment, volume))
+}
+
+/// Returns the deployment of `./jaco.yaml` if it has a volume of this name.
+async fn owner_of_local_volume(context: &Context, name: &str) -> Result<Option<String>, Failure> {
+    let Some(local) =
+        local_deployment(context)?.filter(|local| local != name && !name.contains('/'))
+    else {
+        return Ok(None);
+    };
+
+    let deployment = find_deployment(context, &local).await?;
+    let has_volume = deployment.is_some_and(|detail| detail.compose["volumes"].get(name).is_some());
+    Ok(has_volume.then_some(local))
+}
+
 /// Returns the deployment that `--env` selects.
 pub(super) fn deployment_of_environment(context: &Context) -> Result<Option<String>, Failure> {
     let environment = context.environment.as_deref();

@@ -69,7 +69,8 @@ pub(super) async fn issue(
         .iter()
         .map(|parent| Rights::previews_entry(parent));
     let request = messages::IssueTokenRequest {
-        name: args.name,
+        // clap requires one of them.
+        name: args.holder.or(args.name).unwrap_or_default(),
         allow_privileged: args.allow_privileged,
         role: args.role,
         deployments: args

@@ -14,8 +14,9 @@ use crate::printer::{Printer, row, table, upper};
 use crate::{Context, Failure, diagnostics, git};
 
 pub(crate) async fn run(context: &Context, args: &Validate) -> Result<(), Failure> {
+    let jaco = args.project.as_deref().or(args.jaco.as_deref());
     let mut manifests = project::read_or_default(
-        args.jaco.as_deref(),
+        jaco,
         &args.files.compose,
         context.environment.as_deref(),
         args.strict,
@@ -68,7 +69,7 @@ pub(crate) async fn run(context: &Context, args: &Validate) -> Result<(), Failur
             "{}",
             diagnostics::render(&report, &manifests, printer.color())
         );
-        if args.jaco.is_none() && !Path::new(project::JACO).exists() {
+        if jaco.is_none() && !Path::new(project::JACO).exists() {
             printer.note(
                 "No jaco.yaml found. Run `jaco init` to create one, which may fix these errors.",
             );

@@ -12,47 +12,50 @@ use zeroize::Zeroizing;
 
 use super::confirm::confirm;
 use super::moving::import;
+use super::target::{deployment_or_local, list_filter};
 use super::waiting::for_deployment;
 use super::{volume_copies as copies, volume_store};
-use crate::args::{VolumeCommand, VolumeName, WaitArgs};
+use crate::args::{ExportVolumeArgs, VolumeCommand, VolumeName, WaitArgs};
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table};
 use crate::{Context, Failure, archive, exit};
 
-pub(crate) async fn run(context: &Context, command: VolumeCommand) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result<(), Failure> {
+    if let VolumeCommand::Move { name, .. }
+    | VolumeCommand::Promote { name, .. }
+    | VolumeCommand::Cancel { name }
+    | VolumeCommand::Forget { name }
+    | VolumeCommand::Adopt {
+        volume: VolumeName { name, .. },
+        ..
+    }
+    | VolumeCommand::Restore {
+        volume: VolumeName { name, .. },
+        ..
+    }
+    | VolumeCommand::Import {
+        volume: VolumeName { name, .. },
+        ..
+    }
+    | VolumeCommand::Remove {
+        volume: VolumeName { name, .. },
+        ..
+    } = &mut command
+    {
+        complete_deployment(context, &mut name.0)?;
+    }
+
     match command {
-        VolumeCommand::List { deployment } => list(context, deployment.as_deref()).await,
-        VolumeCommand::Backup {
-            volume,
-            file,
-            live,
-            sealed,
-        } => {
-            let request = messages::VolumeRequest {
-                live,
-                sealed,
-                ..request(&volume)
-            };
-            backup(context, &volume, &file, request).await
+        VolumeCommand::List { deployment } => {
+            list(context, list_filter(context, deployment)?.as_deref()).await
         }
+        VolumeCommand::Backup(args) => export(context, args).await,
         VolumeCommand::Restore {
             volume,
             file: Some(file),
             state_key,
             ..
-        } => {
-            let archive = archive::read(&file)?;
-            let Some(state_key) = state_key else {
-                return fill(context, &volume, archive).await;
-            };
-
-            // Decrypt here, since the cluster might not have this key.
-            let keys = read_state_keys(&state_key)?;
-            let (archive, check_decryption) = context.ports.open_archive(&keys, archive);
-            let filled = fill(context, &volume, archive).await;
-            check_decryption()?;
-            filled
-        }
+        } => import_archive(context, volume, &file, state_key.as_deref()).await,
         VolumeCommand::Restore {
             volume,
             snapshot,
@@ -91,9 +94,7 @@ pub(crate) async fn run(context: &Context, command: VolumeCommand) -> Result<(),
         }
         VolumeCommand::Status { deployment } => copies::status(context, deployment).await,
         VolumeCommand::Store(args) => volume_store::set(context, args).await,
-        VolumeCommand::Snapshot { target, no_wait } => {
-            copies::snapshot(context, &target, no_wait).await
-        }
+        VolumeCommand::Snapshot(args) => copies::snapshot(context, args).await,
         VolumeCommand::Snapshots { deployment } => {
             volume_store::snapshots(context, deployment).await
         }
@@ -130,6 +131,14 @@ pub(crate) async fn run(context: &Context, command: VolumeCommand) -> Result<(),
             })
         }
     }
+}
+
+/// Replaces an empty deployment with that of the current folder.
+fn complete_deployment(context: &Context, deployment: &mut String) -> Result<(), Failure> {
+    let named = Some(deployment.clone()).filter(|name| !name.is_empty());
+
+    *deployment = deployment_or_local(context, named)?;
+    Ok(())
 }
 
 fn request(volume: &VolumeName) -> messages::VolumeRequest {
@@ -201,12 +210,16 @@ async fn list(context: &Context, deployment: Option<&str>) -> Result<(), Failure
     })
 }
 
-async fn backup(
-    context: &Context,
-    volume: &VolumeName,
-    file: &Path,
-    request: messages::VolumeRequest,
-) -> Result<(), Failure> {
+pub(super) async fn export(context: &Context, mut args: ExportVolumeArgs) -> Result<(), Failure> {
+    complete_deployment(context, &mut args.volume.name.0)?;
+    let volume = &args.volume;
+    let file = args.file.as_path();
+    let request = messages::VolumeRequest {
+        live: args.live,
+        sealed: args.sealed,
+        ..request(volume)
+    };
+
     let client = client(&context.global)?;
     let is_compressed = request.sealed;
     let mut chunks = Box::pin(client.backup_volume(request).await?);
@@ -243,6 +256,26 @@ async fn backup(
     });
     let line = format!("{text} in {}\n", file.display());
     context.printer.document(&saved, |_| line)
+}
+
+pub(super) async fn import_archive(
+    context: &Context,
+    mut volume: VolumeName,
+    file: &Path,
+    state_key: Option<&Path>,
+) -> Result<(), Failure> {
+    complete_deployment(context, &mut volume.name.0)?;
+    let archive = archive::read(file)?;
+    let Some(state_key) = state_key else {
+        return fill(context, &volume, archive).await;
+    };
+
+    // Decrypt here, since the cluster might not have this key.
+    let keys = read_state_keys(state_key)?;
+    let (archive, check_decryption) = context.ports.open_archive(&keys, archive);
+    let filled = fill(context, &volume, archive).await;
+    check_decryption()?;
+    filled
 }
 
 async fn fill(

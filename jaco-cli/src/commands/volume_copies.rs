@@ -1,4 +1,4 @@
-//! The `jaco volume` commands that show, begin and wait for copies and transfers.
+//! The commands that show, begin and wait for copies and transfers of volumes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,9 +12,9 @@ use jaco_core::view::verdict::ConditionKind;
 use jaco_core::view::volume_copies::{CopyRow, CopyStatus, TransferRow};
 
 use super::confirm::{confirm, is_asking};
-use super::target::{target, time, time_field};
+use super::target::{list_filter, time, time_field, volumes};
 use super::waiting::{self, for_deployment};
-use crate::args::WaitArgs;
+use crate::args::{CreateBackupArgs, WaitArgs};
 use crate::clock::now;
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table};
@@ -57,7 +57,7 @@ pub(super) async fn read(
 pub(super) async fn status(context: &Context, deployment: Option<String>) -> Result<(), Failure> {
     let status = read(
         context,
-        &deployment.unwrap_or_default(),
+        &list_filter(context, deployment)?.unwrap_or_default(),
         context.global.consistent,
     )
     .await?;
@@ -195,9 +195,9 @@ async fn wait(
     }
 }
 
-pub(super) async fn snapshot(context: &Context, name: &str, no_wait: bool) -> Result<(), Failure> {
+pub(super) async fn snapshot(context: &Context, args: CreateBackupArgs) -> Result<(), Failure> {
     let client = client(&context.global)?;
-    let (deployment, volume) = target(Some(name));
+    let (deployment, volume) = volumes(context, args.target.as_deref()).await?;
     let request = messages::VolumeRequest {
         deployment,
         volume,
@@ -214,7 +214,7 @@ pub(super) async fn snapshot(context: &Context, name: &str, no_wait: bool) -> Re
             Some((kind, reason)) => {
                 Err(failed(row, &format!("{} failed: {reason}", kind.as_str())))
             }
-            None => Ok(no_wait || !row.is_requested),
+            None => Ok(args.no_wait || !row.is_requested),
         }
     };
     let keys = busy(&status, |row| {

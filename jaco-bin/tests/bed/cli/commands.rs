@@ -61,7 +61,7 @@ fn check_shell_completion(host: &Host) {
         answer.trim().replace('\u{b}', " ")
     };
     for (line, expected) in [
-        ("jaco stat", "state status"),
+        ("jaco stat", "status"),
         ("jaco status w", "web web/web"),
         ("jaco scale w", "web/web="),
         ("jaco exec web/", "web/web"),

@@ -23,7 +23,7 @@ node-1$ jaco init --domain shop.test && echo '    tls: off' >> jaco.yaml
   then `jaco deploy`
 node-1$ jaco plan
   + service web
-node-1$ jaco apply jaco.yaml --build --dry-run
+node-1$ jaco deploy --dry-run
   Would apply revision: 1
 
 # Equal builds run once, and later commands keep their image.
@@ -70,6 +70,17 @@ node-1$ ! jaco cp web:/nothing .
   No such file
 node-1$ ! jaco cp b web:/nothing/
   has no folder
+
+node-1$ jaco why web
+  shop-web-1
+node-1$ jaco maintenance on && jaco maintenance off
+  shop is serving requests
+node-1$ jaco volume import spare site/css && jaco backup export spare spare.tar.gz
+  Saved shop/spare
+node-1$ jaco volume rm spare
+  Removed shop/spare
+node-1$ cd app; jaco deploy ../jaco.yaml -f ../compose.yaml --no-build --dry-run
+  Nothing would change
 
 node-1$ jaco scale web=2
   the next `jaco deploy`

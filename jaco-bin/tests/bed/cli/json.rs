@@ -45,18 +45,24 @@ const SUCCEED: &[&str] = &[
     "volume backup shop/data data.tar.gz",
     "volume restore shop/copy data.tar.gz --node node-1",
     "volume remove shop/copy",
+    "backup export shop/data export.tar.gz",
+    "backup import shop/copy export.tar.gz --node node-1",
+    "volume rm shop/copy",
     "init --compose shop/compose.yaml --domain web.example.com",
     "validate --jaco shop/jaco.yaml",
     "validate --jaco shop/jaco.yaml --print",
     "migrate check shop/jaco.yaml",
+    "cluster from-go check shop/jaco.yaml",
     "apply shop/jaco.yaml --dry-run",
     "apply shop/jaco.yaml --wait",
     "deploy shop",
+    "deploy shop/jaco.yaml --compose shop/compose.yaml --no-build --strict --dry-run",
     "status",
     "status shop/web",
     "ps shop",
     "cp seed/word shop/web:/word",
     "get deployments",
+    "ls",
     "get deployment shop",
     "get replicas",
     "get replica shop-web-1",
@@ -72,19 +78,21 @@ const SUCCEED: &[&str] = &[
     "top",
     "top --slow",
     "doctor",
-    "net check",
+    "network check",
     "image list",
     "image prune",
     "cert list",
     "cert renew shop.example.com",
     "cert import own.pem own.key",
     "cert remove shop.example.com",
-    "volume store {backups}",
-    "volume snapshot shop",
+    "backup store {backups}",
+    "backup create shop",
     "volume snapshots shop",
     "volume status",
     "backup list",
-    "volume restore-deployment shop",
+    "backup list shop",
+    "backup status",
+    "backup restore shop",
     "volume move shop/data --no-wait",
     "volume cancel shop/data",
     "scale shop/web=2",
@@ -112,7 +120,7 @@ const SUCCEED: &[&str] = &[
     "notify list",
     "notify test",
     "notify remove ops",
-    "token issue --name ci",
+    "token issue ci",
     "token list",
     "token revoke ci",
     "context export --name dev",
@@ -121,11 +129,12 @@ const SUCCEED: &[&str] = &[
     "context list",
     "context remove away",
     "backup --output state.backup",
+    "backup export-state export.backup",
     "backup schedule {backups}",
     "backup schedule",
     "backup schedule remove",
     "cluster rotate-ca",
-    "state rotate-key",
+    "cluster rotate-key",
     "audit",
     "explain reserved_port",
     "schema",
@@ -154,6 +163,9 @@ const FAIL: &[&str] = &[
     "down ssh://root@127.0.0.1:9 --yes",
     "cluster upgrade ssh://root@127.0.0.1:9 --yes --url {release}",
     "self-upgrade --url {release}",
+    "cluster self-upgrade --url {release}",
+    "cluster up ssh://root@127.0.0.1:9 --yes",
+    "cluster down ssh://root@127.0.0.1:9 --yes",
     "volume promote shop/data",
     "volume forget shop//srv/db",
     "volume adopt shop/data",
@@ -178,13 +190,15 @@ const FAIL: &[&str] = &[
     "source remove shop",
     "cluster recover --force-new-cluster --config {config}",
     "restore --input state.backup --config {config}",
+    "backup import-state state.backup --config {config}",
+    "backup restore-cluster {backups} --password-file missing",
 ];
 
 /// Commands that pass a container's output through instead of printing JSON.
 const RAW: &[&str] = &["exec shop/web -- true"];
 
 /// Commands that exit with 1 if they find a problem, which this machine might have.
-const CHECKS: [&str; 2] = ["doctor", "net check"];
+const CHECKS: [&str; 2] = ["doctor", "network check"];
 
 /// Adds the names of all commands that can be run, such as `backup schedule` and
 /// `backup schedule remove`.
@@ -217,7 +231,8 @@ fn every_command_is_listed_here() {
     leaves(&Cli::command(), "", &mut commands);
     let lines = [SUCCEED, SERVE, FAIL, RAW].concat();
     let listed: BTreeSet<String> = lines.into_iter().map(name).collect();
-    assert_eq!(listed, commands);
+    let missing = Vec::from_iter(commands.difference(&listed));
+    assert!(missing.is_empty(), "{missing:?}");
 }
 
 /// A user who runs commands in a home directory on a host.

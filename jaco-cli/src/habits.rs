@@ -1,0 +1,78 @@
+//! Advice for commands of docker compose that `jaco` lacks, or that mean something else here.
+
+use std::ffi::OsString;
+
+use clap::CommandFactory;
+use clap::error::{ContextKind, ErrorKind};
+use jaco_client::project;
+
+use crate::args::Cli;
+use crate::context::Context;
+
+/// Replaces the parse error of a line such as `jaco up -d` with the command that was meant.
+pub(crate) fn explained(error: clap::Error, arguments: &[OsString]) -> clap::Error {
+    let has_host = arguments
+        .iter()
+        .any(|word| word.to_string_lossy().contains('@'));
+    if !error.use_stderr() || has_host {
+        return error;
+    }
+
+    let matches = Cli::command()
+        .ignore_errors(true)
+        .try_get_matches_from(arguments)
+        .unwrap_or_default();
+    let unknown = error
+        .get(ContextKind::InvalidSubcommand)
+        .map(ToString::to_string);
+
+    match matches
+        .subcommand_name()
+        .or(unknown.as_deref())
+        .and_then(advice)
+    {
+        Some(advice) => clap::Error::raw(ErrorKind::InvalidSubcommand, advice + "\n"),
+        None => error,
+    }
+}
+
+/// Prints the advice for `jaco up web` in a project. That line is valid, since `web` may be a host.
+pub(crate) fn note(context: &Context, command: &str, hosts: &[String]) {
+    let may_be_services = hosts.iter().all(|host| !host.contains(['@', '.']));
+
+    if may_be_services
+        && project::read_for_init(&[]).is_ok()
+        && let Some(advice) = advice(command)
+    {
+        context.printer.note(&format!("notice: {advice}"));
+    }
+}
+
+fn advice(command: &str) -> Option<String> {
+    let meant = match command {
+        "up" => {
+            let advice = "to start or update this project, run `jaco deploy`\n\
+                          `jaco up` is short for `jaco cluster up`, which installs JACO on hosts";
+            return Some(advice.to_owned());
+        }
+        "down" => {
+            let name = project::local_deployment().unwrap_or_else(|| "<deployment>".to_owned());
+            return Some(format!(
+                "to stop this project, run `jaco stop`; to remove it, `jaco delete {name}`\n\
+                 `jaco down` is short for `jaco cluster down`, which uninstalls JACO from hosts"
+            ));
+        }
+        "build" | "create" => "deploy",
+        "pull" => "deploy --pull",
+        "kill" => "stop",
+        "stats" => "top",
+        "images" => "image list",
+        "volumes" => "volume list",
+        "inspect" => "get",
+        "events" => "audit --follow",
+        "login" => "registry login",
+        _ => return None,
+    };
+
+    Some(format!("there is no `jaco {command}`; use `jaco {meant}`"))
+}
