@@ -125,3 +125,26 @@ fn error_in_an_anchor_is_reported_once() {
         ],
     );
 }
+
+#[test]
+fn no_break_space_after_a_key_is_named_on_its_line() {
+    for (keys, line) in [
+        ("image:\u{a0}w\n    tty: true", 3),
+        ("tty: true\n    image:\u{a0}w\n    init: true", 4),
+        ("image:\u{a0}w", 3),
+    ] {
+        let got = Project::default().refused(JACO, &format!("services:\n  web:\n    {keys}\n"));
+
+        assert!(got.starts_with(&format!("compose.yaml:{line}:")), "{got}");
+        assert!(got.contains("no-break space"), "{got}");
+    }
+}
+
+#[test]
+fn no_break_space_in_a_value_is_not_blamed() {
+    let compose = "services:\n  web:\n    image: w\n    command: |\n      echo a:\u{a0}b\n";
+    assert_eq!(Project::default().refused(JACO, compose), "");
+
+    let got = Project::default().refused(JACO, &format!("{compose}    user: a: b\n"));
+    assert!(got.contains("not valid YAML"), "{got}");
+}

@@ -15,7 +15,7 @@ pub(crate) use scalars::*;
 
 use super::findings::Findings;
 use super::nested_keys::Section;
-use super::yaml::{At, Mapping, Value, YamlEntry, YamlNode};
+use super::yaml::{At, Mapping, Value, YamlEntry, YamlNode, no_break_space};
 use crate::error::ErrorCode;
 
 /// The key path of a node, such as `services.web.ports[0]`. Each segment links to its parent on the
@@ -93,7 +93,12 @@ impl<'a> View<'a> {
 
     /// Records that the node has the wrong type or form.
     pub(crate) fn expected<T>(&self, what: &str) -> Option<T> {
-        self.invalid(format!("{} must be {what}", self.name()))
+        let message = format!("{} must be {what}", self.name());
+
+        match self.node.as_text().and_then(no_break_space::after_key) {
+            Some(_) => self.invalid(format!("{message}, but {}", no_break_space::ADVICE)),
+            None => self.invalid(message),
+        }
     }
 
     /// Returns the name of this node for messages.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use granit_parser::{Event, Marker, Parser, ScalarStyle, Tag};
 
-use super::{At, Mapping, MergeTag, Scalar, Value, YamlEntry, YamlNode};
+use super::{At, Mapping, MergeTag, Scalar, Value, YamlEntry, YamlNode, no_break_space};
 use crate::error::Span;
 use crate::manifest::bounds::{MAX_EXPANDED, MAX_VALUE};
 use crate::manifest::findings::Findings;
@@ -48,8 +48,12 @@ pub(crate) fn parse(text: &str, file: FileId, findings: &Findings) -> Option<Yam
         let step = match event {
             Ok((event, span)) => builder.accept(event, &span),
             Err(error) => {
-                let at = builder.at(error.marker(), error.marker());
-                findings.invalid(at, "", format!("not valid YAML: {}", error.info()));
+                if let Some(span) = no_break_space::cause_of_error(text, error.marker().line()) {
+                    findings.invalid(At { file, span }, "", no_break_space::ADVICE);
+                } else {
+                    let at = builder.at(error.marker(), error.marker());
+                    findings.invalid(at, "", format!("not valid YAML: {}", error.info()));
+                }
                 None
             }
         };

@@ -5,6 +5,7 @@
 
 mod build;
 mod json;
+pub(crate) mod no_break_space;
 pub(crate) mod scalar;
 
 pub(crate) use build::parse;
