@@ -182,10 +182,21 @@ fn longer_path_without_the_protection_gets_a_notice() {
         notices("domain: a.test, WEB, path: /api, basic_auth: others"),
         ""
     );
-    assert_eq!(
-        notices("domain: a.test, service: auth, port: 80, path: /oauth2"),
-        ""
-    );
+
+    let other = notices("domain: a.test, service: auth, port: 80, path: /api");
+    assert!(other.contains("served without the basic_auth"), "{other}");
+}
+
+#[test]
+fn open_pages_of_the_login_server_get_no_notice() {
+    let routes = [
+        "domain: a.test, WEB, forward_auth: 'http://auth:80/'",
+        "domain: a.test, service: auth, port: 80, path: /oauth2",
+    ];
+    let resolved = Project::default().resolve(&jaco(&routes), COMPOSE);
+
+    assert!(resolved.report.is_empty());
+    assert!(resolved.notices.is_empty(), "{:?}", resolved.notices);
 }
 
 #[test]
