@@ -391,3 +391,16 @@ fn containers_and_mesh_are_never_trusted_proxies() {
         assert!(!trusted.contains(inside.parse().unwrap()), "{inside}");
     }
 }
+
+#[test]
+fn trusted_proxy_without_a_mode_is_detected() {
+    for (entry, is_optional) in [
+        ("192.0.2.1", true),
+        ("{from: 192.0.2.1, proxy: off}", false),
+    ] {
+        let text = format!("ingress: {{trusted_proxies: [{entry}]}}");
+        let trusted = parse(&text, &environment()).unwrap().trusted_proxies;
+
+        assert_eq!(trusted.has_optional_header(), is_optional, "{entry}");
+    }
+}

@@ -118,6 +118,13 @@ impl TrustedPeers {
         smallest.map(|(_, preamble)| *preamble)
     }
 
+    /// Returns true if a peer may omit its PROXY header, so that its clients could send their own.
+    pub fn has_optional_header(&self) -> bool {
+        self.blocks
+            .iter()
+            .any(|(_, policy)| *policy == ProxyHeaderPolicy::Optional)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.blocks.is_empty()
     }
