@@ -310,3 +310,22 @@ fn output_that_would_give_wrong_values_is_refused() {
         );
     }
 }
+
+#[test]
+fn entry_that_replaces_nothing_keeps_the_notice() {
+    let bind = service("volumes: ['/srv/data:/data']");
+    let named = service("volumes: ['data:/data']") + "volumes: {data: {name: live}}";
+
+    for (compose, own, is_shared) in [
+        (&bind, service("volumes: []"), true),
+        (&bind, service("volumes: ['/srv/logs:/logs']"), true),
+        (&bind, service("volumes: ['/srv/test:/data']"), false),
+        (&bind, service("volumes: !override []"), false),
+        (&named, "volumes: {data: {name: null}}".to_owned(), true),
+    ] {
+        let project = staging("deployment: test").merge_over("compose.staging.yaml", &own);
+        let found = notices(&project, JACO, compose);
+
+        assert_eq!(found.contains("of shop"), is_shared, "{own}: {found}");
+    }
+}

@@ -3,12 +3,13 @@
 //! The documents are not interpolated yet. A value with a variable can differ between environments,
 //! and an entry of the environment's own file is intended, so neither is reported.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::loader::Loader;
 use super::overlay::BaseDeployment;
 use super::preview_secrets::is_in_own_file;
 use crate::manifest::findings::Findings;
+use crate::manifest::merge::volume_target;
 use crate::manifest::paths;
 use crate::manifest::yaml::{self, MergeTag, YamlEntry, YamlNode};
 
@@ -67,7 +68,7 @@ pub(super) fn check(
 
     let has_storage = |volume: &YamlNode| {
         let keys = ["name", "external", "driver_opts"];
-        volume.merge != MergeTag::None || keys.iter().any(|key| volume.get(key).is_some())
+        volume.merge != MergeTag::None || keys.iter().any(|key| volume.get(key).is_some_and(is_set))
     };
     for volume in not_replaced(&common, &own, "volumes", has_storage) {
         if has_fixed_storage(&volume.value) && !is_preview {
@@ -75,17 +76,40 @@ pub(super) fn check(
         }
     }
 
-    let has_mounts = |service: &YamlNode| service.get("volumes").is_some();
-    for service in not_replaced(&common, &own, "services", has_mounts) {
-        for path in service
+    let mut own_mounts: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+    for service in own.iter().flat_map(|document| document.section("services")) {
+        let targets = service
             .value
             .items("volumes")
             .iter()
-            .filter_map(writable_host_path)
-        {
+            .filter_map(volume_target);
+        own_mounts.entry(&service.key).or_default().extend(targets);
+    }
+
+    // Without a tag, the lists merge, and a mount replaces only the one with the same target.
+    let replaces_mounts = |service: &YamlNode| {
+        service.merge != MergeTag::None
+            || service
+                .get("volumes")
+                .is_some_and(|mounts| mounts.merge != MergeTag::None)
+    };
+    for service in not_replaced(&common, &own, "services", replaces_mounts) {
+        let replaced = own_mounts.get(service.key.as_str());
+        let inherited = service.value.items("volumes").iter().filter(|mount| {
+            replaced
+                .zip(volume_target(mount))
+                .is_none_or(|(replaced, target)| !replaced.contains(&target))
+        });
+
+        for path in inherited.filter_map(writable_host_path) {
             report(service, "services", &format!("mounts {path}, also a path"));
         }
     }
+}
+
+/// Returns true if a value takes effect in a merge, which skips a plain null.
+fn is_set(value: &YamlNode) -> bool {
+    !value.is_null() || value.merge != MergeTag::None
 }
 
 /// Rejects an entry that looks like the environment's own secret, but keeps production's source in
