@@ -829,3 +829,20 @@ fn external_volume_is_not_called_shared() {
 
     assert!(!notices.contains("is also the volume"), "{notices}");
 }
+
+#[test]
+fn mount_cannot_copy_an_env_file_of_production() {
+    let jaco = format!("{JACO}environment: app/live.env\n");
+    let listed = "services: {web: {env_file: app/live.env}}";
+
+    for source in ["./app", "./app/live.env"] {
+        let project = branch("pr-1").file("app/live.env", "KEY=production");
+        let compose = format!("services: {{web: {{image: w, volumes: ['{source}:/a:ro']}}}}");
+
+        let refusal = project.refused(&jaco, &compose);
+        assert!(refusal.contains("has the variables of shop"), "{refusal}");
+
+        let shared = project.merge_over("compose.preview.yaml", listed);
+        assert_eq!(shared.refused(&jaco, &compose), "");
+    }
+}

@@ -50,7 +50,7 @@ use crate::manifest::project_files::ProjectFiles;
 use binds::BindOverrides;
 use build_keys::BuildReader;
 use loader::Loader;
-use overlay::MergedJaco;
+use overlay::{BaseDeployment, MergedJaco};
 use reading::ProjectReader;
 use recording::RecordingFiles;
 use secret_commands::CommandSecret;
@@ -383,6 +383,8 @@ struct Documents {
     off: Vec<YamlEntry>,
     variables: FileVariables,
     secrets: Vec<CommandSecret>,
+    /// The deployment of which this is a preview.
+    parent: Option<BaseDeployment>,
     /// The first compose file.
     file: FileId,
 }
@@ -447,8 +449,8 @@ fn documents(
             let profiles = variables.profiles(request.profiles);
             let off = profiles::select(&mut document, &profiles, findings);
             env_files::resolve(&mut document, &loader, &variables, base.as_ref());
-            if let Some(base) = base.filter(|_| findings.accepts_previews.get()) {
-                preview_secrets::check_secrets(&document, &base, findings);
+            if let Some(base) = base.as_ref().filter(|_| findings.accepts_previews.get()) {
+                preview_secrets::check_secrets(&document, base, findings);
             }
             if let Some(current) = files
                 .inputs()
@@ -470,6 +472,7 @@ fn documents(
         off,
         variables,
         secrets,
+        parent: base.filter(|_| findings.accepts_previews.get()),
         file: compose_file,
     })
 }
@@ -547,6 +550,11 @@ fn resolve_parts(
         None => request.jaco.text.clone(),
     };
     let mut bundle = reading.into_bundle(jaco, text, inactive);
+    if let Some(parent) = &documents.parent {
+        let directory = paths::parent(&request.compose.name);
+        preview_secrets::check_copies(&bundle, &compose, directory, parent, findings);
+    }
+
     let secrets = variables.secret_values_in(&bundle.compose, compose.at);
     bundle.set_secret_values(&secrets.iter().map(String::as_str).collect());
     bundle.set_absent_env_files(&variables.uses.borrow().absent_files);

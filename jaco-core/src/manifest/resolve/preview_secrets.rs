@@ -5,6 +5,7 @@
 
 use super::env_text::EnvText;
 use super::overlay::BaseDeployment;
+use crate::manifest::bundle::Bundle;
 use crate::manifest::findings::Findings;
 use crate::manifest::paths;
 use crate::manifest::yaml::{At, YamlNode};
@@ -43,6 +44,39 @@ pub(super) fn check_env_file(file: &EnvText, base: &BaseDeployment, findings: &F
         file.path, base.name
     );
     findings.invalid(file.at, &file.key, message);
+}
+
+/// Rejects a mount or a config that has copied an env file of production from `directory`.
+pub(super) fn check_copies(
+    bundle: &Bundle,
+    document: &YamlNode,
+    directory: &str,
+    base: &BaseDeployment,
+    findings: &Findings,
+) {
+    // `check_secrets` accepts only those that the preview's own file names.
+    let is_secret = |source: &str| {
+        document
+            .section("secrets")
+            .iter()
+            .any(|secret| secret.value.get("file").and_then(YamlNode::as_text) == Some(source))
+    };
+
+    for (source, files) in &bundle.files {
+        let located = paths::join(directory, source);
+        for file in files {
+            let path = paths::join(&located, &file.path);
+            if base.owns_env_file(&path) && !is_secret(source) {
+                let message = format!(
+                    "{path} has the variables of {}, and mounting {source} would copy it; replace \
+                     that mount in compose.preview.yaml, or list the file in an `env_file` there \
+                     if previews may read it",
+                    base.name
+                );
+                findings.invalid_file(document.at.file, message);
+            }
+        }
+    }
 }
 
 /// Returns true for a position in a file such as `compose.preview.yaml`.
