@@ -25,6 +25,29 @@ pub enum RollbackScope {
     Data,
 }
 
+impl ServiceSpec {
+    /// Returns true if the files make the service global, even while it is stopped.
+    pub(super) fn is_declared_global(&self) -> bool {
+        self.placement == Placement::Global || self.extras().stopped_global
+    }
+
+    /// Sets the number of replicas. A global placement ignores that number, so a stop replaces the
+    /// placement until the next start.
+    pub(super) fn set_replicas(&mut self, replicas: u32) {
+        if self.is_declared_global() {
+            let mut extras = self.extras();
+            extras.stopped_global = replicas == 0;
+            self.set_extras(&extras);
+
+            self.placement = match replicas {
+                0 => Placement::Spread,
+                _ => Placement::Global,
+            };
+        }
+        self.replicas = replicas;
+    }
+}
+
 impl RollbackScope {
     pub(crate) fn resize(
         self,
@@ -77,7 +100,7 @@ impl ResizedSpec {
             if is_chosen(service)
                 && let Some(size) = self.sizes.remove(name)
             {
-                service.replicas = size.declared;
+                service.set_replicas(size.declared);
             }
         }
         self
@@ -106,14 +129,15 @@ impl ResizedSpec {
             let adds_writers = running.replicas > own.replicas.max(1)
                 && own.is_stateful()
                 && !(running.is_stateful() && own.volume_keys().eq(running.volume_keys()));
-            let is_scalable = own.placement != Placement::Global && !own.is_triggered();
+            let is_scalable =
+                (running.replicas == 0 || !own.is_declared_global()) && !own.is_triggered();
 
             if is_scalable && !adds_writers && is_kept(own, size) {
                 let declared = self
                     .sizes
                     .get(&name)
                     .map_or(own.replicas, |size| size.declared);
-                own.replicas = running.replicas;
+                own.set_replicas(running.replicas);
                 self.sizes.insert(name, ServiceSize { declared, ..size });
             }
         }
@@ -122,9 +146,9 @@ impl ResizedSpec {
 
     fn stop_added_services(&mut self, running: &DeploymentSpec) {
         for (name, service) in &mut Arc::make_mut(&mut self.spec).services {
-            if !running.services.contains_key(name) && service.placement != Placement::Global {
+            if !running.services.contains_key(name) {
                 resize(&mut self.sizes, name, service.replicas, 0);
-                service.replicas = 0;
+                service.set_replicas(0);
             }
         }
     }

@@ -130,3 +130,22 @@ fn status_names_a_global_service_without_a_node() {
     let status = status(&cluster.state, None, None).unwrap();
     assert!(status.deployments[0].status_details["app"].starts_with("no node is eligible"));
 }
+
+#[test]
+fn global_service_stops_and_returns_to_every_node() {
+    let compose = "services: {app: {image: a, deploy: {mode: global}}}";
+    let mut cluster = shop::running("", compose);
+    let declared = Arc::clone(cluster.state.deployments["shop"].spec());
+
+    for start in [shop::scale("app", 1), shop::command("", compose)] {
+        cluster.must(shop::scale("app", 0));
+        shop::converge(&mut cluster, |_| {});
+        assert!(shop::replicas(&cluster, "app").is_empty());
+        assert!(cluster.apply(shop::scale("app", 2)).is_err());
+
+        cluster.must(start);
+        shop::converge(&mut cluster, |_| {});
+        assert_eq!(shop::nodes(&cluster, &["app"]).len(), 3);
+        assert_eq!(cluster.state.deployments["shop"].spec(), &declared);
+    }
+}

@@ -27,7 +27,7 @@ use crate::id::{DeploymentName, Identity, ServiceName};
 use crate::manifest::Bundle;
 use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::host_access::Granted;
-use crate::manifest::spec::{DeploymentSpec, Placement, ServiceKind};
+use crate::manifest::spec::{DeploymentSpec, ServiceKind};
 
 mod claims;
 mod rules;
@@ -147,7 +147,11 @@ pub(super) fn scale(
     let Some(scaled) = spec.services.get_mut(service) else {
         return Err(service_not_found(&revision.spec, service));
     };
-    if scaled.placement == Placement::Global {
+
+    // A global service can only stop and start. Its spec has one replica while it runs.
+    let is_global = scaled.is_declared_global();
+    let is_stop_or_start = matches!((scaled.replicas, replicas), (_, 0) | (0, 1));
+    if is_global && !(is_stop_or_start && state.supports_format_3()) {
         let message = format!("service \"{service}\" uses placement=global; it cannot be scaled");
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "replicas"));
     }
@@ -166,8 +170,12 @@ pub(super) fn scale(
     if replicas == 0 {
         updates::require_no_canary(deployment, service)?;
     }
-    scaled.replicas = replicas;
+    scaled.set_replicas(replicas);
     check(state, &spec, caller)?;
+    if is_global {
+        state.enter_format_3();
+    }
+
     let cause = RevisionCause::Scale {
         service: service.as_str(),
         replicas,
