@@ -59,7 +59,6 @@ name-from-a-link:
     eventually inside app wget -qO /dev/null http://db/
     succeeds inside app wget -qO- http://database/
   outcome: "yes"
-  outcome_with_jaco: "no"
 
 name-ignores-case:
   compose:

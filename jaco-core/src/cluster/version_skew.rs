@@ -97,6 +97,7 @@ fn format_3_key(service: &ServiceSpec) -> Option<&'static str> {
         ("`hook_timeout`", extras.hook_timeout.is_some()),
         ("`mode: host`", !extras.host_ports.is_empty()),
         ("port 53", service.ports.iter().any(|port| port.host == 53)),
+        ("an alias in `links`", !extras.links.is_empty()),
         ("`jobs`", extras.triggers.is_some()),
         ("a container key in `pre_start`", has_step_keys),
     ];

@@ -481,6 +481,7 @@ fn extras(service: &ComposeService, entry: Option<&Override>) -> ServiceExtras {
         backup_timeouts: BTreeMap::new(),
         backup_on_update: false,
         previews: None,
+        links: service.links.clone(),
         stopped_global: false,
         host_ports: service.host_ports.clone(),
         triggers: service.job.as_ref().map(|job| job.triggers),

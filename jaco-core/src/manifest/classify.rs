@@ -69,6 +69,7 @@ pub const HONOURED_SERVICE_KEYS: &Notes = &[
     ("device_cgroup_rules", "needs the right host"), ("oom_kill_disable", "needs the right host"),
     ("oom_score_adj", "a value below 0 requires the right `host`"),
     ("restart", "only `always` and `unless-stopped` restart after an exit with code 0"),
+    ("links", "an alias resolves for this service; a link adds no dependency"),
 ];
 
 /// Ignored service keys, each with the reason.
@@ -77,7 +78,6 @@ pub const IGNORED_SERVICE_KEYS: &Notes = &[
     ("expose", "all ports are reachable within its networks"),
     ("attach", "logs are read with `jaco logs`"),
     ("develop", "it is for local development"),
-    ("links", "use service names, not link aliases"),
     ("name", "a service is named by its key under `services`"),
     ("pull_refresh_after", "`jaco apply --pull` updates images"),
     ("cpu_count", "it is for Windows containers; use cpus"),

@@ -56,6 +56,9 @@ pub struct ServiceExtras {
     /// The published ports with `mode: host`, which open only on the nodes with a replica.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub host_ports: BTreeSet<(u16, Protocol)>,
+    /// The service that each alias in `links` stands for. Both are in lower case.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) links: BTreeMap<String, String>,
     /// True while a global service is stopped. It is then a spread service without replicas.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) stopped_global: bool,

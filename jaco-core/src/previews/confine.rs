@@ -173,6 +173,7 @@ pub(super) fn services(spec: &mut DeploymentSpec, policy: Option<&PreviewPolicy>
             verify: own.verify,
             triggers: own.triggers,
             restarts_with: own.restarts_with,
+            links: own.links,
             ..ServiceExtras::default()
         });
     }

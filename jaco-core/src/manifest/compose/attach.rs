@@ -1,4 +1,4 @@
-//! Decodes `networks`, `network_mode` and `depends_on` of a service.
+//! Decodes `networks`, `network_mode`, `depends_on` and `links` of a service.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -155,4 +155,20 @@ fn placed<T>(name: String, view: View<'_>, value: T) -> Option<Positioned<T>> {
         at: view.at(),
         value,
     })
+}
+
+/// Decodes the `service:alias` entries of `links`. A service's own name resolves without a link.
+pub(super) fn links(view: View<'_>) -> Option<BTreeMap<String, String>> {
+    // Earlier versions accepted any value.
+    let Some(entries) = view.node.as_sequence() else {
+        view.notice("links is not a list, so it has no effect");
+        return None;
+    };
+
+    let aliases = entries
+        .iter()
+        .filter_map(|entry| entry.as_text()?.split_once(':'))
+        .filter(|(service, alias)| service != alias)
+        .map(|(service, alias)| (alias.to_ascii_lowercase(), service.to_ascii_lowercase()));
+    Some(aliases.collect())
 }

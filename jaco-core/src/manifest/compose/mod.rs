@@ -69,6 +69,8 @@ pub(crate) struct ComposeService {
     /// Those of the ports that have `mode: host`.
     pub(crate) host_ports: BTreeSet<(u16, Protocol)>,
     pub(crate) depends_on: Vec<Positioned<attach::DependsOn>>,
+    /// The service that each alias in `links` stands for.
+    pub(crate) links: BTreeMap<String, String>,
     pub(crate) pull_policy: PullPolicy,
     pub(crate) pre_start: Vec<PreStartStep>,
     pub(crate) pre_start_at: At,
@@ -186,6 +188,7 @@ fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Compos
         }),
         host_ports,
         depends_on: fields.take_or_default("depends_on", attach::depends_on),
+        links: fields.take_or_default("links", attach::links),
         pull_policy: fields.take_or_default("pull_policy", pull_policy),
         pre_start,
         pre_start_at: fields.at("pre_start"),

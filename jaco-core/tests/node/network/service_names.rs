@@ -134,3 +134,14 @@ fn hostname_of_another_deployment_hides_no_service() {
         assert_eq!(resolve(&cluster, &client, name), [expected], "{name}");
     }
 }
+
+#[test]
+fn link_alias_resolves_only_for_its_service() {
+    let compose = "services: {app: {image: a, links: ['db:Database']}, db: {image: d}}";
+    let cluster = running("", compose);
+    let app = only(&cluster, "app");
+    let db = only(&cluster, "db");
+
+    assert_eq!(resolve(&cluster, &app, "database"), [address(&db)]);
+    assert!(resolve(&cluster, &db, "database").is_empty());
+}

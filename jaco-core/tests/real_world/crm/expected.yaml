@@ -1,6 +1,6 @@
 # What nginx-proxy is told becomes routes; the network that led to it is one of the cluster.
 valid: true
-ignored: [build, driver, expose, links, version]
+ignored: [build, driver, expose, version]
 routes:
   crm.example.org: app:8080
   www.crm.example.org: app:8080
@@ -22,6 +22,7 @@ services:
     depends_on: {db: service_started}
     networks: {"@nginx-proxy": , backend: }
     shares_volumes: true
+    links: {mysql: db}
   api:
     image: handshake-crm:local
     command: [php, artisan, "octane:start", --host=0.0.0.0, --port=9000]

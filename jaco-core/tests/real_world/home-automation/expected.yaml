@@ -1,6 +1,6 @@
 # A hub on the host's network, a broker with one file of settings, a stick in a USB port.
 valid: true
-ignored: [links, version]
+ignored: [version]
 services:
   hub:
     image: ghcr.io/hearth-home/hub:stable

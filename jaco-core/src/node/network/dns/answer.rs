@@ -68,12 +68,14 @@ impl Zones {
             return self.pointer(&zones, address);
         }
         let below = below_domain(&name);
-        let Some(addresses) = find(&zones, below.unwrap_or(&name)) else {
+        let short = below.unwrap_or(&name);
+        let linked = || find(&zones, self.own.get(&client)?.links.get(short)?);
+        let Some(addresses) = find(&zones, short).or_else(linked) else {
             return unknown(&zones, &name, below);
         };
 
         let mut addresses = shuffled(addresses, random);
-        self.put_client_first(client, below.unwrap_or(&name), &mut addresses);
+        self.put_client_first(client, short, &mut addresses);
         if question.kind != QueryKind::A || addresses.is_empty() {
             return DnsAnswer::Empty;
         }

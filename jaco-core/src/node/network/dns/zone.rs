@@ -40,7 +40,7 @@ pub struct Zones {
     pub(super) subnets: BTreeSet<Ipv4Addr>,
 }
 
-/// The names under which a container always finds itself.
+/// The names under which a container always finds itself, and those that only it has for others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct OwnNames {
     /// The suffix `.<deployment>`, which a query may add to any of the names.
@@ -49,6 +49,8 @@ pub(super) struct OwnNames {
     /// The addresses that these names omit. A single replica does not find its predecessor, which
     /// could otherwise answer its health check.
     pub(super) hidden: BTreeSet<Ipv4Addr>,
+    /// The service that each alias in `links` stands for.
+    pub(super) links: BTreeMap<String, String>,
 }
 
 /// The names of one network of one deployment.
@@ -217,10 +219,16 @@ impl Zones {
             hidden.extend(others.flat_map(|other| other.addresses.values()));
         }
 
+        // A new link replaces no container, so the replica's own revision may lack it.
+        let current = deployment.spec().services.get(&replica.service);
+        let unchanged = current.filter(|current| current.spec_hash == service.spec_hash);
+        let links = unchanged.unwrap_or(service).extras().links;
+
         for address in holder.addresses.values() {
             let own = self.own.entry(*address).or_default();
             own.suffix = format!(".{}", deployment.name);
             own.hidden.extend(&hidden);
+            own.links.extend(links.clone());
             own.names.insert(short_name(replica.id.as_str()));
 
             for network in holder.addresses.keys() {
