@@ -1,6 +1,7 @@
 //! `jaco cp`: copies files to or from a container, as a tar archive through `jaco exec`.
 
 use std::fs::{self, File};
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -171,8 +172,49 @@ impl CopyContainer<'_> {
             // An entry for the folder itself would replace the mode of the destination.
             _ => (path.as_str(), PathBuf::new()),
         };
-        self.check_folders(&local, folder, &name).await?;
 
+        if local.is_dir() {
+            self.check_folders(&local, folder, &name).await?;
+            self.extract(source, folder, name).await
+        } else {
+            self.replace_file(source, folder, &name).await
+        }
+    }
+
+    /// Uploads a file next to its destination and renames it, so that a failure keeps the old one.
+    async fn replace_file(&self, source: &str, folder: &str, name: &Path) -> Result<(), Failure> {
+        // Process IDs can be equal on two machines.
+        let staging = format!(".jaco-cp-{:x}", RandomState::new().hash_one(source));
+        let staged = Path::new(&staging).join(name);
+
+        let replace = async {
+            self.extract(source, folder, staged).await?;
+
+            let path = format!("{folder}/{staging}/{}", name.display());
+            let command = ["mv", "-f", "--", &path, folder];
+            let exit = self
+                .exec(&command, ArchiveInput::default(), &mut io::sink())
+                .await?;
+            match exit.code {
+                0 => Ok(()),
+                code => Err(invalid(format!(
+                    "`mv` in {} exited with code {code}: {}",
+                    self.target, exit.errors
+                ))),
+            }
+        };
+        let replaced: Result<(), Failure> = replace.await;
+
+        let command = ["rm", "-rf", "--", &format!("{folder}/{staging}")];
+        let _ = self
+            .exec(&command, ArchiveInput::default(), &mut io::sink())
+            .await;
+        replaced
+    }
+
+    /// Writes the local file or folder `source` to `name` in a folder of the container.
+    async fn extract(&self, source: &str, folder: &str, name: PathBuf) -> Result<(), Failure> {
+        let local = PathBuf::from(source);
         let input = ArchiveInput {
             archive: Some(archive::produce(move |output| pack(&local, &name, output))),
             error: Arc::default(),
@@ -193,10 +235,6 @@ impl CopyContainer<'_> {
 
     /// Fails if a local folder would replace a file or a symlink, which `tar` deletes silently.
     async fn check_folders(&self, local: &Path, parent: &str, name: &Path) -> Result<(), Failure> {
-        if !local.is_dir() {
-            return Ok(());
-        }
-
         let top = match name.to_string_lossy() {
             name if name.is_empty() => format!("{parent}/."),
             name => format!("{parent}/{name}"),

@@ -63,6 +63,7 @@ node-1$ ! jaco cp site web:/tmp/in
 node-1$ jaco cp web:/tmp/now/ linked && test -f linked/css/a && test ! -L linked
 node-1$ echo new >new && jaco cp new web:/tmp/c && jaco exec web -- cat /tmp/b
   new
+node-1$ jaco exec web -- sh -c 'test ! -e /tmp/.jaco-cp-*'
 node-1$ mkfifo pipe
 node-1$ ! jaco cp web:/tmp/b pipe
   neither a file nor a folder
