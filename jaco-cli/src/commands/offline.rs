@@ -64,6 +64,10 @@ pub(crate) async fn restore(
     context: &Context,
     args: &args::ImportStateArgs,
 ) -> Result<(), Failure> {
+    let consequence = "Tokens that were revoked after this backup will work again. To prevent \
+                       that, use `jaco backup import-state` without --keep-tokens.";
+    super::confirm::confirm(context, consequence, !args.keep_tokens)?;
+
     let wanted = Restore {
         input: &args.file,
         state_key: args.state_key.as_deref(),
