@@ -4,6 +4,7 @@ mod attempts_props;
 mod backups_props;
 mod claims_props;
 mod cluster_props;
+mod completed_writes;
 mod crashes;
 mod failed_runs;
 mod failure_detection;

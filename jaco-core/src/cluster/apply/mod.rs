@@ -39,6 +39,7 @@ mod adoption;
 mod backups;
 mod certs;
 mod commit_log;
+mod completed_writes;
 mod compose_origin;
 mod console_logins;
 mod copy_findings;
@@ -96,7 +97,7 @@ use std::sync::Arc;
 use super::command::{Applied, Command, Entry, Observed, Outcome};
 use super::deployment::Observation;
 use super::operation::Operation;
-use super::state::{ClusterState, CompletedWrite};
+use super::state::ClusterState;
 use super::variables::stored as stored_variables;
 use super::volumes::VolumeId;
 use crate::access::Author;
@@ -121,9 +122,6 @@ pub(crate) use sources::pause_all as pause_sources;
 pub use tokens::check_join;
 pub(crate) use tokens::revoke_all as revoke_all_tokens;
 pub use volumes::is_granted;
-
-/// Number of outcomes kept per caller for deduplication. Retries arrive within seconds.
-const KEPT_WRITES: usize = 64;
 
 /// Applies a committed entry. A rejected entry changes only `index` and `clock`.
 pub fn apply(state: &mut ClusterState, entry: &Entry) -> Applied {
@@ -163,7 +161,7 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Applied {
         events::record_command(&mut next, &caller.identity, command);
     }
     if let Command::Once { id, .. } = &entry.proposal.command {
-        store_outcome(&mut next, &caller.identity, id, &outcome);
+        completed_writes::store(&mut next, &caller.identity, id, &outcome);
     }
     if let Some(Author::Local { uid, user, .. }) = &entry.proposal.author {
         add_local_user(&mut next, *uid, user);
@@ -174,25 +172,6 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Applied {
     }
     *state = next;
     Ok(outcome)
-}
-
-/// Stores the outcome of a write for retries, evicting the caller's oldest outcome if needed.
-fn store_outcome(state: &mut ClusterState, by: &Identity, id: &str, outcome: &Outcome) {
-    let written = CompletedWrite {
-        by: by.clone(),
-        index: state.index,
-        outcome: outcome.clone(),
-    };
-    state.written.insert(id.to_owned(), written);
-    let own = state
-        .written
-        .iter()
-        .filter(|(_, written)| written.by == *by);
-    let mut own: Vec<(u64, String)> = own.map(|(id, it)| (it.index, id.clone())).collect();
-    if own.len() > KEPT_WRITES {
-        own.sort_unstable();
-        state.written.remove(&own[0].1);
-    }
 }
 
 /// Adds the local user's uid and name to the audit events of the current entry.
