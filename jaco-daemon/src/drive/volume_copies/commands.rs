@@ -23,6 +23,8 @@ const LAST_BYTES: usize = 400;
 /// Number of attempts to start a command. The standby copy may pause its container at any time.
 const START_ATTEMPTS: u32 = 3;
 const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// Maximum time to wait for a killed command to end.
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct ClosedInput;
 
@@ -76,7 +78,7 @@ impl Copier {
             let started = timeout(limit, self.start_command(command)).await;
             let mut outputs = started.map_err(|_| timed_out(key, limit))??;
             let Ok(ended) = timeout(limit, wait_for_exit(outputs.as_mut())).await else {
-                self.overdue.watch(&*self.member.executor, command, outputs);
+                self.kill_command(command, outputs).await;
                 return Err(timed_out(key, limit));
             };
 
@@ -85,6 +87,26 @@ impl Copier {
             check_exit(key, code, &errors)?;
         }
         Ok(())
+    }
+
+    /// Kills an overdue command. One that survives is not started again until it ends.
+    async fn kill_command(&self, command: &ReplicaCommand, outputs: Box<dyn ExecOutputs>) {
+        let id = outputs.id();
+        self.overdue.watch(&*self.member.executor, command, outputs);
+        let Some(id) = id else {
+            return;
+        };
+
+        let killed = async {
+            if let Err(error) = self.node.containers().kill(&id).await {
+                tracing::warn!(subsystem = "runtime", %error, "failed to kill backup command");
+                return;
+            }
+            while self.overdue.contains(command) {
+                tokio::time::sleep(LOCK_INTERVAL).await;
+            }
+        };
+        let _ = timeout(KILL_TIMEOUT, killed).await;
     }
 
     /// Runs a `check` or `scrub` of `owner`. Its output and errors have none of that one's secrets.

@@ -1,6 +1,6 @@
 //! Tracks the commands of backups that have exceeded their timeout.
 //!
-//! Docker cannot stop a command, so a retry would start a second dump while the first hangs.
+//! A command can survive its kill, as on a hanging disk. A retry must not start a second dump then.
 
 use std::collections::BTreeMap;
 
