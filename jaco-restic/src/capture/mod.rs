@@ -246,6 +246,7 @@ impl Capture {
         let snapshot = self.sealed.as_ref();
         let snapshot = snapshot.ok_or_else(|| JobFailure::other("the snapshot is not complete"))?;
 
+        self.repository.require_unlocked()?;
         self.index.require_packs(&self.repository)?;
         self.repository.publish(snapshot)
     }

@@ -36,6 +36,7 @@ pub(crate) enum FileKind {
     Index,
     Snapshot,
     Key,
+    Lock,
 }
 
 impl FileKind {
@@ -45,6 +46,7 @@ impl FileKind {
             Self::Index => "index",
             Self::Snapshot => "snapshots",
             Self::Key => "keys",
+            Self::Lock => "locks",
         }
     }
 

@@ -6,6 +6,7 @@
 
 mod folder;
 mod index;
+mod locks;
 mod prune;
 mod reader;
 mod repair;
@@ -99,6 +100,8 @@ impl Repository {
 
     /// Writes the configuration and the key file if they are missing. Returns the chunker.
     pub(crate) fn make_writable(&mut self) -> JobResult<Chunker> {
+        self.require_unlocked()?;
+
         if self.config.is_none() {
             let config = Config::generate();
             self.folder.write_config(&config.encode(&self.key))?;
@@ -139,7 +142,24 @@ impl Repository {
     /// Writes the file of a snapshot, whose data must be stored already.
     pub(crate) fn publish(&self, snapshot: &SnapshotFile) -> JobResult<VolumeSnapshot> {
         let sealed = self.key.encode_file(snapshot);
-        Ok(snapshot.describe(self.folder.write(FileKind::Snapshot, &sealed)?))
+        let id = self.folder.write(FileKind::Snapshot, &sealed)?;
+
+        // A prune that has just begun may have missed this snapshot, and would delete its data.
+        if let Err(locked) = self.require_unlocked() {
+            self.folder.remove(FileKind::Snapshot, id)?;
+            return Err(locked);
+        }
+        Ok(snapshot.describe(id))
+    }
+
+    /// Fails while restic has an exclusive lock.
+    pub(crate) fn require_unlocked(&self) -> JobResult<()> {
+        if self.is_shared && locks::is_locked(&self.folder, &self.key, jiff::Timestamp::now()) {
+            return Err(JobFailure::other(
+                "restic has locked the repository; wait for it to end, or run `restic unlock`",
+            ));
+        }
+        Ok(())
     }
 
     /// Returns `deployment.json` of a snapshot.

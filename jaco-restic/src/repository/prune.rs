@@ -55,6 +55,8 @@ struct PackUsage {
 
 /// Removes the snapshots with `ids`, and then unused and damaged data.
 pub(crate) fn prune(repository: &Repository, ids: &[String]) -> JobResult<()> {
+    repository.require_unlocked()?;
+
     for id in ids {
         repository
             .folder
