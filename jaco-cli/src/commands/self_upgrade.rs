@@ -34,6 +34,7 @@ pub(crate) async fn run(context: &Context, args: &SelfUpgrade) -> Result<(), Fai
     let release = Release::at(&args.url)?;
     let installed: Version = env!("CARGO_PKG_VERSION").parse()?;
     release.admit(installed, architecture(std::env::consts::ARCH))?;
+    release.follows(installed)?;
 
     let version = release.version;
     if version == installed {
