@@ -6,7 +6,7 @@ use super::deployment::Deployment;
 use super::releases::ReleaseEntry;
 use super::sources::SourceRecord;
 use super::state::ClusterState;
-use crate::id::{DeploymentName, ServiceName};
+use crate::id::{DeploymentName, Identity, ServiceName};
 
 /// A change that no operator has asked for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,6 +26,16 @@ pub(crate) enum OperatorHold {
 }
 
 impl Deployment {
+    /// Returns the token that set up the image updates, if it has expired or was revoked.
+    pub(crate) fn ended_update_token(&self, state: &ClusterState) -> Option<Identity> {
+        let (name, issued_at) = self.release().applied_with?;
+        let is_valid = state
+            .active_token(&name)
+            .is_some_and(|(_, token)| token.issued_at == issued_at);
+
+        (!is_valid).then_some(name)
+    }
+
     pub(crate) fn hold_on(&self, change: AutomaticChange) -> Option<OperatorHold> {
         let record = self.release();
 

@@ -53,6 +53,9 @@ pub(crate) struct ReleaseRecord {
     pub(crate) upgraded: BTreeMap<ServiceName, String>,
     /// True from an operator's return to other files until the next apply.
     pub(crate) holds_updates: bool,
+    /// The name and the time of issue of the token that applied files with watched tags.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) applied_with: Option<(Identity, Timestamp)>,
 }
 
 /// The way in which a release became the current one.

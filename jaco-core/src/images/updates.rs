@@ -200,6 +200,11 @@ pub(crate) fn service_obstacle(
     if let Some(hold) = deployment.hold_on(AutomaticChange::Update) {
         return Some(hold.to_string());
     }
+    if let Some(token) = deployment.ended_update_token(state) {
+        return Some(format!(
+            "the token \"{token}\" that applied `update` is no longer valid; apply the files again"
+        ));
+    }
 
     spec.services_with_image(image).find_map(|(name, _)| {
         let path = uncopied_path(state, spec, name)?;

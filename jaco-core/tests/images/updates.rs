@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::access::entry::{EntryRequirement, need};
+use jaco_core::access::{Rights, Role};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Maintenance, ReplicaState};
+use jaco_core::id::Identity;
 use jaco_core::images::digests::{self, DigestLookup};
 use jaco_core::images::updates::{TagWork, next_work};
 use jaco_core::manifest::spec::FileKind;
@@ -300,6 +302,35 @@ fn update_has_the_stages_of_an_apply() {
         assert!(details.contains(stage), "{details}");
         assert_eq!(shop.revision(), 2);
     }
+}
+
+#[test]
+fn revoked_token_holds_updates_until_the_next_apply() {
+    let issue = |hash: &str| Command::TokenIssue {
+        hash: hash.to_owned(),
+        name: Identity::new("tester"),
+        rights: Rights::of(Role::Deploy),
+        ttl: None,
+    };
+    let mut shop = WatchedShop::new("", PLAIN);
+    shop.cluster.must(issue("stolen"));
+    shop.files = shop::command(ROLL, PLAIN);
+    shop.apply(false);
+    shop.publish("b", 32);
+    assert_eq!(shop.digest("web"), "b");
+
+    shop.cluster.must(Command::TokenRevoke {
+        name: Identity::new("tester"),
+        force: true,
+    });
+    shop.cluster.must(issue("replacement"));
+    shop.publish("c", 96);
+    assert_eq!(shop.digest("web"), "b");
+    assert!(shop.problems().contains("no longer valid"));
+
+    shop.apply(false);
+    shop.wait(1);
+    assert_eq!(shop.digest("web"), "c");
 }
 
 #[test]

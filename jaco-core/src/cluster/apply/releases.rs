@@ -9,8 +9,9 @@ use crate::cluster::kept_data::keeps_data;
 use crate::cluster::releases::{ReleaseEntry, ReleaseOutcome, ServiceSizes};
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
-use crate::id::{DeploymentName, ServiceName};
+use crate::id::{DeploymentName, Identity, ServiceName};
 use crate::manifest::Bundle;
+use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::spec::{DeploymentSpec, MountSource, VolumeSpec};
 use crate::time::Timestamp;
 
@@ -111,6 +112,9 @@ pub(super) fn begin(
 
     let mut record = deployment.next_release(&earlier, &revision);
     record.sizes = sizes.unwrap_or(record.sizes);
+    if revision.cause() == RevisionCause::Apply && applies_files(&revision.bundle) {
+        record.applied_with = update_token(state, &revision.spec, &revision.identity);
+    }
     deployment.change_release(revision.number, |stored| stored.clone_from(&record));
 
     match revision.cause() {
@@ -135,6 +139,22 @@ pub(super) fn begin(
         }
         _ => {}
     }
+}
+
+fn applies_files(bundle: &Bundle) -> bool {
+    matches!(bundle.edit(), None | Some(ReleaseEdit::Commit))
+}
+
+/// Returns the token on which the image updates of a spec depend. A unix socket has none.
+fn update_token(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    by: &Identity,
+) -> Option<(Identity, Timestamp)> {
+    spec.watched_tags().next()?;
+    let (_, token) = state.active_token(by)?;
+
+    Some((by.clone(), token.issued_at))
 }
 
 /// Records that a service with data serves on a new image, which may have converted its files.
@@ -208,7 +228,19 @@ pub(super) fn hold_updates(state: &mut ClusterState, name: &DeploymentName, hold
 }
 
 /// Records an apply that changes nothing: the stored variables are then those that run.
-pub(super) fn confirm(state: &mut ClusterState, name: &DeploymentName, bundle: &Bundle) {
+pub(super) fn confirm(
+    state: &mut ClusterState,
+    by: &Identity,
+    name: &DeploymentName,
+    bundle: &Bundle,
+) {
+    let current = &state.deployments[name];
+    if applies_files(bundle) && current.ended_update_token(state).is_some() {
+        let token = update_token(state, current.spec(), by);
+        let deployment = Arc::make_mut(&mut state.deployments[name]);
+        deployment.change_release(deployment.current, |record| record.applied_with = token);
+    }
+
     if bundle.edit().is_none() {
         hold_updates(state, name, false);
     }

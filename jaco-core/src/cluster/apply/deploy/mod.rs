@@ -86,7 +86,7 @@ pub(super) fn apply(
         deployment.spec() == spec && !deployment.deleting && !wants_retry && !ends_hold
     };
     if let Some(existing) = existing.filter(is_unchanged).cloned() {
-        releases::confirm(state, &spec.name, bundle);
+        releases::confirm(state, &caller.identity, &spec.name, bundle);
         return Ok(Outcome::Revision {
             deployment: spec.name.clone(),
             revision: existing.current,
