@@ -2,7 +2,7 @@
 
 use super::breach::{Objection, PromiseRule, expect, given, seconds};
 use crate::sim::story::script::action::UserAction;
-use crate::sim::story::script::words::{AppRole, ProjectFeature, StorySecret};
+use crate::sim::story::script::words::{AppRole, ProjectFeature, StorySecret, StoryToken};
 use crate::sim::story::transcript::{StepRecord, Transcript};
 
 pub(super) const RULES: &[PromiseRule] = &[
@@ -33,7 +33,7 @@ fn good_release_arrives(
         UserAction::Edit(_) => {
             let is_behind_canary =
                 settled.after.awaits_promotion && !settled.after.site.has_release(release);
-            !may_be_held && !is_behind_canary
+            !may_be_held && !is_behind_canary && !may_have_lost_token(story, settled)
         }
         UserAction::Commit => {
             !may_be_held && story.follows_branch(period) && has_news(story, change)
@@ -220,4 +220,17 @@ fn requested_run_happens(story: &Transcript, settled: &StepRecord) -> Objection 
         run.began > request.began && run.release_number() == request.before.site.release()
     });
     expect(has_run, "a requested job does not run the current release")
+}
+
+/// Returns true if a token that has applied the files may have ended, which stops image updates.
+fn may_have_lost_token(story: &Transcript, settled: &StepRecord) -> bool {
+    let steps = || story.steps_before(settled.ended);
+
+    steps()
+        .filter(|step| step.action().is_apply())
+        .map(|step| step.typed.token)
+        .any(|token| {
+            token == StoryToken::Temporary
+                || steps().any(|step| step.action() == UserAction::RevokeToken(token))
+        })
 }
