@@ -174,6 +174,7 @@ pub(super) fn services(spec: &mut DeploymentSpec, policy: Option<&PreviewPolicy>
             triggers: own.triggers,
             restarts_with: own.restarts_with,
             links: own.links,
+            hook_timeout: own.hook_timeout,
             ..ServiceExtras::default()
         });
     }
