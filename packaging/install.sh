@@ -86,11 +86,11 @@ main() {
     mkdir -p "$prefix/bin" "$prefix/share/jaco" || fail "set JACO_PREFIX to a directory that you can write"
     install -m 755 "$file" "$staged"
     "$staged" --version >/dev/null || fail "$file does not run here; on Linux it needs glibc 2.34"
-    # `jaco up` fetches the packages for hosts from the same place.
+    # `jaco cluster up` fetches the packages for hosts from the same place.
     echo "$url" >"$prefix/share/jaco/release.url"
     echo "$key" >"$prefix/share/jaco/release.pub"
     mv "$staged" "$prefix/bin/jaco"
-    echo "Installed jaco $version in $prefix/bin. Next: jaco up root@<host>..."
+    echo "Installed jaco $version in $prefix/bin. Next: jaco cluster up root@<host>..."
     [ "$(command -v jaco)" = "$prefix/bin/jaco" ] || echo "First run: export PATH=\"$prefix/bin:\$PATH\""
 }
 

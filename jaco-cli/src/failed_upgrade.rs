@@ -1,6 +1,6 @@
-//! Records why the last upgrade of this host failed. `jaco self-upgrade` writes the file next to
-//! the binaries because the daemon may be down; the next daemon that starts reports it to the
-//! cluster.
+//! Records why the last upgrade of this host failed. `jaco cluster self-upgrade` writes the file
+//! next to the binaries because the daemon may be down; the next daemon that starts reports it to
+//! the cluster.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write};

@@ -35,7 +35,7 @@ pub struct Manifests {
 #[doc(hidden)]
 pub const JACO: &str = "jaco.yaml";
 
-/// Reads `jaco.yaml` and its compose files. If `compose` is empty, finds them as `jaco apply` does.
+/// Reads `jaco.yaml` and its compose files. If `compose` is empty, finds them like `jaco deploy`.
 pub fn read(jaco: &Path, compose: &[PathBuf]) -> Result<Manifests, Error> {
     read_environment(jaco, compose, None, false)
 }

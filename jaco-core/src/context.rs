@@ -208,7 +208,7 @@ pub struct ContextRow {
     pub addresses: Vec<String>,
 }
 
-/// The relation of a context to the cluster that `jaco up` has just added hosts to.
+/// The relation of a context to the cluster that `jaco cluster up` has just added hosts to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
     /// The context points to that cluster.

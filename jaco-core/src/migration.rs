@@ -1,4 +1,4 @@
-//! Lists what changes when migrating from the Go version of JACO (`jaco migrate check`).
+//! Lists what changes when migrating from the Go version of JACO (`jaco cluster from-go check`).
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::volumes::ownership::split_name;
 
 const HOST: &str = "host";
 
-/// The result of `jaco migrate check`.
+/// The result of `jaco cluster from-go check`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Migration {
     /// The differences, with required changes first.
@@ -26,7 +26,7 @@ pub struct Migration {
 pub struct Difference {
     /// The affected file, or `host`.
     pub place: String,
-    /// True if the operator must act before the first `jaco apply`.
+    /// True if the operator must act before the first `jaco deploy`.
     pub required: bool,
     pub change: String,
     pub advice: String,

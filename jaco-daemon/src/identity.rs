@@ -86,8 +86,9 @@ pub fn has_go_state(files: &dyn FileSystem, config: &Config) -> bool {
 pub fn refuse_go_state(files: &dyn FileSystem, config: &Config) -> Result<(), Error> {
     if has_go_state(files, config) {
         let directory = config.data_dir.display();
-        let message =
-            format!("{directory} contains state from the Go version; run `jaco migrate check`");
+        let message = format!(
+            "{directory} contains state from the Go version; run `jaco cluster from-go check`"
+        );
         return Err(Error::new(ErrorCode::ClusterAlreadyInitialized, message));
     }
     Ok(())

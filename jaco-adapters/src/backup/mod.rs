@@ -256,7 +256,7 @@ fn read(file: &mut dyn BackupFile, range: ByteRange) -> Result<Vec<u8>, Error> {
 }
 
 fn not_a_backup() -> Error {
-    let message = "this file is not a cluster backup; create one with `jaco backup`";
+    let message = "this file is not a cluster backup; create one with `jaco backup export-state`";
     Error::new(ErrorCode::BackupInvalid, message)
 }
 

@@ -1,5 +1,5 @@
-//! `jaco restore`: makes a non-member host the only member of the cluster in a backup. The daemon
-//! must be stopped. See `docs/operations/recovery.md`.
+//! `jaco backup import-state`: makes a non-member host the only member of the cluster in a backup.
+//! The daemon must be stopped. See `docs/operations/recovery.md`.
 
 use std::fs::File;
 use std::os::unix::fs::{MetadataExt, chown};

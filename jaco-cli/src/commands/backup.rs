@@ -203,7 +203,7 @@ async fn export_state(context: &Context, output: &Path) -> Result<(), Failure> {
     context.printer.document(&document, |_| line)?;
     context.printer.note(
         "The backup can be read only with the state key: keep a copy of the key on another \
-         machine. Volumes are not included: use `jaco volume backup`.",
+         machine. Volumes are not included: use `jaco backup export`.",
     );
     Ok(())
 }

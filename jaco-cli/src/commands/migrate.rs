@@ -1,4 +1,4 @@
-//! `jaco migrate check`: inspects an installation of the Go version without changing it.
+//! `jaco cluster from-go check`: inspects an installation of the Go version without changing it.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! `jaco net check`: tests the network between nodes.
+//! `jaco network check`: tests the network between nodes.
 
 use jaco_client::messages;
 use jaco_core::view::check::NetworkCheck;

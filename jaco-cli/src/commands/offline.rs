@@ -1,4 +1,5 @@
-//! `jaco cluster recover` and `jaco restore`, which modify the data directory of a stopped daemon.
+//! `jaco cluster recover` and `jaco backup import-state`, which modify the data directory of a
+//! stopped daemon.
 
 use std::path::Path;
 
@@ -105,7 +106,7 @@ pub(crate) async fn restore(
 
     context.printer.note(&format!(
         "1. Keep the former members and their containers shut down: {}\n2. Start JACO on this \
-         host: systemctl enable --now jaco.socket jaco\n3. Restore volumes (jaco volume restore), \
+         host: systemctl enable --now jaco.socket jaco\n3. Restore volumes (jaco backup restore), \
          then add hosts (jaco node issue-join-token)\n4. Schedule backups again (jaco backup \
          schedule), and resume any git sources (jaco source resume)",
         names.join(", ")
@@ -115,8 +116,7 @@ pub(crate) async fn restore(
     } else {
         format!(
             "5. These tokens are valid, even if they were revoked after the backup: {}\n   Revoke \
-             them again if needed (jaco token revoke), or restore with --revoke-tokens to revoke \
-             all",
+             them again if needed (jaco token revoke)",
             tokens.join(", ")
         )
     });

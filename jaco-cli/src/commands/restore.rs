@@ -1,4 +1,4 @@
-//! `jaco restore` from a store, and `jaco backup list`.
+//! `jaco backup restore-cluster` from a store, and `jaco backup list`.
 
 use std::time::{Duration, Instant};
 

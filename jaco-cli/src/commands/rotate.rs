@@ -1,4 +1,4 @@
-//! `jaco cluster rotate-ca` and `jaco state rotate-key`: start a key rotation and wait for it to
+//! `jaco cluster rotate-ca` and `jaco cluster rotate-key`: start a key rotation and wait for it to
 //! finish.
 
 use std::time::{Duration, Instant};

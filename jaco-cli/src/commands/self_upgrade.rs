@@ -1,4 +1,4 @@
-//! `jaco self-upgrade`: replaces this host's binaries with those of a signed release. See
+//! `jaco cluster self-upgrade`: replaces this host's binaries with those of a signed release. See
 //! `docs/operations/upgrades.md`.
 
 use std::fs;

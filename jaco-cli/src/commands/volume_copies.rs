@@ -419,7 +419,7 @@ pub(super) async fn promote(
         let backup = row.and_then(|row| row.backup.as_ref());
         if let Some(newer) = backup.filter(|backup| backup.at > at) {
             consequence += &format!(
-                "\nA newer backup is {} old; see `jaco volume restore`.",
+                "\nA newer backup is {} old; see `jaco backup restore`.",
                 age(newer.at)
             );
         }

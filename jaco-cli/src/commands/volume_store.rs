@@ -1,4 +1,4 @@
-//! `jaco volume store` and `jaco volume snapshots`.
+//! `jaco backup store` and `jaco backup list`.
 
 use std::fs;
 use std::io::{self, Write};

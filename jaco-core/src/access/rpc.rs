@@ -49,8 +49,7 @@ const READ: Need = Need::Role(Role::Read);
 const DEPLOY: Need = Need::Role(Role::Deploy);
 const ADMIN: Need = Need::Role(Role::Admin);
 
-const PUSHES: &str =
-    "deploy, apply --build, image push; of a name outside `jaco/<deployment>/`: admin";
+const PUSHES: &str = "deploy, image push; of a name outside `jaco/<deployment>/`: admin";
 
 /// All API calls, in the order of the proto files.
 pub const RPCS: &[Rpc] = &[
@@ -77,18 +76,18 @@ pub const RPCS: &[Rpc] = &[
         "Cluster/RotateKeys",
         ADMIN,
         false,
-        "cluster rotate-ca, state rotate-key",
+        "cluster rotate-ca, cluster rotate-key",
     ),
     rpc("Cluster/Networks", READ, true, "network list"),
     rpc("Cluster/CreateNetwork", ADMIN, false, "network create"),
     rpc("Cluster/RemoveNetwork", ADMIN, false, "network remove"),
-    rpc("Cluster/CheckNetwork", ADMIN, false, "net check"),
+    rpc("Cluster/CheckNetwork", ADMIN, false, "network check"),
     rpc("Cluster/Diagnose", READ, true, "doctor"),
     rpc("Cluster/Top", READ, true, "top"),
     rpc("Cluster/SlowPaths", READ, true, "top --slow"),
     rpc("Cluster/UsageHistory", READ, true, "console"),
-    rpc("Cluster/KeepHistory", ADMIN, false, "cluster history"),
-    rpc("Cluster/Backup", ADMIN, false, "backup"),
+    rpc("Cluster/KeepHistory", ADMIN, false, "cluster keep-usage"),
+    rpc("Cluster/Backup", ADMIN, false, "backup export-state"),
     rpc("Cluster/BackupSchedule", ADMIN, false, "backup schedule"),
     rpc(
         "Cluster/ScheduleBackups",
@@ -107,17 +106,22 @@ pub const RPCS: &[Rpc] = &[
     rpc("Cluster/LogOutOfRegistry", ADMIN, false, "registry logout"),
     rpc("Cluster/Images", ADMIN, false, "image list"),
     rpc("Cluster/PruneImages", ADMIN, false, "image prune"),
-    rpc("Deploy/Apply", DEPLOY, true, "apply, preview up"),
-    rpc("Deploy/ApplyChecked", DEPLOY, true, "apply --if-revision 7"),
+    rpc("Deploy/Apply", DEPLOY, true, "deploy, preview up"),
+    rpc(
+        "Deploy/ApplyChecked",
+        DEPLOY,
+        true,
+        "deploy --if-revision 7",
+    ),
     rpc(
         "Deploy/RunningImages",
         READ,
         true,
-        "apply --images-from staging; on that deployment",
+        "deploy --images-from staging; on that deployment",
     ),
     rpc("Deploy/OutdatedImages", DEPLOY, true, "image outdated"),
-    rpc("Deploy/Missing", DEPLOY, true, "apply"),
-    rpc("Deploy/Send", DEPLOY, false, "apply"),
+    rpc("Deploy/Missing", DEPLOY, true, "deploy"),
+    rpc("Deploy/Send", DEPLOY, false, "deploy"),
     rpc(
         "Deploy/Uploaded",
         ADMIN,
@@ -183,35 +187,35 @@ pub const RPCS: &[Rpc] = &[
     rpc("Notify/Remove", ADMIN, false, "notify remove"),
     rpc("Notify/Test", ADMIN, false, "notify test"),
     rpc("Volume/List", READ, true, "volume list"),
-    rpc("Volume/Backup", DEPLOY, true, "volume backup"),
+    rpc("Volume/Backup", DEPLOY, true, "backup export"),
     rpc(
         "Volume/Restore",
         DEPLOY,
         true,
-        "volume import, volume restore",
+        "volume import, backup import",
     ),
     rpc("Volume/Remove", DEPLOY, true, "volume remove"),
-    rpc("Volume/Status", READ, true, "volume status"),
-    rpc("Volume/SetStore", ADMIN, false, "volume store"),
-    rpc("Volume/Snapshots", DEPLOY, true, "volume snapshots"),
-    rpc("Volume/Snapshot", DEPLOY, true, "volume snapshot"),
+    rpc("Volume/Status", READ, true, "backup status, volume status"),
+    rpc("Volume/SetStore", ADMIN, false, "backup store"),
+    rpc("Volume/Snapshots", DEPLOY, true, "backup list shop"),
+    rpc("Volume/Snapshot", DEPLOY, true, "backup create"),
     rpc(
         "Volume/RestoreSnapshot",
         DEPLOY,
         true,
-        "volume restore --snapshot latest",
+        "backup restore shop/db",
     ),
     rpc(
         "Volume/RestoreDeployment",
         ADMIN,
         false,
-        "volume restore-deployment",
+        "backup restore shop",
     ),
     rpc(
         "Volume/PreviewRestore",
         DEPLOY,
         true,
-        "volume restore --snapshot latest",
+        "backup restore shop/db",
     ),
     rpc("Volume/MoveTo", DEPLOY, true, "volume move"),
     rpc("Volume/Promote", DEPLOY, true, "volume promote"),
@@ -275,7 +279,7 @@ pub const RPCS: &[Rpc] = &[
         "rollout promote --if-revision 7",
     ),
     rpc("Disasters/ListStore", ADMIN, false, "backup list"),
-    rpc("Disasters/Restore", ADMIN, false, "restore"),
+    rpc("Disasters/Restore", ADMIN, false, "backup restore-cluster"),
     rpc("Disasters/AdoptVolume", DEPLOY, true, "volume adopt"),
     rpc("Disasters/Leave", Need::Socket, false, "cluster leave"),
 ];

@@ -107,7 +107,7 @@ impl ClusterState {
         self.store_record(OF_CLUSTER, &record);
     }
 
-    /// Returns true in a cluster that `jaco restore --drill` has filled.
+    /// Returns true in a cluster that `jaco backup restore-cluster --drill` has filled.
     pub fn is_drill(&self) -> bool {
         self.has_record::<DrillRecord>(OF_CLUSTER)
     }

@@ -1,4 +1,4 @@
-//! The condition of `jaco apply --if-revision`.
+//! The condition of `jaco deploy --if-revision`.
 
 use std::sync::Arc;
 

@@ -129,11 +129,11 @@ pub(crate) fn describe(
         let from = backup.map(|backup| format!(" from the backup of {}", backup.at));
         let from = from.filter(|_| standby.is_some()).unwrap_or_default();
         remedies.push(format!(
-            "restore it{from} with `jaco volume restore {target} --snapshot latest`"
+            "restore it{from} with `jaco backup restore {target}`"
         ));
     } else if is_named && !is_outdated {
         remedies.push(format!(
-            "fill it from an archive with `jaco volume restore {target} <file>`"
+            "fill it from an archive with `jaco backup import {target} <file>`"
         ));
     }
 

@@ -268,7 +268,7 @@ impl VolumeCopies {
     /// `validation_failed` if none is set.
     pub fn require_store(&self) -> Result<&SnapshotStore, Error> {
         self.store.as_ref().ok_or_else(|| {
-            let message = "there is no store for backups of volumes: run `jaco volume store`";
+            let message = "there is no store for backups of volumes: run `jaco backup store`";
             Error::new(ErrorCode::ValidationFailed, message).with("field", "store")
         })
     }
@@ -290,7 +290,7 @@ impl SnapshotStore {
         // Keys are derived from it without stretching, so it must be a random one.
         let is_generated = |it: &str| it.len() == 64 && crate::hash::unhex(it).is_some();
         if !password.is_none_or(is_generated) {
-            let message = "the password must be the 64 characters that `jaco volume store` printed";
+            let message = "the password must be the 64 characters that `jaco backup store` printed";
             return invalid("password", message.to_owned());
         }
         Ok(())

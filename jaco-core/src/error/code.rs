@@ -87,7 +87,7 @@ codes! {
     TokenInvalid "token_invalid" Unauthenticated
         "check JACO_TOKEN, or run `jaco token issue` on a node to create a new token";
     TokenRevoked "token_revoked" Unauthenticated
-        "ask an operator for a new token: `jaco token issue --name <you>`";
+        "ask an operator for a new token: `jaco token issue <you>`";
     PermissionDenied "permission_denied" PermissionDenied
         "ask an administrator to issue a token with that right (`jaco token issue`)";
     JoinTokenInvalid "join_token_invalid" Unauthenticated

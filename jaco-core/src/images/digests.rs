@@ -98,7 +98,7 @@ pub fn pin(
                 None => "is not pinned, so nodes may run different images".to_owned(),
             };
             notices.push(format!(
-                "services.{name}: {image} {what}: {reason}; `jaco apply --pull` looks it up again"
+                "services.{name}: {image} {what}: {reason}; `jaco deploy --pull` looks it up again"
             ));
         }
         if let Some(digest) = digest {

@@ -74,12 +74,12 @@ pub const HONOURED_SERVICE_KEYS: &Notes = &[
 
 /// Ignored service keys, each with the reason.
 pub const IGNORED_SERVICE_KEYS: &Notes = &[
-    ("build", "use `jaco apply --build` to build images"),
+    ("build", "only `jaco deploy` builds images"),
     ("expose", "all ports are reachable within its networks"),
     ("attach", "logs are read with `jaco logs`"),
     ("develop", "it is for local development"),
     ("name", "a service is named by its key under `services`"),
-    ("pull_refresh_after", "`jaco apply --pull` updates images"),
+    ("pull_refresh_after", "`jaco deploy --pull` updates images"),
     ("cpu_count", "it is for Windows containers; use cpus"),
     ("cpu_percent", "it is for Windows containers; use cpus"),
     ("credential_spec", "it is for Windows containers"),

@@ -34,7 +34,7 @@ pub(super) fn transfers(
 ) -> Result<Vec<Transfer>, Error> {
     let no_backup = |what: &str| {
         let name = &parent.name;
-        let message = format!("{what} has no good backup; run `jaco volume snapshot {name}` first");
+        let message = format!("{what} has no good backup; run `jaco backup create {name}` first");
         Error::invalid("data", message)
     };
 
@@ -56,7 +56,7 @@ pub(super) fn transfers(
             None if policy.is_none() && holds_data(parent, key) => {
                 let message = format!(
                     "volume {key} has no good backup, so the rehearsal would miss its data; run \
-                     `jaco volume snapshot {}` first, or list its path under `disposable`",
+                     `jaco backup create {}` first, or list its path under `disposable`",
                     parent.name
                 );
                 return Err(Error::invalid("data", message));

@@ -1,4 +1,4 @@
-//! Checks whether hosts can become nodes, and lists what is missing (`jaco up`).
+//! Checks whether hosts can become nodes, and lists what is missing (`jaco cluster up`).
 //!
 //! Each host is probed once, before any change, and all problems are reported together.
 
@@ -117,7 +117,7 @@ pub fn examine(
             // Existing members are not checked here; `jaco doctor` reports their problems.
             (Some(own), Some(first)) if Some(own) != first.cluster() => {
                 let problem = format!("it belongs to a different cluster than {}", first.target);
-                let down = format!("omit it, or run `jaco down {}` first", visit.target);
+                let down = format!("omit it, or run `jaco cluster down {}` first", visit.target);
                 report(problem, &down);
             }
             (Some(_), _) => {}

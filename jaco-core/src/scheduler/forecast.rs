@@ -226,7 +226,7 @@ fn check_size(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> R
     if replicas > MAX_REPLICAS {
         let message = format!(
             "the deployment has {replicas} replicas, and a plan covers at most {MAX_REPLICAS}; use \
-             `jaco apply --dry-run`"
+             `jaco deploy --dry-run`"
         );
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "replicas"));
     }

@@ -17,7 +17,7 @@ use crate::time::Timestamp;
 /// Time for which an attached one-off container is kept after it exits, if its client has
 /// disappeared.
 const ORPHAN_TTL: Duration = Duration::from_secs(600);
-/// Time for which a hook is kept after it exits, so that `jaco apply` can read its output.
+/// Time for which a hook is kept after it exits, so that `jaco deploy` can read its output.
 const HOOK_TTL: Duration = Duration::from_secs(10);
 
 /// Number of finished scheduled runs that are kept, with their logs.

@@ -230,7 +230,7 @@ impl CommitProject<'_> {
         Ok(shown.collect())
     }
 
-    /// Finds the compose files as `jaco apply` does. Returns at least one path.
+    /// Finds the compose files as `jaco deploy` does. Returns at least one path.
     fn compose_paths(&self, source: &GitSource, jaco: &Source) -> Result<Vec<String>, Error> {
         let mut found = manifest::compose_files(jaco, self)?;
         if found.is_empty() {

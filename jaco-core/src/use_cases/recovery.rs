@@ -1,4 +1,4 @@
-//! The steps of `jaco restore` from a store, and of `jaco volume adopt`.
+//! The steps of `jaco backup restore-cluster` from a store, and of `jaco volume adopt`.
 //!
 //! A restore imports the saved state in one step, with all data marked as lost, and then begins to
 //! restore the volumes. If it is interrupted, the same command continues with those still lost.
@@ -71,7 +71,7 @@ pub fn is_imported(
         (
             order.at == earlier.returned_to,
             "this cluster was restored with another --at; repeat that time, or take an earlier \
-             backup with `jaco volume restore`",
+             backup with `jaco backup restore`",
         ),
         (
             earlier.has_dropped_tokens || !order.revokes_tokens,

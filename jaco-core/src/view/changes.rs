@@ -15,7 +15,7 @@ pub use crate::cluster::changes::{Change, ChangeAction};
 /// The former name of [`ChangeAction`].
 pub use ChangeAction as Action;
 
-/// The output of `jaco apply`.
+/// The output of `jaco deploy`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AppliedRevision {
     pub deployment: crate::id::DeploymentName,

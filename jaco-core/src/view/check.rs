@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::NodeName;
 
-/// The output of `jaco net check`.
+/// The output of `jaco network check`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NetworkCheck {
     /// True if every check passed.

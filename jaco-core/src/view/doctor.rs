@@ -179,7 +179,7 @@ fn locked_out_groups(state: &ClusterState) -> impl Iterator<Item = Finding> {
                  expired or was revoked"
             ),
             advice: format!(
-                "run `jaco token issue --name {token}` with the --role and --deployment that \
+                "run `jaco token issue {token}` with the --role and --deployment that \
                  `jaco token list` shows for it: without them, the group can deploy everything"
             ),
         })
@@ -459,11 +459,11 @@ pub(super) fn backup(state: &ClusterState) -> Option<Problem> {
     let (is_old, advice) = match &state.backup_schedule {
         Some(schedule) => (
             schedule.is_overdue(last, state.clock),
-            "see `jaco backup schedule`, or run `jaco backup --output <file>` to take one now",
+            "see `jaco backup schedule`, or run `jaco backup export-state <file>` to take one now",
         ),
         None => (
             state.clock.since(last) >= BACKUP_DUE,
-            "run `jaco backup schedule <directory>`, or `jaco backup --output <file>` for a \
+            "run `jaco backup schedule <directory>`, or `jaco backup export-state <file>` for a \
              single backup",
         ),
     };

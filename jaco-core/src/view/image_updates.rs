@@ -171,7 +171,7 @@ fn unchecked<'a>(
     records: &'a TagRecords,
 ) -> Option<(&'a str, &'static str)> {
     if tag.running.is_none() {
-        return Some((UNPINNED, "run `jaco apply --pull`, or remove `update`"));
+        return Some((UNPINNED, "run `jaco deploy --pull`, or remove `update`"));
     }
 
     let (since, reason) = records.of(tag)?.failure.as_ref()?;

@@ -1,4 +1,4 @@
-//! The progress of a rollout, as `jaco apply --wait` shows it.
+//! The progress of a rollout, as `jaco deploy` shows it.
 //!
 //! A terminal redraws one line per service. A log gets a line only when a service starts to change,
 //! fails or is ready:

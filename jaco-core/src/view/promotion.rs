@@ -1,4 +1,4 @@
-//! The images that one deployment takes from another (`jaco apply --images-from`).
+//! The images that one deployment takes from another (`jaco deploy --images-from`).
 
 use std::collections::BTreeMap;
 

@@ -69,7 +69,7 @@ impl StoreListing {
     }
 }
 
-/// The output of `jaco restore` from a store.
+/// The output of `jaco backup restore-cluster` from a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ClusterRestore {

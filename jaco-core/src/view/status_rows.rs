@@ -92,7 +92,7 @@ pub struct ScheduledJobRow {
     pub next_run_at: Option<Timestamp>,
 }
 
-/// The output of `jaco get deployments`.
+/// The output of `jaco ls`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeploymentList {
     pub deployments: Vec<DeploymentRow>,

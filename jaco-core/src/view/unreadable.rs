@@ -26,11 +26,11 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
             RecordKind::Drill | RecordKind::Epoch | RecordKind::Import => ("cluster", "restore"),
             RecordKind::DnsZone => (name.trim_start_matches('_'), "dns manage"),
             RecordKind::Generations => (name, "volume adopt"),
-            RecordKind::Store => ("cluster", "volume store"),
+            RecordKind::Store => ("cluster", "backup store"),
             // The next report of a node replaces it.
             RecordKind::Domains | RecordKind::Floating | RecordKind::ImageGaps => continue,
             RecordKind::Exposure => ("cluster", "api expose"),
-            RecordKind::History => ("cluster", "cluster history on"),
+            RecordKind::History => ("cluster", "cluster keep-usage on"),
             RecordKind::HostData => (name, "volume forget"),
             RecordKind::Lineage => (name, "restart"),
             RecordKind::Login => ("cluster", "console --link"),

@@ -37,7 +37,7 @@ const MAX_DEPLOYMENTS: usize = 32;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct UsageHistory {
-    /// True after `jaco cluster history on`.
+    /// True after `jaco cluster keep-usage on`.
     pub is_recorded: bool,
     /// The time that one point covers.
     pub step_seconds: u64,

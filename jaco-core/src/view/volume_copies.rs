@@ -57,7 +57,7 @@ pub struct CopyRow {
     pub tested_at: Option<Timestamp>,
     /// `None` if no backups are scheduled.
     pub next_backup_at: Option<Timestamp>,
-    /// True from `jaco volume snapshot` until that backup has been tested.
+    /// True from `jaco backup create` until that backup has been tested.
     pub is_requested: bool,
     /// The interval of the standby copy, or `None` if none is configured.
     pub standby_seconds: Option<u64>,
@@ -87,14 +87,14 @@ pub struct TransferRow {
     pub error: Option<String>,
 }
 
-/// The output of `jaco volume store`.
+/// The output of `jaco backup store`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VolumeStoreSet {
     pub destination: String,
     pub password: String,
 }
 
-/// The output of `jaco volume store`, with the options that the daemon has honoured.
+/// The output of `jaco backup store`, with the options that the daemon has honoured.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct StoreReceipt {
@@ -187,7 +187,7 @@ fn newer_backup(row: &CopyRow) -> Option<(String, String)> {
         backup.at
     );
     let advice = format!(
-        "to use it instead of what was written since, run `jaco volume restore {name} --snapshot \
+        "to use it instead of what was written since, run `jaco backup restore {name} --snapshot \
          {:.8}`",
         backup.id
     );
@@ -309,8 +309,8 @@ pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<
                         )
                     }
                     (None, Some(backup)) => format!(
-                        "can be restored from a backup that is {} old, with `jaco volume restore \
-                         {name} --snapshot latest`",
+                        "can be restored from a backup that is {} old, with \
+                         `jaco backup restore {name}`",
                         age(backup.at)
                     ),
                     (None, None) => "has no standby copy and no backup".to_owned(),
@@ -361,7 +361,7 @@ pub(super) fn problems(
                 Some(it) => format!("the last backup of volume {name} is {} old", age(it.at)),
                 None => format!("volume {name} has no backup"),
             };
-            let advice = format!("run `jaco volume snapshot {name}` to take one now");
+            let advice = format!("run `jaco backup create {name}` to take one now");
             report(ProblemKind::BackupOld, problem, &advice);
         }
         let allowed = row
@@ -425,7 +425,7 @@ fn set_aside(
         format!("it may be the last copy; use it with `jaco volume adopt {name} --node {node}`")
     } else {
         format!(
-            "save it with `jaco volume backup {name} <file> --node {node}`, then run `jaco volume \
+            "save it with `jaco backup export {name} <file> --node {node}`, then run `jaco volume \
              remove {name} --node {node}`"
         )
     };

@@ -140,8 +140,8 @@ pub fn earlier_backups(spec: &DeploymentSpec, volume: &str) -> String {
     let target = format!("{}/{}", spec.name, display_key(spec, volume));
     format!(
         "the store has backups of an earlier volume {target}, so its schedule is on hold; restore \
-         them with `jaco volume restore {target} --snapshot latest`, or back up the new contents \
-         with `jaco volume snapshot {target}`"
+         them with `jaco backup restore {target}`, or back up the new contents \
+         with `jaco backup create {target}`"
     )
 }
 

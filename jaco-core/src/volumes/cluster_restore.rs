@@ -1,4 +1,4 @@
-//! Plans the data of the deployments that `jaco restore` has taken from a store.
+//! Plans the data of the deployments that `jaco backup restore-cluster` has taken from a store.
 
 use std::collections::BTreeSet;
 
@@ -155,7 +155,7 @@ pub(crate) fn require_no_survivor(
     }
 
     Err(refused(format!(
-        "a host still has its data; take that with {}, after which `jaco volume restore` can \
+        "a host still has its data; take that with {}, after which `jaco backup restore` can \
          still replace it with a backup",
         commands.join(", ")
     )))

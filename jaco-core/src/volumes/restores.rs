@@ -252,8 +252,8 @@ fn omissions(
         let others = others.filter(|_| !request.wanted.key.is_empty());
         let notices = others.map(|(key, _)| {
             format!(
-                "volume {key} is mounted with it, and keeps its current data; `jaco volume \
-                 restore-deployment {deployment}` restores all volumes together"
+                "volume {key} is mounted with it, and keeps its current data; \
+                 `jaco backup restore {deployment}` restores all volumes together"
             )
         });
         return notices.collect();

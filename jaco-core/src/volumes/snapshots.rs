@@ -17,7 +17,7 @@ use crate::manifest::Bundle;
 use crate::manifest::spec::{Content, FileKind, MountSource};
 use crate::time::Timestamp;
 
-/// The output of `jaco volume snapshots`.
+/// The output of `jaco backup list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotList {
     /// The snapshots by the Docker name of their volume, oldest first.
@@ -82,7 +82,7 @@ impl SnapshotChoice {
             Self::Id(id) => format!("no single snapshot {id:?}"),
         };
 
-        let message = format!("the store has {what}; see `jaco volume snapshots {deployment}`");
+        let message = format!("the store has {what}; see `jaco backup list {deployment}`");
         Error::new(ErrorCode::ValidationFailed, message).with("field", "snapshot")
     }
 }

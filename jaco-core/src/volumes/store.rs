@@ -144,7 +144,7 @@ impl TestResult {
     }
 }
 
-/// The output of `jaco volume snapshots`.
+/// The output of `jaco backup list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct SnapshotHistory {

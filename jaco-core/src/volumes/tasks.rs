@@ -471,7 +471,7 @@ fn backup(
         if let Some(lost) = record.and_then(|record| record.lost_with.as_ref()) {
             obstacle = Some(format!(
                 "its data was lost with {lost}; restore a backup, or accept the new contents with \
-                 `jaco volume snapshot`"
+                 `jaco backup create`"
             ));
         }
 

@@ -150,7 +150,7 @@ pub fn plan_move(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Erro
     }
     if state.is_lost(from) {
         return Err(refused(format!(
-            "{from} is down; use `jaco volume promote` or `jaco volume restore`"
+            "{from} is down; use `jaco volume promote` or `jaco backup restore`"
         )));
     }
     if let Some(reason) = group.immovable(state) {

@@ -44,8 +44,8 @@ pub(crate) fn target(deployment: &Deployment, wanted: Option<u64>) -> Result<Dat
             first.data.revision, first.data.base, newest.data.base
         ),
         [] if saved.is_empty() => format!(
-            "no update of {name} has saved its data, as `backup.on_update` does; `jaco volume \
-             snapshots {name}` lists the other backups"
+            "no update of {name} has saved its data, as `backup.on_update` does; \
+             `jaco backup list {name}` lists the other backups"
         ),
         [] => format!(
             "pass --to with a revision whose data is saved: {}",

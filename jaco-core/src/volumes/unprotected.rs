@@ -131,7 +131,7 @@ pub fn unprotected(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Unprotect
         .then(|| UnprotectedData {
             name: deployment.to_string(),
             problem: format!("no volume of {deployment} is backed up, because there is no store"),
-            advice: "set one with `jaco volume store`".to_owned(),
+            advice: "set one with `jaco backup store`".to_owned(),
         });
 
     unstored.into_iter().chain(named).chain(local).collect()

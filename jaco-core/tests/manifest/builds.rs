@@ -70,7 +70,7 @@ fn built_images_replace_build_keys() {
     assert_eq!(
         lines(&refused.report),
         "stack/compose.yaml:6:5 validation_failed services.api.image: service \"api\" needs an \
-         `image`; `jaco apply --build` builds one"
+         `image`; `jaco deploy` builds one"
     );
     let assumed = resolve(&request(&sources, Builds::Assumed), &Project::default());
     assert_eq!(lines(&assumed.report), "");

@@ -128,9 +128,7 @@ fn advice_for_a_lost_node_restores_before_it_removes() {
         finding.problem,
         "node is unreachable; services down: shop/db"
     );
-    let restore = finding
-        .advice
-        .find("`jaco volume restore shop/data --snapshot latest`");
+    let restore = finding.advice.find("`jaco backup restore shop/data`");
     assert!(
         restore.is_some() && restore < finding.advice.find("--force"),
         "{}",

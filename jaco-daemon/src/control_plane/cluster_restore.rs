@@ -174,8 +174,8 @@ impl ActiveMember {
             StoreContents::Locked => Err(wrong_password(destination)),
             _ => {
                 let message = format!(
-                    "{} sees no saved cluster in {destination}; mount the store, or use `jaco \
-                     volume restore-deployment` for backups from before JACO 0.3",
+                    "{} sees no saved cluster in {destination}; mount the store, or use \
+                     `jaco backup restore` for backups from before JACO 0.3",
                     self.member.name
                 );
                 Err(Error::new(ErrorCode::BackupInvalid, message))

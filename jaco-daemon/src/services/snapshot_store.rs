@@ -265,7 +265,7 @@ impl StoreService {
     pub(crate) async fn check(&self, destination: &Destination) -> Result<(), CopyError> {
         let files = self.media.repositories(destination)?;
         let path = || format!("jaco-test-of-{}", self.member.name);
-        let text = b"a test of `jaco volume store`".to_vec();
+        let text = b"a test of `jaco backup store`".to_vec();
         files.call(&FileCall::Write(path()), text).await?;
 
         // Remove the file even if it cannot be read or listed.

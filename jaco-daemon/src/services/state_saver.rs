@@ -148,7 +148,7 @@ impl StateSaver {
             if !StoreFiles(&*store.files).has_snapshots(&id).await? {
                 let (deployment, volume) = id;
                 return Err(CopyError::Failed(format!(
-                    "the backups of {volume} are gone; run `jaco volume snapshot {deployment}`"
+                    "the backups of {volume} are gone; run `jaco backup create {deployment}`"
                 )));
             }
             self.backup_checks.pass(id);

@@ -58,7 +58,7 @@ impl StoreFiles<'_> {
         let flag = if recorded.is_empty() { "" } else { " --new" };
         Err(CopyError::Failed(format!(
             "{} does not see the store in {destination}; mount it there. If it is gone for good, \
-             run `jaco volume store {destination}{flag}`",
+             run `jaco backup store {destination}{flag}`",
             member.name
         )))
     }

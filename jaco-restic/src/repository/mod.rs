@@ -87,7 +87,7 @@ impl Repository {
         Err(if exists {
             JobFailure::new(
                 JobFailureKind::WrongPassword,
-                "cannot decrypt the backups; set their password with `jaco volume store \
+                "cannot decrypt the backups; set their password with `jaco backup store \
                  --password-file`",
             )
         } else {

@@ -71,7 +71,7 @@ impl WriteAccess {
         self.require_own(spec.name.as_str())?;
         if let Some(access) = host_access(&spec).first() {
             return Err(invalid(format!(
-                "{} has access to its host, so only `jaco apply` can deploy it",
+                "{} has access to its host, so only `jaco deploy` can change it",
                 access.service
             )));
         }

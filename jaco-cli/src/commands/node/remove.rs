@@ -160,7 +160,7 @@ fn advice(exposure: &NodeExposure, volume_store: Option<String>) -> String {
     if let Some(store) = volume_store {
         text += &format!(
             "It could read the backups of volumes in {store}, and the secrets in them: revoke its \
-             access, then run `jaco volume store <empty destination> --new`.\n"
+             access, then run `jaco backup store <empty destination> --new`.\n"
         );
     }
 

@@ -1,4 +1,4 @@
-//! Chooses the cluster for the hosts of `jaco up` and joins them to it.
+//! Chooses the cluster for the hosts of `jaco cluster up` and joins them to it.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! `jaco down`: removes nodes from their cluster and uninstalls JACO.
+//! `jaco cluster down`: removes nodes from their cluster and uninstalls JACO.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ use crate::{Context, Failure};
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const STORE_PASSWORD_NOTE: &str = "Any backups of volumes remain, but only the password from \
-    `jaco volume store` opens them. The cluster's copy of it will be deleted.";
+    `jaco backup store` opens them. The cluster's copy of it will be deleted.";
 
 pub(crate) async fn run(context: &Context, args: Down) -> Result<(), Failure> {
     let hosts = hosts(&args.hosts);
@@ -88,7 +88,7 @@ pub(crate) async fn run(context: &Context, args: Down) -> Result<(), Failure> {
     remove_from_contexts(context, &hosts, visits.iter().any(leaves))
 }
 
-/// The state of the hosts after `jaco down`.
+/// The state of the hosts after `jaco cluster down`.
 #[derive(Serialize)]
 struct PurgedHosts {
     hosts: Vec<PurgedHost>,

@@ -1,5 +1,5 @@
-//! `jaco up`: turns hosts that are reachable over SSH into nodes of a cluster. Every step checks
-//! the current state first, so the command can be interrupted and run again.
+//! `jaco cluster up`: turns hosts that are reachable over SSH into nodes of a cluster. Every step
+//! checks the current state first, so the command can be interrupted and run again.
 
 mod cluster;
 pub(crate) mod down;

@@ -1,4 +1,4 @@
-//! The packages that `jaco up` installs: a specified file, a release download or the local
+//! The packages that `jaco cluster up` installs: a specified file, a release download or the local
 //! installation.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Steps shared by `jaco up`, `jaco down` and `jaco cluster upgrade`.
+//! Steps shared by `jaco cluster up`, `jaco cluster down` and `jaco cluster upgrade`.
 
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};

@@ -59,7 +59,7 @@ pub(crate) fn require_unused(state: &ClusterState) -> Result<(), Error> {
     }
 
     let message = "this cluster has deployments, networks or volumes; restore into a new one, or \
-        bring one deployment back with `jaco volume restore-deployment`";
+        bring one deployment back with `jaco backup restore`";
     Err(Error::invalid("cluster", message))
 }
 

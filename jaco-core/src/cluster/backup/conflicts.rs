@@ -88,8 +88,9 @@ impl StoreConflict {
                 }
 
                 let advice = format!(
-                    "repeat those changes, above all revocations of tokens, or run `jaco restore` \
-                     with `--epoch {epoch}` in a new cluster; this warning ends after a day"
+                    "repeat those changes, above all revocations of tokens, or run `jaco backup \
+                     restore-cluster` with `--epoch {epoch}` in a new cluster; this warning ends \
+                     after a day"
                 );
                 (problem, advice)
             }
@@ -98,7 +99,7 @@ impl StoreConflict {
 
                 (
                     format!("a restored copy of this cluster runs on {names}, with its own data"),
-                    "shut one of them down, after `jaco volume snapshot` has saved its writes"
+                    "shut one of them down, after `jaco backup create` has saved its writes"
                         .to_owned(),
                 )
             }

@@ -95,7 +95,7 @@ fn image(service: &str, fields: &mut Fields<'_>) -> String {
     image.unwrap_or_else(|| {
         let is_built = fields.view.node.get("build").is_some();
         let instead = if is_built {
-            "; `jaco apply --build` builds one"
+            "; `jaco deploy` builds one"
         } else {
             ""
         };

@@ -223,7 +223,7 @@ fn pull_policy(view: View<'_>) -> Option<PullPolicy> {
     let text = view.node.as_text().unwrap_or_default();
     if matches!(text, "daily" | "weekly" | "refresh") || text.starts_with("every_") {
         view.notice(format!(
-            "pull_policy {text} is ignored: `jaco apply --pull` updates images"
+            "pull_policy {text} is ignored: `jaco deploy --pull` updates images"
         ));
         return None;
     }

@@ -51,7 +51,7 @@ impl SuppliedKey<'_> {
             let message = format!("{reason}, so values that may depend on it are not checked");
             self.findings.notice(self.at, self.path, message);
         } else {
-            let message = format!("{reason}; deploy these files with `jaco apply`");
+            let message = format!("{reason}; use `jaco deploy` for these files");
             self.findings.invalid(self.at, self.path, message);
         }
     }

@@ -86,7 +86,7 @@ pub fn problems(limits: &HostLimits) -> BTreeMap<String, String> {
         (
             "docker_command",
             limits.lacks_docker,
-            "the `docker` command is missing, which `jaco apply --build` and `jaco down` need; \
+            "the `docker` command is missing, which `jaco deploy` and `jaco cluster down` need; \
              install the package docker-cli"
                 .to_owned(),
         ),

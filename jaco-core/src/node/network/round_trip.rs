@@ -1,4 +1,4 @@
-//! The round trip between two nodes: how `jaco net check` shows it, and when it is too long.
+//! The round trip between two nodes: how `jaco network check` shows it, and when it is too long.
 //!
 //! `make bench-slow-links` measures what the limit is based on.
 

@@ -70,7 +70,7 @@ fn split_binds(state: &ClusterState, deployment: &Deployment) -> Vec<DeploymentC
                 (
                     format!("{target} is in use on {home}, and {other} has other writes to it"),
                     format!(
-                        "after `jaco volume backup`, run `jaco volume remove {target} \
+                        "after `jaco backup export`, run `jaco volume remove {target} \
                          --node {other}`"
                     ),
                 )

@@ -18,7 +18,7 @@
 //! # Example
 //!
 //! No node has room for `web`. The planner returns `Blocker::NoNode`, which becomes the condition
-//! `no_node`. That blocks the change, so `jaco apply --wait` exits with 4. No replica serves, so
+//! `no_node`. That blocks the change, so `jaco deploy` exits with 4. No replica serves, so
 //! there is also the outage `service_down`, whose incident quotes the same reason.
 
 mod blockers;

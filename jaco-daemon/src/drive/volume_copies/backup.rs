@@ -316,7 +316,7 @@ impl Copier {
 
         let deployment = &task.deployment;
         Err(CopyError::Failed(format!(
-            "{damage}; run `jaco volume snapshot {deployment}` to store the data again"
+            "{damage}; run `jaco backup create {deployment}` to store the data again"
         )))
     }
 }

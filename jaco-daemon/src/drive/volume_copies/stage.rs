@@ -331,7 +331,7 @@ impl Copier {
         }
 
         Err(CopyError::Failed(format!(
-            "{node} has other data in volume {target}; save it with `jaco volume backup {target} \
+            "{node} has other data in volume {target}; save it with `jaco backup export {target} \
              <file> --node {node}`, then run `jaco volume remove {target} --node {node}`"
         )))
     }
@@ -384,7 +384,7 @@ fn with_advice(error: CopyError, transfer: &Transfer) -> CopyError {
             "pass --overwrite to delete the current data first, or free some space on a full disk"
         }
         (CopyError::Damaged(_), TransferKind::Restore) => {
-            "choose another snapshot from `jaco volume snapshots`"
+            "choose another snapshot from `jaco backup list <deployment>`"
         }
         (CopyError::Damaged(_) | CopyError::WrongPassword(_), TransferKind::Promotion) => {
             "the standby copy is damaged: cancel the promotion, and restore a backup"

@@ -70,7 +70,8 @@ function usage(app, charts) {
 
   const isLocal = session()?.shared === false;
   const since = isLocal ? "the console started" : "you opened this page";
-  const hint = h("span", null, prose(`since ${since}; \`jaco cluster history on\` keeps a week`));
+  const text = `since ${since}; \`jaco cluster keep-usage on\` keeps a week`;
+  const hint = h("span", null, prose(text));
   return show(history.data && hint, isLocal ? want("usage", 10) : ownSamples(app));
 }
 
