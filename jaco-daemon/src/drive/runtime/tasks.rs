@@ -471,7 +471,7 @@ impl ReplicaTasks {
             Fetch::Wait(reason) => return Err(RuntimeError::Pull(reason)),
             Fetch::Refuse => {
                 let reason =
-                    "image is not present on this node: use `jaco image push` or `apply --build`";
+                    "image is not present on this node: use `jaco image push` or `jaco deploy`";
                 self.copy(service, RuntimeError::Refused(reason.to_owned()))
                     .await?;
             }

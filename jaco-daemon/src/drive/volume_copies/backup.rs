@@ -93,11 +93,7 @@ impl Copier {
 
             if self.member.state().has_generations() {
                 let id = (session.task.deployment.clone(), volume.clone());
-                let states = self.store.states()?;
-                StoreFiles(&*states.files)
-                    .require_mounted(&self.member)
-                    .await?;
-                states.write_receipt(&id, snapshot).await?;
+                self.store.states()?.write_receipt(&id, snapshot).await?;
             }
 
             self.expire(session, volume, snapshot, &run.retention[volume])
