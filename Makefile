@@ -125,7 +125,7 @@ test: ## Run every check, and all but the long tests
 test-all: ## Also run the long tests, and all other test-* targets
 	@JACO_SIM_SEEDS=300 $(MAKE) test PROFILE=all
 	@$(MAKE) test-compat test-apps test-behaviour test-engines test-benches test-cli test-arm64
-	@$(MAKE) test-clients test-machines test-rustic
+	@$(MAKE) test-clients test-guides test-machines test-rustic
 
 .PHONY: test-rustic
 test-rustic: deps ## Exchange repositories with the library that version 0.1.0 was built on
@@ -144,6 +144,10 @@ test-apps: apps-root ## Take real applications through updates, failures and mov
 	$(CARGO) test --workspace --test integration long::apps::$(APP) -- \
 		--ignored --nocapture --test-threads 2
 	@$(if $(APP),,$(MAKE) test-moves)
+
+.PHONY: test-guides
+test-guides: deps ## Run the commands of the guides that no other test runs
+	$(CARGO) test --workspace --test integration long::guides:: -- --ignored --test-threads 3
 
 .PHONY: test-moves
 test-moves: apps-root build $(JACO_COMPOSE) ## Move running compose stacks in and out (APP=rabbitmq for one)

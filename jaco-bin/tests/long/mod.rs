@@ -11,6 +11,7 @@ mod data_guides;
 mod dns_records;
 mod floating;
 mod forged;
+mod guides;
 mod keys;
 mod leader;
 mod machines;

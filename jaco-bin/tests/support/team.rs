@@ -9,7 +9,14 @@ use serde_json::json;
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/team");
 /// The names below `example.com` that lead to the first host.
-const NAMES: [&str; 5] = ["shop", "ops", "auth", "pr-12.preview", "pr-13.preview"];
+const NAMES: [&str; 6] = [
+    "shop",
+    "staging",
+    "ops",
+    "auth",
+    "pr-12.preview",
+    "pr-13.preview",
+];
 
 pub struct Team {
     pub home: Project,

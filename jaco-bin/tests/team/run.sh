@@ -23,8 +23,12 @@ guide() {
         "$tests/../../docs/guides/$1.md"
 }
 
-# Runs a code block of a guide.
-follow() { eval "$(guide "$1" sh "$2")"; }
+# Runs a code block of a guide, and fails if the guide lacks it.
+follow() {
+    local commands
+    commands=$(guide "$1" sh "$2")
+    [[ -n $commands ]] && eval "$commands"
+}
 
 # Runs jaco with a token, through the node's own API port.
 as() { jaco --server "${NODES%% *}:7000" --token "$@"; }

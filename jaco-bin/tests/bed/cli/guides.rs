@@ -58,7 +58,7 @@ fn guide_commands_work() {
     project(&bed, &folder);
     let reader = Reader { folder };
 
-    // The guide describes the preparations for the first `apply` after the `apply` itself.
+    // The guide describes the preparations for the first deploy after the deploy itself.
     for block in blocks("compose-files.md", "sh").iter().rev() {
         reader.types(host, block).unwrap();
     }
@@ -86,7 +86,7 @@ fn guide_commands_work() {
         .unwrap();
     let schedules = schedules.strip_prefix("services:\n").unwrap();
     std::fs::write(&file, format!("{begun}{schedules}")).unwrap();
-    reader.types(host, "jaco apply jaco.yaml").unwrap();
+    reader.types(host, "jaco deploy").unwrap();
     reader.follows(host, "jobs.md");
     let rows = reader.types(host, "jaco run shop/db -- psql").unwrap();
     assert_eq!(rows, "kept", "the data moved with the service");

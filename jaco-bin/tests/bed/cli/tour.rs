@@ -35,7 +35,7 @@ fn cluster() -> Bed {
 
 /// Runs a command and returns its output.
 fn output(host: &Host, folder: &Path, line: &str) -> String {
-    // `long/up.rs` tests `jaco up`, whose output ends with the cluster status.
+    // `long/up.rs` tests `jaco cluster up`, whose output ends with the cluster status.
     let line = if line.starts_with("jaco cluster up ") {
         "jaco cluster status"
     } else {
