@@ -1,4 +1,4 @@
-//! The guidance that `jaco` gives without a cluster.
+//! The help and the advice that `jaco` prints without a cluster.
 
 use std::process::Command;
 

@@ -74,5 +74,5 @@ fn advice(command: &str) -> Option<String> {
         _ => return None,
     };
 
-    Some(format!("there is no `jaco {command}`; use `jaco {meant}`"))
+    Some(format!("`jaco {command}` is not a command; use `jaco {meant}`"))
 }

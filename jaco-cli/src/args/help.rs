@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use clap::Command;
 
-/// One example on each line. A command's help shows the first ones that start with its name.
+/// One example on each line. A command's help shows the first lines that start with its name.
 const EXAMPLES: &str = include_str!("examples.txt");
 const MAX_EXAMPLES: usize = 3;
 

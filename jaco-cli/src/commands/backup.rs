@@ -22,7 +22,7 @@ use crate::printer::{plain, row, table};
 use crate::{Context, Failure, go_output};
 
 pub(crate) async fn run(context: &Context, args: args::BackupArgs) -> Result<(), Failure> {
-    // clap requires `--output` when there is no subcommand.
+    // clap requires `--output` without a subcommand.
     let file = args.output.unwrap_or_default();
 
     match args.command.unwrap_or(BackupCommand::ExportState { file }) {
