@@ -374,6 +374,8 @@ fn floating_address_moves(site: &Site<'_>) -> Result<()> {
         "services: [{name: app, placement: hosts, hosts: [node-1]}]\n\
          routes: [{domain: float.test, service: app, port: 80, tls: off}]",
     )?;
+    site.wait_for(&["exec", "float/app", "--", "cat", "/index.html"], "up\n")?;
+
     for machine in [site.second(), site.first()] {
         machine.shell(&format!(
             "echo 'floating_addresses: [{{address: {ADDRESS}}}]' >>/etc/jaco/jacod.yaml
@@ -382,12 +384,17 @@ fn floating_address_moves(site: &Site<'_>) -> Result<()> {
         site.wait_for(&["status"], ADDRESS)?;
     }
 
-    // A stop hands the address over, if the first node has it.
-    wait_on(
-        site.first(),
-        &format!("jaco status | grep -E '{ADDRESS} +node-. +node-.'"),
-    )?;
-    site.first().shell("systemctl stop jaco.socket jaco")?;
+    // An emulated node can be silent for seconds, and is then not chosen. The stopped node has the
+    // only vote, so it must start again for another attempt.
+    let has_standby = format!("jaco status | grep -E '{ADDRESS} +node-. +node-.'");
+    poll_ok(EVENTUALLY, "a stop hands the address over", || {
+        site.first().shell("systemctl start jaco.socket jaco")?;
+        wait_on(site.first(), &has_standby)?;
+
+        println!("stopping the first node");
+        site.first().shell("systemctl stop jaco.socket jaco")?;
+        site.second().shell(&has_address)
+    })?;
     is_served_by(site.second())?;
     site.first().shell("systemctl start jaco.socket jaco")?;
     site.wait_for_network()?;
