@@ -74,5 +74,7 @@ fn advice(command: &str) -> Option<String> {
         _ => return None,
     };
 
-    Some(format!("`jaco {command}` is not a command; use `jaco {meant}`"))
+    Some(format!(
+        "`jaco {command}` is not a command; use `jaco {meant}`"
+    ))
 }

@@ -160,13 +160,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long, default_value = "10m", value_parser = seconds)]
     pub(crate) timeout: u64,
     /// Same as `jaco backup import-state`, to which the other hidden flags belong
-    #[arg(
-        long,
-        value_name = "FILE",
-        required_unless_present = "destination",
-        conflicts_with = "destination",
-        hide = true
-    )]
+    #[arg(long, value_name = "FILE", conflicts_with = "destination", hide = true)]
     pub(crate) input: Option<PathBuf>,
     /// Copy of the cluster's state key (default: the daemon's key, /etc/jaco/state.key)
     #[arg(long, value_name = "FILE", conflicts_with = "destination", hide = true)]

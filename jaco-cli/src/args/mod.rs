@@ -161,6 +161,7 @@ pub(crate) enum CliCommand {
     Backup(BackupArgs),
     /// Same as `jaco backup restore-cluster`
     #[command(hide = true)]
+    #[command(mut_arg("input", |input| input.required_unless_present("destination")))]
     Restore(RestoreArgs),
     /// Show the logs of a deployment, a service or a replica
     Logs(Logs),
