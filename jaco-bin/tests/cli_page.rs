@@ -102,9 +102,11 @@ fn section(page: &mut String, command: &mut Command, level: usize) {
         let usage = usage.trim_start_matches("Usage: ");
         let _ = write!(
             page,
-            "\n```text\n{}\n\n{}\n```\n",
+            "\n```text\n{}{}\n```\n",
             usage.replace("\n       ", "\n"),
-            command.get_after_help().unwrap()
+            command
+                .get_after_help()
+                .map_or(String::new(), |examples| format!("\n\n{examples}"))
         );
         arguments(
             page,

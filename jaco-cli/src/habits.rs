@@ -62,6 +62,11 @@ fn advice(command: &str) -> Option<String> {
                  `jaco down` is short for `jaco cluster down`, which uninstalls JACO from hosts"
             ));
         }
+        "restore" => {
+            let advice = "to restore data, run `jaco backup restore`; `jaco backup --help` also \
+                          shows how to restore a cluster";
+            return Some(advice.to_owned());
+        }
         "build" | "create" => "deploy",
         "pull" => "deploy --pull",
         "kill" => "stop",

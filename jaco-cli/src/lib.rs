@@ -214,11 +214,8 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Cp(args) => commands::copy::run(context, &args).await,
         CliCommand::Forward(args) => commands::forward::run(context, args).await,
         CliCommand::Logs(args) => commands::logs::run(context, &args).await,
-        CliCommand::Delete {
-            deployment,
-            yes,
-            waiting,
-        } => commands::revisions::delete(context, deployment, yes, waiting).await,
+        CliCommand::Delete(args) => commands::revisions::delete(context, args).await,
+        CliCommand::Rm(args) => commands::revisions::rm(context, args).await,
         CliCommand::Undelete {
             deployment,
             waiting,

@@ -12,7 +12,7 @@ use crate::go_output;
 
 /// Hint for when a command stops waiting for a rollout.
 const STILL_CONVERGING_HINT: &str =
-    "`jaco status --watch` shows the current state; if an apply failed, another one retries it";
+    "`jaco status --watch` shows the current state; if a deploy failed, another one retries it";
 
 /// Converts a response to JSON, with the keys of all objects in alphabetical order.
 pub(crate) fn sorted(answer: &impl Serialize) -> Result<serde_json::Value, Failure> {

@@ -306,6 +306,11 @@ fn require_inside<'a>(
 }
 
 impl Manifests {
+    /// Replaces the text of `jaco.yaml`, to try one that has not been written yet.
+    pub fn set_jaco_text(&mut self, text: String) {
+        self.jaco.text = text;
+    }
+
     /// Returns the bundle to deploy, with no compose profile enabled and no image built.
     ///
     /// # Errors

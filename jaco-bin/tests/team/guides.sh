@@ -229,6 +229,14 @@ volume_backups() {
         prints saved inside db 'cat /data/rows'
     done
 
+    # In the project's folder, a volume needs no deployment.
+    jaco backup create db
+    prints tested jaco backup ls db
+    prints 'Saved shop/db' jaco backup export db ~/db.tar.gz
+    inside db 'echo damaged >/data/rows'
+    jaco backup restore db
+    prints saved inside db 'cat /data/rows'
+
     run_block volume-backups --new "$edits"
     eventually prints shop/db jaco backup list "$store/2" --password-file store-password-2
 }

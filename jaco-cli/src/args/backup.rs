@@ -11,7 +11,7 @@ use super::volume::{CreateBackupArgs, ExportVolumeArgs, RestoreRisks, VolumeName
 use super::waiting::WaitArgs;
 
 #[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(subcommand_negates_reqs = true)]
 #[command(
     arg_required_else_help = true,
     override_usage = "jaco backup <COMMAND>"
@@ -62,7 +62,7 @@ pub(crate) enum BackupCommand {
     },
     /// Restore such a file, with this stopped host as the first member
     ImportState(ImportStateArgs),
-    /// Export the cluster state regularly, or show that schedule
+    /// Export the cluster state regularly; for volumes, set `backup:` in jaco.yaml instead
     Schedule(BackupScheduleArgs),
 }
 

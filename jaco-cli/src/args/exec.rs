@@ -2,14 +2,15 @@
 
 use clap::Args;
 
-use super::values::{ports, variable};
+use super::values::{implied, ports, variable};
 
 #[derive(Debug, Args)]
+#[command(arg = implied("tty").short('t'))]
 pub(crate) struct Exec {
     /// Replica ID, or <deployment>/<service> for one of its replicas
     pub(crate) target: String,
     /// Forward standard input even if it is not a terminal
-    #[arg(short = 'i', long)]
+    #[arg(short = 'i', visible_short_alias = 'T', long)]
     pub(crate) stdin: bool,
     /// User to run the command as
     #[arg(short, long)]
@@ -23,6 +24,7 @@ pub(crate) struct Exec {
 }
 
 #[derive(Debug, Args)]
+#[command(args = [implied("tty").short('t'), implied("rm")])]
 pub(crate) struct RunArgs {
     /// <deployment>/<service>
     pub(crate) target: String,
@@ -30,7 +32,7 @@ pub(crate) struct RunArgs {
     #[arg(long, conflicts_with_all = ["stdin", "user", "command"])]
     pub(crate) now: bool,
     /// Forward standard input even if it is not a terminal
-    #[arg(short = 'i', long)]
+    #[arg(short = 'i', visible_short_alias = 'T', long)]
     pub(crate) stdin: bool,
     /// User to run the command as
     #[arg(short, long)]

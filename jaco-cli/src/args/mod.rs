@@ -63,7 +63,7 @@ pub struct Cli {
     pub(crate) command: CliCommand,
 }
 
-// A hidden command with "Same as" is a released spelling, which scripts may still use.
+// A hidden command with "Same as" is a spelling that scripts or habits may still use.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CliCommand {
     /// Same as `jaco cluster up`
@@ -174,16 +174,10 @@ pub(crate) enum CliCommand {
     /// Forward a local port to a service until interrupted
     Forward(Forward),
     /// Stop and delete a deployment
-    #[command(alias = "rm")]
-    Delete {
-        /// Deployment name
-        deployment: String,
-        /// Do not ask for confirmation on a terminal
-        #[arg(short, long)]
-        yes: bool,
-        #[command(flatten)]
-        waiting: WaitArgs,
-    },
+    Delete(DeleteArgs),
+    /// Same as `jaco delete`, but refuses the name of a service, as in `docker compose rm web`
+    #[command(hide = true)]
+    Rm(DeleteArgs),
     /// Bring back a deployment that was deleted in the last week
     Undelete {
         /// Deployment name (default: the deployment of ./jaco.yaml)
@@ -369,6 +363,17 @@ pub(crate) enum NetworkCommand {
         /// Network name
         name: String,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DeleteArgs {
+    /// Deployment name
+    pub(crate) deployment: String,
+    /// Do not ask for confirmation on a terminal
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) waiting: WaitArgs,
 }
 
 #[derive(Debug, Args)]

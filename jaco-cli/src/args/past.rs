@@ -29,7 +29,7 @@ pub(crate) struct Logs {
     #[arg(long, value_name = "PATTERN", allow_hyphen_values = true)]
     pub(crate) grep: Option<String>,
     /// Number of lines to show from the end of each replica's log
-    #[arg(long)]
+    #[arg(short = 'n', long)]
     pub(crate) tail: Option<u32>,
     /// Show timestamps
     #[arg(short, long)]

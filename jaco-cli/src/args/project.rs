@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::inputs::{ComposeFiles, InputArgs};
-use super::values::{domain, manifest_path, seconds};
+use super::values::{domain, implied, manifest_path, seconds};
 use super::waiting::WaitArgs;
 
 #[derive(Debug, Args)]
@@ -22,6 +22,7 @@ pub(crate) struct Init {
 }
 
 #[derive(Debug, Args)]
+#[command(arg = implied("build").conflicts_with("no_build"))]
 pub(crate) struct DeployArgs {
     /// Folder of the project, or its jaco.yaml; a missing jaco.yaml is written for you
     #[arg(value_name = "PROJECT", value_parser = manifest_path(), default_value = ".")]

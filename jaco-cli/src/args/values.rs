@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
+use clap::{Arg, ArgAction};
 use jaco_client::project::JACO;
 use jaco_core::id::is_address;
 use jaco_core::manifest::{DomainChoice, is_domain};
@@ -163,4 +164,12 @@ pub(super) fn manifest_path() -> impl TypedValueParser<Value = PathBuf> {
             path
         }
     })
+}
+
+/// Returns a hidden flag of Docker that asks for what `jaco` does anyway.
+pub(super) fn implied(name: &'static str) -> Arg {
+    Arg::new(name)
+        .long(name)
+        .action(ArgAction::SetTrue)
+        .hide(true)
 }

@@ -14,8 +14,10 @@ use jaco_core::view::verdict::ConditionKind;
 
 use super::build::{self, BuildSettings, ImageReuse};
 use super::change_line::describe;
+use super::confirm::confirm;
 use super::inputs::{BundlePurpose, LoadedProject, print_notices};
 use super::moving::inbound::StackMove;
+use super::project_path;
 use super::waiting::conclude;
 use crate::args::Apply;
 use crate::connection::{client, with_retries};
@@ -23,6 +25,14 @@ use crate::printer::Printer;
 use crate::{Context, Failure};
 
 pub(crate) async fn run(context: &Context, args: &Apply) -> Result<(), Failure> {
+    if project_path::warn(context, &args.jaco) {
+        confirm(
+            context,
+            "This ignores every setting of jaco.yaml.",
+            args.dry_run,
+        )?;
+    }
+
     apply(context, args).await.map(drop)
 }
 

@@ -12,7 +12,7 @@ use serde_json::json;
 
 #[cfg(target_os = "linux")]
 use super::offline::restore as import_state;
-use super::target::{list_filter, volumes_exactly};
+use super::target::{list_filter, volumes, volumes_exactly};
 use super::volume_store::{self, store_request};
 use super::{restore, volume, volume_copies};
 use crate::archive::{ArchiveWriter, size};
@@ -22,13 +22,21 @@ use crate::printer::{plain, row, table};
 use crate::{Context, Failure, go_output};
 
 pub(crate) async fn run(context: &Context, args: args::BackupArgs) -> Result<(), Failure> {
+    if args.output.is_some() && args.command.is_some() {
+        let message = "--output cannot be combined with a subcommand";
+        return Err(Error::invalid("--output", message).into());
+    }
+
     // clap requires `--output` without a subcommand.
     let file = args.output.unwrap_or_default();
 
     match args.command.unwrap_or(BackupCommand::ExportState { file }) {
         BackupCommand::Store(args) => volume_store::set(context, args).await,
         BackupCommand::Create(args) => volume_copies::snapshot(context, args).await,
-        BackupCommand::Status { deployment } => volume_copies::status(context, deployment).await,
+        BackupCommand::Status { deployment } => {
+            let deployment = listed_deployment(context, deployment.as_deref()).await?;
+            volume_copies::status(context, deployment).await
+        }
         BackupCommand::List(args) => list(context, args).await,
         BackupCommand::Restore(args) => restore_data(context, args).await,
         BackupCommand::RestoreCluster(args) => restore_cluster(context, args).await,
@@ -49,14 +57,13 @@ async fn list(context: &Context, args: args::StoreAccessArgs) -> Result<(), Fail
         return restore::list(context, args).await;
     }
 
-    match list_filter(context, args.destination.clone())? {
-        Some(name) if name.contains('/') => {
-            let message = format!(
-                "\"{name}\" is not a deployment; name only the deployment, or pass \
-                 --password-file if it is a store"
-            );
-            Err(Error::invalid("deployment", message).into())
-        }
+    let name = args.destination.as_deref();
+    if let Some(store) = name.filter(|name| name.starts_with('/') || name.contains("://")) {
+        let message = format!("to read the store {store}, pass --password-file");
+        return Err(Error::invalid("--password-file", message).into());
+    }
+
+    match listed_deployment(context, name).await? {
         Some(name) => volume_store::snapshots(context, name).await,
         None => {
             restore::list(context, args).await?;
@@ -65,6 +72,17 @@ async fn list(context: &Context, args: args::StoreAccessArgs) -> Result<(), Fail
                 .note("`jaco backup list <deployment>` shows each backup with its ID.");
             Ok(())
         }
+    }
+}
+
+/// Returns the deployment to list, which the name of one of its volumes also selects.
+async fn listed_deployment(
+    context: &Context,
+    name: Option<&str>,
+) -> Result<Option<String>, Failure> {
+    match name {
+        Some(_) => Ok(Some(volumes(context, name).await?.0)),
+        None => list_filter(context, None),
     }
 }
 
@@ -148,7 +166,9 @@ async fn schedule(context: &Context, args: BackupScheduleArgs) -> Result<(), Fai
 
 fn render(shown: &ScheduledBackups) -> String {
     let Some(schedule) = &shown.schedule else {
-        return "No backups are scheduled: run `jaco backup schedule <directory>`\n".to_owned();
+        return "No exports of the cluster state are scheduled: run `jaco backup schedule \
+                <directory>`\nVolumes follow `backup:` in jaco.yaml: see `jaco backup status`\n"
+            .to_owned();
     };
     let recurrence = match (&schedule.cron, schedule.every_seconds) {
         (Some(cron), _) => format!("at \"{cron}\" (UTC)"),

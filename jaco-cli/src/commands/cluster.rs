@@ -1,19 +1,14 @@
-//! `jaco cluster`: creates and inspects the cluster, and dispatches the other subcommands.
-
-use std::time::Duration;
+//! `jaco cluster`: creates the cluster, and dispatches the other subcommands.
 
 use jaco_client::messages;
-use jaco_core::time::format_duration;
-use jaco_core::view::cluster::{ClusterStatus, Suffrage};
 use jaco_core::view::keys::RotatedKey;
 use serde_json::json;
 
 use super::confirm::confirm;
-use super::rotate;
 use super::up::{self, upgrade};
+use super::{cluster_status, rotate};
 use crate::args::{ClusterCommand, StateCommand};
 use crate::connection::{client, with_retries};
-use crate::printer::{row, table, upper};
 use crate::{Context, Failure, go_output, systemd};
 
 pub(crate) async fn run(context: &Context, command: ClusterCommand) -> Result<(), Failure> {
@@ -28,7 +23,7 @@ pub(crate) async fn run(context: &Context, command: ClusterCommand) -> Result<()
         }
         ClusterCommand::Up(args) => up::run(context, args).await,
         ClusterCommand::Down(args) => up::down::run(context, args).await,
-        ClusterCommand::Status => status(context).await,
+        ClusterCommand::Status => cluster_status::run(context).await,
         ClusterCommand::Upgrade(args) => upgrade::run(context, args).await,
         ClusterCommand::History { setting } => keep_history(context, &setting).await,
         ClusterCommand::Leave { yes } => leave(context, yes).await,
@@ -94,54 +89,6 @@ async fn init(context: &Context, name: String) -> Result<(), Failure> {
         formed.state_key_path
     ));
     Ok(())
-}
-
-async fn status(context: &Context) -> Result<(), Failure> {
-    let client = client(&context.global)?;
-    let consistent = context.global.consistent;
-    let status: ClusterStatus =
-        with_retries(|| client.status_of_member(messages::ReadRequest { consistent })).await?;
-    context.printer.document(&status, render)
-}
-
-pub(super) fn render(status: &ClusterStatus) -> String {
-    if !status.initialized {
-        return "not initialized: run `jaco cluster init` or `jaco node join`\n".to_owned();
-    }
-
-    let text = |value: &Option<String>| value.clone().unwrap_or_default();
-    let leader = status.leader.as_ref().map_or("none", |node| node.as_str());
-    let id = status.cluster_id.as_ref().map_or("", |id| id.as_str());
-    let label = go_output::either("leader", "Leader:");
-    let head = format!(
-        "cluster {} ({id})\n{label} {leader}, term {}, index {}\n\n",
-        text(&status.name),
-        status.raft_term,
-        status.raft_index
-    );
-
-    let rows = status.nodes.iter().map(|node| {
-        let suffrage = match node.suffrage {
-            Suffrage::Unknown => "?".to_owned(),
-            known => upper(&known),
-        };
-        row![node.hostname, node.address, upper(&node.status), suffrage]
-    });
-
-    let rotations = status.rotations.iter().map(rotate::line);
-    head + &table(&["NODE", "ADDRESS", "STATUS", "SUFFRAGE"], rows)
-        + &backup(status)
-        + &rotations.collect::<String>()
-}
-
-/// Formats the age of the last backup, or a warning. Empty if the cluster is too new to need one.
-fn backup(status: &ClusterStatus) -> String {
-    let age = status.last_backup_age_seconds.map(Duration::from_secs);
-    match (&status.backup_warning, age) {
-        (Some(warning), _) => format!("\nWarning: {warning}\n"),
-        (None, Some(age)) => format!("\nlast backup {} ago\n", format_duration(age)),
-        (None, None) => String::new(),
-    }
 }
 
 async fn keep_history(context: &Context, setting: &str) -> Result<(), Failure> {

@@ -4,8 +4,12 @@ use std::path::{Path, PathBuf};
 
 use jaco_client::project::{self, JACO};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Builds, DomainChoice};
 
+use super::confirm::confirm;
+use super::project_path::require_manifest;
+use super::target::find_deployment;
 use super::{apply, init};
 use crate::args::{Apply, ComposeFiles, DeployArgs, ProjectData};
 use crate::{Context, Failure, exit};
@@ -57,9 +61,14 @@ pub(crate) async fn run(context: &Context, mut args: DeployArgs) -> Result<(), F
 /// Changes to the project's folder, and adjusts the paths of the arguments to it.
 fn enter_project(args: &mut DeployArgs) -> Result<(), Failure> {
     let name = PathBuf::from(args.jaco.file_name().unwrap_or_default());
-    if name != Path::new(JACO) {
-        check_named_file(&args.jaco, &name.to_string_lossy())?;
+    if name != Path::new(JACO) && !args.jaco.exists() {
+        let message = format!(
+            "{} does not exist; name the folder of a project, or run `jaco deploy` in it",
+            args.jaco.display()
+        );
+        return Err(Error::new(ErrorCode::ValidationFailed, message).into());
     }
+    require_manifest(&args.jaco)?;
 
     let Some(folder) = args.jaco.parent().filter(|folder| *folder != Path::new("")) else {
         return Ok(());
@@ -74,24 +83,6 @@ fn enter_project(args: &mut DeployArgs) -> Result<(), Failure> {
     std::env::set_current_dir(folder).map_err(|error| exit::file("open", folder, &error))?;
     args.jaco = name;
     Ok(())
-}
-
-/// Rejects the files that are easily mistaken for a project's manifest.
-fn check_named_file(path: &Path, name: &str) -> Result<(), Failure> {
-    std::fs::metadata(path).map_err(|error| exit::file("open", path, &error))?;
-
-    let environment = name
-        .strip_prefix("jaco.")
-        .and_then(|rest| rest.strip_suffix(".yaml"))
-        .filter(|_| path.with_file_name(JACO).exists());
-    let advice = match environment {
-        Some(environment) => format!("--env {environment}"),
-        None if name.contains("compose") => format!("--compose {}", path.display()),
-        None => return Ok(()),
-    };
-
-    let message = format!("{name} is only part of a project; name its folder, and pass {advice}");
-    Err(Error::new(ErrorCode::ValidationFailed, message).into())
 }
 
 /// Checks that the existing `jaco.yaml` has the route that `--domain` asks for, so that the same
@@ -128,8 +119,17 @@ async fn create_jaco_yaml(
     files: &ComposeFiles,
     domain: Option<&str>,
 ) -> Result<(), Failure> {
+    let mut neighbours = files.compose.iter().map(|file| file.with_file_name(JACO));
+    if let Some(own) = neighbours.find(|path| path.exists()) {
+        let message = format!(
+            "this compose file has its own project; run `jaco deploy {}`",
+            own.display()
+        );
+        return Err(Error::invalid("--compose", message).into());
+    }
+
     let profiles = &files.profiles;
-    let manifests = project::read_for_init(&files.compose)?;
+    let mut manifests = project::read_for_init(&files.compose)?;
     let mut starter = init::generate(context, &manifests, profiles, domain)?;
     if !starter.without_domain.is_empty() {
         let domain = match init::prompt_domain(&starter, "use a temporary domain")? {
@@ -138,10 +138,46 @@ async fn create_jaco_yaml(
         };
         starter = init::generate(context, &manifests, profiles, Some(&domain))?;
     }
+
+    // Once the file exists, a repeated command would pass for an update.
+    manifests.set_jaco_text(starter.text.clone());
+    manifests.inputs_mut().is_offline = true;
+    if let Some(spec) = manifests.resolve(profiles, false, Builds::Assumed).spec {
+        check_name(context, &spec).await?;
+    }
+
     init::write(context, &starter)?;
     init::report_unused_domain(context, &starter, domain);
 
     let note = format!("Wrote {JACO}. You can edit it and run `jaco deploy` again at any time.");
     context.printer.note(&note);
     Ok(())
+}
+
+/// Keeps a new project from replacing another whose folder has the same name. A pipeline that has
+/// its `jaco.yaml` written in every run can still update its own services.
+async fn check_name(context: &Context, spec: &DeploymentSpec) -> Result<(), Failure> {
+    let name = spec.name.as_str();
+    let Some(existing) = find_deployment(context, name).await? else {
+        return Ok(());
+    };
+    let advice = "run `jaco init`, and check `deployment:` in the jaco.yaml that it writes";
+
+    let mut services = existing.services.iter().map(|row| &row.service);
+    if let Some(other) = services.find(|service| !spec.services.contains_key(*service)) {
+        let message = format!(
+            "a deployment \"{name}\" exists, and this project lacks its service \"{other}\"; \
+             {advice}"
+        );
+        return Err(Error::invalid("deployment", message).into());
+    }
+
+    context.printer.note(&format!(
+        "notice: a deployment \"{name}\" exists; if it belongs to another project, {advice}"
+    ));
+    confirm(
+        context,
+        "This replaces it, and takes over its volumes.",
+        false,
+    )
 }

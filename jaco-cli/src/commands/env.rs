@@ -107,7 +107,7 @@ async fn change(
     context.printer.document(&list, |_| summary)?;
     if !list.pending.is_empty() {
         context.printer.note(&format!(
-            "The next apply uses this; `jaco env apply {deployment}` does so without the files."
+            "The next deploy uses this; `jaco env apply {deployment}` does so without the files."
         ));
         return Ok(());
     }

@@ -130,6 +130,18 @@ async fn attach(
         let part = part?;
         if let Some(code) = part.exit_code {
             drop(raw);
+
+            // Forwarding by default would consume the input of a loop or a script around `jaco`.
+            #[cfg(unix)]
+            if !is_interactive
+                && !has_input
+                && rustix::io::ioctl_fionread(io::stdin()).is_ok_and(|bytes| bytes > 0)
+            {
+                context
+                    .printer
+                    .note("notice: the command got no input; pass -i to forward standard input");
+            }
+
             return match u8::try_from(code) {
                 Ok(0) => Ok(()),
                 Ok(code) => Err(Failure::Silent(code)),

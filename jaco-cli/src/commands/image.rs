@@ -70,7 +70,7 @@ async fn update(
     if !request.image.is_empty() {
         applied
             .notices
-            .push("change the image in the project too, or its next apply goes back".to_owned());
+            .push("change the image in the project too, or its next deploy goes back".to_owned());
     }
 
     let line = revision_line(&applied);

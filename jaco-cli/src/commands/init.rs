@@ -149,7 +149,7 @@ pub(super) fn write(context: &Context, starter: &Starter) -> Result<(), Failure>
     }
     for StarterSecret { name, command } in &starter.secrets {
         context.printer.note(&format!(
-            "notice: `basic_auth` needs the secret {name}. Before you apply, run:\n  {command}"
+            "notice: `basic_auth` needs the secret {name}. Before you deploy, run:\n  {command}"
         ));
     }
 

@@ -20,6 +20,7 @@ use super::build::{self, BuildSettings, ImageReuse};
 use super::change_line;
 use super::inputs::{BundlePurpose, LoadedProject, print_notices};
 use super::plan_markdown;
+use super::project_path;
 use super::rehearsal::{self, RehearsedUpdate};
 use super::target::container;
 use crate::args::{Format, PlanArgs};
@@ -45,6 +46,10 @@ struct PlanOutput<'a> {
 }
 
 pub(crate) async fn run(context: &Context, args: &PlanArgs) -> Result<(), Failure> {
+    if let Some(path) = &args.jaco {
+        project_path::warn(context, path);
+    }
+
     let reads_files = args.lose.is_none()
         || context.environment.is_some()
         || args.inputs.images_from.is_some()
@@ -170,7 +175,7 @@ fn format_plan(plan: &DetailedForecast) -> String {
     }
     if let Some(revision) = plan.current_revision {
         text.push_str(&format!(
-            "Current revision: {revision} (apply with --if-revision {revision})\n"
+            "Current revision: {revision} (deploy with --if-revision {revision})\n"
         ));
     }
 

@@ -1,6 +1,7 @@
 //! Commands that manage existing deployments: `delete`, `undelete`, `scale` and `restart`.
 
 use jaco_client::{GetQuery, messages};
+use jaco_core::error::Error;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::deployment::DeploymentDetail;
 use jaco_core::view::volume::VolumeList;
@@ -10,19 +11,34 @@ use super::confirm::confirm;
 use super::preview::named;
 use super::target::{CommandTarget, deployment_or_local};
 use super::waiting::{conclude, for_deletion};
-use crate::args::{Scaling, WaitArgs};
+use crate::args::{DeleteArgs, Scaling, WaitArgs};
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure, go_output};
 
-pub(crate) async fn delete(
-    context: &Context,
-    deployment: String,
-    yes: bool,
-    waiting: WaitArgs,
-) -> Result<(), Failure> {
+pub(crate) async fn rm(context: &Context, args: DeleteArgs) -> Result<(), Failure> {
+    let target = CommandTarget::resolve(context, Some(&args.deployment)).await?;
+
+    if target.shadowed_service.is_some() || !target.service.is_empty() {
+        let message = format!(
+            "\"{}\" is a service; `jaco stop` removes its containers, and `jaco delete` removes a \
+             deployment",
+            args.deployment
+        );
+        return Err(Error::invalid("deployment", message).into());
+    }
+    delete(context, args).await
+}
+
+pub(crate) async fn delete(context: &Context, args: DeleteArgs) -> Result<(), Failure> {
+    let DeleteArgs {
+        deployment,
+        yes,
+        waiting,
+    } = args;
     let consequence = format!(
-        "This stops {deployment} and deletes its logs and unnamed volumes. Named volumes and the \
-         variables of `jaco env` are kept, and `jaco undelete` brings it back for a week."
+        "This stops the deployment {deployment} and deletes its logs and unnamed volumes. Named \
+         volumes and the variables of `jaco env` are kept, and `jaco undelete` brings it back for \
+         a week."
     );
     confirm(context, &consequence, yes)?;
 

@@ -9,11 +9,16 @@ use jaco_core::manifest::output::ValidateOutput;
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Builds, KeyClass};
 
+use super::project_path::require_manifest;
 use crate::args::Validate;
 use crate::printer::{Printer, row, table, upper};
 use crate::{Context, Failure, diagnostics, git};
 
 pub(crate) async fn run(context: &Context, args: &Validate) -> Result<(), Failure> {
+    if let Some(path) = &args.project {
+        require_manifest(path)?;
+    }
+
     let jaco = args.project.as_deref().or(args.jaco.as_deref());
     let mut manifests = project::read_or_default(
         jaco,

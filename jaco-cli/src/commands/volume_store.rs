@@ -130,6 +130,12 @@ pub(super) async fn snapshots(context: &Context, deployment: String) -> Result<(
         ..Default::default()
     };
     let history = with_retries(|| client.snapshots(request.clone())).await?;
+    if history.volumes.is_empty() {
+        let name = &request.deployment;
+        context.printer.note(&format!(
+            "The store has no backups of a deployment \"{name}\"."
+        ));
+    }
 
     context.printer.document(&history, |history| {
         let rows = history.volumes.iter().flat_map(|(volume, snapshots)| {

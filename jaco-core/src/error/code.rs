@@ -133,13 +133,13 @@ codes! {
     DrainTimeout "drain_timeout" DeadlineExceeded
         "run `jaco why <replica>` to see why a listed replica cannot move";
     ImagePullFailed "image_pull_failed" Internal
-        "check the image name and the registry; applying again retries immediately";
+        "check the image name and the registry; deploying again retries immediately";
     PortNotListening "port_not_listening" Internal
         "make the container listen on the routed port on 0.0.0.0";
     ContainerExited "container_exited" Internal
         "`jaco logs <deployment>/<service>` shows its last output";
     RestartExhausted "restart_exhausted" Internal
-        "find the cause with `jaco logs`, fix it, then apply again";
+        "find the cause with `jaco logs`, fix it, then deploy again";
     DockerError "docker_error" Internal
         "check Docker on that node: `docker info`, `df -h`, `journalctl -u docker`";
     ExternalVolumeMissing "external_volume_missing" Internal

@@ -202,7 +202,7 @@ pub(crate) fn service_obstacle(
     }
     if let Some(token) = deployment.ended_update_token(state) {
         return Some(format!(
-            "the token \"{token}\" that applied `update` is no longer valid; apply the files again"
+            "the token \"{token}\" that applied `update` is no longer valid; deploy the files again"
         ));
     }
 

@@ -59,7 +59,7 @@ impl Bundle {
     ) -> Result<Vec<String>, Error> {
         let (Some(mut uses), Some(mut document)) = (self.variable_uses(), self.document()) else {
             let message = "this release has no record of its variables; list `cluster` under \
-                           `environment` in jaco.yaml, and apply the files once";
+                           `environment` in jaco.yaml, and deploy the files once";
             return Err(Error::invalid("variables", message));
         };
         let pending = uses.pending(values);

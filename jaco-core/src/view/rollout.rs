@@ -134,7 +134,7 @@ pub fn unstoppable_steps(state: &ClusterState, deployment: &Deployment) -> Vec<S
         .map(|step| {
             format!(
                 "{} may still be running on {}, which is down; make sure that it has ended before \
-                 you apply again",
+                 you deploy again",
                 step.id, step.node
             )
         })
@@ -160,7 +160,7 @@ pub(crate) fn mixed_data(deployment: &Deployment) -> Option<String> {
     let replaced = Vec::from_iter(deployment.partial_restore()?.overwritten).join(", ");
 
     Some(format!(
-        "only {replaced} went back; the next apply or rollback starts on this mixed data"
+        "only {replaced} went back; the next deploy or rollback starts on this mixed data"
     ))
 }
 

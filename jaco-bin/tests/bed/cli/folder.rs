@@ -72,14 +72,22 @@ node-1$ ! jaco cp web:/nothing .
 node-1$ ! jaco cp b web:/nothing/
   has no folder
 
+# Another project with the same name does not replace this one.
+node-1$ mkdir shop; echo "services: {other: {image: '$REGISTRY/sleep:1'}}" > shop/compose.yaml
+node-1$ ! jaco deploy shop
+  lacks its service
+node-1$ test ! -e shop/jaco.yaml
+node-1$ ! jaco rm web
+  is a service
+node-1$ echo piped | jaco exec web cat
+  pass -i
+node-1$ echo piped | jaco exec -T web cat
+  piped
+
 node-1$ jaco why web
   shop-web-1
 node-1$ jaco maintenance on && jaco maintenance off
   shop is serving requests
-node-1$ jaco volume import spare site/css && jaco backup export spare spare.tar.gz
-  Saved shop/spare
-node-1$ jaco volume rm spare
-  Removed shop/spare
 node-1$ cd app; jaco deploy ../jaco.yaml -f ../compose.yaml --no-build --dry-run
   Nothing would change
 

@@ -168,7 +168,7 @@ fn advice(exposure: &NodeExposure, volume_store: Option<String>) -> String {
     text += "It received the token of every client that connected to it: revoke those tokens (see \
         `jaco token list`) and issue new ones.\n";
     if !exposed.environments.is_empty() || !exposed.contents.is_empty() {
-        text += "Change every password in those deployments, then apply them again.\n";
+        text += "Change every password in those deployments, then deploy them again.\n";
     }
     text
 }

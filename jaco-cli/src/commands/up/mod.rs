@@ -11,7 +11,7 @@ use futures::future::join_all;
 use jaco_core::provision::{InspectedHost, examine};
 use jaco_core::view::doctor::Finding;
 
-use super::cluster as members;
+use super::cluster_status;
 use crate::args::Up;
 use crate::{Context, Failure};
 
@@ -73,7 +73,7 @@ pub(crate) async fn run(context: &Context, args: Up) -> Result<(), Failure> {
     };
     let status = unless_interrupted(context, work).await?;
 
-    context.printer.document(&status, members::render)?;
+    context.printer.document(&status, cluster_status::render)?;
     cluster::save_context(context, &hosts, &status).await
 }
 

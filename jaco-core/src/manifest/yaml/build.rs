@@ -414,6 +414,14 @@ fn with_lower_case_boolean(mut node: YamlNode) -> YamlNode {
 
 fn pending_key(node: YamlNode, findings: &Findings) -> PendingKey {
     let at = node.at;
+    if node
+        .as_text()
+        .is_some_and(|key| key.starts_with(no_break_space::NO_BREAK_SPACE))
+    {
+        let message = "this key starts with a no-break space (U+00A0); indent with normal spaces";
+        findings.notice(at, "", message);
+    }
+
     match node.value {
         Value::Scalar(scalar) => PendingKey {
             is_merge: !scalar.quoted && scalar.text == "<<",

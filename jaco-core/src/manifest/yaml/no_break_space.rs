@@ -6,7 +6,7 @@ use granit_parser::Parser;
 
 use crate::error::Span;
 
-const NO_BREAK_SPACE: char = '\u{a0}';
+pub(super) const NO_BREAK_SPACE: char = '\u{a0}';
 
 pub(crate) const ADVICE: &str =
     "a no-break space (U+00A0) follows the key; replace it with a normal space";

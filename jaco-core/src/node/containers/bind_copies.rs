@@ -454,7 +454,7 @@ impl BindCopy {
 
         RuntimeError::Refused(format!(
             "both the project and the service have changed {subject}, so nothing was overwritten; \
-             make both equal with `jaco cp` from or to {}, and apply again",
+             make both equal with `jaco cp` from or to {}, and deploy again",
             seed.mount.target
         ))
     }

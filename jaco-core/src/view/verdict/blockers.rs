@@ -79,7 +79,7 @@ fn of_all_services(state: &ClusterState, deployment: &Deployment) -> Option<Depl
         return Some(DeploymentCondition::new(
             ConditionKind::RecordUnreadable,
             &format!("revision {}", deployment.current),
-            format!("held until the next apply: {error}"),
+            format!("held until the next deploy: {error}"),
         ));
     }
 

@@ -82,7 +82,7 @@ pub(super) fn retry_advice(deployment: &Deployment) -> String {
 
     let previous = deployment.revisions.get(&(deployment.current - 1));
     let reverted = previous.filter(|revision| deployment.has_failed(revision.number));
-    let mut advice = "fix the cause, then apply again".to_owned();
+    let mut advice = "fix the cause, then deploy again".to_owned();
     let Some(reverted) = reverted else {
         return advice;
     };
