@@ -1,5 +1,16 @@
 //! The `jaco` CLI: parses arguments, calls the API and prints the result. See
 //! `docs/reference/cli/index.md`.
+//!
+//! These are the main modules:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `args` | flags and help |
+//! | `commands` | one module for each group of commands |
+//! | `commands::console` | the web console, which `jacod` also serves |
+//! | `commands::mcp` | the tools for assistants |
+//! | `connection` | the choice of a daemon |
+//! | `printer`, `exit` | tables, JSON and YAML, and exit codes |
 #![cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]
 
 mod archive;

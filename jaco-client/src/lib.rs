@@ -14,6 +14,16 @@
 //! ```
 //!
 //! `examples/deploy-and-watch` deploys a project and follows its rollout.
+//!
+//! These are the main modules:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `calls`, `openapi` | each call with its types, and the document generated from them |
+//! | `retries`, `write_ids`, `failover` | when a call is repeated, and on which node |
+//! | `project`, `rollout` | reading a project's files, deploying them and following the rollout |
+//! | `contexts` | saved contexts |
+//! | `transport` | TLS and channels, shared with the server |
 
 #[macro_use]
 mod stubs;

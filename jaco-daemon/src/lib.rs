@@ -6,6 +6,18 @@
 //!
 //! `examples/embed-daemon` runs it on the fakes of `jaco-testkit`, and `jacod` on the real
 //! adapters.
+//!
+//! These are the main modules:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `daemon` | startup, and the order of the shutdown |
+//! | `storage`, `components` | the creation of the services from the ports |
+//! | `control_plane` | the API, with one file for each area |
+//! | `drive`, `supervisor` | the drivers, and the loop that runs and watches each one |
+//! | `services` | work that spans several ports |
+//! | `identity` | key files and their permissions |
+//! | `removal`, `stalled` | cleaning up a removed node, and running with a full disk |
 
 #[doc(hidden)]
 pub mod address;

@@ -1,4 +1,12 @@
 //! The servers of the gRPC API, and the calls between members. The client is in `jaco-client`.
+//!
+//! These are the main modules:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `server` | the handlers; `server::gate` authenticates each call |
+//! | `node` | the calls between members |
+//! | `exposed` | the API on port 443, with JSON and tunnels |
 
 pub mod exec;
 #[cfg(target_os = "linux")]

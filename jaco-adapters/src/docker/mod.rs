@@ -4,6 +4,15 @@
 //! This module makes no decisions: it converts requests, sends them in the order that the engine
 //! requires and converts the responses. The engine need not be running when the adapter is created.
 //! Every call has a deadline, so a hung engine causes an error.
+//!
+//! These are the main modules:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `engine` | the API version and timeouts |
+//! | `lifecycle`, `convert`, `hooks` | containers, their settings and their hooks |
+//! | `files` | secrets and configs on the host |
+//! | `volume_store`, `helpers`, `guard` | copies of volumes |
 
 mod archives;
 mod attached;

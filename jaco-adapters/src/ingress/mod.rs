@@ -10,6 +10,14 @@
 //! upstream connections; a connection stays on the worker that accepted it. Workers share only the
 //! table, behind an atomic pointer, and a few counters. Decisions (route, replica, retry) are made
 //! in `jaco_core::node::{ingress, balance, protocol}`.
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `limits` | timeouts and sizes |
+//! | `client::framing` | the check for request smuggling |
+//! | `request::headers` | forwarded headers |
+//! | `request::attempts` | retries, and the ejection of a failing replica |
+//! | `upstream::http1` | the framing of responses |
 
 mod client;
 mod context;

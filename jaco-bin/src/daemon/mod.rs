@@ -1,4 +1,12 @@
 //! Runs `jaco-daemon` as a process with the real adapters, and repairs the data of a stopped one.
+//!
+//! These are the main modules:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `lifecycle`, `exit` | logging, signals and restarts |
+//! | `wiring` | the adapter for each port, and the API's sockets |
+//! | `recover`, `restore` | work on the data of a stopped daemon |
 
 pub mod allocator;
 mod exit;

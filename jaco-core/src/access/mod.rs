@@ -4,6 +4,13 @@
 //! entry requires. The former is checked before a request is read. The latter is checked by every
 //! member when it applies the entry, against the token in the replicated state.
 //!
+//! | modules | subject |
+//! |---|---|
+//! | `rights` | roles |
+//! | `workloads` | the rights that compose keys require |
+//! | `logins` | the throttling of invalid tokens |
+//! | `limits` | the lifetimes of tokens and the sizes of secrets |
+//!
 //! Invariant (`tests/access/access_props.rs`): a token cannot change anything outside its role and
 //! its deployments.
 

@@ -3,6 +3,16 @@
 //! Pending orders, failures and retry times are all in the replicated state, so a new leader
 //! continues where the previous one stopped.
 //!
+//! | modules | subject |
+//! |---|---|
+//! | `preflight` | the check that a domain points to the cluster |
+//! | `check` | the check of an issued chain |
+//! | `renewal`, `expiry` | when to renew, and when to warn |
+//! | `retries` | brief failures |
+//! | `dns` | DNS-01 challenges |
+//! | `import` | certificates that an operator provides |
+//! | `on_demand` | certificates for the hosts of a pattern |
+//!
 //! Invariants (`tests/certs/issuance_props.rs`): a domain moves from staging to production once;
 //! back-off after a failure survives leader changes; each step is applied once.
 

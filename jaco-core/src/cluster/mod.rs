@@ -1,4 +1,22 @@
 //! The replicated state, and the only function that changes it. See `docs/concepts/cluster.md`.
+//!
+//! A record's back-off and retention are next to its type. These are the main modules:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `state` | the state itself |
+//! | `operation`, `command` | the changes that can be proposed |
+//! | `precheck`, `apply` | the checks before a change is written, and its effect |
+//! | `deployment`, `releases`, `replica` | deployments, their revisions and their replicas |
+//! | `addresses`, `mesh_pool` | subnets and addresses |
+//! | `token`, `files`, `certs` | tokens, the cluster's secrets and configs, and certificates |
+//! | `audit`, `incidents`, `crash` | the audit log, incidents and crash loops |
+//! | `admission`, `attempts` | the names and versions of joining hosts, and their throttling |
+//! | `members`, `voters`, `voter_label` | the raft group, and which nodes vote |
+//! | `failure_detection` | the difference between a lost node and a slow one |
+//! | `keys` | the rotation of keys, and node certificates |
+//! | `backup`, `recover` | backups of the state, and recovery without a majority |
+//! | `format`, `version_skew` | the rules while members run different versions |
 
 pub mod addresses;
 pub mod admission;

@@ -1,5 +1,12 @@
 //! Image references, digest pinning ([`digests`]), garbage collection ([`pruning`]), pushing images
 //! directly to nodes ([`push`]) and registry credentials ([`registries`]).
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `layers`, `contents` | the layers that a node lacks, and what its engine loads |
+//! | `building`, `build_inputs` | builds on a node, and when a build keeps the running image |
+//! | `copies` | the nodes that keep an image |
+//! | `updates` | tags that have moved |
 
 pub(crate) mod bases;
 #[doc(hidden)]

@@ -4,6 +4,20 @@
 //! The client calls [`resolve::resolve`], which reads everything that the files refer to and
 //! returns a [`bundle::Bundle`]. The daemon calls [`bundle::parse`] on it. Both decode the same
 //! document with the same code, so both get the same spec (`tests/manifest/manifest_props.rs`).
+//!
+//! These are the main modules:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `yaml`, `dotenv`, `interpolate`, `merge` | reading files, filling in variables and merging |
+//! | `resolve` | includes, profiles, env files, builds and binds, on the client |
+//! | `compose`, `jaco` | the keys of the compose file and of `jaco.yaml` |
+//! | `assemble` | defaults, and the precedence between the two files |
+//! | `validate`, `bounds` | rules and size limits |
+//! | `classify`, `host_access` | the supported keys, and those that give access to the host |
+//! | `spec_hash` | the changes that replace a container |
+//! | `schedule` | cron expressions |
+//! | `redact` | hiding secret values |
 
 pub mod annotations;
 mod assemble;

@@ -1,6 +1,13 @@
 //! Decides which receivers to notify of which incidents, and when. See
 //! `docs/operations/notifications.md`.
 //!
+//! This module decides which messages are due. Their retries are in `cluster::incidents`.
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `watch` | when a problem becomes an incident |
+//! | `message` | the content of a notification |
+//!
 //! Invariant (`tests/notify_props.rs`): each receiver is notified when each incident is opened and
 //! resolved, despite leader changes and failed deliveries. A message is duplicated only if a leader
 //! is lost between sending and recording it.

@@ -1,6 +1,14 @@
 //! Checks whether hosts can become nodes, and lists what is missing (`jaco cluster up`).
 //!
 //! Each host is probed once, before any change, and all problems are reported together.
+//!
+//! These are the main modules:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `facts` | the requirements for a host |
+//! | `package` | the package to install |
+//! | `upgrade` | the order in which nodes are upgraded |
 
 mod facts;
 mod package;

@@ -15,6 +15,15 @@
 //! 5. `floor` drops the steps that would take a service below its minimum. It shares no code with
 //!    the planner, so that one bug cannot affect both.
 //!
+//! Other modules handle particular cases:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `restart`, `relocate` | the back-off after a crash, and replicas that fail on one node |
+//! | `drain`, `rebalance`, `pressure` | moves off draining, crowded and overloaded nodes |
+//! | `timetable`, `one_off` | scheduled runs and one-off commands |
+//! | `explain`, `forecast` | `jaco why` and `jaco plan` |
+//!
 //! # Invariants
 //!
 //! - No plan takes a service below its minimum of `replicas - parallelism`.

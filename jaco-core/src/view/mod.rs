@@ -2,6 +2,19 @@
 //!
 //! Tables and JSON output are built from the same types. Field names are stable: adding one is
 //! compatible, but renaming one is not (`jaco-core/tests/view/json_shapes.rs`).
+//!
+//! Most modules are named after a command or a resource. The main exceptions are:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `verdict` | the health of a deployment |
+//! | `progress`, `waiting` | the progress of a rollout, and the end of `--wait` |
+//! | `changes`, `revision_diff` | the diff of a deploy, and the diff between two revisions |
+//! | `log_sources` | the containers and archives that `jaco logs` reads |
+//! | `failing_routes` | routes that respond with server errors |
+//! | `node_loss` | advice for a lost node |
+//! | `stopping` | `jaco stop` and `jaco start` |
+//! | `receipt` | the responses that confirm a change |
 
 pub mod audit;
 pub mod backup;

@@ -1,5 +1,14 @@
 //! Services: logic that needs several ports and is shared by loops and API calls. They depend only
 //! on ports, never on adapters, so their tests need no cluster.
+//!
+//! These are the main modules:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `blobs` | the replication of files |
+//! | `images`, `uploads` | images, and resumable pushes |
+//! | `volumes`, `pauses` | volumes, and the pause of their containers during a backup |
+//! | `keys`, `backups` | the cluster's keys, and backups of its state |
 
 pub(crate) mod backups;
 pub(crate) mod bind_copies;

@@ -13,6 +13,16 @@
 //!
 //! A handler can therefore return an error halfway through its changes, without undoing them.
 //!
+//! Most modules are named after the record that they change. The main exceptions are:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `deploy` | applying, scaling and deleting a deployment |
+//! | `deploy::claims`, `deploy::rules` | conflicts with other deployments, and with nodes |
+//! | `rollbacks`, `reverts` | requested and automatic rollbacks |
+//! | `membership` | joining, draining and removing nodes |
+//! | `schedule` | the steps of the scheduler |
+//!
 //! # Invariants
 //!
 //! - A rejected command changes only the index and the clock.

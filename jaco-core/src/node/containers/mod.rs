@@ -1,6 +1,17 @@
 //! Computes the containers that this node should run, and the actions to get there. See
 //! `docs/concepts/containers.md`.
 //!
+//! These are the main modules:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `gates` | waiting for `depends_on` |
+//! | `pulls` | image pulls |
+//! | `readiness`, `early_check` | when a replica counts as running |
+//! | `report` | the observations that the node reports |
+//! | `workloads` | allowed host access, and default limits |
+//! | `blobs`, `log_archive` | the files and logs that the node keeps |
+//!
 //! Invariants (`tests/node/containers/containers_props.rs`): a container with the desired hash and
 //! generation is left alone, unless the network namespace that it shares was replaced; applying all
 //! actions leaves no difference; each replica has at most one action.

@@ -1,4 +1,14 @@
 //! The health of the node itself: its host, clock, engine and load, and the loops of its daemon.
+//!
+//! These are the main modules:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `host`, `usage` | disks, limits and load |
+//! | `clock` | clock skew |
+//! | `engine_watch` | a slow or stopped engine |
+//! | `supervision`, `intervals` | stuck loops, and how often drivers run |
+//! | `backlog` | concurrent applies |
 
 pub mod attempts;
 pub mod backlog;

@@ -1,6 +1,18 @@
 //! The route table of a node: domains, paths and published ports with their upstreams. See
 //! `docs/concepts/ingress.md`.
 //!
+//! These are the main modules:
+//!
+//! | modules | subject |
+//! |---|---|
+//! | `route_rules`, `rate_limit` | the clients that a route admits |
+//! | `upstreams`, `balance` | the choice of a replica, and retries |
+//! | `protocol`, `compression` | the HTTP version for a replica, and the encoding for a client |
+//! | `approval` | certificates on demand |
+//! | `trust` | load balancers in front of the cluster |
+//! | `previews` | the login and the routes of previews |
+//! | `listeners` | connection limits |
+//!
 //! Invariants (`tests/node/ingress/ingress_props.rs`): the longest path that matches on a segment
 //! boundary wins; only serving replicas are listed, each at the port of its own revision.
 
