@@ -4,6 +4,7 @@
 
 use super::command::Command;
 use super::format::{FORMAT_2_SINCE, FORMAT_3_SINCE};
+use super::node::NodeCondition;
 use super::operation::Operation;
 use super::state::ClusterState;
 use super::voter_label::VOTER_LABEL;
@@ -13,6 +14,16 @@ use crate::error::{Error, ErrorCode};
 use crate::id::is_address;
 use crate::manifest::spec::{DeploymentSpec, ServiceKind, ServiceSpec};
 use crate::release::Version;
+
+/// Returns true unless a node that has just joined is about to report its version. Until then, it
+/// counts as an old node, so a deploy would get the rules of an older format.
+pub fn has_first_reports(state: &ClusterState) -> bool {
+    state.has_format_3()
+        || state
+            .nodes
+            .values()
+            .all(|node| node.report.is_some() || node.condition == NodeCondition::Unreachable)
+}
 
 /// Checks that no member, up or down, is older than the version that a command needs.
 ///

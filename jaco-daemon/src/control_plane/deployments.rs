@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::files::bind;
 use jaco_core::cluster::sources::GitSource;
+use jaco_core::cluster::version_skew::has_first_reports;
 use jaco_core::cluster::{ClusterState, Command, Entry, Outcome, Proposal, apply, precheck};
 use jaco_core::error::Error;
 use jaco_core::id::{DeploymentName, ServiceName};
@@ -33,8 +35,12 @@ use jaco_core::view::image::ImagePush;
 use jaco_core::view::image_transfer::PushPlan;
 use jaco_core::view::source_commits::CommitPlan;
 use jaco_core::volumes::bind_layout;
+use tokio::time::timeout;
 
 use super::LocalControlPlane;
+
+/// Maximum time for which a deploy waits for the version of a node that has just joined.
+const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[async_trait]
 impl DeploymentCalls for LocalControlPlane {
@@ -102,6 +108,9 @@ impl DeploymentCalls for LocalControlPlane {
     ) -> Result<AppliedRevision, Error> {
         let membership = self.require_member()?;
         let (mut bundle, mut spec) = self.parse(bundle).await?;
+
+        let reported = membership.member.until(has_first_reports);
+        let _ = timeout(FIRST_REPORT_TIMEOUT, reported).await;
 
         // Digests carry over from the previous revision, so this node must have applied it.
         let state = self
