@@ -306,7 +306,7 @@ fn require_inside<'a>(
 }
 
 impl Manifests {
-    /// Replaces the text of `jaco.yaml`, to try one that has not been written yet.
+    /// Replaces the text of `jaco.yaml`, to check it before the file is written.
     pub fn set_jaco_text(&mut self, text: String) {
         self.jaco.text = text;
     }
