@@ -212,7 +212,8 @@ test-benches: deps ## Run each benchmark briefly
 	@$(CARGO) test --workspace --bench core
 	@for bench in apply backup dns failover floating ingress mesh ports push scale; do \
 		JACO_BENCH_ROUNDS=1 JACO_BENCH_SECONDS=1 JACO_BENCH_REPLICAS=10 JACO_BENCH_GIGABYTES=1 \
-			JACO_BENCH_MEGABYTES=10 JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BIN)/jaco-bench $$bench; \
+			JACO_BENCH_MEGABYTES=10 JACO_BENCH_HOSTS=7 \
+			JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BIN)/jaco-bench $$bench; \
 	done
 
 .PHONY: test-times
@@ -328,8 +329,8 @@ soak-cuts: deps release ## Faults during copies, restores and promotions of a vo
 		$(CARGO) test -p jaco-bin --test integration long::cuts -- --nocapture
 
 .PHONY: bench-scale
-bench-scale: deps release ## Commands, memory and a restart with 1,000 replicas (20 min)
-	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) scale
+bench-scale: deps release ## Clusters with 1,000 replicas and with 30 hosts (30 min; ONLY=hosts)
+	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) scale $(ONLY)
 
 .PHONY: bench-failover
 bench-failover: deps release bench-floating ## Loss of the leader and of a host, compared with Docker Swarm (ROUNDS=10)

@@ -87,3 +87,20 @@ pub fn start(
     }
     Ok(running)
 }
+
+/// Returns the processor time that a process has spent in user space and in the kernel.
+///
+/// # Errors
+///
+/// Fails if the process has exited.
+pub fn processor_times(pid: u32) -> Result<[Duration; 2]> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    let fields = stat.rsplit(')').next().unwrap_or_default();
+
+    // They are the twelfth and thirteenth fields after the name, in hundredths of a second.
+    let time = |index| -> Result<Duration> {
+        let ticks = fields.split_whitespace().nth(index).unwrap_or_default();
+        Ok(Duration::from_millis(10 * ticks.parse::<u64>()?))
+    };
+    Ok([time(11)?, time(12)?])
+}

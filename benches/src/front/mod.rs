@@ -79,11 +79,8 @@ impl Front {
     ///
     /// Fails if the process has exited.
     pub fn user_time(&self) -> Result<Duration> {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.running.id()))?;
-        // `utime` is the twelfth field after the name, in hundredths of a second.
-        let fields = stat.rsplit(')').next().unwrap_or_default();
-        let ticks = fields.split_whitespace().nth(11).unwrap_or_default();
-        Ok(Duration::from_millis(10 * ticks.parse::<u64>()?))
+        let [user, _] = crate::peer::processor_times(self.running.id())?;
+        Ok(user)
     }
 
     /// Returns the resident memory in bytes.

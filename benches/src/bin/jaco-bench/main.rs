@@ -72,8 +72,11 @@ enum Action {
     Push,
     /// A rolling update of three replicas, compared with Docker Swarm.
     Rollout,
-    /// Commands, memory and a restart with a thousand replicas.
-    Scale,
+    /// A cluster with a thousand replicas, and one with 30 hosts.
+    Scale {
+        /// The cluster to measure. By default, both are measured.
+        dimension: Option<scale::Dimension>,
+    },
     /// Applies, false alarms and elections between distant hosts.
     SlowLinks {
         /// The round trips to measure, in milliseconds.
@@ -124,7 +127,7 @@ fn main() -> Result<()> {
         Action::Ports => ports::main(),
         Action::Push => push::main(),
         Action::Rollout => rollout::main(),
-        Action::Scale => scale::main(),
+        Action::Scale { dimension } => scale::main(dimension),
         Action::SlowLinks { round_trips } => slow_links::main(&round_trips),
         Action::SoakBusy => soak_busy::main(),
         Action::SoakHistories { fault } => soak_histories::main(fault),

@@ -1,4 +1,4 @@
-//! `make bench-scale`: command latency and daemon memory in a cluster with many replicas.
+//! Command latency and daemon memory in a cluster with many replicas.
 //!
 //! Prints the duration of `jaco --help`, a completion and `jaco status`; the memory of an idle
 //! daemon, without deployments and with 100 deployments of ten replicas; and the time from a
@@ -26,7 +26,7 @@ const REST: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(1_800);
 const DOMAIN: &str = "page.test";
 
-pub(crate) fn main() -> Result<()> {
+pub(super) fn main() -> Result<()> {
     let replicas = setting("JACO_BENCH_REPLICAS", 1_000);
     let bed = Bed::builder().name("bscale").hosts(3).build()?;
     bed.form_cluster()?;
