@@ -18,19 +18,26 @@ use crate::node::containers::stop_timing::StopTiming;
 use crate::node::ingress::InFlight;
 use crate::time::Timestamp;
 
-/// Maximum time to wait for a node to report that it has stopped routing to a replica.
-pub const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time to wait for a node to report that it has stopped routing to a replica. An
+/// overloaded node may need several seconds to replace its firewall rules.
+pub const BARRIER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The shorter wait for a replica whose service is down until it has stopped.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns true if a draining replica can be stopped.
 pub(super) fn is_met(state: &ClusterState, replica: &Replica, now: Timestamp) -> bool {
     let Phase::Draining { index, since } = replica.phase else {
         return false;
     };
-    let deployment = state.deployments.get(&replica.deployment);
-    let use_limit = deployment.map_or(BARRIER_TIMEOUT, |it| use_limit(it, replica));
+    let Some(deployment) = state.deployments.get(&replica.deployment) else {
+        return true;
+    };
+
+    let report_limit = report_limit(deployment, replica);
+    let use_limit = use_limit(deployment, replica);
     let holds_up = |node: &Arc<Node>| {
         if node.published < index {
-            now < since + BARRIER_TIMEOUT
+            now < since + report_limit
         } else {
             now < since + use_limit && node.in_use.contains(&replica.id)
         }
@@ -41,13 +48,22 @@ pub(super) fn is_met(state: &ClusterState, replica: &Replica, now: Timestamp) ->
         .any(|node| node.is_live() && holds_up(node))
 }
 
+/// Returns the maximum time for which a node that does not report can delay the stop of a replica.
+fn report_limit(deployment: &Deployment, replica: &Replica) -> Duration {
+    if may_linger(deployment, replica) {
+        BARRIER_TIMEOUT
+    } else {
+        OUTAGE_TIMEOUT
+    }
+}
+
 /// Returns the maximum time for which clients can delay the stop of a replica.
 fn use_limit(deployment: &Deployment, replica: &Replica) -> Duration {
     // The ingress holds new requests during a rollout, so those in progress have time to end.
     if may_linger(deployment, replica) || deployment.is_rolling_out(&replica.service) {
         grace(deployment, replica)
     } else {
-        grace(deployment, replica).min(BARRIER_TIMEOUT)
+        grace(deployment, replica).min(OUTAGE_TIMEOUT)
     }
 }
 
@@ -69,7 +85,10 @@ fn may_linger(deployment: &Deployment, replica: &Replica) -> bool {
 pub(super) fn deadlines(deployment: &Deployment, replica: &Replica) -> Vec<Timestamp> {
     match replica.phase {
         Phase::Draining { since, .. } => {
-            vec![since + BARRIER_TIMEOUT, since + grace(deployment, replica)]
+            vec![
+                since + report_limit(deployment, replica),
+                since + grace(deployment, replica),
+            ]
         }
         Phase::Active | Phase::Stopping => Vec::new(),
     }

@@ -129,6 +129,17 @@ fn only_replica_may_finish_its_requests_in_a_rollout() {
 }
 
 #[test]
+fn slow_node_gets_more_time_while_the_service_is_up() {
+    let after = Duration::from_secs(5);
+
+    assert!(stopped(&draining(service(2, "a"), service(1, "a")), after).is_empty());
+    assert_eq!(
+        stopped(&draining(service(1, "a"), service(0, "a")), after).len(),
+        1
+    );
+}
+
+#[test]
 fn node_reports_again_when_replica_is_released() {
     let mut cluster = draining(service(3, "a"), service(1, "a"));
     let (node, index) = (NodeName::new("n1"), cluster.state.index);
