@@ -571,6 +571,7 @@ fn drain_and_status_report_a_provider_that_is_down() {
     site.fail_to_read();
     assert_eq!(site.state(), DnsNameState::Failed);
     assert!(!site.list().is_withdrawing(&node));
+    assert!(site.list().awaits_provider(&node));
     assert_eq!(
         site.list().drain_warnings(&node),
         ["shop.example.com still leads to n3: no response"]
@@ -580,6 +581,7 @@ fn drain_and_status_report_a_provider_that_is_down() {
 
     site.run(5);
     assert!(site.list().drain_warnings(&node).is_empty());
+    assert!(!site.list().awaits_provider(&node));
 }
 
 #[test]

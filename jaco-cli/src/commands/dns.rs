@@ -86,6 +86,11 @@ pub(super) async fn wait_for_withdrawal(context: &Context, hostname: &str) -> Re
             for warning in list.drain_warnings(&node) {
                 context.printer.note(&format!("warning: {warning}"));
             }
+            if list.awaits_provider(&node) {
+                return Err(Failure::NotConverged(format!(
+                    "DNS records still lead to {node}; keep it running, and repeat this command"
+                )));
+            }
             break;
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -67,6 +67,14 @@ impl DnsZoneList {
         names.any(|row| row.leaving.contains(node))
     }
 
+    /// Returns true if a node stays in the records of a name until the provider accepts a change.
+    pub fn awaits_provider(&self, node: &NodeName) -> bool {
+        let mut names = self.zones.iter().flat_map(|zone| &zone.names);
+
+        self.is_withdrawing(node)
+            || names.any(|row| row.state == DnsNameState::Failed && row.nodes.contains(node))
+    }
+
     /// Returns a warning for each name that still leads to a drained node.
     pub fn drain_warnings(&self, node: &NodeName) -> Vec<String> {
         let mut warnings = Vec::new();
