@@ -177,6 +177,9 @@ pub(crate) struct RestoreArgs {
     /// again
     #[arg(long)]
     pub(crate) revoke_tokens: bool,
+    /// Keep the file's tokens valid, even those that were revoked after it was written
+    #[arg(long, conflicts_with_all = ["destination", "revoke_tokens"], hide = true)]
+    pub(crate) keep_tokens: bool,
     /// Configuration file of jacod
     #[arg(long, env = "JACO_CONFIG", value_name = "FILE", hide = true)]
     pub(crate) config: Option<PathBuf>,
@@ -189,7 +192,7 @@ impl RestoreArgs {
             file: self.input.clone()?,
             state_key: self.state_key.clone(),
             name: self.name.clone(),
-            keep_tokens: !self.revoke_tokens,
+            keep_tokens: self.keep_tokens,
             config: self.config.clone(),
         })
     }
@@ -211,4 +214,27 @@ pub(crate) struct ImportStateArgs {
     /// Configuration file of jacod
     #[arg(long, env = "JACO_CONFIG", value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches};
+
+    use super::*;
+
+    #[test]
+    fn restore_of_a_file_keeps_tokens_only_on_request() {
+        for (flag, keeps_tokens) in [
+            (None, false),
+            (Some("--revoke-tokens"), false),
+            (Some("--keep-tokens"), true),
+        ] {
+            let words = ["restore", "--input", "file"].into_iter().chain(flag);
+            let command = RestoreArgs::augment_args(Command::new("restore"));
+            let matches = command.try_get_matches_from(words).unwrap();
+
+            let args = RestoreArgs::from_arg_matches(&matches).unwrap();
+            assert_eq!(args.as_import().unwrap().keep_tokens, keeps_tokens);
+        }
+    }
 }

@@ -66,7 +66,7 @@ pub(crate) async fn restore(
     args: &args::ImportStateArgs,
 ) -> Result<(), Failure> {
     let consequence = "Tokens that were revoked after this backup will work again. To prevent \
-                       that, use `jaco backup import-state` without --keep-tokens.";
+                       that, omit --keep-tokens.";
     super::confirm::confirm(context, consequence, !args.keep_tokens)?;
 
     let wanted = Restore {

@@ -209,7 +209,13 @@ fn backup_during_writes_restores_on_a_new_host() {
     let output = restore(
         second,
         &file,
-        &["--state-key", &key, "--name", &second.name()],
+        &[
+            "--state-key",
+            &key,
+            "--name",
+            &second.name(),
+            "--keep-tokens",
+        ],
     );
     let printed = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{printed}");
