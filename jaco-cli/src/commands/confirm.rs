@@ -23,6 +23,14 @@ pub(super) fn confirm(context: &Context, consequence: &str, yes: bool) -> Result
     Err(Failure::Silent(NOT_CONFIRMED))
 }
 
+/// Confirms a loss of data. Unlike [`confirm`], it also shows `consequence` if it does not ask.
+pub(super) fn confirm_loss(context: &Context, consequence: &str, yes: bool) -> Result<(), Failure> {
+    if !is_asking(yes) {
+        context.printer.note(consequence);
+    }
+    confirm(context, consequence, yes)
+}
+
 /// Returns true if [`confirm`] would ask.
 pub(super) fn is_asking(yes: bool) -> bool {
     !yes && io::stdin().is_terminal()

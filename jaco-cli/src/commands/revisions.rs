@@ -7,7 +7,7 @@ use jaco_core::view::deployment::DeploymentDetail;
 use jaco_core::view::volume::VolumeList;
 
 use super::apply::print_changes;
-use super::confirm::confirm;
+use super::confirm::{confirm, confirm_loss};
 use super::preview::named;
 use super::target::{CommandTarget, deployment_or_local};
 use super::waiting::{conclude, for_deletion};
@@ -40,7 +40,7 @@ pub(crate) async fn delete(context: &Context, args: DeleteArgs) -> Result<(), Fa
          volumes and the variables of `jaco env` are kept, and `jaco undelete` brings it back for \
          a week."
     );
-    confirm(context, &consequence, yes)?;
+    confirm_loss(context, &consequence, yes)?;
 
     let client = client(&context.global)?;
     let request = messages::NameRequest {

@@ -10,7 +10,7 @@ use jaco_core::view::status::Status;
 use jaco_core::view::stopping;
 use serde::Serialize;
 
-use super::confirm::{confirm, is_asking};
+use super::confirm::confirm_loss;
 use super::preview::named;
 use super::target::CommandTarget;
 use super::waiting::{for_deployment, for_revision, for_stop, known_revision};
@@ -62,10 +62,7 @@ pub(crate) async fn stop(
             names.join(", "),
             target.deployment
         );
-        if !is_asking(yes) {
-            context.printer.note(&consequence);
-        }
-        confirm(context, &consequence, yes)?;
+        confirm_loss(context, &consequence, yes)?;
     }
 
     let changes = services.into_iter().map(|service| (service, 0)).collect();
