@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::cluster::Outcome;
 use crate::error::Error;
-use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
+use crate::manifest::spec::{DeploymentSpec, Placement, ServiceSpec};
 
 pub use crate::cluster::changes::{Change, ChangeAction};
 
@@ -126,6 +126,11 @@ fn named_services(services: &BTreeMap<crate::id::ServiceName, ServiceSpec>) -> I
         let mut flat = fields(service);
         flat.extend(fields(&service.container));
         flat.extend(fields(&service.extras()));
+
+        // A stop changes the stored placement of a global service, but not the declared one.
+        if flat.remove("stopped_global").is_some() {
+            flat.insert("placement".to_owned(), serde_json::json!(Placement::Global));
+        }
 
         let labels = service.container.declared_labels();
         flat.insert("labels".to_owned(), serde_json::json!(labels));

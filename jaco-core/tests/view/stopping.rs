@@ -6,6 +6,7 @@ use std::sync::Arc;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::apply::rollback_target;
 use jaco_core::node::containers::gates::gates;
+use jaco_core::view::changes::changes;
 use jaco_core::view::deployment::{detail, history};
 use jaco_core::view::revision_diff::{RevisionRange, diff};
 use jaco_core::view::status::status;
@@ -142,6 +143,9 @@ fn global_service_stops_and_returns_to_every_node() {
         shop::converge(&mut cluster, |_| {});
         assert!(shop::replicas(&cluster, "app").is_empty());
         assert!(cluster.apply(shop::scale("app", 2)).is_err());
+
+        let stopped = cluster.state.deployments["shop"].spec();
+        assert_eq!(changes(Some(&*declared), stopped)[0].keys, ["replicas"]);
 
         cluster.must(start);
         shop::converge(&mut cluster, |_| {});
