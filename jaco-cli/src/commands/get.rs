@@ -29,6 +29,7 @@ pub(crate) async fn run(context: &Context, command: GetCommand) -> Result<(), Fa
         GetCommand::Deployments => {
             let list = with_retries(|| client.get_deployments(query(""))).await?;
             let report = status::verdicts(context, "").await?;
+            status::warn_if_stale(context, &report);
             printer.document(&sorted(&list)?, |_| {
                 status::deployments(&report, &list.deployments)
             })
@@ -58,6 +59,7 @@ pub(crate) async fn run(context: &Context, command: GetCommand) -> Result<(), Fa
             };
             let detail = with_retries(|| client.get_deployment(query.clone())).await?;
             let report = status::verdicts(context, &name).await?;
+            status::warn_if_stale(context, &report);
             printer.document(&detail, |detail| deployment(detail, &report))
         }
         GetCommand::Replica { id } => {

@@ -14,6 +14,7 @@ use jaco_core::view::status::{DeploymentRow, ReplicaList, ScheduledJobRow, Statu
 
 use super::cert;
 use super::target::{CommandTarget, deployment_of_environment, local_deployment};
+use super::waiting::read_report;
 use crate::args::StatusArgs;
 use crate::clock::now;
 use crate::connection::{client, with_retries};
@@ -54,9 +55,7 @@ pub(crate) async fn ps(context: &Context, target: Option<&str>) -> Result<(), Fa
     let request = request(context, target.or(local.as_deref())).await?;
 
     let report = with_retries(|| client.report(request.clone())).await?;
-    if report.stale {
-        context.printer.note(STALE);
-    }
+    warn_if_stale(context, &report);
 
     let list = ReplicaList {
         replicas: report.status.replicas,
@@ -121,14 +120,13 @@ fn render(report: &StatusReport) -> String {
 
 /// Reads the verdicts for a table of deployments: of one, or of all for an empty name.
 pub(super) async fn verdicts(context: &Context, deployment: &str) -> Result<StatusReport, Failure> {
-    let client = client(&context.global)?;
-    let request = messages::StatusRequest {
-        deployment: deployment.to_owned(),
-        service: String::new(),
-        consistent: context.global.consistent,
-    };
+    read_report(context, deployment, context.global.consistent).await
+}
 
-    with_retries(|| client.report(request.clone())).await
+pub(super) fn warn_if_stale(context: &Context, report: &StatusReport) {
+    if report.stale {
+        context.printer.note(STALE);
+    }
 }
 
 /// Formats the verdicts on the `shown` deployments.

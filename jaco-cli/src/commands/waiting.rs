@@ -166,11 +166,19 @@ pub(super) fn known_revision(deployment: &str, revision: u64) -> AppliedRevision
 }
 
 pub(super) async fn read(context: &Context, deployment: &str) -> Result<StatusReport, Failure> {
+    read_report(context, deployment, true).await
+}
+
+pub(super) async fn read_report(
+    context: &Context,
+    deployment: &str,
+    consistent: bool,
+) -> Result<StatusReport, Failure> {
     let client = client(&context.global)?;
     let request = messages::StatusRequest {
         deployment: deployment.to_owned(),
         service: String::new(),
-        consistent: true,
+        consistent,
     };
 
     with_retries(|| client.report(request.clone())).await
