@@ -27,38 +27,44 @@ pub(crate) struct DeployArgs {
     /// Folder of the project, or its jaco.yaml; a missing jaco.yaml is written for you
     #[arg(value_name = "PROJECT", value_parser = manifest_path(), default_value = ".")]
     pub(crate) jaco: PathBuf,
-    #[command(flatten)]
-    pub(crate) files: ComposeFiles,
     /// Domain for the services that publish a web port, or <domain>=<service>:<port>, used to write
     /// a missing jaco.yaml
     #[arg(long, value_parser = domain)]
     pub(crate) domain: Option<String>,
+    /// Build nothing, and keep the images of the last build
+    #[arg(long, conflicts_with_all = ["on", "no_cache"])]
+    pub(crate) no_build: bool,
+    /// Deploy for the first time without the data that the project has on this machine
+    #[arg(long)]
+    pub(crate) start_empty: bool,
+    /// Copy that data to the cluster and stop its docker compose stack, without asking
+    #[arg(long, conflicts_with_all = ["start_empty", "no_wait", "dry_run"])]
+    pub(crate) move_in: bool,
+    #[command(flatten)]
+    pub(crate) flags: ApplyFlags,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ApplyFlags {
+    #[command(flatten)]
+    pub(crate) files: ComposeFiles,
     /// Build on this node instead of with the local Docker
     #[arg(long, value_name = "NODE")]
     pub(crate) on: Option<String>,
     /// Build every step again, and replace the images even if their inputs are unchanged
     #[arg(long)]
     pub(crate) no_cache: bool,
-    /// Build nothing, and keep the images of the last build
-    #[arg(long, conflicts_with_all = ["on", "no_cache"])]
-    pub(crate) no_build: bool,
     /// Resolve image tags again and update to the images that they now point to
     #[arg(long, conflicts_with = "images_from")]
     pub(crate) pull: bool,
     /// Show what would change, and build and change nothing
-    #[arg(long, conflicts_with = "move_in")]
+    #[arg(long)]
     pub(crate) dry_run: bool,
     /// Reject files outside the project and variables from your environment
     #[arg(long)]
     pub(crate) strict: bool,
     #[command(flatten)]
     pub(crate) inputs: InputArgs,
-    /// Deploy for the first time without the data that the project has on this machine
-    #[arg(long)]
-    pub(crate) start_empty: bool,
-    /// Copy that data to the cluster and stop its docker compose stack, without asking
-    #[arg(long, conflicts_with_all = ["start_empty", "no_wait"])]
-    pub(crate) move_in: bool,
     #[command(flatten)]
     pub(crate) waiting: WaitArgs,
 }
@@ -85,37 +91,20 @@ pub(crate) enum ProjectData {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("on", |flag| flag.requires("build")))]
+#[command(mut_arg("no_cache", |flag| flag.requires("build")))]
 pub(crate) struct Apply {
     /// Folder of the project, or its jaco.yaml
     #[arg(value_name = "PROJECT", value_parser = manifest_path())]
     pub(crate) jaco: PathBuf,
-    #[command(flatten)]
-    pub(crate) inputs: InputArgs,
-    #[command(flatten)]
-    pub(crate) files: ComposeFiles,
-    /// Reject files outside the project and variables from your environment
-    #[arg(long)]
-    pub(crate) strict: bool,
     /// Build the images of services with `build:` first, using the local Docker; a dry run builds
     /// nothing and assumes the current images
     #[arg(long, conflicts_with = "images_from")]
     pub(crate) build: bool,
-    /// Build on this node instead of with the local Docker
-    #[arg(long, value_name = "NODE", requires = "build")]
-    pub(crate) on: Option<String>,
-    /// Build every step again, and replace the images even if their inputs are unchanged
-    #[arg(long, requires = "build")]
-    pub(crate) no_cache: bool,
-    /// Resolve image tags again and update to the images that they now point to
-    #[arg(long, conflicts_with = "images_from")]
-    pub(crate) pull: bool,
-    /// Show what would change without applying it
-    #[arg(long)]
-    pub(crate) dry_run: bool,
     #[arg(skip)]
     pub(crate) project_data: ProjectData,
     #[command(flatten)]
-    pub(crate) waiting: WaitArgs,
+    pub(crate) flags: ApplyFlags,
 }
 
 #[derive(Debug, Args)]

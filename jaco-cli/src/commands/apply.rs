@@ -29,7 +29,7 @@ pub(crate) async fn run(context: &Context, args: &Apply) -> Result<(), Failure> 
         confirm(
             context,
             "This ignores every setting of jaco.yaml.",
-            args.dry_run,
+            args.flags.dry_run,
         )?;
     }
 
@@ -41,35 +41,42 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
     let environment = context.environment.as_deref();
     let project = LoadedProject::load(
         context,
-        project::read_environment(&args.jaco, &args.files.compose, environment, args.strict)?,
-        &args.files,
-        &args.inputs,
+        project::read_environment(
+            &args.jaco,
+            &args.flags.files.compose,
+            environment,
+            args.flags.strict,
+        )?,
+        &args.flags.files,
+        &args.flags.inputs,
         BundlePurpose::Apply,
     )
     .await?;
     let manifests = &project.manifests;
-    let profiles = &args.files.profiles;
+    let profiles = &args.flags.files.profiles;
     let images = match project.promoted_builds()? {
         Some(images) => images,
-        None if args.build && args.dry_run => {
+        None if args.build && args.flags.dry_run => {
             build::current_images(context, manifests, profiles, ImageReuse::AsIfBuilt).await?
         }
         None if args.build => {
             let settings = BuildSettings {
-                if_revision: args.inputs.if_revision,
-                on: args.on.as_deref(),
-                no_cache: args.no_cache,
-                ..BuildSettings::local(&args.files, args.strict)
+                if_revision: args.flags.inputs.if_revision,
+                on: args.flags.on.as_deref(),
+                no_cache: args.flags.no_cache,
+                ..BuildSettings::local(&args.flags.files, args.flags.strict)
             };
             build::images(context, manifests, settings).await?
         }
         None => {
-            let reuse = ImageReuse::Apply { pull: args.pull };
+            let reuse = ImageReuse::Apply {
+                pull: args.flags.pull,
+            };
             build::current_images(context, manifests, profiles, reuse).await?
         }
     };
 
-    let (bundle, _) = project.resolve(args.strict, &images)?;
+    let (bundle, _) = project.resolve(args.flags.strict, &images)?;
     let Some(mut stack) = StackMove::plan(context, &bundle, args).await? else {
         return submit(context, args, bundle).await;
     };
@@ -77,7 +84,7 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
     let plan = stack.plan.clone();
     let deploy = async {
         // The stack may have written to its small binds until it stopped.
-        let (mut last, _) = project.resolve(args.strict, &images)?;
+        let (mut last, _) = project.resolve(args.flags.strict, &images)?;
         keep_imported_kinds(&bundle, &mut last);
         plan.annotate(&mut last);
         submit(context, args, last).await
@@ -96,14 +103,14 @@ async fn submit(
     let request = |dry_run| messages::ApplyRequest {
         bundle: bytes.clone(),
         dry_run,
-        pull: args.pull,
+        pull: args.flags.pull,
     };
 
     let planned: AppliedRevision =
         with_retries(|| client.apply_for(&bundle, request(true))).await?;
     print_changes(context, &planned);
 
-    if args.dry_run {
+    if args.flags.dry_run {
         context.printer.document(&planned, |planned| {
             if planned.changed {
                 format!("Would apply revision: {}\n", planned.revision)
@@ -123,7 +130,7 @@ async fn submit(
     .await?;
 
     let line = revision_line(&applied);
-    if let Some(report) = conclude(context, &mut applied, args.waiting, line).await? {
+    if let Some(report) = conclude(context, &mut applied, args.flags.waiting, line).await? {
         print_implicit_volumes(context, &planned.changes, &report.status);
         print_urls(context.printer, &report.status);
 

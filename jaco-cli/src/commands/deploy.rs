@@ -20,34 +20,28 @@ pub(crate) async fn run(context: &Context, mut args: DeployArgs) -> Result<(), F
     // An environment needs files that cannot be generated.
     let is_new =
         args.jaco == Path::new(JACO) && !args.jaco.exists() && context.environment.is_none();
-    if is_new && !args.dry_run {
-        create_jaco_yaml(context, &args.files, args.domain.as_deref()).await?;
+    if is_new && !args.flags.dry_run {
+        create_jaco_yaml(context, &args.flags.files, args.domain.as_deref()).await?;
     } else if let Some(domain) = &args.domain {
         check_domain(context, &args, domain)?;
     }
 
     let project_data = if args.move_in {
         ProjectData::MoveIn
-    } else if args.start_empty || args.dry_run || context.environment.is_some() {
+    } else if args.start_empty || args.flags.dry_run || context.environment.is_some() {
         ProjectData::Ignore
     } else {
         ProjectData::Ask
     };
+    args.flags.waiting = args.flags.waiting.by_default();
     let apply = Apply {
         jaco: args.jaco,
-        files: args.files,
-        inputs: args.inputs,
-        strict: args.strict,
         build: !args.no_build,
-        on: args.on,
-        no_cache: args.no_cache,
-        pull: args.pull,
-        dry_run: args.dry_run,
         project_data,
-        waiting: args.waiting.by_default(),
+        flags: args.flags,
     };
     let applied = apply::apply(context, &apply).await?;
-    if args.dry_run {
+    if apply.flags.dry_run {
         return Ok(());
     }
 
@@ -73,7 +67,7 @@ fn enter_project(args: &mut DeployArgs) -> Result<(), Failure> {
     let Some(folder) = args.jaco.parent().filter(|folder| *folder != Path::new("")) else {
         return Ok(());
     };
-    for file in &mut args.files.compose {
+    for file in &mut args.flags.files.compose {
         if file != Path::new("-") {
             *file =
                 std::path::absolute(&*file).map_err(|error| exit::file("open", file, &error))?;
@@ -90,12 +84,16 @@ fn enter_project(args: &mut DeployArgs) -> Result<(), Failure> {
 fn check_domain(context: &Context, args: &DeployArgs, text: &str) -> Result<(), Failure> {
     let mut manifests = project::read_environment(
         &args.jaco,
-        &args.files.compose,
+        &args.flags.files.compose,
         context.environment.as_deref(),
-        args.strict,
+        args.flags.strict,
     )?;
     manifests.inputs_mut().is_offline = true;
-    let resolved = manifests.resolve(&args.files.profiles, args.strict, Builds::Assumed);
+    let resolved = manifests.resolve(
+        &args.flags.files.profiles,
+        args.flags.strict,
+        Builds::Assumed,
+    );
     let (Some(spec), Some(choice)) = (resolved.spec, DomainChoice::parse(text)) else {
         // The apply reports what is wrong with the files.
         return Ok(());

@@ -174,7 +174,7 @@ impl<'a> StackMove<'a> {
         let advice = if !is_supported {
             "that needs Linux here and version 0.3 on all nodes, so stop the stack and use `jaco \
              volume import`"
-        } else if !is_requested && (!is_asking(false) || args.waiting.is_declined()) {
+        } else if !is_requested && (!is_asking(false) || args.flags.waiting.is_declined()) {
             "pass --move-in to do that"
         } else {
             self.context.printer.note(&format!(
