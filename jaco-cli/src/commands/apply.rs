@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use jaco_client::{messages, project};
+use jaco_client::messages;
+use jaco_client::project::{self, Manifests};
 use jaco_core::error::Error;
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::bundle::take_bytes;
@@ -33,20 +34,28 @@ pub(crate) async fn run(context: &Context, args: &Apply) -> Result<(), Failure> 
         )?;
     }
 
-    apply(context, args).await.map(drop)
+    let manifests = read_manifests(context, args)?;
+    apply(context, args, manifests).await.map(drop)
+}
+
+pub(super) fn read_manifests(context: &Context, args: &Apply) -> Result<Manifests, Error> {
+    project::read_environment(
+        &args.jaco,
+        &args.flags.files.compose,
+        context.environment.as_deref(),
+        args.flags.strict,
+    )
 }
 
 /// Applies the deployment, printing its progress, and returns the resulting revision.
-pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevision, Failure> {
-    let environment = context.environment.as_deref();
+pub(super) async fn apply(
+    context: &Context,
+    args: &Apply,
+    manifests: Manifests,
+) -> Result<AppliedRevision, Failure> {
     let project = LoadedProject::load(
         context,
-        project::read_environment(
-            &args.jaco,
-            &args.flags.files.compose,
-            environment,
-            args.flags.strict,
-        )?,
+        manifests,
         &args.flags.files,
         &args.flags.inputs,
         BundlePurpose::Apply,

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use jaco_client::project::{self, JACO};
+use jaco_client::project::{self, JACO, Manifests};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Builds, DomainChoice};
@@ -11,7 +11,7 @@ use super::confirm::confirm;
 use super::project_path::require_manifest;
 use super::target::find_deployment;
 use super::{apply, init};
-use crate::args::{Apply, ComposeFiles, DeployArgs, ProjectData};
+use crate::args::{Apply, DeployArgs, ProjectData};
 use crate::{Context, Failure, exit};
 
 pub(crate) async fn run(context: &Context, mut args: DeployArgs) -> Result<(), Failure> {
@@ -20,8 +20,9 @@ pub(crate) async fn run(context: &Context, mut args: DeployArgs) -> Result<(), F
     // An environment needs files that cannot be generated.
     let is_new =
         args.jaco == Path::new(JACO) && !args.jaco.exists() && context.environment.is_none();
-    if is_new && !args.flags.dry_run {
-        create_jaco_yaml(context, &args.flags.files, args.domain.as_deref()).await?;
+    let mut generated = None;
+    if is_new {
+        generated = Some(create_jaco_yaml(context, &args).await?);
     } else if let Some(domain) = &args.domain {
         check_domain(context, &args, domain)?;
     }
@@ -40,7 +41,11 @@ pub(crate) async fn run(context: &Context, mut args: DeployArgs) -> Result<(), F
         project_data,
         flags: args.flags,
     };
-    let applied = apply::apply(context, &apply).await?;
+    let manifests = match generated {
+        Some(manifests) if apply.flags.dry_run => manifests,
+        _ => apply::read_manifests(context, &apply)?,
+    };
+    let applied = apply::apply(context, &apply, manifests).await?;
     if apply.flags.dry_run {
         return Ok(());
     }
@@ -111,12 +116,12 @@ fn check_domain(context: &Context, args: &DeployArgs, text: &str) -> Result<(), 
         .into())
 }
 
-/// Creates the missing `jaco.yaml`, using a trial domain if no domain is specified.
-async fn create_jaco_yaml(
-    context: &Context,
-    files: &ComposeFiles,
-    domain: Option<&str>,
-) -> Result<(), Failure> {
+/// Creates the missing `jaco.yaml`, using a trial domain if no domain is specified. A dry run only
+/// returns the manifests with it.
+async fn create_jaco_yaml(context: &Context, args: &DeployArgs) -> Result<Manifests, Failure> {
+    let files = &args.flags.files;
+    let domain = args.domain.as_deref();
+
     let mut neighbours = files.compose.iter().map(|file| file.with_file_name(JACO));
     if let Some(own) = neighbours.find(|path| path.exists()) {
         let message = format!(
@@ -141,7 +146,13 @@ async fn create_jaco_yaml(
     manifests.set_jaco_text(starter.text.clone());
     manifests.inputs_mut().is_offline = true;
     if let Some(spec) = manifests.resolve(profiles, false, Builds::Assumed).spec {
-        check_name(context, &spec).await?;
+        check_name(context, &spec, args.flags.dry_run).await?;
+    }
+    manifests.inputs_mut().is_offline = false;
+
+    if args.flags.dry_run {
+        context.printer.note(&format!("Would write {JACO}."));
+        return Ok(manifests);
     }
 
     init::write(context, &starter)?;
@@ -149,12 +160,16 @@ async fn create_jaco_yaml(
 
     let note = format!("Wrote {JACO}. You can edit it and run `jaco deploy` again at any time.");
     context.printer.note(&note);
-    Ok(())
+    Ok(manifests)
 }
 
 /// Keeps a new project from replacing another whose folder has the same name. A pipeline that has
 /// its `jaco.yaml` written in every run can still update its own services.
-async fn check_name(context: &Context, spec: &DeploymentSpec) -> Result<(), Failure> {
+async fn check_name(
+    context: &Context,
+    spec: &DeploymentSpec,
+    dry_run: bool,
+) -> Result<(), Failure> {
     let name = spec.name.as_str();
     let Some(existing) = find_deployment(context, name).await? else {
         return Ok(());
@@ -176,6 +191,6 @@ async fn check_name(context: &Context, spec: &DeploymentSpec) -> Result<(), Fail
     confirm(
         context,
         "This replaces it, and takes over its volumes.",
-        false,
+        dry_run,
     )
 }

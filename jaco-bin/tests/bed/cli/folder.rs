@@ -19,6 +19,8 @@ services:
 
 const SESSION: &str = r#"
 node-1$ mkdir app; echo "FROM $REGISTRY/web:1" > app/Dockerfile
+node-1$ jaco deploy --dry-run --domain shop.test && test ! -e jaco.yaml
+  Would apply revision: 1
 node-1$ jaco init --domain shop.test && echo '    tls: off' >> jaco.yaml
   then `jaco deploy`
 node-1$ jaco plan
