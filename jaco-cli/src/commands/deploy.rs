@@ -6,11 +6,12 @@ use jaco_client::project::{self, JACO, Manifests};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Builds, DomainChoice};
+use jaco_core::view::losses;
 
 use super::confirm::confirm;
 use super::project_path::require_manifest;
 use super::target::find_deployment;
-use super::{apply, init};
+use super::{apply, init, waiting};
 use crate::args::{Apply, DeployArgs, ProjectData};
 use crate::{Context, Failure, exit};
 
@@ -163,8 +164,7 @@ async fn create_jaco_yaml(context: &Context, args: &DeployArgs) -> Result<Manife
     Ok(manifests)
 }
 
-/// Keeps a new project from replacing another whose folder has the same name. A pipeline that has
-/// its `jaco.yaml` written in every run can still update its own services.
+/// Keeps a new project from replacing another whose folder has the same name.
 async fn check_name(
     context: &Context,
     spec: &DeploymentSpec,
@@ -174,20 +174,10 @@ async fn check_name(
     let Some(existing) = find_deployment(context, name).await? else {
         return Ok(());
     };
-    let advice = "run `jaco init`, and check `deployment:` in the jaco.yaml that it writes";
+    let report = waiting::read(context, name).await?;
 
-    let mut services = existing.services.iter().map(|row| &row.service);
-    if let Some(other) = services.find(|service| !spec.services.contains_key(*service)) {
-        let message = format!(
-            "a deployment \"{name}\" exists, and this project lacks its service \"{other}\"; \
-             {advice}"
-        );
-        return Err(Error::invalid("deployment", message).into());
-    }
-
-    context.printer.note(&format!(
-        "notice: a deployment \"{name}\" exists; if it belongs to another project, {advice}"
-    ));
+    let notice = losses::check_takeover(&existing, &report.status, spec)?;
+    context.printer.note(&format!("notice: {notice}"));
     confirm(
         context,
         "This replaces it, and takes over its volumes.",

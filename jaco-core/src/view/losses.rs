@@ -3,11 +3,15 @@
 
 use std::collections::BTreeSet;
 
+use super::deployment::DeploymentDetail;
+use super::status::Status;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::{ClusterState, precheck};
+use crate::error::Error;
 use crate::id::ServiceName;
 use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, Mount, MountSource, ServiceSpec};
+use crate::manifest::starter::is_trial_domain;
 use crate::volumes::unprotected::replaced_volumes;
 
 /// Returns the warnings about a new spec. None quotes the value of a variable.
@@ -302,4 +306,50 @@ fn named_volumes<'a>(
             )),
             _ => None,
         })
+}
+
+/// Checks that a project with a generated `jaco.yaml` may replace the deployment of its name, and
+/// returns a notice about that. A pipeline that generates the file in every run passes.
+///
+/// # Errors
+///
+/// `validation_failed` if the project lacks a service of the deployment, or all of its domains.
+pub fn check_takeover(
+    existing: &DeploymentDetail,
+    status: &Status,
+    spec: &DeploymentSpec,
+) -> Result<String, Error> {
+    let name = &spec.name;
+    let advice = "run `jaco init`, and check `deployment:` in the jaco.yaml that it writes";
+    let lacks = |kind: &str, item: &str| {
+        let message = format!(
+            "a deployment \"{name}\" exists, and this project lacks its {kind} \"{item}\"; {advice}"
+        );
+        Error::invalid("deployment", message)
+    };
+
+    let mut services = existing.services.iter().map(|row| &row.service);
+    if let Some(service) = services.find(|service| !spec.services.contains_key(*service)) {
+        return Err(lacks("service", service.as_str()));
+    }
+
+    // A trial domain can differ between two runs of the same command.
+    let domains: BTreeSet<&str> = status
+        .routes
+        .iter()
+        .map(|route| route.domain.as_str())
+        .filter(|domain| !is_trial_domain(domain))
+        .collect();
+    if let Some(domain) = domains.first()
+        && !spec
+            .routes
+            .iter()
+            .any(|route| domains.contains(route.domain.as_str()))
+    {
+        return Err(lacks("domain", domain));
+    }
+
+    Ok(format!(
+        "a deployment \"{name}\" exists; if it belongs to another project, {advice}"
+    ))
 }

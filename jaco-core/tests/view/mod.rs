@@ -12,6 +12,7 @@ mod redaction;
 mod revision_diff;
 mod slow_paths;
 mod stopping;
+mod takeover;
 mod top;
 mod usage_history;
 mod verdicts;

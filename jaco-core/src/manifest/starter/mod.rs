@@ -51,6 +51,11 @@ pub fn trial_domain(deployment: &str, address: IpAddr) -> String {
     format!("{deployment}.{address}{TRIAL}")
 }
 
+/// Returns true for a domain that [`trial_domain`] or [`trial_address`] may have chosen.
+pub(crate) fn is_trial_domain(domain: &str) -> bool {
+    domain.ends_with(TRIAL) || is_address(domain)
+}
+
 /// Returns the first of `addresses` that can get a certificate, and is not among the `routed`
 /// domains.
 pub fn trial_address<'a>(
