@@ -15,6 +15,7 @@ use jaco_core::manifest::{Bundle, parse};
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, capacity, node_report, seen};
 
+use crate::support::Project;
 use crate::support::shop::only;
 
 /// Creates a cluster with the tokens `plain` and `all`, and one without each extra right.
@@ -276,5 +277,20 @@ fn volumes_named_like_the_deployment_need_no_right() {
     for declared in ["{}", "{external: true, name: jaco_shop_db}"] {
         let command = manifests("volumes: [db:/db]", &format!("volumes: {{db: {declared}}}"));
         write(&mut cluster(&[]), "plain", command).unwrap();
+    }
+}
+
+#[test]
+fn name_collision_names_only_a_deployment_of_the_token() {
+    let mut cluster = cluster(&[]);
+    let other = Project::default().spec("deployment: shop-eu\n", "services: {web: {image: a}}");
+    cluster.deploy(other).unwrap();
+
+    for (token, is_named) in [("all", true), ("bound", false)] {
+        let command = compose("services: {web: {image: a}, eu-web: {image: a}}");
+        let refusal = replay(&mut cluster, token, command).unwrap_err();
+
+        assert_eq!(refusal.details["field"], "services.eu-web");
+        assert_eq!(refusal.message.contains("shop-eu"), is_named, "{refusal}");
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::access::Rights;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentKind, Domain, NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, NetworkMode, Placement, Protocol, ServiceSpec};
@@ -104,7 +105,11 @@ impl<'a> Claims<'a> {
 
     /// Checks for container name collisions, such as deployment `a-b` with service `c` and
     /// deployment `a` with service `b-c`.
-    pub(super) fn check_replica_ids(&self, other: &DeploymentSpec) -> Result<(), Error> {
+    pub(super) fn check_replica_ids(
+        &self,
+        other: &DeploymentSpec,
+        rights: &Rights,
+    ) -> Result<(), Error> {
         let collisions = other.services.keys().filter_map(|theirs| {
             let ours = self.prefixes.get(&format!("{}-{theirs}", other.name))?;
             Some((ours, theirs))
@@ -112,11 +117,13 @@ impl<'a> Claims<'a> {
         let Some((name, theirs)) = collisions.min() else {
             return Ok(());
         };
-        let message = format!(
-            "replica names of service \"{name}\" would collide with those of service \"{theirs}\" \
-             in deployment \"{}\"",
-            other.name
-        );
+        let owner = if rights.covers(&other.name) {
+            format!("service \"{theirs}\" in deployment \"{}\"", other.name)
+        } else {
+            "another deployment".to_owned()
+        };
+        let message =
+            format!("replica names of service \"{name}\" would collide with those of {owner}");
         Err(Error::new(ErrorCode::ValidationFailed, message)
             .with("field", format!("services.{name}")))
     }

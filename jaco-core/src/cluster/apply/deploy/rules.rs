@@ -44,7 +44,7 @@ pub(in crate::cluster) fn check(
     {
         claims.check_ports(other.spec())?;
         claims.check_domains(other.spec())?;
-        claims.check_replica_ids(other.spec())?;
+        claims.check_replica_ids(other.spec(), &caller.rights)?;
     }
     Ok(())
 }
