@@ -56,6 +56,15 @@ fn older_and_foreign_releases_are_rejected() {
 }
 
 #[test]
+fn upgrade_skips_no_minor_version() {
+    let release = Release::at(URL).unwrap();
+    release.follows(version("1.9.0")).unwrap();
+
+    let refusal = release.follows(version("1.8.9")).unwrap_err();
+    assert!(refusal.message.contains("one minor version"), "{refusal}");
+}
+
+#[test]
 fn tarball_must_match_its_listed_checksum() {
     let release = Release::at(URL).unwrap();
     let (sum, other) = (sha256_hex(b"this one"), sha256_hex(b"another"));
