@@ -30,18 +30,8 @@ pub(crate) struct LineageRecord {
     pub(crate) origins: BTreeMap<ReplicaId, u64>,
     /// The identities that wait for a replica, oldest first.
     pub(crate) vacant: Vec<VacantIdentity>,
-    /// The host name that each service's first replica has taken over from docker compose.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) adopted: BTreeMap<ServiceName, String>,
-    /// Those of its further replicas.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) adopted_siblings: BTreeMap<ServiceName, Vec<String>>,
-    /// The node on which each service stays that has used its host under docker compose.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) hosts: BTreeMap<ServiceName, NodeName>,
-    /// The `name` that each volume from docker compose had there, by its key.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) volume_names: BTreeMap<String, String>,
+    /// The names and hosts from docker compose. Its `node` is unset, since the data records that.
+    pub(crate) compose: ComposeOrigin,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,17 +46,6 @@ pub(crate) struct VacantIdentity {
 impl LineageRecord {
     pub(crate) fn of(state: &ClusterState, name: &DeploymentName) -> Self {
         state.record(name.as_str()).unwrap_or_default()
-    }
-
-    /// Returns the part that a bundle needs to restore the deployment.
-    pub(crate) fn compose_origin(self) -> ComposeOrigin {
-        ComposeOrigin {
-            hostnames: self.adopted,
-            siblings: self.adopted_siblings,
-            volume_names: self.volume_names,
-            hosts: self.hosts,
-            node: None,
-        }
     }
 
     pub(crate) fn add_vacant(&mut self, identity: VacantIdentity) {
@@ -126,9 +105,10 @@ impl LineageRecord {
 
     fn name_of(&self, deployment: &DeploymentName, service: &ServiceName, origin: u64) -> String {
         let adopted = match origin.checked_sub(2) {
-            None => self.adopted.get(service),
+            None => self.compose.hostnames.get(service),
             Some(position) => self
-                .adopted_siblings
+                .compose
+                .siblings
                 .get(service)
                 .and_then(|names| names.get(position as usize)),
         };

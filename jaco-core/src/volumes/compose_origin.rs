@@ -15,7 +15,7 @@ pub(super) fn restore(
     bundle: &mut Bundle,
     spec: &mut DeploymentSpec,
 ) -> Result<(), Error> {
-    let mut origin = LineageRecord::of(state, &spec.name).compose_origin();
+    let mut origin = LineageRecord::of(state, &spec.name).compose;
     origin.extend(bundle.compose_origin().unwrap_or_default());
     if origin == ComposeOrigin::default() {
         return Ok(());

@@ -29,19 +29,19 @@ pub(super) fn record(
     };
 
     let mut lineage = LineageRecord::of(state, &spec.name);
-    lineage.adopted.extend(
+    lineage.compose.hostnames.extend(
         origin
             .hostnames
             .into_iter()
             .filter(|(service, name)| is_new(service) && is_generated_hostname(name)),
     );
-    lineage.hosts.extend(
+    lineage.compose.hosts.extend(
         origin
             .hosts
             .into_iter()
             .filter(|(service, _)| is_new(service)),
     );
-    lineage.volume_names.extend(
+    lineage.compose.volume_names.extend(
         origin
             .volume_names
             .into_iter()
@@ -51,7 +51,7 @@ pub(super) fn record(
     for (service, names) in origin.siblings {
         if is_new(&service) && names.iter().all(|name| is_generated_hostname(name)) {
             reserve_siblings(state, spec, &service, names.len(), &mut lineage);
-            lineage.adopted_siblings.insert(service, names);
+            lineage.compose.siblings.insert(service, names);
         }
     }
     state.store_record(name, &lineage);
