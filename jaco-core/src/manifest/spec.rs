@@ -297,6 +297,24 @@ pub struct Constraint {
     pub value: String,
 }
 
+impl Constraint {
+    /// Returns true if a node meets the constraint. An unknown architecture meets every one.
+    pub(crate) fn admits<'a>(
+        &self,
+        hostname: &'a NodeName,
+        arch: Option<&'a str>,
+        label: impl FnOnce(&str) -> Option<&'a str>,
+    ) -> bool {
+        let actual = match &self.attribute {
+            Attribute::Hostname => Some(hostname.as_str()),
+            Attribute::Label(key) => label(key),
+            Attribute::Arch if arch.is_none() => return true,
+            Attribute::Arch => arch,
+        };
+        (actual == Some(self.value.as_str())) == self.equal
+    }
+}
+
 /// The node attribute that a constraint compares.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::stack::ComposeStack;
 use crate::cluster::node::NodeStatus;
 use crate::id::{NodeName, ServiceName};
-use crate::manifest::spec::{Attribute, DeploymentSpec, Placement, ServiceSpec};
+use crate::manifest::spec::{DeploymentSpec, Placement, ServiceSpec};
 use crate::view::cluster::{NodeInventory, NodeRow};
 use crate::view::volume::VolumeList;
 use crate::volumes::bind_layout::below;
@@ -70,12 +70,9 @@ fn suits(node: &NodeRow, service: &ServiceSpec) -> bool {
 
     is_listed
         && service.constraints.iter().all(|constraint| {
-            let actual = match &constraint.attribute {
-                Attribute::Hostname => Some(node.hostname.as_str()),
-                Attribute::Label(key) => node.labels.get(key).map(String::as_str),
-                // The list of nodes lacks it, and the apply checks it.
-                Attribute::Arch => return true,
-            };
-            (actual == Some(&constraint.value)) == constraint.equal
+            // The list of nodes lacks the architecture, which the apply checks.
+            constraint.admits(&node.hostname, None, |key| {
+                node.labels.get(key).map(String::as_str)
+            })
         })
 }

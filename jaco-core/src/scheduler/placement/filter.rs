@@ -114,16 +114,10 @@ pub(in crate::scheduler) fn is_equally_eligible(before: &Node, after: &Node) -> 
 }
 
 fn holds(node: &Node, constraint: &Constraint) -> bool {
-    if constraint.attribute == Attribute::Arch && node.engine().is_none() {
-        // The architecture is unknown while Docker is unreachable.
-        return true;
-    }
-    let actual = match &constraint.attribute {
-        Attribute::Hostname => Some(node.name.as_str()),
-        Attribute::Label(key) => node.label(key),
-        Attribute::Arch => node.engine().map(|engine| engine.arch.as_str()),
-    };
-    (actual == Some(constraint.value.as_str())) == constraint.equal
+    // The architecture is unknown while Docker is unreachable.
+    let arch = node.engine().map(|engine| engine.arch.as_str());
+
+    constraint.admits(&node.name, arch, |key| node.label(key))
 }
 
 /// Returns a reason to reject a node based on its load.
