@@ -3,6 +3,7 @@
 use super::blob_source::BindKind;
 use super::bundle::{BoundAs, Bundle};
 use super::findings::Findings;
+use super::merge::{volume_source, volume_target};
 use super::paths;
 use super::spec::{DeploymentSpec, MountSource};
 use super::yaml::{self, Value, YamlNode};
@@ -38,9 +39,9 @@ pub(crate) fn list(bundle: &Bundle, spec: &DeploymentSpec) -> Vec<BindMount> {
     };
 
     let describe = |service: &str, entry: &YamlNode| {
-        let (source, target) = source_and_target(entry)?;
+        let source = volume_source(entry)?;
         let path = paths::join_explicit("", source);
-        let target = paths::without_slash(target);
+        let target = paths::without_slash(&volume_target(entry)?);
         let mounts = &spec.services.get(service)?.container.mounts;
         let mount = mounts.iter().find(|mount| mount.target == target)?;
         let bound = *bundle.binds.get(&path)?;
@@ -121,17 +122,4 @@ pub(crate) fn remove_volume_names(bundle: &mut Bundle, keys: &[&String]) {
 fn document(bundle: &Bundle) -> Option<YamlNode> {
     let findings = Findings::default();
     yaml::parse(&bundle.compose, findings.open(""), &findings)
-}
-
-fn source_and_target(entry: &YamlNode) -> Option<(&str, &str)> {
-    match entry.as_text() {
-        Some(text) => {
-            let mut parts = text.split(':');
-            parts.next().zip(parts.next())
-        }
-        None => entry
-            .get("source")?
-            .as_text()
-            .zip(entry.get("target")?.as_text()),
-    }
 }

@@ -281,6 +281,14 @@ fn entire_value(node: &YamlNode) -> Option<String> {
     text.or_else(|| Some(super::yaml::to_value(node).to_string()))
 }
 
+/// Returns the source of `SOURCE:TARGET[:…]` or of the long form.
+pub(crate) fn volume_source(volume: &YamlNode) -> Option<&str> {
+    match volume.as_text() {
+        Some(text) => Some(text.split_once(':')?.0),
+        None => volume.get("source")?.as_text(),
+    }
+}
+
 /// Returns the target of `SOURCE:TARGET[:…]` or of the long form, where it defaults to the source.
 pub(crate) fn volume_target(node: &YamlNode) -> Option<String> {
     let target = match node.as_text() {

@@ -1,8 +1,9 @@
 //! Finds the container of a proxy, and reads what all proxies have: ports, flags and mounts.
 
 use super::route::{StarterRoute, Withheld};
-use super::service::{StarterService, volume_source};
+use super::service::StarterService;
 use crate::manifest::compose::public_port;
+use crate::manifest::merge::volume_source;
 use crate::manifest::merge::volume_target;
 use crate::manifest::yaml::{YamlNode, to_value};
 

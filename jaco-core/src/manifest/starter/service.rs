@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::manifest::compose::{tcp_port, web_port};
-use crate::manifest::merge::volume_target;
+use crate::manifest::merge::{volume_source, volume_target};
 use crate::manifest::yaml::{YamlEntry, YamlNode};
 
 /// Maximum length of a label that is interpreted, since many routes can refer to one label.
@@ -127,13 +127,6 @@ impl<'a> StarterService<'a> {
     pub(super) fn has_addresses(&self) -> bool {
         let mode = self.node.get("network_mode").and_then(YamlNode::as_text);
         matches!(mode, None | Some("" | "bridge" | "default"))
-    }
-}
-
-pub(super) fn volume_source(volume: &YamlNode) -> Option<&str> {
-    match volume.as_text() {
-        Some(text) => Some(text.split_once(':')?.0),
-        None => volume.get("source")?.as_text(),
     }
 }
 
