@@ -17,7 +17,7 @@ use super::waiting::WaitArgs;
     override_usage = "jaco backup <COMMAND>"
 )]
 pub(crate) struct BackupArgs {
-    /// Same as `jaco backup export-state`
+    /// Same as `jaco backup export-state`, but replaces an existing file
     #[arg(long, value_name = "FILE", required = true, hide = true)]
     pub(crate) output: Option<PathBuf>,
     #[command(subcommand)]
@@ -57,7 +57,7 @@ pub(crate) enum BackupCommand {
     },
     /// Save the cluster state to a file: deployments, secrets, certificates and tokens
     ExportState {
-        /// File to write, encrypted with the state key, or - for standard output
+        /// New file, encrypted with the state key, or - for standard output
         file: PathBuf,
     },
     /// Restore such a file, with this stopped host as the first member

@@ -27,10 +27,12 @@ pub(crate) async fn run(context: &Context, args: args::BackupArgs) -> Result<(),
         return Err(Error::invalid("--output", message).into());
     }
 
-    // clap requires `--output` without a subcommand.
-    let file = args.output.unwrap_or_default();
+    // clap requires `--output` without a subcommand. Scripts rely on it to replace the file.
+    let Some(command) = args.command else {
+        return export_state(context, &args.output.unwrap_or_default()).await;
+    };
 
-    match args.command.unwrap_or(BackupCommand::ExportState { file }) {
+    match command {
         BackupCommand::Store(args) => volume_store::set(context, args).await,
         BackupCommand::Create(args) => volume_copies::snapshot(context, args).await,
         BackupCommand::Status { deployment } => {
@@ -46,6 +48,10 @@ pub(crate) async fn run(context: &Context, args: args::BackupArgs) -> Result<(),
             file,
             state_key,
         } => volume::import_archive(context, volume, &file, state_key.as_deref()).await,
+        BackupCommand::ExportState { file } if file != Path::new("-") && file.is_file() => {
+            let message = format!("{} exists; name a new file", file.display());
+            Err(Error::invalid("file", message).into())
+        }
         BackupCommand::ExportState { file } => export_state(context, &file).await,
         BackupCommand::ImportState(args) => import_state(context, &args).await,
         BackupCommand::Schedule(args) => schedule(context, args).await,

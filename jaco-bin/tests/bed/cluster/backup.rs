@@ -161,6 +161,11 @@ fn backup_during_writes_restores_on_a_new_host() {
             .windows(SECRET.len())
             .any(|part| part == SECRET.as_bytes())
     );
+    let repeated = refusal(first, &["backup", "export-state", &file]);
+    assert!(
+        repeated.to_string().contains("name a new file"),
+        "{repeated}"
+    );
     let refusal = refusal(first, &["backup", "--output", "/dev/null"]);
     assert!(
         refusal.to_string().contains("not a regular file"),
