@@ -137,6 +137,20 @@ pub(super) async fn snapshots(context: &Context, deployment: String) -> Result<(
         ));
     }
 
+    for (volume, snapshots) in &history.volumes {
+        if snapshots
+            .windows(2)
+            .any(|pair| pair[0].origin != pair[1].origin)
+        {
+            context.printer.note(&format!(
+                "notice: backups from before a recovery, or from another cluster, never expire; \
+                 remove those that no cluster needs with `restic --repo <store>/{}/{volume} \
+                 forget <snapshot>`",
+                request.deployment
+            ));
+        }
+    }
+
     context.printer.document(&history, |history| {
         let rows = history.volumes.iter().flat_map(|(volume, snapshots)| {
             let volume = volume.strip_prefix(&prefix).unwrap_or(volume);
