@@ -280,3 +280,15 @@ fn env_file_accepts_cr_line_endings() {
     let web = project.web(JACO, &service("env_file: a.env"));
     assert_eq!(environment(&web), "A=1,B=2");
 }
+
+#[test]
+fn template_of_swarm_in_a_host_name_gets_a_notice() {
+    let compose = "services: {web: {image: web, hostname: 'web-{{.Task.Slot}}'}}";
+    let notices = Project::default().resolve(JACO, compose).notices;
+
+    assert!(
+        notices
+            .iter()
+            .any(|notice| notice.message.contains("not expanded"))
+    );
+}

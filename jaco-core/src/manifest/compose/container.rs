@@ -55,7 +55,7 @@ pub(super) fn container(
         logging: fields.take("logging", parts::logging),
         stop_signal: fields.take("stop_signal", string),
         stop_grace_period: fields.take("stop_grace_period", duration),
-        hostname: fields.take("hostname", string),
+        hostname: fields.take("hostname", hostname),
         domainname: fields.take("domainname", string),
         extra_hosts: fields.take_or_default("extra_hosts", parts::extra_hosts),
         dns: fields.take_or_default("dns", strings),
@@ -165,4 +165,14 @@ pub(super) fn unlabelled_privilege(
             key
         },
     })
+}
+
+fn hostname(view: View<'_>) -> Option<String> {
+    let name = string(view)?;
+    if name.contains("{{") {
+        view.notice(
+            "Swarm's templates are not expanded; remove `hostname` to give each replica its own",
+        );
+    }
+    Some(name)
 }
