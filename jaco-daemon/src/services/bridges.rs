@@ -45,12 +45,23 @@ impl BridgeService {
         let _guard = without_deadline(self.creating.lock()).await;
         while let Err(error) = self.bridges.ensure(bridge).await {
             if !self.clean_up_failed_create(bridge, &error).await {
-                return Err(error);
+                return Err(self.explain(error).await);
             }
         }
 
         let prepared = self.host.prepare_bridge(&bridge.interface).await;
         prepared.map_err(|error| RuntimeError::Refused(error.to_string()))
+    }
+
+    /// Adds the remedy to a failure that only an operator can resolve.
+    async fn explain(&self, error: RuntimeError) -> RuntimeError {
+        if let RuntimeError::Refused(reason) = &error
+            && let Ok(observed) = self.bridges.observe(&self.member.cluster()).await
+            && let Some(remedy) = bridges::explain_half_created(reason, &observed)
+        {
+            return RuntimeError::Refused(remedy);
+        }
+        error
     }
 
     /// Cleans up after the engine failed to create a network. Returns true if a missing iptables

@@ -155,6 +155,28 @@ pub fn is_orphaned(interface: &str, reason: &str, observed: &[ObservedBridge]) -
 /// The former name of [`is_orphaned`].
 pub use is_orphaned as is_left_over;
 
+/// The text before the ID and the bridge of the other network, in a conflict of Docker's driver.
+const DRIVER_CONFLICT: &str = "conflicts with network ";
+
+/// Returns the problem and its remedy if the error `reason` names a half-created network.
+///
+/// Docker's bridge driver stores a network before the engine does. After a stop in between, the
+/// driver restores it at every start, and reserves both its bridge name and its subnet. The API
+/// can neither list nor remove it.
+pub fn explain_half_created(reason: &str, observed: &[ObservedBridge]) -> Option<String> {
+    let (_, other) = reason.split_once(DRIVER_CONFLICT)?;
+    let (interface, _) = other.split_once('(')?.1.split_once(')')?;
+    let is_listed = observed.iter().any(|seen| seen.interface == interface);
+
+    (interface.starts_with("jaco-") && !is_listed).then(|| {
+        format!(
+            "Docker has a half-created network on {interface}; stop Docker, move \
+             network/files/local-kv.db out of its data directory, and start it. That removes all \
+             Docker networks of this host, and JACO re-creates only its own"
+        )
+    })
+}
+
 /// Extracts the missing iptables chains from Docker's error for a failed network creation.
 ///
 /// Docker creates its chains only at startup, and `nft flush ruleset`, which many firewall scripts
@@ -230,5 +252,24 @@ mod tests {
         assert_eq!(chains_in("-t nat -A POSTROUTING -j MASQUERADE", legacy), "");
         assert_eq!(chains_in(nat, "Permission denied"), "");
         assert_eq!(missing("network jaco_shop_back does not exist"), "");
+    }
+
+    #[test]
+    fn conflict_with_an_unlisted_network_has_a_remedy() {
+        let reason = "cannot create network 1f (jaco-8498-3bf3): conflicts with network 2e \
+                      (jaco-8498-3bf3): networks have same bridge name";
+        let listed = ObservedBridge {
+            engine_name: "jaco_shop_back".to_owned(),
+            interface: "jaco-8498-3bf3".to_owned(),
+            subnet: "10.244.1.0/24".to_owned(),
+        };
+
+        assert!(explain_half_created(reason, &[]).is_some());
+        assert_eq!(explain_half_created(reason, &[listed]), None);
+        assert_eq!(
+            explain_half_created(&reason.replace("jaco", "br"), &[]),
+            None
+        );
+        assert_eq!(explain_half_created("no space left on device", &[]), None);
     }
 }
