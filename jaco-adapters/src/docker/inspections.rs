@@ -2,12 +2,18 @@
 //! cost an inspection of all the others.
 //!
 //! The event stream owns the cache and invalidates it. Without a stream, nothing is cached.
+//!
+//! It also tracks the containers whose inspection hangs, so that only one observation waits for
+//! each of them.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jaco_core::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
 use parking_lot::Mutex;
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::{Notify, oneshot};
 
 /// Maximum age of an entry. The engine drops events if their reader is slow.
 const TTL: Duration = Duration::from_secs(10);
@@ -18,6 +24,11 @@ pub(super) struct InspectionCache {
     current: Mutex<HashMap<String, Inspection>>,
     /// The result of the last complete observation, however old.
     previous: Mutex<Vec<ObservedContainer>>,
+    /// The containers whose last observation may be outdated. A channel stays open while an
+    /// inspection hangs.
+    awaited: Mutex<HashMap<String, Option<oneshot::Receiver<()>>>>,
+    /// Notified when a hung inspection ends.
+    pub(super) recovered: Arc<Notify>,
 }
 
 #[derive(Debug)]
@@ -42,6 +53,8 @@ impl InspectionCache {
 
     /// Stores a result, unless the container had an event or another inspection in the meantime.
     pub(super) fn finish(&self, began: Instant, seen: &ObservedContainer) {
+        self.awaited.lock().remove(&seen.id);
+
         // An unchecked container becomes unhealthy without an event.
         let is_stable = seen.status == ContainerStatus::Running
             && seen.health != Some(HealthStatus::Unchecked)
@@ -55,6 +68,45 @@ impl InspectionCache {
     /// Stores a complete observation for [`Self::last_seen_running`].
     pub(super) fn remember(&self, seen: &[ObservedContainer]) {
         *self.previous.lock() = seen.to_vec();
+        self.awaited
+            .lock()
+            .retain(|id, _| seen.iter().any(|container| container.id == *id));
+    }
+
+    /// Counts a container as hung until `inspection` ends.
+    pub(super) fn watch_hung(
+        &self,
+        id: &str,
+        inspection: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let (mut sender, receiver) = oneshot::channel();
+        self.awaited.lock().insert(id.to_owned(), Some(receiver));
+
+        let recovered = Arc::clone(&self.recovered);
+        tokio::spawn(async move {
+            tokio::select! {
+                () = inspection => {}
+                () = sender.closed() => return,
+            }
+            drop(sender);
+            recovered.notify_one();
+        });
+    }
+
+    pub(super) fn is_hung(&self, id: &str) -> bool {
+        let mut awaited = self.awaited.lock();
+        let channel = awaited.get_mut(id).and_then(Option::as_mut);
+        channel.is_some_and(|channel| channel.try_recv() == Err(TryRecvError::Empty))
+    }
+
+    /// Records a start, after which the last observation describes an earlier run.
+    pub(super) fn note_start(&self, id: &str) {
+        self.awaited.lock().insert(id.to_owned(), None);
+    }
+
+    /// Returns true if a container has started or hung since its last inspection.
+    pub(super) fn is_awaited(&self, id: &str) -> bool {
+        self.awaited.lock().contains_key(id)
     }
 
     pub(super) fn last_seen_running(&self, id: &str) -> Option<ObservedContainer> {
@@ -126,5 +178,18 @@ mod tests {
             cache.finish(cache.begin("a"), &seen);
             assert_eq!(cache.get("a"), None);
         }
+    }
+
+    #[tokio::test]
+    async fn late_answer_asks_for_a_patient_inspection() {
+        let cache = InspectionCache::default();
+        cache.watch_hung("a", async {});
+        assert!(cache.is_hung("a"));
+
+        cache.recovered.notified().await;
+        assert!(!cache.is_hung("a") && cache.is_awaited("a"));
+
+        cache.finish(cache.begin("a"), &running());
+        assert!(!cache.is_awaited("a"));
     }
 }

@@ -237,7 +237,8 @@ impl ContainerRuntime for DockerRuntime {
     }
 
     async fn exposed_ports(&self, container_id: &str) -> Result<BTreeSet<u16>, RuntimeError> {
-        Ok(observe::exposed_ports(self.engine(), container_id).await?)
+        let cache = self.inspections.lock().upgrade().unwrap_or_default();
+        Ok(observe::exposed_ports(self.engine(), &cache, container_id).await?)
     }
 
     async fn usage(&self, container_id: &str) -> Result<Counters, RuntimeError> {

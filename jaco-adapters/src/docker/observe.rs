@@ -19,7 +19,7 @@ use jaco_core::node::containers::labels::{
 use jaco_core::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
 use jaco_core::time::Timestamp;
 
-use super::engine::{DockerEngine, SHORT_TIMEOUT};
+use super::engine::{DockerEngine, SHORT_TIMEOUT, no_answer};
 use super::error::DockerFailure;
 use super::inspections::InspectionCache;
 use super::roles;
@@ -36,6 +36,9 @@ const PROCESS_LIST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for which an engine that answers a ping is assumed to be unchanged. The engine starts four
 /// programs to describe itself.
 const DESCRIPTION_TTL: Duration = Duration::from_secs(30);
+
+/// Time after which the last observation of a running container replaces its inspection.
+const BRIEF_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of concurrent container inspections.
 const MAX_INSPECTIONS: usize = 8;
@@ -128,8 +131,15 @@ async fn inspect(
         return Ok(Some(seen));
     }
     let (began, paused) = (cache.begin(&id), ContainerStateStatusEnum::PAUSED);
-    let inspection = docker.inspect_container(&id, None::<InspectContainerOptions>);
-    match engine.within(SHORT_TIMEOUT, inspection).await {
+    // An engine that is only slow gets the full time in the observation after its late answer.
+    let is_known = is_running && cache.last_seen_running(&id).is_some() && !cache.is_awaited(&id);
+    let limit = if is_known {
+        BRIEF_TIMEOUT
+    } else {
+        SHORT_TIMEOUT
+    };
+
+    match inspect_unless_hung(engine, docker, cache, &id, limit).await {
         Ok(container) => {
             let has_timed_out = has_check_timed_out(&container);
             let mut seen = observed(container);
@@ -156,6 +166,33 @@ async fn inspect(
         }
         Err(failure) => Err(failure),
     }
+}
+
+/// Inspects a container. After a timeout, fails at once until the engine responds for it again.
+async fn inspect_unless_hung(
+    engine: &DockerEngine,
+    docker: &Docker,
+    cache: &InspectionCache,
+    id: &str,
+    limit: Duration,
+) -> Result<ContainerInspectResponse, DockerFailure> {
+    if cache.is_hung(id) {
+        return Err(no_answer(limit));
+    }
+
+    let began = tokio::time::Instant::now();
+    let inspection = docker.inspect_container(id, None::<InspectContainerOptions>);
+    let outcome = engine.within(limit, inspection).await;
+
+    if matches!(outcome, Err(DockerFailure::Unreachable(_))) && began.elapsed() >= limit {
+        let docker = docker.clone();
+        let container = id.to_owned();
+        cache.watch_hung(id, async move {
+            let inspection = docker.inspect_container(&container, None::<InspectContainerOptions>);
+            drop(inspection.await);
+        });
+    }
+    outcome
 }
 
 fn has_check_timed_out(container: &ContainerInspectResponse) -> bool {
@@ -188,11 +225,13 @@ fn is_listed_as(summary: &ContainerSummary, status: ContainerStateStatusEnum) ->
 /// Returns the TCP ports that a container exposes.
 pub(super) async fn exposed_ports(
     engine: &DockerEngine,
+    cache: &InspectionCache,
     id: &str,
 ) -> Result<BTreeSet<u16>, DockerFailure> {
     let docker = engine.client().await?.docker;
-    let inspection = docker.inspect_container(id, None::<InspectContainerOptions>);
-    let config = engine.within(SHORT_TIMEOUT, inspection).await?.config;
+    let config = inspect_unless_hung(engine, &docker, cache, id, SHORT_TIMEOUT)
+        .await?
+        .config;
     let exposed = config.and_then(|it| it.exposed_ports).unwrap_or_default();
     let tcp = |port: &String| port.trim_end_matches("/tcp").parse().ok();
     Ok(exposed.iter().filter_map(tcp).collect())

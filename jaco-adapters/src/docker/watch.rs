@@ -79,9 +79,20 @@ async fn read(
 ) {
     let mut events = Box::pin(docker.events(Some(options)));
     let end = loop {
-        match events.next().await {
+        let next = tokio::select! {
+            next = events.next() => next,
+            () = cache.recovered.notified() => {
+                drop(wakes.try_send(Ok(())));
+                continue;
+            }
+        };
+        match next {
             Some(Ok(event)) => {
-                cache.invalidate(&event.actor.and_then(|it| it.id).unwrap_or_default());
+                let id = event.actor.and_then(|actor| actor.id).unwrap_or_default();
+                cache.invalidate(&id);
+                if event.action.as_deref() == Some("start") {
+                    cache.note_start(&id);
+                }
                 // If the channel is full, the pending wake-up covers this event too.
                 drop(wakes.try_send(Ok(())));
             }

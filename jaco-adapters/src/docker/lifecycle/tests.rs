@@ -208,3 +208,25 @@ async fn labels_of_an_image_give_a_container_no_role() {
     let requests = stub.requests.lock();
     assert!(requests.iter().all(|request| request.starts_with("GET ")));
 }
+
+#[tokio::test]
+async fn hung_container_delays_only_one_observation() {
+    let cache = InspectionCache::default();
+    let cluster = "cluster".into();
+    let (_stub, fine) = Stub::start("before-hang", StubBehaviour::Answers);
+    let before = observe(&fine.engine, &cluster, &cache).await.unwrap();
+
+    let (stub, hung) = Stub::start("hang", StubBehaviour::Hangs);
+    for _ in 0..5 {
+        cache.invalidate("a");
+        let seen = tokio::time::timeout(SHORT_TIMEOUT, observe(&hung.engine, &cluster, &cache));
+        assert_eq!(seen.await.unwrap().unwrap(), before);
+    }
+
+    // One inspection has timed out, and one waits for the end of the hang.
+    let requests = stub.requests.lock();
+    let inspections = requests
+        .iter()
+        .filter(|request| request.contains("/containers/a/"));
+    assert!(inspections.count() <= 2, "{requests:?}");
+}
