@@ -33,8 +33,25 @@ const FIND_NON_FOLDER: [&str; 4] = [
     done"#,
     "sh",
 ];
-/// Number of paths that one command checks.
-const PATHS_PER_CHECK: usize = 200;
+/// A script that ends an upload. Its arguments are `keep` or `discard`, the name of the staging
+/// folders, and their parents. A rename within one folder never crosses a mount.
+const FINISH_UPLOAD: &str = r#"action=$1 staging=$2 code=0
+    shift 2
+    for folder; do
+        from=$folder/$staging locked=
+        [ -d "$from" ] || continue
+        [ -w "$folder" ] || { chmod -- u+w "$folder" && locked=1; }
+        for file in "$from"/* "$from"/.[!.]* "$from"/..?*; do
+            if [ "$action" = keep ] && { [ -e "$file" ] || [ -L "$file" ]; }; then
+                mv -f -- "$file" "$folder/" || code=1 action=discard
+            fi
+        done
+        rm -rf -- "$from"
+        [ -z "$locked" ] || chmod -- u-w "$folder"
+    done
+    exit $code"#;
+/// Number of paths that one command gets.
+const PATHS_PER_COMMAND: usize = 200;
 
 pub(crate) async fn run(context: &Context, args: &CopyArgs) -> Result<(), Failure> {
     let container = async |text: &str| {
@@ -174,8 +191,7 @@ impl CopyContainer<'_> {
         };
 
         if local.is_dir() {
-            self.check_folders(&local, folder, &name).await?;
-            self.extract(source, folder, name).await
+            self.merge_folder(source, folder, name).await
         } else {
             self.replace_file(source, folder, &name).await
         }
@@ -183,25 +199,21 @@ impl CopyContainer<'_> {
 
     /// Uploads a file next to its destination and renames it, so that a failure keeps the old one.
     async fn replace_file(&self, source: &str, folder: &str, name: &Path) -> Result<(), Failure> {
-        // Process IDs can be equal on two machines.
-        let staging = format!(".jaco-cp-{:x}", RandomState::new().hash_one(source));
+        let staging = staging_name();
         let staged = Path::new(&staging).join(name);
 
         let replace = async {
-            self.extract(source, folder, staged).await?;
+            self.extract(source, folder, move |archive, local| {
+                archive.append_path_with_name(local, staged)
+            })
+            .await?;
 
             let path = format!("{folder}/{staging}/{}", name.display());
             let command = ["mv", "-f", "--", &path, folder];
             let exit = self
                 .exec(&command, ArchiveInput::default(), &mut io::sink())
                 .await?;
-            match exit.code {
-                0 => Ok(()),
-                code => Err(invalid(format!(
-                    "`mv` in {} exited with code {code}: {}",
-                    self.target, exit.errors
-                ))),
-            }
+            self.check_move(&exit)
         };
         let replaced: Result<(), Failure> = replace.await;
 
@@ -212,11 +224,50 @@ impl CopyContainer<'_> {
         replaced
     }
 
-    /// Writes the local file or folder `source` to `name` in a folder of the container.
-    async fn extract(&self, source: &str, folder: &str, name: PathBuf) -> Result<(), Failure> {
+    /// Uploads all files of a folder next to their destinations, and only then renames them.
+    async fn merge_folder(&self, source: &str, parent: &str, name: PathBuf) -> Result<(), Failure> {
+        let folders = self.check_folders(Path::new(source), parent, &name).await?;
+        let staging = staging_name();
+
+        let staged = staging.clone();
+        let mut outcome = self
+            .extract(source, parent, move |archive, local| {
+                pack_folder(archive, local, &name, &staged)
+            })
+            .await;
+
+        for batch in folders.chunks(PATHS_PER_COMMAND) {
+            let action = if outcome.is_ok() { "keep" } else { "discard" };
+            let mut command = vec!["sh", "-c", FINISH_UPLOAD, "sh", action, staging.as_str()];
+            command.extend(batch.iter().map(String::as_str));
+
+            match self
+                .exec(&command, ArchiveInput::default(), &mut io::sink())
+                .await
+            {
+                Ok(exit) => outcome = outcome.and(self.check_move(&exit)),
+                Err(failure) => return outcome.and(Err(failure)),
+            }
+        }
+        outcome
+    }
+
+    /// Unpacks the entries that `pack` creates from `source` in a folder of the container.
+    async fn extract(
+        &self,
+        source: &str,
+        folder: &str,
+        pack: impl FnOnce(&mut UploadArchive<'_>, &Path) -> io::Result<()> + Send + 'static,
+    ) -> Result<(), Failure> {
         let local = PathBuf::from(source);
         let input = ArchiveInput {
-            archive: Some(archive::produce(move |output| pack(&local, &name, output))),
+            archive: Some(archive::produce(move |output| {
+                let mut archive: UploadArchive<'_> = tar::Builder::new(output);
+                archive.follow_symlinks(false);
+                archive.sparse(false);
+                pack(&mut archive, &local)?;
+                archive.finish()
+            })),
             error: Arc::default(),
         };
         let read_error = Arc::clone(&input.error);
@@ -234,7 +285,13 @@ impl CopyContainer<'_> {
     }
 
     /// Fails if a local folder would replace a file or a symlink, which `tar` deletes silently.
-    async fn check_folders(&self, local: &Path, parent: &str, name: &Path) -> Result<(), Failure> {
+    /// Returns the paths of the folders in the container.
+    async fn check_folders(
+        &self,
+        local: &Path,
+        parent: &str,
+        name: &Path,
+    ) -> Result<Vec<String>, Failure> {
         let top = match name.to_string_lossy() {
             name if name.is_empty() => format!("{parent}/."),
             name => format!("{parent}/{name}"),
@@ -243,7 +300,7 @@ impl CopyContainer<'_> {
         list_folders(local, top, &mut folders)
             .map_err(|error| exit::file("read", local, &error))?;
 
-        for batch in folders.chunks(PATHS_PER_CHECK) {
+        for batch in folders.chunks(PATHS_PER_COMMAND) {
             let paths = batch.iter().map(String::as_str);
             let command: Vec<&str> = FIND_NON_FOLDER.into_iter().chain(paths).collect();
             let mut found = Vec::new();
@@ -259,7 +316,7 @@ impl CopyContainer<'_> {
                 )));
             }
         }
-        Ok(())
+        Ok(folders)
     }
 
     /// Returns the path that a symlink in the container leads to.
@@ -322,6 +379,16 @@ impl CopyContainer<'_> {
         Err(Error::internal("the command finished without an exit code").into())
     }
 
+    fn check_move(&self, exit: &CommandExit) -> Result<(), Failure> {
+        match exit.code {
+            0 => Ok(()),
+            code => Err(invalid(format!(
+                "`mv` in {} exited with code {code}: {}",
+                self.target, exit.errors
+            ))),
+        }
+    }
+
     fn check(&self, exit: &CommandExit) -> Result<(), Failure> {
         let target = &self.target;
 
@@ -352,18 +419,55 @@ fn list_folders(local: &Path, remote: String, folders: &mut Vec<String>) -> io::
     Ok(())
 }
 
-/// Writes an archive that has the file or folder `local` under `name`.
-fn pack(local: &Path, name: &Path, output: &mut dyn Write) -> io::Result<()> {
-    let mut archive = tar::Builder::new(output);
-    archive.follow_symlinks(false);
-    archive.sparse(false);
+/// Returns a random name, since process IDs can be equal on two machines.
+fn staging_name() -> String {
+    format!(".jaco-cp-{:x}", RandomState::new().hash_one(0_u8))
+}
 
-    if local.is_dir() {
-        archive.append_dir_all(name, local)?;
-    } else {
-        archive.append_path_with_name(local, name)?;
+type UploadArchive<'a> = tar::Builder<&'a mut dyn Write>;
+
+/// Adds the folder `local` under `name`. The file `css/a` becomes `<name>/css/<staging>/a`.
+fn pack_folder(
+    archive: &mut UploadArchive<'_>,
+    local: &Path,
+    name: &Path,
+    staging: &str,
+) -> io::Result<()> {
+    if !name.as_os_str().is_empty() {
+        archive.append_dir(name, local)?;
     }
-    archive.finish()
+
+    for entry in fs::read_dir(local)? {
+        let entry = entry?;
+        let kind = entry.file_type()?;
+        let staged = name.join(staging).join(entry.file_name());
+
+        if kind.is_file() || kind.is_symlink() {
+            archive.append_path_with_name(entry.path(), staged)?;
+        } else if !kind.is_dir() {
+            pack_special(archive, &entry.path(), &staged)?;
+        } else if let Some(child) = entry.file_name().to_str() {
+            pack_folder(archive, &entry.path(), &name.join(child), staging)?;
+        } else {
+            // No command can name this folder, so it is renamed like a file.
+            archive.append_dir_all(staged, entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// Adds a FIFO. The builder would store it under its local path.
+fn pack_special(archive: &mut UploadArchive<'_>, local: &Path, name: &Path) -> io::Result<()> {
+    let mut header = tar::Header::new_gnu();
+    header.set_metadata(&fs::symlink_metadata(local)?);
+    if !header.entry_type().is_fifo() {
+        return Err(io::Error::other(format!(
+            "{} is a socket or a device",
+            local.display()
+        )));
+    }
+
+    archive.append_data(&mut header, name, io::empty())
 }
 
 /// The standard input of a command: an archive, or nothing.
@@ -458,6 +562,34 @@ mod tests {
             ("/", None),
         ] {
             assert_eq!(split(path).ok(), expected, "{path}");
+        }
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn uploaded_folder_replaces_files_only_at_its_end() {
+        let root = StagingFolder::create(&std::env::temp_dir()).unwrap();
+        for side in ["new", "old"] {
+            fs::create_dir_all(root.0.join(side).join("css")).unwrap();
+            fs::write(root.0.join(side).join("css/.a b"), side).unwrap();
+        }
+
+        let mut bytes: Vec<u8> = Vec::new();
+        let mut archive: UploadArchive<'_> = tar::Builder::new(&mut bytes);
+        pack_folder(&mut archive, &root.0.join("new"), Path::new("old"), ".part").unwrap();
+        drop(archive);
+
+        let folder = root.0.join("old/css");
+        for (action, expected) in [("discard", "old"), ("keep", "new")] {
+            tar::Archive::new(bytes.as_slice()).unpack(&root.0).unwrap();
+            let status = std::process::Command::new("sh")
+                .args(["-c", FINISH_UPLOAD, "sh", action, ".part"])
+                .arg(&folder)
+                .status();
+
+            assert!(status.unwrap().success());
+            assert_eq!(fs::read_to_string(folder.join(".a b")).unwrap(), expected);
+            assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
         }
     }
 }
