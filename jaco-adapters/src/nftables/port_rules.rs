@@ -34,9 +34,15 @@ pub(super) fn removal() -> String {
     format!("add table {family} {name}\ndelete table {family} {name}\n")
 }
 
-/// Returns the commands that replace the table in one transaction.
-pub(super) fn replacement(forwards: &PortForwards, uplinks: &[u32]) -> String {
+/// Returns the commands that replace the table in one transaction. A table that no other program
+/// has changed only gets new rules, so that its sets keep their elements.
+pub(super) fn replacement(forwards: &PortForwards, uplinks: &[u32], is_intact: bool) -> String {
     let (family, name) = TABLE;
+    let reset = if is_intact {
+        format!("add table {family} {name}\nflush table {family} {name}\n")
+    } else {
+        removal()
+    };
     let PortForwards { stand_in, pool, .. } = forwards;
     let uplinks: Vec<String> = uplinks
         .iter()
@@ -44,7 +50,7 @@ pub(super) fn replacement(forwards: &PortForwards, uplinks: &[u32]) -> String {
         .collect();
 
     format!(
-        r#"{removal}
+        r#"{reset}
 table {family} {name} {{
     set {ADMITTED} {{ type inet_service; flags dynamic, timeout; timeout 60s; }}
     set {DELIVERED} {{ type inet_service; flags dynamic, timeout; timeout 61s; }}
@@ -81,7 +87,6 @@ table {family} {name} {{
     }}
 }}
 "#,
-        removal = removal(),
         mesh = mesh::INTERFACE,
         uplinks = uplinks.join("\n"),
         admissions = admissions(forwards),

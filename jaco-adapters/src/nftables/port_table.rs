@@ -27,16 +27,16 @@ pub(super) struct PortTable {
 impl PortTable {
     pub(super) async fn ensure(&mut self, forwards: &PortForwards) -> Result<(), HostError> {
         let links = port_link::ensure(forwards.stand_in).await?;
-        if self.loaded.as_ref() == Some(forwards)
-            && self.links == links
-            && self.listing.is_some()
-            && nft::list_rules(TABLE).await? == self.listing
-        {
+        let is_intact = self.listing.is_some()
+            && nft::list_rules(TABLE)
+                .await
+                .is_ok_and(|found| found == self.listing);
+        if is_intact && self.loaded.as_ref() == Some(forwards) && self.links == links {
             return Ok(());
         }
 
         self.listing = None;
-        if let Err(error) = self.replace(forwards, links).await {
+        if let Err(error) = self.replace(forwards, links, is_intact).await {
             // Old rules may lead to the wrong replicas, while the listener knows the right ones.
             load(&port_rules::removal()).await?;
             return Err(error);
@@ -53,6 +53,7 @@ impl PortTable {
         &mut self,
         forwards: &PortForwards,
         links: PortLinks,
+        is_intact: bool,
     ) -> Result<(), HostError> {
         if self.links != links {
             self.links = PortLinks::default();
@@ -61,7 +62,7 @@ impl PortTable {
         }
 
         let uplinks: Vec<u32> = self.links.uplinks.keys().copied().collect();
-        load(&port_rules::replacement(forwards, &uplinks)).await
+        load(&port_rules::replacement(forwards, &uplinks, is_intact)).await
     }
 
     pub(super) async fn observe_passage(&self) -> Result<PortPassage, HostError> {
