@@ -46,6 +46,8 @@ pub(super) struct FirewallLoop {
     pub(super) is_suspect: bool,
     /// The forwards for which misdirected flows were last forgotten.
     pub(super) redirected: Option<Vec<AddressForward>>,
+    /// True if that attempt has failed.
+    pub(super) has_stale_flows: bool,
 }
 
 #[async_trait]
@@ -115,7 +117,7 @@ impl Reconciler for FirewallLoop {
 
         // Ports opened for an unknown leader must close soon after a leader is known, even if the
         // state does not change.
-        Ok(if local == self.configured {
+        Ok(if local == self.configured && !self.has_stale_flows {
             self.resync.left()
         } else {
             FIREWALL_RETRY_AFTER
@@ -147,14 +149,16 @@ impl FirewallLoop {
         };
 
         let forwards = forwards(state, &self.member.name);
-        if self.redirected.as_ref() == Some(&forwards) {
+        if self.redirected.as_ref() == Some(&forwards) && !self.has_stale_flows {
             return;
         }
 
         let redirected = self
             .firewall
             .forget_misdirected_flows(&forwards, cluster.ipam_pool);
-        if let Err(error) = redirected.await {
+        let outcome = redirected.await;
+        let is_retry = std::mem::replace(&mut self.has_stale_flows, outcome.is_err());
+        if !is_retry && let Err(error) = outcome {
             tracing::warn!(subsystem = "firewall", %error, "failed to forget old flows");
         }
         self.redirected = Some(forwards);

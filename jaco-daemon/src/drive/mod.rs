@@ -355,6 +355,7 @@ fn start_container_loops(
         facts: Arc::clone(&node.facts),
         is_suspect: true,
         redirected: None,
+        has_stale_flows: false,
         redirects_dns: node.ports.network.dns.needs_redirect(),
         preview_entrances: node.signals.preview_entrances.subscribe(),
     };
