@@ -440,6 +440,7 @@ fn start_reporting_loops(
         ingress: Arc::clone(&node.ports.ingress.proxy),
         dial: Arc::clone(&storage.link.dial),
         reported_at: None,
+        reports: Default::default(),
     };
     supervisor.spawn_loop(member, rate_limit);
 

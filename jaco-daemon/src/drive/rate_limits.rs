@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::join_all;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use jaco_core::cluster::ClusterState;
 use jaco_core::id::NodeName;
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
@@ -22,12 +24,19 @@ pub(super) struct RateLimitLoop {
     pub(super) ingress: Arc<dyn IngressProxy>,
     pub(super) dial: Dial<dyn NodeApi>,
     pub(super) reported_at: Option<Instant>,
+    /// The reports in flight, each with its own timeout. No pass waits for a slow peer.
+    pub(super) reports: FuturesUnordered<BoxFuture<'static, ()>>,
 }
 
 #[async_trait]
 impl Reconciler for RateLimitLoop {
     const SPEC: LoopSpec = LoopSpec::new("rate_limits", "ingress");
     type Error = Infallible;
+
+    async fn woken(&mut self) {
+        while self.reports.next().await.is_some() {}
+        std::future::pending::<()>().await;
+    }
 
     async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
         // Every change to the state starts a pass, which must not add reports.
@@ -37,18 +46,20 @@ impl Reconciler for RateLimitLoop {
         }
         self.reported_at = Some(Instant::now());
 
-        let usage = &self.ingress.take_rate_usage();
+        let usage = Arc::new(self.ingress.take_rate_usage());
         if !usage.is_empty() {
-            let dial = &self.dial;
-            let others = state.nodes.values().filter(|node| node.name != self.node);
-            let reports = others.map(async |node| {
-                let report = async { dial(&node.cluster_address)?.add_rate_usage(usage).await };
-                // A lost report only lets clients send a little more.
-                if let Err(error) = report.await {
-                    tracing::debug!(node = %node.name, %error, "failed to report rate limit usage");
-                }
-            });
-            join_all(reports.collect::<Vec<_>>()).await;
+            for node in state.nodes.values().filter(|node| node.name != self.node) {
+                let peer = (self.dial)(&node.cluster_address);
+                let name = node.name.clone();
+                let usage = Arc::clone(&usage);
+                self.reports.push(Box::pin(async move {
+                    let report = async { peer?.add_rate_usage(&usage).await };
+                    // A lost report only lets clients send a little more.
+                    if let Err(error) = report.await {
+                        tracing::debug!(node = %name, %error, "failed to report rate limit usage");
+                    }
+                }));
+            }
         }
 
         Ok(if has_rate_limits(state) {
@@ -61,6 +72,7 @@ impl Reconciler for RateLimitLoop {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
     use jaco_core::embed::Scheduler;
     use jaco_testkit::builders::capacity;
     use jaco_testkit::fakes::FakeIngress;
@@ -83,6 +95,8 @@ mod tests {
             ingress: Arc::new(FakeIngress::default()),
             dial: Arc::new(|_| unreachable!("there is no other node")),
             reported_at: None,
+            // A peer that never responds.
+            reports: FuturesUnordered::from_iter([std::future::pending::<()>().boxed()]),
         };
         let half = SHARE_INTERVAL / 2;
 
