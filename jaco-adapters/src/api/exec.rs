@@ -153,7 +153,7 @@ impl ContainerExec for RemoteExec {
         let outputs = NodeClient::new(self.0.clone())
             .exec(inputs(start, input))
             .await;
-        let outputs = outputs.map_err(|status| RuntimeError::Refused(root_cause(&status)))?;
+        let outputs = outputs.map_err(|status| remote_error(&status))?;
         let id = outputs
             .metadata()
             .get(ID_HEADER)
@@ -171,8 +171,18 @@ impl ContainerExec for RemoteExec {
             .kill(Frame { json })
             .await
             .map(drop)
-            .map_err(|status| RuntimeError::Refused(root_cause(&status)))
+            .map_err(|status| remote_error(&status))
     }
+}
+
+/// Converts the failure of a call to another node. If Docker is at fault there, the node's own
+/// message names it. Only a failure of the connection has a source.
+pub(super) fn remote_error(status: &Status) -> RuntimeError {
+    let reason = root_cause(status);
+    if std::error::Error::source(status).is_some() {
+        return RuntimeError::Refused(format!("its node is unreachable: {reason}"));
+    }
+    RuntimeError::Refused(reason)
 }
 
 struct RemoteOutputs {
@@ -194,7 +204,24 @@ impl ExecOutputs for RemoteOutputs {
                 (None, true) => ExecOutput::Stderr(output.data),
                 (None, false) => ExecOutput::Stdout(output.data),
             }),
-            Err(status) => Err(RuntimeError::Unreachable(root_cause(&status))),
+            Err(status) => Err(remote_error(&status)),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_connection_is_not_blamed_on_docker() {
+        let lost = Status::from_error(Box::new(std::io::Error::other("reset")));
+        assert_eq!(
+            remote_error(&lost).to_string(),
+            "its node is unreachable: reset"
+        );
+
+        let refused = Status::unavailable("paused");
+        assert_eq!(remote_error(&refused).to_string(), "paused");
     }
 }

@@ -526,8 +526,7 @@ impl ContainerLogs for RemoteNode {
             tail: options.tail,
         };
         let lines = self.log_client().logs(request).await;
-        let lines =
-            lines.map_err(|status| RuntimeError::Unreachable(status.message().to_owned()))?;
+        let lines = lines.map_err(|status| exec::remote_error(&status))?;
         Ok(Box::new(RemoteLines(lines.into_inner())))
     }
 }
@@ -540,7 +539,7 @@ impl LogLines for RemoteLines {
         let line = self.0.next().await?;
         Some(
             line.map(LogLine::from)
-                .map_err(|status| RuntimeError::Unreachable(status.message().to_owned())),
+                .map_err(|status| exec::remote_error(&status)),
         )
     }
 }

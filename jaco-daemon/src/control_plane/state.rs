@@ -136,12 +136,12 @@ impl StateCalls for LocalControlPlane {
 impl LocalControlPlane {
     /// Returns the API of the node that runs a replica.
     fn node_of(&self, replica: &ReplicaId) -> Result<Arc<dyn NodeApi>, RuntimeError> {
-        let unreachable = |error: Error| RuntimeError::Unreachable(error.to_string());
-        let membership = self.require_member().map_err(unreachable)?;
+        let refused = |error: Error| RuntimeError::Refused(error.to_string());
+        let membership = self.require_member().map_err(refused)?;
         let state = membership.member.state();
-        let node = &state.replica(replica).map_err(unreachable)?.node;
+        let node = &state.replica(replica).map_err(refused)?.node;
         membership
             .node(node)
-            .map_err(|error| RuntimeError::Unreachable(error.to_string()))
+            .map_err(|error| RuntimeError::Refused(error.to_string()))
     }
 }

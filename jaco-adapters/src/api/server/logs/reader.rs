@@ -251,7 +251,7 @@ impl SourcePass {
         };
         let Ok(next) = timeout(LINE_TIMEOUT, log.next()).await else {
             let reason = "timed out reading the log".to_owned();
-            return Some(Err(RuntimeError::Unreachable(reason)));
+            return Some(Err(RuntimeError::Refused(reason)));
         };
         if let Some(Ok(LogLine { at: Some(at), .. })) = &next {
             self.first_live.get_or_insert(*at);
