@@ -73,7 +73,7 @@ pub(super) async fn check_health(
 /// Returns the exit status of a command, and the end of its output.
 ///
 /// A container can be killed for a failure, so a slow engine gets the long timeout.
-async fn execute(
+pub(super) async fn execute(
     engine: &DockerEngine,
     container: &str,
     hook: &Hook,

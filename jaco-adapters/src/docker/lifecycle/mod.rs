@@ -276,11 +276,14 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Runs the `pre_stop` hooks. A failed hook does not prevent the stop.
+    /// Runs the `pre_stop` hooks. A failed hook does not prevent the stop. Its output is not
+    /// logged, since it can contain secrets.
     async fn before_stop(&self, id: &str, replica: &str, grace: Duration) {
         for hook in self.files.pre_stop(replica).await {
-            if let Err(error) = hooks::run(&self.engine, id, &hook, grace).await {
-                tracing::warn!(replica, %error, "pre_stop hook failed");
+            match hooks::execute(&self.engine, id, &hook, grace).await {
+                Ok((None | Some(0), _)) => {}
+                Ok((Some(status), _)) => tracing::warn!(replica, status, "pre_stop hook failed"),
+                Err(error) => tracing::warn!(replica, %error, "pre_stop hook failed"),
             }
         }
     }
