@@ -37,9 +37,22 @@ impl RepositoryFiles for RepositoryDirectory {
         };
 
         let (root, call) = (self.0.clone(), call.clone());
-        let done = tokio::task::spawn_blocking(move || run(&root, &call, &data, buffer));
-        Ok(done.await.map_err(io::Error::other)??)
+        let done = tokio::task::spawn_blocking(move || match run(&root, &call, &data, buffer) {
+            Err(error) if is_missing(&root, &call, &error) => Err(BackupStoreError::NotFound),
+            outcome => outcome.map_err(BackupStoreError::from),
+        });
+        done.await.map_err(io::Error::other)?
     }
+}
+
+/// Returns true if a read has failed because its file is gone. Without the file's folder, the disk
+/// may only be unmounted, which must not count as damage.
+fn is_missing(root: &Path, call: &FileCall, error: &io::Error) -> bool {
+    let FileCall::Read(path, _) = call else {
+        return false;
+    };
+
+    error.kind() == ErrorKind::NotFound && root.join(path).parent().is_some_and(Path::is_dir)
 }
 
 /// Carries out a call. `buffer` has the length of the range that it reads, if any.
@@ -133,4 +146,23 @@ fn folders(path: &Path, listing: &mut FileListing) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn missing_file_differs_from_an_unmounted_disk() {
+        let root = tempfile::tempdir().unwrap();
+        let files = RepositoryDirectory(root.path().to_owned());
+        let call = FileCall::Read("shop/data/config".to_owned(), None);
+
+        let unmounted = files.call(&call, Vec::new()).await;
+        assert!(matches!(unmounted, Err(BackupStoreError::Io(_))));
+
+        fs::create_dir_all(root.path().join("shop/data")).unwrap();
+        let missing = files.call(&call, Vec::new()).await;
+        assert!(matches!(missing, Err(BackupStoreError::NotFound)));
+    }
 }
