@@ -32,6 +32,10 @@ impl Copier {
             self.require_present(task).await?;
             let history = self.check_repositories(task, &store).await?;
 
+            for command in &run.before {
+                self.require_ended("before", command)?;
+            }
+
             // `after` must run even if `before` fails or the backup is cancelled.
             needs_after = true;
             self.run_commands(&task.deployment, "before", &run.before, limit)

@@ -67,13 +67,7 @@ impl Copier {
         limit: Duration,
     ) -> Result<(), CopyError> {
         for command in commands {
-            if self.overdue.contains(command) {
-                return Err(CopyError::Failed(format!(
-                    "the `{key}` command of an earlier backup is still running in {}; end it, or \
-                     restart the service",
-                    command.0
-                )));
-            }
+            self.require_ended(key, command)?;
 
             let started = timeout(limit, self.start_command(command)).await;
             let mut outputs = started.map_err(|_| timed_out(key, limit))??;
@@ -85,6 +79,22 @@ impl Copier {
             let (code, errors) = ended?;
             let errors = self.redact(owner, &String::from_utf8_lossy(&errors));
             check_exit(key, code, &errors)?;
+        }
+        Ok(())
+    }
+
+    /// Fails if an earlier backup has left this command running.
+    pub(super) fn require_ended(
+        &self,
+        key: &str,
+        command: &ReplicaCommand,
+    ) -> Result<(), CopyError> {
+        if self.overdue.contains(command) {
+            return Err(CopyError::Failed(format!(
+                "the `{key}` command of an earlier backup is still running in {}; end it, or \
+                 restart the service",
+                command.0
+            )));
         }
         Ok(())
     }
