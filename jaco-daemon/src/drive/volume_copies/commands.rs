@@ -20,9 +20,6 @@ use crate::services::copy_error::CopyError;
 
 /// Number of bytes from the end of a failed command's error output that are reported.
 const LAST_BYTES: usize = 400;
-/// Number of attempts to start a command. The standby copy may pause its container at any time.
-const START_ATTEMPTS: u32 = 3;
-const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Maximum time to wait for a killed command to end.
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -167,23 +164,12 @@ impl Copier {
             command: command.clone(),
             ..ExecRequest::default()
         };
-        let containers = self.node.containers();
 
-        let mut attempts = 0;
-        loop {
-            while self.volumes.paused().contains(replica) {
-                tokio::time::sleep(LOCK_INTERVAL).await;
-            }
-            attempts += 1;
-
-            match containers
-                .exec(replica, &request, Box::new(ClosedInput))
-                .await
-            {
-                Err(_) if attempts < START_ATTEMPTS => tokio::time::sleep(RETRY_AFTER).await,
-                started => return Ok(started?),
-            }
-        }
+        let started = self
+            .node
+            .containers()
+            .exec(replica, &request, Box::new(ClosedInput));
+        Ok(started.await?)
     }
 }
 
