@@ -20,7 +20,7 @@ use crate::supervisor::Supervisor;
 
 /// Interval at which a node asks the peers that it has lost whether it is still a member.
 const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// The number of attempts to remove the containers of a removed node. They take half a minute if
+/// The number of attempts to remove the containers before the keys. They take half a minute if
 /// the engine is stopped, and ten minutes if each times out.
 const REMOVAL_ATTEMPTS: u32 = 60;
 const REMOVAL_RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -67,7 +67,7 @@ pub(crate) async fn when_removed(
     if let Err(error) = node.firewall.forward_ports(None).await {
         tracing::warn!(subsystem = "firewall", %error, "failed to close the published ports");
     }
-    remove_containers(&member, &*node.runtime).await;
+    let is_empty = remove_containers(&member, &*node.runtime).await;
 
     node.bridges.remove_all().await;
     let _ = tokio::time::timeout(Duration::from_secs(2), member.consensus.shutdown()).await;
@@ -83,11 +83,17 @@ pub(crate) async fn when_removed(
     if let Err(error) = node.firewall.replace(&Ruleset::default()).await {
         tracing::warn!(subsystem = "firewall", %error, "failed to flush the nftables table");
     }
+
+    // The keys must not wait for an engine that may never return, so its part comes last.
+    if !is_empty {
+        while !remove_containers(&member, &*node.runtime).await {}
+        node.bridges.remove_all().await;
+    }
 }
 
 /// Removes the cluster's containers, and waits for a slow engine. Otherwise they would keep running
-/// next to their replacements, and without isolation.
-async fn remove_containers(member: &LocalMember, runtime: &dyn ContainerRuntime) {
+/// next to their replacements, and without isolation. Returns true if all are gone.
+async fn remove_containers(member: &LocalMember, runtime: &dyn ContainerRuntime) -> bool {
     for attempt in 1..=REMOVAL_ATTEMPTS {
         let removed = async {
             let containers = runtime.observe(&member.cluster()).await?;
@@ -100,17 +106,15 @@ async fn remove_containers(member: &LocalMember, runtime: &dyn ContainerRuntime)
                 .collect::<Result<(), _>>()
         };
         let Err(error) = removed.await else {
-            return;
+            return true;
         };
 
-        tracing::warn!(subsystem = "runtime", attempt, %error, "failed to remove containers");
+        if attempt == 1 {
+            tracing::warn!(subsystem = "runtime", %error, "failed to remove containers");
+        }
         tokio::time::sleep(REMOVAL_RETRY_AFTER).await;
     }
-
-    tracing::error!(
-        subsystem = "runtime",
-        "leaving containers behind; find them with `docker ps --all --filter label=jaco.service`"
-    );
+    false
 }
 
 /// Waits until the state no longer has this node, and returns the state before.
