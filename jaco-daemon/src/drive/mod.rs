@@ -85,6 +85,7 @@ use tokio::time::Instant;
 
 use crate::components::NodeComponents;
 use crate::ports::DaemonPorts;
+use crate::services::durable_file::DurableFile;
 use crate::services::state_saver::StateSaver;
 use crate::services::usage_files::UsageFiles;
 use crate::storage::MemberStorage;
@@ -299,7 +300,10 @@ fn start_container_loops(
             member: member.clone(),
             config: Arc::clone(&node.config),
             shared,
-            restarted: runtime::RestartRecord::open(&member.files, &node.config.data_dir),
+            restarted: DurableFile::open_or_default(
+                Arc::clone(&member.files),
+                node.config.data_dir.join("restarted-containers.json"),
+            ),
             facts: Arc::clone(&node.facts),
             supervisor: Arc::clone(supervisor),
             signals: Arc::clone(&node.signals),

@@ -1,7 +1,7 @@
 //! A value that is kept in a JSON file of the data directory, and survives a power cut.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -19,16 +19,32 @@ pub(crate) struct DurableFile<T> {
 impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> DurableFile<T> {
     /// Reads the file. A missing one stands for the default value.
     pub(crate) fn open(files: &Arc<dyn FileSystem>, path: PathBuf) -> io::Result<Self> {
-        let value = match files.read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => T::default(),
-            json => serde_json::from_slice(&json?)?,
-        };
-
         Ok(Self {
+            value: Mutex::new(Self::load(&**files, &path)?),
             files: Arc::clone(files),
             path,
-            value: Mutex::new(value),
         })
+    }
+
+    /// Reads a file whose loss the node survives. An unreadable one stands for the default value.
+    pub(crate) fn open_or_default(files: Arc<dyn FileSystem>, path: PathBuf) -> Self {
+        let value = Self::load(&*files, &path).unwrap_or_else(|error| {
+            tracing::warn!(subsystem = "runtime", %error, "failed to read {}", path.display());
+            T::default()
+        });
+
+        Self {
+            files,
+            path,
+            value: Mutex::new(value),
+        }
+    }
+
+    fn load(files: &dyn FileSystem, path: &Path) -> io::Result<T> {
+        match files.read(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+            json => Ok(serde_json::from_slice(&json?)?),
+        }
     }
 
     pub(crate) fn read<R>(&self, read: impl FnOnce(&T) -> R) -> R {
@@ -44,10 +60,26 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> DurableFile<
             return Ok(result);
         }
 
-        self.files
-            .replace(&self.path, &serde_json::to_vec(&next)?)?;
-
+        self.save(&next)?;
         *value = next;
         Ok(result)
+    }
+
+    /// Changes the value even if the file cannot be written, as on a full disk.
+    pub(crate) fn update_best_effort(&self, change: impl FnOnce(&mut T)) {
+        let mut value = self.value.lock();
+        let before = value.clone();
+        change(&mut value);
+
+        if *value != before
+            && let Err(error) = self.save(&value)
+        {
+            let path = self.path.display();
+            tracing::warn!(subsystem = "runtime", %error, "failed to write {path}");
+        }
+    }
+
+    fn save(&self, value: &T) -> io::Result<()> {
+        self.files.replace(&self.path, &serde_json::to_vec(value)?)
     }
 }

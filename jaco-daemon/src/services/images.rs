@@ -1,8 +1,6 @@
 //! Tracks the images that this node has pulled, and removes those that are no longer needed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,8 +18,8 @@ use jaco_core::ports::{Clock, Consensus, ContainerRuntime, RuntimeError, Sealer}
 use jaco_core::time::Timestamp;
 use jaco_core::view::image::ImageRow;
 use jaco_core::view::image_transfer::ImageEvent;
-use parking_lot::Mutex;
 
+use super::durable_file::DurableFile;
 use crate::config::Config;
 use crate::ports::FileSystem;
 use crate::supervisor::report_progress;
@@ -47,9 +45,7 @@ pub(crate) struct ImageService {
     clock: Arc<dyn Clock>,
     sealer: Arc<dyn Sealer>,
     settings: PruneSettings,
-    files: Arc<dyn FileSystem>,
-    path: PathBuf,
-    record: Mutex<Record>,
+    record: DurableFile<Record>,
     /// Held while pruning, so that only one prune runs at a time.
     prune_lock: tokio::sync::Mutex<()>,
     /// Held during a build, since builds share their limits and a temporary name.
@@ -67,19 +63,6 @@ impl ImageService {
         clock: Arc<dyn Clock>,
         sealer: Arc<dyn Sealer>,
     ) -> Self {
-        let path = config.data_dir.join(FILE);
-        let record = match files.read(&path) {
-            Ok(json) => serde_json::from_slice(&json).map_err(io::Error::other),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Record::default()),
-            Err(error) => Err(error),
-        };
-        let record = record.unwrap_or_else(|error| {
-            let path = path.display();
-            tracing::warn!(subsystem = "runtime", %error, "failed to read {path}; images pulled \
-                earlier will not be cleaned up");
-            Record::default()
-        });
-
         Self {
             node: NodeName::new(&config.hostname),
             consensus,
@@ -87,27 +70,9 @@ impl ImageService {
             clock,
             sealer,
             settings: config.images,
-            files,
-            path,
-            record: Mutex::new(record),
+            record: DurableFile::open_or_default(files, config.data_dir.join(FILE)),
             prune_lock: tokio::sync::Mutex::default(),
             build_lock: tokio::sync::Mutex::default(),
-        }
-    }
-
-    /// Updates the record and saves it if it changed.
-    fn update_record(&self, change: impl FnOnce(&mut Record)) {
-        let mut record = self.record.lock();
-        let before = record.clone();
-        change(&mut record);
-        if *record == before {
-            return;
-        }
-
-        let json = serde_json::to_vec(&*record).map_err(io::Error::other);
-        if let Err(error) = json.and_then(|json| self.files.replace(&self.path, &json)) {
-            let path = self.path.display();
-            tracing::warn!(subsystem = "runtime", %error, "failed to write {path}");
         }
     }
 
@@ -190,7 +155,8 @@ impl ImageService {
         // If listing fails, the image still works; it is just never pruned.
         if let (Ok(before), Ok(after)) = (before, self.runtime.images().await) {
             let now = self.clock.now();
-            self.update_record(|record| record.pulled(image, &before, &after, now));
+            self.record
+                .update_best_effort(|record| record.pulled(image, &before, &after, now));
         }
         Ok(())
     }
@@ -271,16 +237,18 @@ impl ImageService {
         }
 
         let now = self.clock.now();
-        self.update_record(|record| record.pulled(name, before, after, now));
+        self.record
+            .update_best_effort(|record| record.pulled(name, before, after, now));
         Ok(())
     }
 
     /// Lists all images in the engine.
     pub(crate) async fn list(&self) -> Result<Vec<ImageRow>, RuntimeError> {
         let images = self.runtime.images().await?;
-        let record = self.record.lock();
         let rows = images.into_iter();
-        Ok(rows.map(|image| record.row(&self.node, image)).collect())
+        Ok(self
+            .record
+            .read(|record| rows.map(|image| record.row(&self.node, image)).collect()))
     }
 
     /// Removes the images that have been unused for the configured time.
@@ -319,10 +287,7 @@ impl ImageService {
             let row = images
                 .into_iter()
                 .find(|image| image.id == removal.id)
-                .map(|image| {
-                    let record = self.record.lock();
-                    record.row(&self.node, image)
-                });
+                .map(|image| self.record.read(|record| record.row(&self.node, image)));
 
             match self.remove(&removal).await {
                 Ok(()) => removed.extend(row),
@@ -344,10 +309,12 @@ impl ImageService {
     ) -> Result<Vec<Removal>, RuntimeError> {
         let disk = self.runtime.disk().await?;
         let wanted = pruning::wanted(&self.consensus.snapshot(), &self.node);
-        self.update_record(|record| record.observe(images, &wanted, now));
+        self.record
+            .update_best_effort(|record| record.observe(images, &wanted, now));
 
-        let record = self.record.lock();
-        Ok(pruning::plan(&record, images, &wanted, disk, settings, now))
+        Ok(self
+            .record
+            .read(|record| pruning::plan(record, images, &wanted, disk, settings, now)))
     }
 
     async fn remove(&self, removal: &Removal) -> Result<(), RuntimeError> {

@@ -1,8 +1,6 @@
 //! Tracks the unnamed volumes of this node in a file on its disk.
 
 use std::collections::BTreeSet;
-use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use jaco_core::cluster::ClusterState;
@@ -13,8 +11,8 @@ use jaco_core::node::containers::unnamed_volumes::{UnnamedVolumes, paths};
 use jaco_core::ports::container_runtime::ContainerRequest;
 use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
 use jaco_core::ports::{ContainerRuntime, RuntimeError};
-use parking_lot::Mutex;
 
+use super::durable_file::DurableFile;
 use crate::config::Config;
 use crate::member::LocalMember;
 use crate::ports::FileSystem;
@@ -28,9 +26,7 @@ pub(crate) struct NodeUnnamedVolumes {
     node: NodeName,
     runtime: Arc<dyn ContainerRuntime>,
     store: Arc<dyn VolumeStore>,
-    files: Arc<dyn FileSystem>,
-    path: PathBuf,
-    record: Mutex<UnnamedVolumes>,
+    record: DurableFile<UnnamedVolumes>,
     /// The cluster whose volumes have been recovered.
     recovered: tokio::sync::Mutex<Option<ClusterId>>,
 }
@@ -42,26 +38,11 @@ impl NodeUnnamedVolumes {
         runtime: Arc<dyn ContainerRuntime>,
         store: Arc<dyn VolumeStore>,
     ) -> Self {
-        let path = config.data_dir.join(FILE);
-        let record = match files.read(&path) {
-            Ok(json) => serde_json::from_slice(&json).map_err(io::Error::other),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(UnnamedVolumes::default()),
-            Err(error) => Err(error),
-        };
-        let record = record.unwrap_or_else(|error| {
-            let path = path.display();
-            tracing::warn!(subsystem = "runtime", %error, "failed to read {path}; rebuilding it \
-                from Docker");
-            UnnamedVolumes::default()
-        });
-
         Self {
             node: NodeName::new(&config.hostname),
             runtime,
             store,
-            files,
-            path,
-            record: Mutex::new(record),
+            record: DurableFile::open_or_default(files, config.data_dir.join(FILE)),
             recovered: Default::default(),
         }
     }
@@ -85,7 +66,7 @@ impl NodeUnnamedVolumes {
         let labelled = self.store.list(&member.cluster()).await?;
 
         let state = member.state();
-        let recorded = self.update_record(|record| {
+        let recorded = self.record.update(|record| {
             for volume in &mounted {
                 record.adopt(&state, volume);
             }
@@ -95,20 +76,6 @@ impl NodeUnnamedVolumes {
         });
         if let Err(error) = recorded {
             tracing::warn!(subsystem = "runtime", %error, "failed to record volumes");
-        }
-        Ok(())
-    }
-
-    /// Updates the record on disk, then in memory.
-    fn update_record(&self, change: impl FnOnce(&mut UnnamedVolumes)) -> io::Result<()> {
-        let mut record = self.record.lock();
-        let mut changed = record.clone();
-        change(&mut changed);
-
-        if *record != changed {
-            let json = serde_json::to_vec(&changed).map_err(io::Error::other)?;
-            self.files.replace(&self.path, &json)?;
-            *record = changed;
         }
         Ok(())
     }
@@ -132,15 +99,14 @@ impl NodeUnnamedVolumes {
             kept = paths(service, &of_image);
         }
 
-        let recorded = self.update_record(|record| record.assign(state, &wanted.replica, &kept));
+        let recorded = self
+            .record
+            .update(|record| record.assign(state, &wanted.replica, &kept));
         recorded.map_err(|error| {
-            RuntimeError::Refused(format!(
-                "cannot record volumes in {}: {error}",
-                self.path.display()
-            ))
+            RuntimeError::Refused(format!("cannot record volumes in {FILE}: {error}"))
         })?;
 
-        self.record.lock().mount(cluster, request);
+        self.record.read(|record| record.mount(cluster, request));
         Ok(())
     }
 
@@ -150,23 +116,24 @@ impl NodeUnnamedVolumes {
         state: &ClusterState,
         found: &LocalVolume,
     ) -> Result<(), RuntimeError> {
-        self.update_record(|record| {
-            record.forget(&found.name);
-            record.recover(state, found);
-        })
-        .map_err(|error| RuntimeError::Refused(format!("cannot write {FILE}: {error}")))
+        self.record
+            .update(|record| {
+                record.forget(&found.name);
+                record.recover(state, found);
+            })
+            .map_err(|error| RuntimeError::Refused(format!("cannot write {FILE}: {error}")))
     }
 
     /// Returns the Docker name of the volume with this key in the cluster state.
     pub(crate) fn engine_name(&self, id: &VolumeId) -> String {
-        let found = self.record.lock().engine_name_of(id);
+        let found = self.record.read(|record| record.engine_name_of(id));
         found.unwrap_or_else(|| id.volume.clone())
     }
 
     /// Returns the adopted volumes. They have no labels, so the engine does not list them as
     /// belonging to the cluster.
     pub(crate) fn adopted(&self) -> Vec<LocalVolume> {
-        let record = self.record.lock();
+        let record = self.record();
         let adopted = record.all().iter().filter(|volume| volume.is_adopted);
         let local = adopted.map(|volume| LocalVolume {
             name: volume.engine_name.clone(),
@@ -179,18 +146,20 @@ impl NodeUnnamedVolumes {
     /// Drops a removed volume from the record.
     pub(crate) fn forget(&self, engine_name: &str) {
         // If this fails, the volume is removed again later, which is harmless.
-        let _ = self.update_record(|record| record.forget(engine_name));
+        let _ = self.record.update(|record| record.forget(engine_name));
     }
 
     /// Returns a copy of the record.
     pub(crate) fn record(&self) -> UnnamedVolumes {
-        self.record.lock().clone()
+        self.record.read(Clone::clone)
     }
 
     /// Removes the volumes that the state no longer needs.
     pub(crate) async fn remove_obsolete(&self, state: &ClusterState) {
         let mut obsolete = Vec::new();
-        let recorded = self.update_record(|record| obsolete = record.obsolete(state, &self.node));
+        let recorded = self
+            .record
+            .update(|record| obsolete = record.obsolete(state, &self.node));
         if recorded.is_err() {
             return;
         }

@@ -53,7 +53,7 @@ impl Reconciler for AloneLoop {
         let busy = tasks.shared.local.lock().work.clone();
         let desired = Arc::new(containers::desired(state, &member.name));
         let mut observed = tasks.runtime.observe(&member.cluster()).await?;
-        tasks.restarted.get().correct(&mut observed);
+        tasks.restarted.read(|record| record.correct(&mut observed));
 
         for container in observed {
             let replica = &container.replica;

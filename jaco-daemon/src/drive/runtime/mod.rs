@@ -6,7 +6,6 @@ mod early_checks;
 mod last_lines;
 mod paused_checks;
 mod probes;
-mod restart_record;
 mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +33,6 @@ use crate::member::LocalMember;
 use crate::supervisor::{LoopSpec, Reads, Reconciler, Wake, without_deadline};
 
 pub(super) use alone::AloneLoop;
-pub(super) use restart_record::RestartRecord;
 pub(super) use tasks::{ReplicaTasks, RuntimeState};
 
 pub(super) struct RuntimeLoop {
@@ -79,10 +77,12 @@ impl Reconciler for RuntimeLoop {
         // stale.
         let busy: BTreeSet<ReplicaId> = shared.local.lock().work.keys().cloned().collect();
         let paused = tasks.volumes.paused();
-        let restarted = tasks.restarted.get();
+        let restarted = tasks.restarted.read(Clone::clone);
         let mut observed = tasks.runtime.observe(&cluster).await?;
         restarted.correct(&mut observed);
-        tasks.restarted.update(|record| record.retain(&observed));
+        tasks
+            .restarted
+            .update_best_effort(|record| record.retain(&observed));
 
         let is_recheck = self.open_ports_probed_at.elapsed() >= OPEN_PORT_PROBE_INTERVAL;
         if is_recheck {

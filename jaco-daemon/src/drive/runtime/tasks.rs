@@ -15,6 +15,7 @@ use jaco_core::node::containers::gates::{is_still_wanted, is_unannounced_migrati
 use jaco_core::node::containers::paused_checks::PausedChecks;
 use jaco_core::node::containers::pulls::{Fetch, ImageNeed};
 use jaco_core::node::containers::report::{self, LocalReportInputs, ReplicaActivity};
+use jaco_core::node::containers::restarts::RestartedContainers;
 use jaco_core::node::containers::{self, DesiredReplica};
 use jaco_core::node::health::intervals::{ENGINE_RETRY_AFTER, LOCK_INTERVAL, REPORT_RETRY_AFTER};
 use jaco_core::node::network::bridges;
@@ -29,12 +30,12 @@ use tokio::sync::{Notify, Semaphore};
 use tracing::{Instrument, Span};
 
 use super::last_lines;
-use super::restart_record::RestartRecord;
 use crate::config::Config;
 use crate::member::LocalMember;
 use crate::ports::{LocalHost, Tracer};
 use crate::services::blobs::BlobService;
 use crate::services::bridges::BridgeService;
+use crate::services::durable_file::DurableFile;
 use crate::services::image_copies::ImageCopies;
 use crate::services::images::ImageService;
 use crate::services::log_archiver::LogArchiver;
@@ -80,7 +81,8 @@ pub(crate) struct ReplicaTasks {
     pub(crate) member: LocalMember,
     pub(crate) config: Arc<Config>,
     pub(crate) shared: Arc<RuntimeState>,
-    pub(crate) restarted: RestartRecord,
+    /// Losing this file only costs another restart, so restarts also work on a full disk.
+    pub(crate) restarted: DurableFile<RestartedContainers>,
     pub(crate) supervisor: Arc<Supervisor>,
     pub(crate) signals: Arc<Signals>,
     pub(crate) runtime: Arc<dyn ContainerRuntime>,
@@ -293,7 +295,7 @@ impl ReplicaTasks {
         }
 
         self.restarted
-            .update(|record| record.record(container, replica.generation));
+            .update_best_effort(|record| record.record(container, replica.generation));
         let mut local = self.shared.local.lock();
         local.probes.remove(container);
         local.early_checks.remove(container);
