@@ -6,6 +6,7 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 /// Networks that are not routed on the Internet: RFC 1918, RFC 6598, loopback, and IPv6 unique
@@ -37,24 +38,14 @@ impl Block {
             None => (text, None),
         };
         let base = base.parse::<IpAddr>().ok()?.to_canonical();
-        let max_length = Self::from(base).length;
         let length = match length {
             Some(digits) if digits.bytes().all(|byte| byte.is_ascii_digit()) => {
-                digits.parse().ok().filter(|length| *length <= max_length)?
+                digits.parse().ok()?
             }
             Some(_) => return None,
-            None => max_length,
+            None => Self::from(base).length,
         };
-        let base = match base {
-            IpAddr::V4(v4) => {
-                let host_bits = u32::MAX.checked_shr(length.into()).unwrap_or(0);
-                IpAddr::from((v4.to_bits() & !host_bits).to_be_bytes())
-            }
-            IpAddr::V6(v6) => {
-                let host_bits = u128::MAX.checked_shr(length.into()).unwrap_or(0);
-                IpAddr::from((v6.to_bits() & !host_bits).to_be_bytes())
-            }
-        };
+        let base = IpNet::new(base, length).ok()?.network();
         Some(Self { base, length })
     }
 
@@ -70,16 +61,8 @@ impl Block {
 
     /// Returns true if `address` is in the block.
     pub fn contains(&self, address: IpAddr) -> bool {
-        let shared = match (self.base, address.to_canonical()) {
-            (IpAddr::V4(base), IpAddr::V4(address)) => {
-                (base.to_bits() ^ address.to_bits()).leading_zeros()
-            }
-            (IpAddr::V6(base), IpAddr::V6(address)) => {
-                (base.to_bits() ^ address.to_bits()).leading_zeros()
-            }
-            _ => return false,
-        };
-        shared >= self.length.into()
+        IpNet::new(self.base, self.length)
+            .is_ok_and(|block| block.contains(&address.to_canonical()))
     }
 
     /// Returns true if this block contains all of `other`.

@@ -3,10 +3,12 @@
 //! Frameworks decode `%61`, ignore case, merge slashes and drop `;parameters` before they route.
 //! `//Admin;x` would then reach the handler of `/admin` through the route for `/`.
 
+use percent_encoding::percent_decode_str;
+
 /// Returns `path` in lower case with those liberties taken: once with its dot segments as they are,
 /// and once with them resolved.
 pub(crate) fn readings(path: &str) -> [String; 2] {
-    let decoded = percent_decoded(path).to_lowercase();
+    let decoded = percent_decode_str(path).decode_utf8_lossy().to_lowercase();
     let segments = decoded.split(['/', '\\']);
     let segments = segments.map(|it| it.split(';').next().unwrap_or_default().trim());
     let (mut literal, mut resolved) = (Vec::new(), Vec::new());
@@ -44,22 +46,4 @@ pub(crate) fn dots(segment: &str) -> Option<usize> {
         count += 1;
     }
     (1..=2).contains(&count).then_some(count)
-}
-
-fn percent_decoded(path: &str) -> String {
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let mut decoded = Vec::with_capacity(path.len());
-    let mut rest = path.as_bytes();
-    while let [byte, after @ ..] = rest {
-        rest = after;
-        if let (b'%', [high, low, after @ ..]) = (byte, after)
-            && let Some((high, low)) = digit(*high).zip(digit(*low))
-        {
-            decoded.extend(u8::try_from(high * 16 + low));
-            rest = after;
-        } else {
-            decoded.push(*byte);
-        }
-    }
-    String::from_utf8_lossy(&decoded).into_owned()
 }
