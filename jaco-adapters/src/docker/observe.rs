@@ -16,6 +16,7 @@ use jaco_core::manifest::spec::Resources;
 use jaco_core::node::containers::labels::{
     CLUSTER_LABEL, ContainerRole, GENERATION_LABEL, REPLICA_LABEL, SPEC_HASH_LABEL,
 };
+use jaco_core::node::containers::paused_checks::health_after_timeout;
 use jaco_core::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
 use jaco_core::time::Timestamp;
 
@@ -143,11 +144,8 @@ async fn inspect(
         Ok(container) => {
             let has_timed_out = has_check_timed_out(&container);
             let mut seen = observed(container);
-            if has_timed_out
-                && seen.health == Some(HealthStatus::Unhealthy)
-                && has_stalled(docker, cache, &id).await
-            {
-                seen.health = Some(HealthStatus::Unchecked);
+            if has_timed_out && seen.health == Some(HealthStatus::Unhealthy) {
+                seen.health = judge_timeout(docker, cache, &id).await;
             }
 
             cache.finish(began, &seen);
@@ -203,18 +201,16 @@ fn has_check_timed_out(container: &ContainerInspectResponse) -> bool {
     last_output().is_some_and(|output| output.starts_with(CHECK_TIMED_OUT))
 }
 
-/// Returns true if containerd does not respond for a container, or did not earlier in this streak
-/// of failed checks. The node's own checks then determine the health.
-async fn has_stalled(docker: &Docker, cache: &InspectionCache, id: &str) -> bool {
+/// Returns the health after a check has timed out. Calls containerd only if that is necessary.
+async fn judge_timeout(docker: &Docker, cache: &InspectionCache, id: &str) -> Option<HealthStatus> {
     let before = cache.last_seen_running(id).and_then(|seen| seen.health);
-    if before == Some(HealthStatus::Unchecked) {
-        return true;
+    if let Some(health) = health_after_timeout(before, None) {
+        return Some(health);
     }
 
     let listed = docker.top_processes(id, None::<TopOptions>);
-    tokio::time::timeout(PROCESS_LIST_TIMEOUT, listed)
-        .await
-        .is_err()
+    let answer = tokio::time::timeout(PROCESS_LIST_TIMEOUT, listed).await;
+    health_after_timeout(before, Some(answer.is_ok()))
 }
 
 fn is_listed_as(summary: &ContainerSummary, status: ContainerStateStatusEnum) -> bool {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use jaco_core::node::ingress::RESPONSE_TIMEOUT;
+use jaco_core::node::ingress::balance::EJECTION_TIME;
 
 /// Maximum number of headers in an HTTP/1.1 message. hyper reserves space for this many in every
 /// message, and a higher limit would cost ten times as much. A 64 KiB head reaches this limit only
@@ -47,7 +48,7 @@ impl Default for IngressLimits {
             tcp_idle: Duration::from_secs(3_600),
             unanswered_flow: Duration::from_secs(10),
             flows: 4096,
-            ejection: Duration::from_secs(2),
+            ejection: EJECTION_TIME,
         }
     }
 }

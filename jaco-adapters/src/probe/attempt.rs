@@ -1,4 +1,4 @@
-//! Retries, timeouts and error messages of probes.
+//! Timeouts and error messages of probes.
 
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
@@ -8,8 +8,6 @@ use socket2::Socket;
 
 use crate::transport::links::io_failed;
 
-/// Number of attempts per probe, since packets may be lost.
-pub(super) const TRIES: usize = 3;
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Size of a buffer that fits any datagram.
 pub(super) const MAX_DATAGRAM_BYTES: usize = 65_535;

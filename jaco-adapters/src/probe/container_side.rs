@@ -8,13 +8,14 @@ use std::io;
 use std::net::Ipv4Addr;
 
 use etherparse::{EtherType, Ethernet2Header};
+use jaco_core::node::network::checks::PROBE_ATTEMPTS;
 use jaco_core::ports::HostError;
 use rtnetlink::LinkUnspec;
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use tun_rs::{DeviceBuilder, Layer, SyncDevice};
 
-use super::attempt::{TRIES, answer, probe_error};
+use super::attempt::{answer, probe_error};
 use crate::transport::links::{Links, failed};
 
 /// A locally administered hardware address, which no real device has.
@@ -72,7 +73,7 @@ impl ContainerSide {
     ) -> Result<T, HostError> {
         let asked = tokio::task::spawn_blocking(move || {
             let frame = [&self.header[..], &packet].concat();
-            for _ in 0..TRIES {
+            for _ in 0..PROBE_ATTEMPTS {
                 self.device.send(&frame)?;
                 if let Some(answer) = answer(&self.answers, &read)? {
                     return Ok(answer);

@@ -17,12 +17,12 @@ use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RData, RecordType};
 use jaco_core::certs::Probed;
 use jaco_core::id::Domain as HostName;
-use jaco_core::node::network::checks::SMALL_PROBE_BYTES;
+use jaco_core::node::network::checks::{PROBE_ATTEMPTS, SMALL_PROBE_BYTES};
 use jaco_core::ports::{HostError, Probe};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 
-use attempt::{MAX_DATAGRAM_BYTES, PROBE_TIMEOUT, TRIES, answer, probe_error};
+use attempt::{MAX_DATAGRAM_BYTES, PROBE_TIMEOUT, answer, probe_error};
 use container_side::ContainerSide;
 use packet::Echo;
 
@@ -46,7 +46,7 @@ impl Probe for HostProbe {
         resolver: Ipv4Addr,
         name: &str,
     ) -> Result<BTreeSet<Ipv4Addr>, HostError> {
-        for _ in 0..TRIES {
+        for _ in 0..PROBE_ATTEMPTS {
             match tokio::time::timeout(PROBE_TIMEOUT, ask(resolver, name)).await {
                 Ok(answer) => return answer.map_err(|error| probe_error(&error)),
                 Err(_) => continue,
@@ -114,7 +114,7 @@ fn echo(to: Ipv4Addr, size: u16) -> io::Result<()> {
     socket.set_header_included_v4(true)?;
     let echo = Echo::new(Ipv4Addr::UNSPECIFIED, to, size)?;
     let address = SocketAddr::from((to, 0)).into();
-    for _ in 0..TRIES {
+    for _ in 0..PROBE_ATTEMPTS {
         socket.send_to(&echo.packet, &address)?;
         let read = |packet: &[u8]| echo.is_answered_by(packet).then_some(());
         if answer(&socket, read)?.is_some() {

@@ -20,6 +20,11 @@ pub const BUCKETS: usize = BUCKET_ENDS.len() + 1;
 /// The wait after which a client that leaves counts as an error, like a timeout of the ingress.
 pub const UNANSWERED_AFTER: Duration = Duration::from_secs(10);
 
+/// Returns true if a request counts as an error because its client has waited in vain.
+pub fn is_unanswered(has_client_left: bool, waited: Duration) -> bool {
+    has_client_left && waited >= UNANSWERED_AFTER
+}
+
 /// Response statistics for one route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Responses {
@@ -91,5 +96,17 @@ impl Responses {
             start = end;
         }
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_long_wait_without_response_is_unanswered() {
+        assert!(is_unanswered(true, UNANSWERED_AFTER));
+        assert!(!is_unanswered(true, UNANSWERED_AFTER / 2));
+        assert!(!is_unanswered(false, UNANSWERED_AFTER));
     }
 }

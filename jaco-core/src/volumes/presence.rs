@@ -42,6 +42,13 @@ pub fn was_created(labels: &BTreeMap<String, String>, transfer: u64) -> bool {
     labels.get(TRANSFER_LABEL) == Some(&transfer.to_string())
 }
 
+/// Returns true if the volume that an unfinished transfer has claimed holds no complete data.
+/// `labels` is `None` once it has been discarded. A missing volume can return during its restore,
+/// and is complete then.
+pub fn is_incomplete(labels: Option<&BTreeMap<String, String>>, transfer: u64) -> bool {
+    labels.is_none_or(|labels| was_created(labels, transfer))
+}
+
 /// The result of looking for a deployment's volume in Docker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -403,4 +410,18 @@ pub fn assigned(state: &ClusterState, node: &NodeName) -> Vec<OwnedVolume> {
 /// Returns true while a volume is recorded as missing on its node.
 pub fn is_recorded_missing(state: &ClusterState, (deployment, volume): &OwnedVolume) -> bool {
     is_missing(state, deployment, volume)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn volume_that_returns_during_its_restore_is_complete() {
+        let labels = BTreeMap::from([(TRANSFER_LABEL.to_owned(), "7".to_owned())]);
+
+        assert!(is_incomplete(None, 7));
+        assert!(is_incomplete(Some(&labels), 7));
+        assert!(!is_incomplete(Some(&labels), 8));
+    }
 }

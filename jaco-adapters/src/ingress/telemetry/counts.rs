@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use hyper::StatusCode;
-use jaco_core::cluster::traffic::{Responses, UNANSWERED_AFTER};
+use jaco_core::cluster::traffic::{Responses, is_unanswered};
 use jaco_core::id::Domain;
 use jaco_core::node::ingress::Route;
 use jaco_core::node::ingress::slow_requests::SlowRequests;
@@ -38,7 +38,7 @@ pub(crate) struct RouteCounts {
     /// Classes 1xx to 5xx, each allocated on first use.
     classes: [OnceLock<Box<StatusClassCounts>>; 5],
     durations: Histogram,
-    /// Number of requests whose client left after [`UNANSWERED_AFTER`] without a response.
+    /// Number of requests whose client left after a long wait without a response.
     unanswered: AtomicU64,
 }
 
@@ -50,7 +50,7 @@ impl RouteCounts {
             let class = class.get_or_init(|| Box::new([const { AtomicU64::new(0) }; 100]));
             class[usize::from(rest)].fetch_add(1, Ordering::Relaxed);
         }
-        if status == CLIENT_CLOSED_REQUEST && duration >= UNANSWERED_AFTER {
+        if is_unanswered(status == CLIENT_CLOSED_REQUEST, duration) {
             self.unanswered.fetch_add(1, Ordering::Relaxed);
         }
         self.durations.observe(duration);
@@ -188,6 +188,8 @@ impl Collector for IngressCounts {
 
 #[cfg(test)]
 mod tests {
+    use jaco_core::cluster::traffic::UNANSWERED_AFTER;
+
     use super::*;
 
     #[test]

@@ -14,6 +14,20 @@ use crate::time::Timestamp;
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
 const DEFAULT_RETRIES: u32 = 3;
 
+/// Returns the health of a container that Docker calls unhealthy after a check has timed out.
+///
+/// If containerd does not respond, or did not earlier in this streak of failures, the node's own
+/// checks determine the health. Returns `None` if the caller must first find out `is_responding`.
+pub fn health_after_timeout(
+    before: Option<HealthStatus>,
+    is_responding: Option<bool>,
+) -> Option<HealthStatus> {
+    if before == Some(HealthStatus::Unchecked) || !is_responding? {
+        return Some(HealthStatus::Unchecked);
+    }
+    Some(HealthStatus::Unhealthy)
+}
+
 /// The checks that the node has run in Docker's place, by container ID.
 #[derive(Debug, Default)]
 pub struct PausedChecks {
@@ -132,5 +146,24 @@ impl PausedChecks {
             Some(history) if history.has_passed => Some(HealthStatus::Healthy),
             _ => container.health,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeout_is_a_failure_only_if_containerd_responds() {
+        let healthy = Some(HealthStatus::Healthy);
+        let unchecked = Some(HealthStatus::Unchecked);
+
+        assert_eq!(health_after_timeout(healthy, None), None);
+        assert_eq!(health_after_timeout(healthy, Some(false)), unchecked);
+        assert_eq!(health_after_timeout(unchecked, None), unchecked);
+        assert_eq!(
+            health_after_timeout(healthy, Some(true)),
+            Some(HealthStatus::Unhealthy)
+        );
     }
 }

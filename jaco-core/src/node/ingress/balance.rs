@@ -12,6 +12,8 @@ use super::Upstream;
 pub const RETRIES: u8 = 2;
 /// Time after a request's arrival beyond which no new attempt starts.
 pub const RETRY_WINDOW: Duration = Duration::from_secs(10);
+/// Time for which an upstream is avoided after a connection to it has failed.
+pub const EJECTION_TIME: Duration = Duration::from_secs(2);
 
 /// The current load of an upstream, as seen by this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -20,6 +20,8 @@ use crate::view::check::{CheckKind, CheckRow};
 
 /// Size in bytes of an IPv4 packet that is small enough for any link.
 pub const SMALL_PROBE_BYTES: u16 = 64;
+/// Number of attempts per probe, since packets may be lost.
+pub const PROBE_ATTEMPTS: usize = 3;
 
 /// A network check to run.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,7 +16,8 @@ use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::owns;
 use jaco_core::volumes::places::VolumePlace;
 use jaco_core::volumes::presence::{
-    Presence, VolumeLedger, assigned, had_data_at, is_mount_point, is_recorded_missing, was_created,
+    Presence, VolumeLedger, assigned, had_data_at, is_incomplete, is_mount_point,
+    is_recorded_missing, was_created,
 };
 use jaco_core::volumes::tasks::{IncomingVolume, incoming};
 use parking_lot::Mutex;
@@ -128,9 +129,8 @@ impl VolumePresence {
                 continue;
             }
 
-            // A missing volume can return during its restore.
             let labels = self.store.labels(&name).await?;
-            if labels.is_none_or(|labels| was_created(&labels, transfer)) {
+            if is_incomplete(labels.as_ref(), transfer) {
                 volumes.retain(|volume| volume.name != name);
             }
         }
