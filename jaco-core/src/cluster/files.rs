@@ -177,40 +177,7 @@ pub(crate) fn bind_secrets(
     bind(&chosen, spec).unwrap_or_else(|_| Arc::clone(spec))
 }
 
-/// Returns a warning for each secret from a file or a variable that `restored` takes back.
-pub(crate) fn reverted_secrets(running: &DeploymentSpec, restored: &DeploymentSpec) -> Vec<String> {
-    let newer = own_secrets(running);
-
-    own_secrets(restored)
-        .into_iter()
-        .filter(|(place, content)| newer.get(place).is_some_and(|newer| newer != content))
-        .map(|(place, _)| {
-            format!(
-                "the secret {place} goes back to its old value, because it is part of the release; \
-                 only those of `jaco secret set` stay"
-            )
-        })
-        .collect()
-}
-
-/// Returns the hash of each secret from a file or a variable, by the place of its mount.
-fn own_secrets(spec: &DeploymentSpec) -> BTreeMap<String, &str> {
-    let mut secrets = BTreeMap::new();
-
-    for (name, service) in &spec.services {
-        for mount in &service.container.mounts {
-            if let MountSource::Files(tree) = &mount.source
-                && tree.kind == FileKind::Secret
-                && let Some(file) = tree.files.iter().find(|file| file.shared.is_none())
-            {
-                secrets.insert(format!("{} of {name}", mount.target), file.content.as_str());
-            }
-        }
-    }
-    secrets
-}
-
-fn file_trees(container: &ContainerSpec) -> impl Iterator<Item = &FileTree> {
+pub(super) fn file_trees(container: &ContainerSpec) -> impl Iterator<Item = &FileTree> {
     let mounts = container.mounts.iter();
     mounts.filter_map(|mount| match &mount.source {
         MountSource::Files(tree) => Some(tree),

@@ -75,6 +75,7 @@ mod outcome;
 pub(crate) mod port_reach;
 pub mod precheck;
 pub(crate) mod previews;
+pub(crate) mod project_secrets;
 pub mod public_addresses;
 pub mod recover;
 pub(crate) mod releases;

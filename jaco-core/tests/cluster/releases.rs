@@ -186,7 +186,7 @@ fn secret_runs_no_migration_of_a_restored_release() {
 }
 
 #[test]
-fn failed_release_names_the_secret_that_goes_back_with_it() {
+fn rollout_pauses_if_only_a_secret_file_is_new() {
     let compose = "services: {web: {image: app, secrets: [key]}}\nsecrets: {key: {file: key}}";
     let apply = |value| {
         let resolved = Project::default().file("key", value).resolve(JACO, compose);
@@ -204,7 +204,7 @@ fn failed_release_names_the_secret_that_goes_back_with_it() {
     cluster.must(apply("new"));
     fail_newest(&mut cluster, "web");
     run(&mut cluster);
-    assert!(details(&cluster).contains("the secret /run/secrets/key of web goes back"));
+    assert!(details(&cluster).contains("secrets are never rolled back"));
 }
 
 #[test]

@@ -10,7 +10,8 @@ use super::deploy::{check, create_revision};
 use super::rollouts;
 use crate::access::entry::EntryCaller;
 use crate::cluster::deployment::{Cause, Deployment, Revision, RevisionCause};
-use crate::cluster::files::{bind_secrets, reverted_secrets};
+use crate::cluster::files::bind_secrets;
+use crate::cluster::project_secrets::keep_secrets;
 use crate::cluster::resizing::ResizedSpec;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
@@ -118,10 +119,15 @@ fn target(
     resized = resized
         .reset(|_| is_operation)
         .with_sizes_of(deployment, |_, _| true);
+    let has_new_secret = keep_secrets(
+        deployment.revision(),
+        Arc::make_mut(&mut bundle),
+        Arc::make_mut(&mut resized.spec),
+    );
     resized.spec = bind_secrets(&state.files, &resized.spec);
 
     let has_data_stage = deployment.update().open_data_stage().is_some();
-    if is_operation && resized.spec == *deployment.spec() && !has_data_stage {
+    if (is_operation || has_new_secret) && resized.spec == *deployment.spec() && !has_data_stage {
         cause.message += "; secrets are never rolled back, so set a value that works";
         return None;
     }
@@ -139,9 +145,6 @@ fn target(
         return None;
     }
 
-    for warning in reverted_secrets(deployment.spec(), &resized.spec) {
-        cause.message += &format!("; {warning}");
-    }
     Some(RevertTarget { bundle, resized })
 }
 
