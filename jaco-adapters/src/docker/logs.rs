@@ -71,6 +71,19 @@ pub(super) async fn open(
     })
 }
 
+/// Returns the output of the last health check as one line, if that check has failed.
+pub(super) fn failed_check(container: ContainerInspectResponse) -> Option<LogLine> {
+    let check = container.state?.health?.log?.pop()?;
+    let output = check.output.filter(|_| check.exit_code != Some(0))?;
+    let words: Vec<&str> = output.split_whitespace().collect();
+
+    (!words.is_empty()).then_some(LogLine {
+        at: check.end.as_deref().and_then(Timestamp::parse),
+        stderr: true,
+        text: words.join(" "),
+    })
+}
+
 fn engine_options(options: &LogOptions) -> LogsOptions {
     let tail = options
         .tail
@@ -214,6 +227,18 @@ mod tests {
 
     const AT: &str = "2026-01-02T03:04:05.000000000Z";
     const LATER: &str = "2026-01-02T03:04:06.500000000Z";
+
+    #[test]
+    fn only_a_failed_check_has_its_output_reported() {
+        let output = |code: i64| {
+            let check = serde_json::json!({"ExitCode": code, "Output": "curl:\nnot found\n"});
+            let container = serde_json::json!({"State": {"Health": {"Log": [check]}}});
+            failed_check(serde_json::from_value(container).unwrap()).map(|line| line.text)
+        };
+
+        assert_eq!(output(127).as_deref(), Some("curl: not found"));
+        assert_eq!(output(0), None);
+    }
 
     fn texts(lines: &LineSplitter) -> Vec<(bool, &str)> {
         let ready = lines.ready.iter();

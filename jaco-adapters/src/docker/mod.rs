@@ -67,7 +67,7 @@ use jaco_core::images::building::NodeBuild;
 use jaco_core::images::layers::{ImageOffer, LayeredImage};
 use jaco_core::node::health::usage::Counters;
 use jaco_core::node::network::bridges::{Bridge, ObservedBridge};
-use jaco_core::ports::container_logs::{LogLines, LogOptions};
+use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::ports::container_runtime::{
     Archive, ContainerRequest, Disk, EngineVolume, ExportedImage, ImageEvents, LastRead,
     ObservedContainer, PullProgress, RegistryLogin, RuntimeEvents,
@@ -267,6 +267,11 @@ impl ContainerRuntime for DockerRuntime {
 
 #[async_trait]
 impl ContainerLogs for DockerRuntime {
+    async fn failed_check(&self, replica: &ReplicaId) -> Result<Option<LogLine>, RuntimeError> {
+        let container = logs::inspect_replica(self.engine(), replica).await?;
+        Ok(logs::failed_check(container))
+    }
+
     async fn open(
         &self,
         replica: &ReplicaId,

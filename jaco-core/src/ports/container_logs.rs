@@ -18,6 +18,11 @@ pub trait ContainerLogs: Send + Sync + 'static {
         replica: &ReplicaId,
         options: &LogOptions,
     ) -> Result<Box<dyn LogLines>, RuntimeError>;
+
+    /// Returns the output of the container's last health check, if that check has failed.
+    async fn failed_check(&self, _replica: &ReplicaId) -> Result<Option<LogLine>, RuntimeError> {
+        Ok(None)
+    }
 }
 
 /// Options that select the lines of a log to read.

@@ -57,6 +57,12 @@ async fn read(logs: &dyn ContainerLogs, replica: &ReplicaId) -> Vec<LastLine> {
                 text: line.text,
             });
         }
+
+        lines.extend(logs.failed_check(replica).await?.map(|output| LastLine {
+            at: output.at,
+            stderr: output.stderr,
+            text: format!("health check: {}", output.text),
+        }));
         Ok::<_, jaco_core::ports::RuntimeError>(())
     };
 
