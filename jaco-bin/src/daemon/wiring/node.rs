@@ -145,14 +145,6 @@ pub(in crate::daemon) fn use_json_access_log() {
 }
 
 fn ingress(config: &Config, node: &DockerNode) -> anyhow::Result<HyperIngress> {
-    if config.trusted_proxies.has_optional_header() {
-        tracing::warn!(
-            subsystem = "ingress",
-            "clients of a TCP load balancer can forge their address; set `proxy: required` or \
-             `proxy: off` for each entry of ingress.trusted_proxies"
-        );
-    }
-
     let settings = ingress::IngressSettings {
         trusted: config.trusted_proxies.clone(),
         room: connection_limits(),
