@@ -227,7 +227,7 @@ fn bring_up(name: &str, up: &Up) -> Result<()> {
         bail!("lab {name:?} is up; `jaco-lab down --name {name}` removes it");
     }
     let start = Instant::now();
-    let mut builder = Bed::builder().name(name).hosts(up.hosts);
+    let mut builder = Bed::builder().name(name).hosts(up.hosts).shared();
     if let Some(folder) = &up.binaries {
         let folder = folder.canonicalize();
         builder = builder.binaries(&folder.context("cannot find the folder of the binaries")?);
