@@ -202,3 +202,40 @@ fn malformed_upstream_response_is_502() {
         assert_eq!(answer.header("server"), ["jaco"]);
     }
 }
+
+/// Creates an upstream that responds with the last credentials that it got on the connection.
+fn remembering_logins() -> Upstream {
+    Upstream::raw(|mut wire| {
+        let mut user = String::new();
+        while let Some(request) = wire.request() {
+            let credentials = request.header("authorization").concat();
+            if !credentials.is_empty() {
+                user = credentials;
+            }
+            wire.send(&ok(&format!("user {user}")));
+        }
+    })
+}
+
+#[test]
+fn authenticated_connection_serves_only_its_client() {
+    let rig = Rig::new();
+    rig.route(
+        "a.test",
+        "",
+        &[&remembering_logins(), &remembering_logins()],
+    );
+
+    for login in ["NTLM ada", "negotiate bob"] {
+        let mut client = rig.client();
+        client.send(&format!(
+            "GET / HTTP/1.1\r\nHost: a.test\r\nAuthorization: {login}\r\n\r\n"
+        ));
+
+        for _ in 0..20 {
+            assert_eq!(client.response().text(), format!("user {login}"));
+            assert_eq!(rig.get("/").text(), "user ");
+            client.send(&get("a.test", "/"));
+        }
+    }
+}

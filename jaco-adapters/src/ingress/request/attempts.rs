@@ -195,7 +195,14 @@ impl RequestAttempts<'_> {
     pub(super) fn choose(&self, tried: &[usize]) -> Option<usize> {
         let load = |upstream: &Upstream| self.table.load(upstream);
         let is_usable = |at: &usize| !tried.contains(at) && !load(&self.upstreams[*at]).ejected;
-        if let Some(pinned) = self.pinned.filter(is_usable) {
+        // All steps of a login on a connection must reach the same replica.
+        let logged_in = || {
+            let pool = self.client.private_pool.get()?;
+            self.upstreams
+                .iter()
+                .position(|upstream| pool.has_idle(upstream.address))
+        };
+        if let Some(pinned) = self.pinned.or_else(logged_in).filter(is_usable) {
             return Some(pinned);
         }
         balance::power_of_two(self.upstreams, tried, self.context.random(), load)
@@ -257,12 +264,14 @@ impl RequestAttempts<'_> {
         let idle = if fresh {
             None
         } else {
-            self.context.pool.take(&WantedConnection {
-                address: upstream.address,
-                server_name,
-                is_repeatable: self.is_idempotent && self.upload.is_none(),
-                now: self.began,
-            })
+            self.client
+                .pool(&self.context.pool)
+                .take(&WantedConnection {
+                    address: upstream.address,
+                    server_name,
+                    is_repeatable: self.is_idempotent && self.upload.is_none(),
+                    now: self.began,
+                })
         };
         let was_reused = idle.is_some();
         let mut connection = match idle {

@@ -1,11 +1,12 @@
 //! Per-connection client state that is shared by its requests.
 
-use std::cell::{RefCell, RefMut};
+use std::cell::{OnceCell, RefCell, RefMut};
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use hyper::header::HeaderValue;
+use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue};
+use jaco_core::node::ingress::balance;
 
 use super::activity::Activity;
 use super::headers;
@@ -13,6 +14,7 @@ use super::upgrade::UpgradeTunnel;
 use crate::ingress::deadline::DeadlineTimer;
 use crate::ingress::limits::IngressLimits;
 use crate::ingress::shutdown::{ActiveRequests, CountedPhase};
+use crate::ingress::upstream::pool::ConnectionPool;
 
 /// The remote peer of a connection.
 #[derive(Clone, Copy)]
@@ -36,6 +38,8 @@ pub(crate) struct ClientConnection {
     pub(crate) tunnel: RefCell<Option<UpgradeTunnel>>,
     /// Timer for upstream responses, created by the first request.
     response_timer: RefCell<Option<DeadlineTimer>>,
+    /// The upstream connections of a client that has logged in on one. They close with this one.
+    pub(super) private_pool: Rc<OnceCell<Rc<ConnectionPool>>>,
 }
 
 /// A guard that counts a request as active until its response has ended.
@@ -50,6 +54,7 @@ impl ClientConnection {
             is_tls,
             activity: Rc::new(Activity::new()),
             in_flight,
+            private_pool: Rc::default(),
             tunnel: RefCell::new(None),
             response_timer: RefCell::new(None),
         }
@@ -64,9 +69,23 @@ impl ClientConnection {
             is_tls: self.is_tls,
             activity: Rc::clone(&self.activity),
             in_flight: Arc::clone(&self.in_flight),
+            private_pool: Rc::clone(&self.private_pool),
             tunnel: RefCell::new(None),
             response_timer: RefCell::new(None),
         }
+    }
+
+    /// Gives the client a private pool if a request's login may outlast that request.
+    pub(super) fn isolate_login(&self, headers: &HeaderMap) {
+        let mut credentials = headers.get_all(AUTHORIZATION).iter();
+        if credentials.any(|line| balance::authenticates_connection(line.as_bytes())) {
+            self.private_pool.get_or_init(Rc::default);
+        }
+    }
+
+    /// Returns the client's private pool, or else the `shared` one.
+    pub(super) fn pool<'a>(&'a self, shared: &'a Rc<ConnectionPool>) -> &'a Rc<ConnectionPool> {
+        self.private_pool.get().unwrap_or(shared)
     }
 
     /// Returns the response timer, which consecutive requests share.

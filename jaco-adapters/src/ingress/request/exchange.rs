@@ -21,7 +21,7 @@ use super::{forward_auth, headers, preview_login};
 use crate::ingress::context::WorkerContext;
 use crate::ingress::table::{Table, UseKind};
 use crate::ingress::telemetry::access_log::AccessLogEntry;
-use crate::ingress::upstream::pool::{Lease, UpstreamConnection};
+use crate::ingress::upstream::pool::{ConnectionPool, Lease, UpstreamConnection};
 use crate::ingress::upstream::request_body::Upload;
 use crate::ingress::upstream::request_head::{ForwardedHeaders, RequestHead};
 
@@ -101,7 +101,7 @@ impl Exchange<'_> {
         let answered = answered.ok_or(ProxyError::AuthUnavailable)?;
         let idle = IdleLimit::new(forward_auth::TIMEOUT, Weak::new());
         let answer = respond(
-            self.context,
+            self.client.pool(&self.context.pool),
             answered,
             idle,
             RequestInProgress::new(self.client),
@@ -178,7 +178,7 @@ impl Exchange<'_> {
 
         let mut response = if !is_switch {
             let idle = IdleLimit::new(idle_timeout, request_body);
-            respond(context, answered, idle, self.in_progress)
+            respond(client.pool(&context.pool), answered, idle, self.in_progress)
         } else if self.is_upgrade
             && let Some(response) = switch(client, answered, idle_timeout)
         {
@@ -199,7 +199,7 @@ impl Exchange<'_> {
 
 /// Builds the response for the client. Its body holds the upstream connection until it ends.
 fn respond(
-    context: &WorkerContext,
+    pool: &Rc<ConnectionPool>,
     answered: UpstreamResponse,
     idle: IdleLimit,
     in_progress: RequestInProgress,
@@ -210,8 +210,7 @@ fn respond(
         upstream,
         upstream_use,
     } = answered;
-    let pool = Rc::clone(&context.pool);
-    let lease = Lease::new(connection, pool, upstream.address, upstream_use);
+    let lease = Lease::new(connection, Rc::clone(pool), upstream.address, upstream_use);
     let mut response = response.map(|()| ResponseBody::download(lease, idle, in_progress));
     *response.version_mut() = Version::HTTP_11;
     headers::to_client(response.headers_mut());

@@ -141,6 +141,13 @@ async fn forward(
     let in_progress = RequestInProgress::new(client);
     let (table, later_table) = (context.table(), &mut None);
     let mut table = &table;
+
+    client.isolate_login(&head.headers);
+    if let Some(pool) = client.private_pool.get() {
+        // The worker cleans up only the shared pool.
+        pool.close_idle(table, context.limits.idle);
+    }
+
     let host = target::host(head)?;
     if let Some(answer) = challenge(table, head.uri.path()) {
         return Ok(responses::challenge(answer));

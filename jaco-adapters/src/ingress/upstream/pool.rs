@@ -1,4 +1,4 @@
-//! A worker's pool of idle HTTP/1.1 connections, and the lease of a connection to one request.
+//! A pool of idle HTTP/1.1 connections, and the lease of a connection to one request.
 //!
 //! Idle connections are not driven, so a close by the upstream is detected only on the next use.
 
@@ -74,6 +74,12 @@ impl ConnectionPool {
         let idle_time = wanted.now.saturating_duration_since(*since);
         balance::may_reuse(idle_time, connection.keep_alive, wanted.is_repeatable)
             .then(|| waiting.remove(newest).connection)
+    }
+
+    pub(crate) fn has_idle(&self, address: SocketAddrV4) -> bool {
+        let idle = self.idle.borrow();
+        idle.get(&address)
+            .is_some_and(|waiting| !waiting.is_empty())
     }
 
     fn put(&self, address: SocketAddrV4, connection: Box<Http1>) {

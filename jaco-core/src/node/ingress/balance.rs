@@ -161,3 +161,13 @@ pub fn may_reuse(idle: Duration, announced: Option<Duration>, is_repeatable: boo
         None => is_repeatable || idle < MARGIN,
     }
 }
+
+/// Returns true if a server may apply these credentials to all later requests on their connection,
+/// which no other client may then use (RFC 4559, section 6).
+pub fn authenticates_connection(credentials: &[u8]) -> bool {
+    ["ntlm", "negotiate", "kerberos"].iter().any(|scheme| {
+        credentials
+            .get(..scheme.len())
+            .is_some_and(|start| start.eq_ignore_ascii_case(scheme.as_bytes()))
+    })
+}
