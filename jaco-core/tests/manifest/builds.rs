@@ -245,3 +245,28 @@ fn image_of_another_build_is_refused_as_a_base() {
         assert_eq!(checked.is_err(), is_refused, "{dockerfile}");
     }
 }
+
+#[test]
+fn built_image_is_shared_under_each_of_its_names() {
+    let built = "jaco/shop/web:0123";
+    let images = BTreeMap::from([("web".to_owned(), built.to_owned())]);
+
+    for (web, name, is_shared) in [
+        ("build: ., image: app", "app:latest", true),
+        ("build: ., image: app", "docker.io/library/app", true),
+        ("build: ., image: app", "shop-web", false),
+        ("build: .", "shop-web", true),
+        ("build: .", "shop_web:latest", true),
+        ("build: .", "shop-web:1", false),
+        ("build: {tags: [extra]}", "extra", true),
+    ] {
+        let sources = sources(&format!(
+            "services: {{web: {{{web}}}, worker: {{image: '{name}'}}}}"
+        ));
+        let request = request(&sources, Builds::Done(&images));
+        let spec = resolve(&request, &Project::default()).spec.unwrap();
+
+        let image = spec.services["worker"].container.image.as_str();
+        assert_eq!(image, if is_shared { built } else { name }, "{web}");
+    }
+}

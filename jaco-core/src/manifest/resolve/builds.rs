@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::images::reference::repository_with_registry;
+use crate::images::reference::{Reference, repository_with_registry};
 use crate::manifest::position::At;
 use crate::manifest::read::Path;
-use crate::manifest::yaml::{Mapping, Value, YamlNode};
+use crate::manifest::yaml::{Mapping, Value, YamlEntry, YamlNode};
 
 /// The image of a service that has only `build`, under [`Builds::Assumed`].
 pub(crate) const ASSUMED_IMAGE: &str = "built-by-apply";
@@ -106,11 +106,11 @@ pub(super) fn is_built(builds: Builds<'_>, path: &str) -> bool {
 }
 
 /// Sets `image:` to the built image for each service with `build:`, and for other services that
-/// refer to the same `image:`.
-pub(super) fn fill(document: &mut YamlNode, builds: Builds<'_>) {
+/// refer to it by one of its [`image_names`].
+pub(super) fn fill(document: &mut YamlNode, builds: Builds<'_>, project: Option<&str>) {
     let built = match builds {
-        Builds::Done(images) => built_by_name(document, images),
-        Builds::Refused | Builds::Assumed => BTreeMap::new(),
+        Builds::Done(images) => built_by_name(document, images, project),
+        Builds::Refused | Builds::Assumed => Vec::new(),
     };
     for entry in document.section_mut("services") {
         let Some(service) = entry.value.as_mapping_mut() else {
@@ -119,9 +119,7 @@ pub(super) fn fill(document: &mut YamlNode, builds: Builds<'_>) {
         fill_steps(service, &built);
 
         let Some(build) = service.get("build").filter(|node| !node.is_null()) else {
-            let image = service.get("image");
-            let image = image.and_then(|image| Some((image.at, built.get(image.as_text()?)?)));
-            if let Some((at, image)) = image {
+            if let Some((at, image)) = find_built(service, &built) {
                 set_built(service, image, at);
             }
             continue;
@@ -144,7 +142,7 @@ pub(super) fn fill(document: &mut YamlNode, builds: Builds<'_>) {
 }
 
 /// Does the same for the steps of `pre_start`.
-fn fill_steps(service: &mut Mapping, built: &BTreeMap<String, String>) {
+fn fill_steps(service: &mut Mapping, built: &[(Reference, &str)]) {
     let entry = service
         .entries
         .iter_mut()
@@ -154,25 +152,55 @@ fn fill_steps(service: &mut Mapping, built: &BTreeMap<String, String>) {
     };
 
     for step in steps.iter_mut().filter_map(YamlNode::as_mapping_mut) {
-        let image = step
-            .get("image")
-            .and_then(|image| Some((image.at, built.get(image.as_text()?)?)));
-        if let Some((at, image)) = image {
+        if let Some((at, image)) = find_built(step, built) {
             step.set("image", at, YamlNode::text(image, at));
         }
     }
 }
 
-/// Maps each `image:` in the compose file to the image that was built for it.
-fn built_by_name(
+/// Returns the names with which docker compose tags the image that it builds for a service.
+pub(super) fn image_names(service: &YamlEntry, project: Option<&str>) -> Vec<Reference> {
+    let image = service.value.get("image").and_then(YamlNode::as_text);
+    let mut names = match (image.filter(|image| !image.is_empty()), project) {
+        (Some(image), _) => vec![Reference::parse(image)],
+        // Version 1 of docker compose used the underscore.
+        (None, Some(project)) => ['-', '_']
+            .iter()
+            .map(|separator| Reference::parse(&format!("{project}{separator}{}", service.key)))
+            .collect(),
+        (None, None) => Vec::new(),
+    };
+
+    if let Some(build) = service.value.get("build") {
+        let tags = build.items("tags").iter().filter_map(YamlNode::as_text);
+        names.extend(tags.map(Reference::parse));
+    }
+    names
+}
+
+/// Pairs each of the [`image_names`] with the image that was built for it.
+fn built_by_name<'a>(
     document: &YamlNode,
-    images: &BTreeMap<String, String>,
-) -> BTreeMap<String, String> {
-    let named = document.section("services").iter().filter_map(|entry| {
-        let image = entry.value.get("image").and_then(YamlNode::as_text)?;
-        Some((image.to_owned(), images.get(&entry.key)?.clone()))
-    });
-    named.collect()
+    images: &'a BTreeMap<String, String>,
+    project: Option<&str>,
+) -> Vec<(Reference, &'a str)> {
+    let mut built = Vec::new();
+    for service in document.section("services") {
+        if let Some(image) = images.get(&service.key) {
+            let names = image_names(service, project).into_iter();
+            built.extend(names.map(|name| (name, image.as_str())));
+        }
+    }
+    built
+}
+
+/// Returns the position of a container's `image:`, and the built image that it refers to.
+fn find_built<'a>(container: &Mapping, built: &[(Reference, &'a str)]) -> Option<(At, &'a str)> {
+    let written = container.get("image")?;
+    let wanted = Reference::parse(written.as_text()?);
+    let (_, image) = built.iter().rfind(|(name, _)| *name == wanted)?;
+
+    Some((written.at, *image))
 }
 
 fn set_built(service: &mut Mapping, image: &str, at: At) {

@@ -461,7 +461,7 @@ fn documents(
             reserved_labels::check(&document, findings);
             secrets = secret_commands::extract(&mut document, findings);
             normalize::normalize(&mut document, findings);
-            builds::fill(&mut document, request.builds);
+            builds::fill(&mut document, request.builds, variables.project_name());
             (Some(document), off)
         }
         None => (None, Vec::new()),
