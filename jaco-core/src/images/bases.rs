@@ -1,4 +1,4 @@
-//! Finds a build that starts from the `image` of another service with `build:`.
+//! Finds a build that starts from the image of another service with `build:`.
 //!
 //! That service's result gets a name of its own, so the builder would take an older image.
 
@@ -16,38 +16,54 @@ impl ServiceBuild {
     ///
     /// `validation_failed`, with the other service.
     pub fn check_bases(&self, dockerfile: &[u8], all: &[Self]) -> Result<(), Error> {
-        let bases = bases(&String::from_utf8_lossy(dockerfile), &self.args);
-        let parent = all.iter().map(|other| &other.build).find(|other| {
-            let image = other
-                .image
-                .as_deref()
-                .filter(|_| other.image != self.build.image);
-            image.is_some_and(|image| bases.contains(&Reference::parse(image)))
-        });
+        let mut bases = bases(&String::from_utf8_lossy(dockerfile), &self.args);
+
+        // A context replaces the image of the same name.
+        let contexts = &self.extras.contexts;
+        bases.retain(|base| !contexts.keys().any(|name| Reference::parse(name) == *base));
+        let images = contexts
+            .values()
+            .filter_map(|source| source.strip_prefix("docker-image://"));
+        bases.extend(images.map(Reference::parse));
+
+        bases.retain(|base| !self.names.contains(base));
+        let parent = all
+            .iter()
+            .find(|other| other.names.iter().any(|name| bases.contains(name)));
 
         parent.map_or(Ok(()), |parent| {
             let message = format!(
                 "{} builds on the image of {}, and would get an older one; make that a stage of \
                  the same Dockerfile, and choose it with `target`",
-                self.build.service, parent.service
+                self.build.service, parent.build.service
             );
             Err(Error::invalid("build", message))
         })
     }
 }
 
-/// Returns the images of `FROM` and `COPY --from`, without the file's own stages.
+/// Returns the images of `FROM`, `COPY --from` and `RUN --mount`, without the file's own stages.
 fn bases(dockerfile: &str, args: &BTreeMap<String, String>) -> Vec<Reference> {
     let mut defaults = BTreeMap::new();
     let mut stages = BTreeSet::new();
     let mut found = Vec::new();
 
-    for line in dockerfile.lines() {
+    let lines = dockerfile.lines().map(str::trim_end);
+    let lines = lines.filter(|line| !line.is_empty() && !line.trim_start().starts_with('#'));
+    let instructions = Vec::from_iter(lines).join("\n").replace("\\\n", "");
+
+    for line in instructions.lines() {
         let mut words = line.split_whitespace();
         let instruction = words.next().unwrap_or_default().to_ascii_uppercase();
-        let image = match instruction.as_str() {
-            "FROM" => words.find(|word| !word.starts_with("--")),
-            "COPY" => words.find_map(|word| word.strip_prefix("--from=")),
+        let images: Vec<&str> = match instruction.as_str() {
+            "FROM" => Vec::from_iter(words.find(|word| !word.starts_with("--"))),
+            "COPY" => Vec::from_iter(words.find_map(|word| word.strip_prefix("--from="))),
+            "RUN" => words
+                .by_ref()
+                .filter_map(|word| word.strip_prefix("--mount="))
+                .flat_map(|mount| mount.split(','))
+                .filter_map(|field| field.strip_prefix("from="))
+                .collect(),
             "ARG" => {
                 defaults.extend(words.filter_map(|word| word.split_once('=')));
                 continue;
@@ -59,10 +75,12 @@ fn bases(dockerfile: &str, args: &BTreeMap<String, String>) -> Vec<Reference> {
             let default = || Some(defaults.get(name)?.trim_matches(['"', '\'']));
             args.get(name).map(String::as_str).or_else(default)
         };
-        if let Some(Ok(image)) = image.map(|image| interpolate(image, value))
-            && !stages.contains(image.text.as_str())
-        {
-            found.push(Reference::parse(&image.text));
+        for image in images {
+            if let Ok(image) = interpolate(image, value)
+                && !stages.contains(image.text.as_str())
+            {
+                found.push(Reference::parse(&image.text));
+            }
         }
         stages.extend(words.nth(1).filter(|_| instruction == "FROM"));
     }

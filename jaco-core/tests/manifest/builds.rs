@@ -270,3 +270,23 @@ fn built_image_is_shared_under_each_of_its_names() {
         assert_eq!(image, if is_shared { built } else { name }, "{web}");
     }
 }
+
+#[test]
+fn other_build_is_found_in_mounts_and_contexts() {
+    for (contexts, dockerfile, is_refused) in [
+        ("", "FROM shop-base", true),
+        ("", "FROM shop-web", false),
+        ("", "RUN \\\r\n# a\n --mount=dst=/a,from=shop-base ls", true),
+        ("parent: 'docker-image://shop-base'", "FROM parent", true),
+        ("shop-base: 'docker-image://a'", "FROM shop-base", false),
+    ] {
+        let sources = sources(&format!(
+            "services:\n  base: {{build: base}}\n  \
+             web: {{build: {{additional_contexts: {{{contexts}}}}}}}"
+        ));
+        let all = service_builds(&request(&sources, Builds::Assumed), &Project::default()).unwrap();
+
+        let checked = all[1].check_bases(dockerfile.as_bytes(), &all);
+        assert_eq!(checked.is_err(), is_refused, "{dockerfile}");
+    }
+}

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::builds::Build;
+use super::builds::{Build, image_names};
 use super::recording::RecordingFiles;
 use super::variables::FileVariables;
+use crate::images::reference::Reference;
 use crate::manifest::compose::parts;
 use crate::manifest::findings::Findings;
 use crate::manifest::project_files::ProjectFiles;
@@ -26,6 +27,8 @@ const MAX_SECRET: usize = 64 << 10;
 #[non_exhaustive]
 pub struct ServiceBuild {
     pub build: Build,
+    /// The names by which the project can refer to the result.
+    pub(crate) names: Vec<Reference>,
     /// The arguments that have a value.
     pub(crate) args: BTreeMap<String, String>,
     /// The service's `platform`, or else its `build.platforms`.
@@ -76,7 +79,8 @@ impl BuildReader<'_> {
     /// Decodes every `build:` in the document.
     pub(super) fn decode(&self, findings: &Findings) -> Vec<ServiceBuild> {
         let services = Path::Key(&Path::Root, "services");
-        let decode = |YamlEntry { key, value, .. }: &YamlEntry| {
+        let decode = |service: &YamlEntry| {
+            let YamlEntry { key, value, .. } = service;
             let text =
                 |key| Some(value.get(key)?.as_text()?.to_owned()).filter(|text| !text.is_empty());
             let view = View {
@@ -88,6 +92,7 @@ impl BuildReader<'_> {
             let mut decoded = self.build(view)?;
             decoded.build.service.clone_from(key);
             decoded.build.image = text("image");
+            decoded.names = image_names(service, self.variables.project_name());
             decoded.build.context = self.locate(&decoded.build.context);
 
             if let Some(platform) = text("platform") {
