@@ -14,7 +14,7 @@ use regex_lite::Regex;
 use serde_json::{Value, json};
 
 use super::building::BuildOptions;
-use super::dockerignore::{normalize, to_regex};
+use super::dockerignore::{ANY_TEXT, normalize, to_regex};
 use super::reference::PinnedImage;
 use crate::cluster::builds::BuildTrace;
 use crate::hash::sha256_hex;
@@ -252,7 +252,7 @@ fn any_of<'a>(paths: impl Iterator<Item = &'a str>, end: &str) -> Option<Regex> 
         .map(|path| {
             let is_clear =
                 !path.is_empty() && !path.starts_with("..") && !path.contains(['[', '\\']);
-            to_regex(path).filter(|_| is_clear)
+            to_regex(path, ANY_TEXT).filter(|_| is_clear)
         })
         .collect();
 
@@ -277,6 +277,7 @@ mod tests {
         for (path, expected) in [
             ("src", "src/main"),
             ("*.json", "a.json"),
+            ("src/**n", "src/main"),
             ("link/main", all),
             ("l*", all),
             ("../src", all),

@@ -5,6 +5,9 @@ use regex_lite::{Regex, escape};
 
 use crate::error::Error;
 
+pub(super) const ANY_TEXT: &str = ".*";
+const ANY_DIRECTORIES: &str = "(.*/)?";
+
 /// The patterns of one file, in order.
 #[derive(Default)]
 pub struct DockerIgnore(Vec<IgnorePattern>);
@@ -86,8 +89,16 @@ impl IgnorePattern {
         }
 
         let pattern = normalize(exception.unwrap_or(line));
+
+        // Docker reads `src/**.js` as `src/**/.js`. Only before plain text at the start, as in
+        // `**.js`, do the stars match the beginning of a name.
+        let is_suffix = pattern
+            .strip_prefix("**")
+            .is_some_and(|rest| !rest.contains(['*', '?', '[', ']', '\\']));
+        let regex = to_regex(&pattern, if is_suffix { ANY_TEXT } else { ANY_DIRECTORIES })?;
+
         Some(Self {
-            regex: Regex::new(&format!("(?s)^{}(/|$)", to_regex(&pattern)?)).ok()?,
+            regex: Regex::new(&format!("(?s)^{regex}(/|$)")).ok()?,
             literal_start: pattern.split(['*', '?', '[', '\\']).next()?.to_owned(),
             is_exception: exception.is_some(),
         })
@@ -107,7 +118,8 @@ pub(super) fn normalize(pattern: &str) -> String {
     parts.join("/")
 }
 
-pub(super) fn to_regex(pattern: &str) -> Option<String> {
+/// Converts a pattern. `inner_stars` is the expression for a `**` that part of a name follows.
+pub(super) fn to_regex(pattern: &str, inner_stars: &str) -> Option<String> {
     let mut regex = String::new();
     let mut letters = pattern.chars().peekable();
     let mut is_in_class = false;
@@ -126,9 +138,11 @@ pub(super) fn to_regex(pattern: &str) -> Option<String> {
             '*' if !is_in_class => regex.push_str(if letters.next_if_eq(&'*').is_none() {
                 "[^/]*"
             } else if letters.next_if_eq(&'/').is_some() {
-                "(.*/)?"
+                ANY_DIRECTORIES
+            } else if letters.peek().is_some() {
+                inner_stars
             } else {
-                ".*"
+                ANY_TEXT
             }),
             _ => regex.push_str(&escape(&letter.to_string())),
         }
@@ -148,6 +162,8 @@ mod tests {
             ("*/tmp?", "a/tmp1/file", "a/b/tmp1"),
             ("**/*.key", "a.key", "a.keys"),
             ("**.key", "a/b/c.key", "a/key"),
+            ("**test**", "a/tests/b", "a/latest.txt"),
+            ("src/**.js", "src/a/.js", "src/a.js"),
             ("a/**/z", "a/z", "a/xz"),
             ("a/**", "a/b/c", "a"),
             ("a/../b\n../c", "b", "c"),
