@@ -20,7 +20,7 @@ main() {
 secrets: {token: {environment: TOKEN}}
 services:
   web:
-    build: {context: ., args: {API: null, DEBUG: ""}, secrets: [token]}
+    build: {context: ., args: {API: null, DEBUG: ""}}
     stop_signal: SIGKILL
     healthcheck: {test: "true", interval: 1s}
     deploy: {update_config: {monitor: 1s}}
@@ -29,7 +29,7 @@ END
 FROM base
 ARG API=localhost DEBUG=1
 COPY page /
-RUN --mount=type=secret,id=token grep -q private /run/secrets/token && echo "$API,$DEBUG." >/args
+RUN echo "$API,$DEBUG." >/args
 END
     base 1
     DOCKER_DEFAULT_PLATFORM=linux/s390x apply
@@ -46,6 +46,14 @@ END
     apply
     prints BASE=2 jaco exec shop/web -- env
     omits '\(unchanged\)' apply --no-cache
+
+    # A secret is no part of the fingerprint, but can change the result.
+    sed -i 's/context: \./&, secrets: [token]/' compose.yaml
+    echo 'RUN --mount=type=secret,id=token wc -c </run/secrets/token >/length' >>Dockerfile
+    apply
+    sed -i 's/private/much-longer/' .env
+    apply
+    prints 11 jaco exec shop/web -- cat /length
 }
 
 compare_with_compose() { python3 "$tests/team/build_shapes.py" ~/docker-compose; }

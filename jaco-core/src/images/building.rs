@@ -98,8 +98,11 @@ impl BuildOptions {
     }
 
     /// Returns true if an earlier image with the same inputs can take the place of the result.
+    ///
+    /// A secret can change the result, but cannot be part of the fingerprint: that becomes a tag,
+    /// against which a weak secret could be guessed.
     pub fn allows_reuse(&self) -> bool {
-        !self.no_cache && self.extras.no_cache_filter.is_empty()
+        !self.no_cache && self.extras.no_cache_filter.is_empty() && self.extras.secrets.is_empty()
     }
 
     /// Returns true if the build has `cache_to`.

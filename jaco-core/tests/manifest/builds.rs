@@ -290,3 +290,16 @@ fn other_build_is_found_in_mounts_and_contexts() {
         assert_eq!(checked.is_err(), is_refused, "{dockerfile}");
     }
 }
+
+#[test]
+fn build_with_a_secret_never_keeps_an_earlier_image() {
+    let sources = sources(
+        "services: {web: {build: {secrets: [key]}}, api: {build: .}}\n\
+         secrets: {key: {environment: KEY}}",
+    );
+    let project = Project::default().variable("KEY", "new");
+    let all = service_builds(&request(&sources, Builds::Assumed), &project).unwrap();
+
+    assert!(!BuildOptions::of(&all[0], &[]).allows_reuse());
+    assert!(BuildOptions::of(&all[1], &[]).allows_reuse());
+}
