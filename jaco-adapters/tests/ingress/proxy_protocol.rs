@@ -125,6 +125,8 @@ fn regression_tls_terminating_balancer_is_not_redirected() {
     // HTTPS.
     assert_eq!(ask(&["127.0.0.1"], "http").status(), 308);
     assert_eq!(ask(&[], "https").status(), 308);
+    assert_eq!(ask(&["127.0.0.1"], "ws").status(), 308);
+    assert_eq!(ask(&["127.0.0.1"], "wss").status(), 200);
 }
 
 #[test]

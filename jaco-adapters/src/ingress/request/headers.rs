@@ -218,7 +218,10 @@ pub(super) fn is_forwarded_https(headers: &HeaderMap) -> bool {
         .split(',')
         .next()
         .unwrap_or_default();
-    first.trim().eq_ignore_ascii_case("https")
+    // Traefik reports a WebSocket over TLS as `wss`.
+    ["https", "wss"]
+        .iter()
+        .any(|scheme| first.trim().eq_ignore_ascii_case(scheme))
 }
 
 /// Returns the request ID that a trusted load balancer assigned.
