@@ -178,6 +178,8 @@ const UNKNOWN_IMAGE: [&str; 3] = [
     "name unknown",
     "invalid reference format",
 ];
+/// The parts of the engine's text for a registry with its own error code, such as Harbor.
+const NOT_FOUND: [&str; 2] = ["unknown: ", " not found"];
 const RATE_LIMIT: [&str; 3] = ["toomanyrequests", "too many requests", "rate limit"];
 
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30 * 60);
@@ -201,7 +203,7 @@ impl RegistryFault {
         let error = error.to_ascii_lowercase();
         let has = |phrases: &[&str]| phrases.iter().any(|phrase| error.contains(phrase));
 
-        if has(&UNKNOWN_IMAGE) {
+        if has(&UNKNOWN_IMAGE) || NOT_FOUND.iter().all(|part| error.contains(part)) {
             Self::Missing
         } else if has(&RATE_LIMIT) {
             Self::Limited
@@ -270,6 +272,7 @@ mod tests {
     fn lookups_of_six_hours_stay_within_a_quota_of_100() {
         for (error, fault) in [
             ("manifest unknown", RegistryFault::Missing),
+            ("unknown: artifact a/b:1 not found", RegistryFault::Missing),
             ("denied: token has expired", RegistryFault::Denied),
             ("429 Too Many Requests", RegistryFault::Limited),
             ("connection refused", RegistryFault::Unreachable),
