@@ -159,3 +159,15 @@ fn spaces_before_response_header_colons_are_removed() {
     assert_eq!(response.text(), "one");
     assert!(response.head.to_ascii_lowercase().contains("x-old: 1"));
 }
+
+#[test]
+fn post_without_a_body_gets_a_length() {
+    let upstream = Upstream::text("one");
+    let rig = Rig::single(&upstream);
+    rig.ask("POST / HTTP/1.1\r\nHost: a.test\r\n\r\n");
+    rig.get("/");
+
+    let requests = upstream.requests();
+    assert_eq!(requests[0].header("content-length"), ["0"]);
+    assert!(requests[1].header("content-length").is_empty());
+}

@@ -65,17 +65,18 @@ impl RequestWriter {
         }
         text.extend_from_slice(target.as_bytes());
         text.extend_from_slice(b" HTTP/1.1\r\n");
-        let mut had_length = false;
+        // Some servers answer 411 to these methods without a length (RFC 9110, 8.6).
+        let mut needs_length = matches!(head.method.as_str(), "POST" | "PUT" | "PATCH");
         for (name, value) in &head.headers {
             match *name {
-                CONTENT_LENGTH => had_length = true,
+                CONTENT_LENGTH => needs_length = true,
                 TRANSFER_ENCODING => {}
                 _ => put_field(text, name, value),
             }
         }
         head.forwarded.put_lines(text);
         self.body = match body.size_hint().exact() {
-            Some(0) if !had_length => None,
+            Some(0) if !needs_length => None,
             Some(length) => {
                 put_field(text, &CONTENT_LENGTH, &length.into());
                 (length > 0).then_some((body, RequestFraming::Length(length)))
