@@ -171,3 +171,12 @@ fn post_without_a_body_gets_a_length() {
     assert_eq!(requests[0].header("content-length"), ["0"]);
     assert!(requests[1].header("content-length").is_empty());
 }
+
+#[test]
+fn proxy_header_is_removed() {
+    let upstream = Upstream::text("one");
+    let rig = Rig::single(&upstream);
+    rig.ask("GET / HTTP/1.1\r\nHost: a.test\r\nProxy: b.test\r\n\r\n");
+
+    assert!(upstream.request().header("proxy").is_empty());
+}

@@ -29,8 +29,10 @@ const UNKNOWN_CODING: ProxyError =
 
 /// Hop-by-hop headers. `Trailer` is not included: it belongs to the message, and hyper sends no
 /// trailers without it.
-const HOP_BY_HOP: [&str; 6] = [
+const HOP_BY_HOP: [&str; 7] = [
     "keep-alive",
+    // CGI would turn this one into `HTTP_PROXY`, which redirects the service's own requests.
+    "proxy",
     "proxy-connection",
     "proxy-authenticate",
     "proxy-authorization",
