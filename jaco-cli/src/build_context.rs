@@ -156,9 +156,9 @@ impl BuildContext {
 }
 
 fn dockerfile_of(build: &Build) -> PathBuf {
-    Path::new(".")
-        .join(&build.context)
-        .join(build.dockerfile.as_deref().unwrap_or("Dockerfile"))
+    let root = Path::new(".").join(&build.context);
+
+    root.join(build.dockerfile_name(|name| root.join(name).exists()))
 }
 
 pub(crate) fn read_dockerfile(build: &Build) -> Result<Vec<u8>, Failure> {

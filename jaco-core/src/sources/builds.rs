@@ -90,10 +90,12 @@ impl BuildSite {
         let build = &service.build;
         let options = self.options(service)?;
 
-        let path = paths::join(
-            &build.context,
-            build.dockerfile.as_deref().unwrap_or("Dockerfile"),
-        );
+        let exists = |name: &str| {
+            commit
+                .entries()
+                .contains_key(&paths::join(&build.context, name))
+        };
+        let path = paths::join(&build.context, build.dockerfile_name(exists));
         let mut ignore_files = vec![paths::join(&build.context, ".dockerignore")];
         let dockerfile = match &build.dockerfile_inline {
             Some(text) => text.clone().into_bytes(),

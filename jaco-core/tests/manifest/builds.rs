@@ -303,3 +303,15 @@ fn build_with_a_secret_never_keeps_an_earlier_image() {
     assert!(!BuildOptions::of(&all[0], &[]).allows_reuse());
     assert!(BuildOptions::of(&all[1], &[]).allows_reuse());
 }
+
+#[test]
+fn lower_case_dockerfile_is_the_fallback() {
+    let build = Build::default();
+
+    assert_eq!(
+        build.dockerfile_name(|name| name == "dockerfile"),
+        "dockerfile"
+    );
+    assert_eq!(build.dockerfile_name(|_| true), "Dockerfile");
+    assert_eq!(build.dockerfile_name(|_| false), "Dockerfile");
+}

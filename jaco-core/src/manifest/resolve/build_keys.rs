@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::builds::{Build, image_names};
+use super::builds::{Build, DEFAULT_DOCKERFILES, image_names};
 use super::recording::RecordingFiles;
 use super::variables::FileVariables;
 use crate::images::reference::Reference;
@@ -144,8 +144,10 @@ impl BuildReader<'_> {
 
             self.files.record(&build.context);
             if build.dockerfile_inline.is_none() {
-                let dockerfile = build.dockerfile.as_deref().unwrap_or("Dockerfile");
-                self.files.record(&paths::join(&build.context, dockerfile));
+                for default in DEFAULT_DOCKERFILES {
+                    let dockerfile = build.dockerfile.as_deref().unwrap_or(default);
+                    self.files.record(&paths::join(&build.context, dockerfile));
+                }
             }
         }
     }

@@ -10,6 +10,9 @@ use crate::manifest::yaml::{Mapping, Value, YamlEntry, YamlNode};
 /// The image of a service that has only `build`, under [`Builds::Assumed`].
 pub(crate) const ASSUMED_IMAGE: &str = "built-by-apply";
 
+/// The names that Docker tries for a build without `dockerfile`, in order.
+pub(super) const DEFAULT_DOCKERFILES: [&str; 2] = ["Dockerfile", "dockerfile"];
+
 /// The treatment of services with `build:`.
 #[derive(Clone, Copy, Debug, Default)]
 pub enum Builds<'a> {
@@ -57,6 +60,18 @@ impl Build {
         };
 
         anonymous(self) == anonymous(other)
+    }
+
+    /// Returns the path of the Dockerfile in the context, in which `exists` looks for a file.
+    #[doc(hidden)]
+    pub fn dockerfile_name(&self, exists: impl Fn(&str) -> bool) -> &str {
+        let [usual, fallback] = DEFAULT_DOCKERFILES;
+
+        match self.dockerfile.as_deref() {
+            Some(name) => name,
+            None if !exists(usual) && exists(fallback) => fallback,
+            None => usual,
+        }
     }
 
     /// Returns the repository to publish the image to, if `image:` names a registry.
