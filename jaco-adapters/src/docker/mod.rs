@@ -241,6 +241,11 @@ impl ContainerRuntime for DockerRuntime {
         Ok(observe::exposed_ports(self.engine(), &cache, container_id).await?)
     }
 
+    async fn network_owner(&self, container_id: &str) -> Result<Option<String>, RuntimeError> {
+        let cache = self.inspections.lock().upgrade().unwrap_or_default();
+        Ok(observe::network_owner(self.engine(), &cache, container_id).await?)
+    }
+
     async fn usage(&self, container_id: &str) -> Result<Counters, RuntimeError> {
         Ok(usage::usage(self.engine(), container_id).await?)
     }

@@ -233,6 +233,19 @@ pub(super) async fn exposed_ports(
     Ok(exposed.iter().filter_map(tcp).collect())
 }
 
+/// Returns the container whose network a container shares.
+pub(super) async fn network_owner(
+    engine: &DockerEngine,
+    cache: &InspectionCache,
+    id: &str,
+) -> Result<Option<String>, DockerFailure> {
+    let docker = engine.client().await?.docker;
+    let container = inspect_unless_hung(engine, &docker, cache, id, SHORT_TIMEOUT).await?;
+
+    let mode = container.host_config.and_then(|config| config.network_mode);
+    Ok(mode.and_then(|mode| mode.strip_prefix("container:").map(str::to_owned)))
+}
+
 fn observed(container: ContainerInspectResponse) -> ObservedContainer {
     let state = container.state.unwrap_or_default();
     let config = container.config.unwrap_or_default();

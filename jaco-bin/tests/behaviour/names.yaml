@@ -137,6 +137,20 @@ name-of-a-shared-network-stack:
     eventually inside app wget -qO- http://vpn/
   outcome: one
 
+sidecar-is-updated-with-its-peer:
+  compose:
+    services:
+      vpn: {command: [idle], hostname: "${TITLE:-one}"}
+      web: {network_mode: "service:vpn", labels: {title: "${TITLE:-one}"}, volumes: [/state]}
+      app: {}
+  steps: |
+    up
+    define TITLE two
+    up
+    await_containers vpn 1
+    eventually inside app timeout 5 wget -qO- http://vpn/
+  outcome: two
+
 address-survives-an-update:
   compose:
     services:

@@ -151,6 +151,11 @@ pub trait ContainerRuntime: Send + Sync + 'static {
         Ok(BTreeSet::new())
     }
 
+    /// Returns the ID or the name of the container whose network this one was created in, if any.
+    async fn network_owner(&self, _container_id: &str) -> Result<Option<String>, RuntimeError> {
+        Ok(None)
+    }
+
     /// Returns the CPU and memory counters of a running container.
     async fn usage(&self, container_id: &str) -> Result<Counters, RuntimeError>;
 

@@ -190,6 +190,11 @@ async fn network_namespace_can_be_shared(runtime: &dyn ContainerRuntime, world: 
     let mut guest = request(world, "contract-guest", &world.running);
     guest.network = ContainerNetwork::SharedWith("contract-host".to_owned());
     let guest = runtime.start(&guest).await.expect("the other runs");
+
+    assert_eq!(runtime.network_owner(&host).await, Ok(None));
+    if let Some(owner) = runtime.network_owner(&guest).await.expect("it exists") {
+        assert!(owner == host || owner == "contract-host", "{owner}");
+    }
     remove(runtime, &guest).await;
     remove(runtime, &host).await;
 }

@@ -356,6 +356,18 @@ impl ContainerRuntime for FakeRuntime {
         Ok(id)
     }
 
+    async fn network_owner(&self, container_id: &str) -> Result<Option<String>, RuntimeError> {
+        let state = self.engine()?;
+        let container = state.containers.get(container_id);
+
+        Ok(
+            match container.map(|container| &container.request.network) {
+                Some(ContainerNetwork::SharedWith(owner)) => Some(owner.clone()),
+                _ => None,
+            },
+        )
+    }
+
     async fn usage(&self, container_id: &str) -> Result<Counters, RuntimeError> {
         let state = self.engine()?;
         let running = |one: &&Container| one.status == ContainerStatus::Running;

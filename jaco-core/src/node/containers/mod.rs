@@ -214,24 +214,35 @@ pub fn cleanup_report_index(
 /// The former name of [`cleanup_report_index`].
 pub use cleanup_report_index as swept;
 
-/// Returns true if the container whose network namespace this one shares was replaced or restarted.
+/// Returns the running container whose network a running sidecar should share.
+///
+/// Start times do not show that it does: a sidecar that starts while two versions of its peer run
+/// joins the old one. Only a new container can join another network.
+pub fn running_network_peer<'a>(
+    wanted: &DesiredReplica,
+    container: &ObservedContainer,
+    all: &'a [ObservedContainer],
+) -> Option<&'a ObservedContainer> {
+    let NetworkMode::Service(with) = &wanted.service()?.network_mode else {
+        return None;
+    };
+    let replica = network_peer(&wanted.deployment, &wanted.replica, with)?;
+    let peer = all.iter().find(|other| other.replica == replica.id)?;
+
+    // Only running containers matter: the scheduler restarts exited ones, and a job may be
+    // finished.
+    (container.status == ContainerStatus::Running && peer.status == ContainerStatus::Running)
+        .then_some(peer)
+}
+
+/// Returns true if the container whose network namespace this one shares has started after it.
 fn lost_network_peer(
     wanted: &DesiredReplica,
     container: &ObservedContainer,
     all: &[ObservedContainer],
 ) -> bool {
-    let mode = wanted.service().map(|service| &service.network_mode);
-    let Some(NetworkMode::Service(with)) = mode else {
-        return false;
-    };
-    let peer = network_peer(&wanted.deployment, &wanted.replica, with);
-    let peer = peer.and_then(|peer| all.iter().find(|other| other.replica == peer.id));
-    // Only running containers matter: the scheduler restarts exited ones, and a job may be
-    // finished.
-    container.status == ContainerStatus::Running
-        && peer.is_some_and(|peer| {
-            peer.status == ContainerStatus::Running && peer.started_at > container.started_at
-        })
+    running_network_peer(wanted, container, all)
+        .is_some_and(|peer| peer.started_at > container.started_at)
 }
 
 /// Returns true if this is the container the replica should have, whatever its state. A container

@@ -91,7 +91,8 @@ impl Reconciler for RuntimeLoop {
 
         paused_checks::dispatch(tasks, &desired, &mut observed);
         probes::run(tasks, state, &desired, &observed, is_recheck).await;
-        dispatch(tasks, state, &desired, &observed, &busy);
+        let detached = detached_sidecars(tasks, &desired, &observed).await;
+        dispatch(tasks, state, &desired, &observed, &busy, detached);
         sweep_binds(tasks, &observed);
         early_checks::dispatch(tasks, &desired, &observed);
         tasks.prefetch(&desired);
@@ -171,6 +172,28 @@ fn by_replica(observed: Vec<ObservedContainer>) -> BTreeMap<ReplicaId, ObservedC
         .collect()
 }
 
+/// Returns the sidecars that run in the network of a container other than their peer. After a
+/// failed inspection, the next pass checks again.
+async fn detached_sidecars(
+    tasks: &ReplicaTasks,
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
+    observed: &[ObservedContainer],
+) -> BTreeSet<ReplicaId> {
+    let mut detached = BTreeSet::new();
+
+    for container in observed {
+        if let Some(wanted) = desired.get(&container.replica)
+            && let Some(peer) = containers::running_network_peer(wanted, container, observed)
+            && let Ok(Some(owner)) = tasks.runtime.network_owner(&container.id).await
+            && owner != peer.id
+            && owner != peer.replica.as_str()
+        {
+            detached.insert(container.replica.clone());
+        }
+    }
+    detached
+}
+
 /// Spawns a task for each action, unless its replica has a task or had one when the containers were
 /// listed.
 fn dispatch(
@@ -179,13 +202,16 @@ fn dispatch(
     desired: &Arc<BTreeMap<ReplicaId, DesiredReplica>>,
     observed: &[ObservedContainer],
     busy: &BTreeSet<ReplicaId>,
+    detached: BTreeSet<ReplicaId>,
 ) {
     let now = tasks.member.clock.now();
-    let superseded = tasks
+    let mut superseded = tasks
         .volumes
         .binds
         .record
         .read(|record| record.superseded(state));
+    superseded.extend(detached);
+
     let removals = observed
         .iter()
         .filter(|container| superseded.contains(&container.replica))
