@@ -9,13 +9,12 @@ use std::collections::BTreeSet;
 use super::stack::{ComposeContainer, ComposeMount, ComposeStack, PlannedImport};
 use crate::manifest::bind_mounts::{self, BindMount};
 use crate::manifest::bundle::Bundle;
-use crate::manifest::paths::file_name;
-use crate::manifest::project_files::COMPOSE_NAMES;
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec};
 use crate::manifest::storage::{is_inside, is_socket, overlaps};
 
 const ALIGN_FILES: &str = "to use the stack's own files, set `environment` in jaco.yaml to its env \
-    file, and COMPOSE_FILE in that to its compose files; after an edit, run `docker compose up -d`";
+    file, and put COMPOSE_FILE and the variables from your shell into that; quote numbers such as \
+    022; after an edit, run `docker compose up -d`";
 
 pub(super) struct Comparison<'a> {
     spec: &'a DeploymentSpec,
@@ -50,7 +49,8 @@ impl<'a> Comparison<'a> {
                         .iter()
                         .filter_map(|mount| this.changed_mount(container, mount, service)),
                 );
-                differences.extend(this.changed_variables(container, service));
+                differences.extend(changed_variables(container, service));
+                differences.extend(opened_port(container, spec, service));
             } else {
                 this.check_omitted(container);
             }
@@ -130,9 +130,10 @@ impl<'a> Comparison<'a> {
                 .get(key)
                 .is_some_and(|volume| !volume.external || volume.engine_name == *name),
             (Some(source), Some(_)) => *source == MountSource::Anonymous,
-            // Docker Desktop puts a prefix before the paths of its host.
             (Some(source), None) => bind.map_or(matches!(source, MountSource::Files(_)), |bind| {
-                old.source.ends_with(&self.stack.locate(bind))
+                let path = self.stack.locate(bind);
+                // Docker Desktop puts a prefix before the paths of its host. It is never a node.
+                old.source == path || self.stack.node.is_none() && old.source.ends_with(&path)
             }),
         };
 
@@ -143,50 +144,6 @@ impl<'a> Comparison<'a> {
                 container.service, old.target
             )
         })
-    }
-
-    /// Describes variables that seem to come from other files. Other changes get a notice.
-    fn changed_variables(
-        &mut self,
-        container: &ComposeContainer,
-        service: &ServiceSpec,
-    ) -> Option<String> {
-        let changed: Vec<&str> = container
-            .environment
-            .iter()
-            .filter(|(name, value)| {
-                service
-                    .container
-                    .environment
-                    .get(*name)
-                    .or(container.image_environment.get(*name))
-                    != Some(value)
-            })
-            .map(|(name, _)| name.as_str())
-            .filter(|name| !is_set_by_docker(name))
-            .collect();
-        if changed.is_empty() {
-            return None;
-        }
-
-        let difference = format!(
-            "the files change {} of {}",
-            changed.join(" and "),
-            container.service
-        );
-        let unusual = container
-            .files
-            .iter()
-            .map(|path| file_name(path))
-            .find(|name| {
-                *name != ".env" && !COMPOSE_NAMES.contains(&name.replace(".override", "").as_str())
-            });
-        if let Some(file) = unusual {
-            return Some(format!("{difference}, which was started with {file}"));
-        }
-
-        self.notices.insert(difference);
-        None
     }
 
     /// Checks for containers outside the stack that would stay with the original of a copy.
@@ -251,6 +208,51 @@ impl<'a> Comparison<'a> {
             }
         }
     }
+}
+
+/// Describes the variables that would get another value, such as the default of a password.
+fn changed_variables(container: &ComposeContainer, service: &ServiceSpec) -> Option<String> {
+    let changed: Vec<&str> = container
+        .environment
+        .iter()
+        .filter(|(name, value)| {
+            service
+                .container
+                .environment
+                .get(*name)
+                .or(container.image_environment.get(*name))
+                != Some(value)
+        })
+        .map(|(name, _)| name.as_str())
+        .filter(|name| !is_set_by_docker(name))
+        .collect();
+
+    (!changed.is_empty()).then(|| {
+        format!(
+            "the files change {} of {}",
+            changed.join(" and "),
+            container.service
+        )
+    })
+}
+
+/// Describes a port on the loopback address that other hosts could reach after the move.
+fn opened_port(
+    container: &ComposeContainer,
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+) -> Option<String> {
+    let port = service
+        .ports
+        .iter()
+        .find(|port| !port.is_local && container.loopback_ports.contains(&port.host))?;
+
+    (!spec.is_enclosed(service)).then(|| {
+        format!(
+            "the files open port {} of {} to other hosts",
+            port.host, container.service
+        )
+    })
 }
 
 /// Returns true for a variable that Docker adds from its own settings.

@@ -45,10 +45,10 @@ pub struct ComposeContainer {
     pub restart: String,
     /// The ports that it publishes on the host.
     pub ports: BTreeSet<u16>,
+    /// Those of them that it publishes only on a loopback address.
+    pub loopback_ports: BTreeSet<u16>,
     pub mounts: Vec<ComposeMount>,
     pub environment: BTreeMap<String, String>,
-    /// The compose files and the files with variables from which it was created.
-    pub files: Vec<String>,
     /// The name of its image in the compose file.
     pub image: String,
     /// The digests of that image, each as `<repository>@<digest>`.

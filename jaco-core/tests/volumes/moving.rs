@@ -99,18 +99,25 @@ fn name_of_a_volume_means_its_copy_in_later_applies() {
 
 #[test]
 fn containers_that_differ_from_the_files_are_refused() {
-    let mut with_env_file = container("app", "my-db");
-    with_env_file
+    let mut with_password = container("app", "my-db");
+    with_password
         .environment
         .insert("PASSWORD".to_owned(), "real".to_owned());
-    with_env_file.files.push("/srv/shop/prod.env".to_owned());
+    let mut on_loopback = container("app", "unnamed");
+    on_loopback.loopback_ports.insert(8080);
 
     for (compose, old, expected) in [
         (NAMED, container("extra", "other"), "--profile"),
+        (NAMED, with_password, "change PASSWORD of app"),
         (
-            NAMED,
-            with_env_file,
-            "PASSWORD of app, which was started with prod.env",
+            "services: {app: {image: app, volumes: [/d], ports: ['8080:80']}}",
+            on_loopback,
+            "open port 8080 of app",
+        ),
+        (
+            "services: {app: {image: app, volumes: ['/data:/d']}}",
+            container("app", "/srv/shop/data"),
+            "has /srv/shop/data at /d",
         ),
         (
             NAMED,

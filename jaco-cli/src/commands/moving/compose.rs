@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::ffi::OsStr;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -20,10 +21,6 @@ const FOLDER_LABEL: &str = "com.docker.compose.project.working_dir";
 const SERVICE_LABEL: &str = "com.docker.compose.service";
 const NUMBER_LABEL: &str = "com.docker.compose.container-number";
 const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
-const FILE_LABELS: [&str; 2] = [
-    "com.docker.compose.project.config_files",
-    "com.docker.compose.project.environment_file",
-];
 const VOLUME_LABEL: &str = "com.docker.compose.volume";
 
 /// Maximum time for a listing that a command can do without.
@@ -152,21 +149,25 @@ fn describe(inspected: &Value) -> ComposeContainer {
         .map(describe_mount)
         .collect();
 
-    for key in FILE_LABELS {
-        container.files.extend(
-            text(&inspected["Config"]["Labels"][key])
-                .split_terminator(',')
-                .map(str::to_owned),
-        );
-    }
-    container.ports = inspected["HostConfig"]["PortBindings"]
+    let public_ports = host_ports(inspected, false);
+    container.loopback_ports = &host_ports(inspected, true) - &public_ports;
+    container.ports = &container.loopback_ports | &public_ports;
+    container
+}
+
+/// Returns the ports that a container publishes on loopback addresses, or on the others.
+fn host_ports(inspected: &Value, on_loopback: bool) -> BTreeSet<u16> {
+    inspected["HostConfig"]["PortBindings"]
         .as_object()
         .into_iter()
         .flatten()
         .flat_map(|(_, bindings)| items(bindings))
+        .filter(|binding| {
+            let address = text(&binding["HostIp"]).parse::<IpAddr>();
+            address.is_ok_and(|address| address.is_loopback()) == on_loopback
+        })
         .filter_map(|binding| text(&binding["HostPort"]).parse().ok())
-        .collect();
-    container
+        .collect()
 }
 
 fn describe_mount(inspected: &Value) -> ComposeMount {
