@@ -7,6 +7,7 @@ use crate::images::{Digest, Reference};
 use crate::manifest::bind_facts::{ComposeOrigin, is_generated_hostname};
 use crate::manifest::paths;
 use crate::manifest::spec::{DeploymentSpec, PullPolicy};
+use crate::manifest::storage::is_inside;
 use crate::view::status::DeployedParts;
 
 /// A project under docker compose, and its surroundings.
@@ -89,6 +90,18 @@ impl ComposeContainer {
     /// with an exit code that counts as a failure.
     pub fn returns_at_boot(&self) -> bool {
         self.restart == "always" || self.restart.starts_with("on-failure")
+    }
+
+    /// Returns the path at which SQLite would keep the write-ahead log of a mounted file, if that
+    /// is outside all mounts. Such a log has committed writes, and a move does not copy it.
+    pub fn unmounted_log(&self, file: &ComposeMount) -> Option<String> {
+        let log = format!("{}-wal", file.target);
+        let is_mounted = self
+            .mounts
+            .iter()
+            .any(|mount| is_inside(&log, &mount.target));
+
+        (file.is_writable && file.volume.is_none() && !is_mounted).then_some(log)
     }
 
     /// Returns the path and the Docker name of each volume.

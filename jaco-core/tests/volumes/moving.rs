@@ -236,3 +236,16 @@ fn old_container_on_the_same_path_is_a_second_writer() {
         assert_eq!(second_writers(&[old, new]).len(), expected);
     }
 }
+
+#[test]
+fn log_of_a_mounted_database_needs_a_mount_too() {
+    let mut old = container("app", "/srv/shop/app.db");
+    assert_eq!(old.unmounted_log(&old.mounts[0]).unwrap(), "/d-wal");
+
+    let mut inside = old.mounts[0].clone();
+    inside.target = "/d/app.db".to_owned();
+    assert_eq!(old.unmounted_log(&inside), None);
+
+    old.mounts[0].is_writable = false;
+    assert_eq!(old.unmounted_log(&old.mounts[0]), None);
+}

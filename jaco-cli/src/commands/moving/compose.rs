@@ -227,6 +227,27 @@ pub(super) async fn writer_of(
     Ok(writer.map(|container| text(&container["Name"]).replace('/', "")))
 }
 
+/// Fails if a stopped container has a part of a mounted database outside its mounts.
+pub(super) async fn require_complete_files(container: &ComposeContainer) -> Result<(), Failure> {
+    for mount in &container.mounts {
+        let source = &mount.source;
+        let Some(log) = container.unmounted_log(mount) else {
+            continue;
+        };
+
+        let log = format!("{}:{log}", container.name);
+        if !Path::new(source).is_dir() && docker(&["cp", log.as_str(), "-"]).await.is_ok() {
+            let message = format!(
+                "the latest writes to {source} are in {log}, outside any mount; stop that \
+                 container, run `docker cp --archive {log} {source}-wal`, and mount a folder with \
+                 both files"
+            );
+            return Err(Error::invalid("volumes", message).into());
+        }
+    }
+    Ok(())
+}
+
 /// Runs a command of `docker` on these containers, if there are any.
 pub(super) async fn control(
     command: &[&str],

@@ -357,6 +357,9 @@ async fn stop(context: &Context, plan: &MoveIn, journal: &mut MoveJournal) -> Re
     for stage in &plan.stops {
         compose::control(&["stop"], stage.iter().map(|container| &container.id)).await?;
     }
+    for container in plan.stops.iter().flatten() {
+        compose::require_complete_files(container).await?;
+    }
 
     let sources = Vec::from_iter(
         plan.imports
