@@ -62,6 +62,15 @@ impl<'a> Comparison<'a> {
             ));
         }
 
+        if stack.containers.is_empty() && stack.deployed.services.is_empty() {
+            this.obstacles.extend(
+                stack
+                    .others
+                    .iter()
+                    .find_map(|other| former_folder(other, spec)),
+            );
+        }
+
         for import in imports {
             this.check_other_containers(&import.key, import.volume.as_ref());
             if import.volume.is_none() {
@@ -208,6 +217,21 @@ impl<'a> Comparison<'a> {
             }
         }
     }
+}
+
+/// Describes a container that seems to be of this project, from before its folder was renamed.
+fn former_folder(container: &ComposeContainer, spec: &DeploymentSpec) -> Option<String> {
+    let ComposeContainer { name, project, .. } = container;
+    let folder = container.missing_folder.as_ref()?;
+    let service = spec.services.get(container.service.as_str())?;
+
+    (container.is_running && service.container.image == container.image).then(|| {
+        format!(
+            "{name} was started in {folder}, which no longer exists: if it belongs to this \
+             project, run `docker compose -p {project} up -d --force-recreate` here, and \
+             otherwise stop it during the move"
+        )
+    })
 }
 
 /// Describes the variables that would get another value, such as the default of a password.

@@ -36,6 +36,8 @@ pub struct ComposeContainer {
     pub name: String,
     pub project: String,
     pub service: String,
+    /// The folder from which docker compose created it, if that no longer exists.
+    pub missing_folder: Option<String>,
     /// The deployment, if it is a container of JACO.
     pub deployment: Option<String>,
     /// Its number among the containers of the service.

@@ -249,3 +249,17 @@ fn log_of_a_mounted_database_needs_a_mount_too() {
     old.mounts[0].is_writable = false;
     assert_eq!(old.unmounted_log(&old.mounts[0]), None);
 }
+
+#[test]
+fn stack_of_a_renamed_folder_is_not_overlooked() {
+    let mut old = container("app", "store_db");
+    old.image = "app".to_owned();
+    old.project = "store".to_owned();
+    let mut stack = stack(Vec::<ComposeContainer>::new());
+    stack.others.push(old);
+    plan(NAMED, &stack).unwrap();
+
+    stack.others[0].missing_folder = Some("/srv/store".to_owned());
+    let error = plan(NAMED, &stack).unwrap_err();
+    assert!(error.message.contains("compose -p store up"), "{error}");
+}

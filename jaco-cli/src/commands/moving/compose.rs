@@ -129,6 +129,10 @@ fn describe(inspected: &Value) -> ComposeContainer {
     container.id = text(&inspected["Id"]);
     container.service = text(&inspected["Config"]["Labels"][SERVICE_LABEL]);
     container.project = text(&inspected["Config"]["Labels"][PROJECT_LABEL]);
+    container.missing_folder = inspected["Config"]["Labels"][FOLDER_LABEL]
+        .as_str()
+        .filter(|folder| matches!(Path::new(folder).try_exists(), Ok(false)))
+        .map(str::to_owned);
     container.deployment = inspected["Config"]["Labels"][DEPLOYMENT_LABEL]
         .as_str()
         .map(str::to_owned);
