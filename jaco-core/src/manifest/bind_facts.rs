@@ -81,6 +81,9 @@ pub struct ComposeOrigin {
     /// The `name` of each copied volume, by its key. The original keeps that name in Docker.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) volume_names: BTreeMap<String, String>,
+    /// The absolute path or the Docker volume from which each bind or volume was copied.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) originals: BTreeMap<String, String>,
     /// The old host of each service that needs it, although it has no data there.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) hosts: BTreeMap<ServiceName, NodeName>,
@@ -94,6 +97,7 @@ impl ComposeOrigin {
         self.hostnames.extend(later.hostnames);
         self.siblings.extend(later.siblings);
         self.volume_names.extend(later.volume_names);
+        self.originals.extend(later.originals);
         self.hosts.extend(later.hosts);
         self.node = later.node;
     }

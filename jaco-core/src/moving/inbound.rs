@@ -205,6 +205,7 @@ pub fn plan(
                 })
                 .map(|(key, volume)| (key.clone(), volume.engine_name.clone()))
                 .collect(),
+            originals: originals(bundle, stack, &sources),
             hosts: stack.hosts(spec),
             node: stack.node.clone().filter(|_| has_host_data),
             ..stack.hostnames()
@@ -330,6 +331,25 @@ fn sources(
     });
     obstacles.dedup();
     sources
+}
+
+/// Returns the place on this machine of each bind, and of each volume among the `sources`.
+fn originals(
+    bundle: &Bundle,
+    stack: &ComposeStack,
+    sources: &BTreeMap<String, Option<String>>,
+) -> BTreeMap<String, String> {
+    let volumes = sources
+        .iter()
+        .filter_map(|(key, volume)| Some((key.clone(), volume.clone()?)));
+
+    bundle
+        .binds
+        .keys()
+        .filter(|path| !stack.deployed.volumes.contains(*path))
+        .map(|path| (path.clone(), stack.locate(path)))
+        .chain(volumes)
+        .collect()
 }
 
 /// Checks that one node can run all replicas of a service, since their volumes go there.

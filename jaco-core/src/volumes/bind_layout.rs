@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::compose_origin;
+use super::{compose_origin, continuity};
 use crate::cluster::state::ClusterState;
 use crate::cluster::written_binds::volume_name;
 use crate::error::Error;
@@ -23,7 +23,7 @@ const MAX_NESTED_MOUNTS: usize = 1_000;
 ///
 /// # Errors
 ///
-/// `validation_failed` if a new bind would hide a part of existing data.
+/// `validation_failed` if a new mount would hide existing data, or take its place.
 pub fn arrange(
     state: &ClusterState,
     bundle: &mut Bundle,
@@ -32,6 +32,8 @@ pub fn arrange(
     compose_origin::restore(state, bundle, spec)?;
 
     let mut mounts = bind_mounts::list(bundle, spec);
+    continuity::check(state, bundle, spec, &mounts)?;
+
     let nested = nested_mounts(state, spec, &mounts)?;
     if !nested.is_empty() {
         bind_mounts::add(bundle, &nested);

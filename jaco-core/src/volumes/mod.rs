@@ -47,6 +47,7 @@ pub mod backups;
 pub mod bind_layout;
 pub mod cluster_restore;
 mod compose_origin;
+mod continuity;
 pub mod failover;
 pub mod group;
 pub mod ownership;

@@ -174,3 +174,20 @@ fn new_writable_copy_gets_one_notice_on_several_nodes() {
     assert!(deploy(&mut cluster, &[WRITER]).unwrap().is_empty());
     assert!(deploy(&mut Cluster::of(1), &[WRITER]).unwrap().is_empty());
 }
+
+#[test]
+fn part_of_a_bind_never_takes_the_place_of_its_data() {
+    let mut cluster = running("", &compose(&[OUTER]));
+    let error = deploy(&mut cluster, &[INNER]).unwrap_err();
+    assert!(error.message.contains("the writes to ./data,"), "{error}");
+
+    let file = "a: {image: a, volumes: ['./config/users:/config/users']}";
+    let mut cluster = Cluster::of(3);
+    deploy(&mut cluster, &[WRITER]).unwrap();
+    deploy(&mut cluster.clone(), &[file]).unwrap();
+
+    let home = only(&cluster, "a").node;
+    write(&mut cluster, &home);
+    let error = deploy(&mut cluster, &[file]).unwrap_err();
+    assert!(error.message.contains("the writes to ./config,"), "{error}");
+}

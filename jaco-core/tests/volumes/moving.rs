@@ -83,6 +83,21 @@ fn deploy(cluster: &mut Cluster, compose: &str, plan: &MoveIn) -> Arc<Deployment
     spec
 }
 
+/// Returns a cluster into which `app` has moved, with `source` at `/d`.
+fn moved(compose: &str, source: &str) -> Cluster {
+    let mut cluster = Cluster::of(3);
+    let plan = plan(compose, &stack([container("app", source)])).unwrap();
+
+    deploy(&mut cluster, compose, &plan);
+    cluster
+}
+
+fn check_edit(cluster: &Cluster, compose: &str) -> Result<Vec<String>, Error> {
+    let (mut bundle, mut spec) = files(compose);
+
+    arrange(&cluster.state, &mut bundle, &mut spec)
+}
+
 #[test]
 fn name_of_a_volume_means_its_copy_in_later_applies() {
     let mut cluster = Cluster::of(3);
@@ -262,4 +277,23 @@ fn stack_of_a_renamed_folder_is_not_overlooked() {
     stack.others[0].missing_folder = Some("/srv/store".to_owned());
     let error = plan(NAMED, &stack).unwrap_err();
     assert!(error.message.contains("compose -p store up"), "{error}");
+}
+
+#[test]
+fn original_never_takes_the_place_of_its_copy() {
+    let mounting =
+        |path: &str| format!("services: {{app: {{image: app, volumes: ['{path}:/d']}}}}");
+    let cluster = moved(&mounting("./data"), "/srv/shop/data");
+
+    for path in ["/srv/shop/data", "/srv/shop/data/db", "./renamed"] {
+        let error = check_edit(&cluster, &mounting(path)).unwrap_err();
+        assert!(error.message.contains("the writes to ./data,"), "{error}");
+    }
+    for path in ["./data", "/srv/other"] {
+        check_edit(&cluster, &mounting(path)).unwrap();
+    }
+
+    let external = NAMED.replace("my-db", "my-db, external: true");
+    let error = check_edit(&moved(NAMED, "my-db"), &external).unwrap_err();
+    assert!(error.message.contains("the writes to db,"), "{error}");
 }

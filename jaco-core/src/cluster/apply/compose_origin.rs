@@ -47,6 +47,11 @@ pub(super) fn record(
             .into_iter()
             .filter(|(key, _)| spec.volumes.contains_key(key)),
     );
+    lineage.compose.originals = origin.originals;
+    lineage
+        .compose
+        .originals
+        .retain(|key, _| spec.volumes.contains_key(key) || bundle.binds.contains_key(key));
 
     for (service, names) in origin.siblings {
         if is_new(&service) && names.iter().all(|name| is_generated_hostname(name)) {

@@ -1,0 +1,101 @@
+//! Refuses an edit of the files that docker compose would follow without a loss, and JACO cannot.
+//!
+//! Under docker compose, `./data`, `./data/db` and `/srv/shop/data` lead to the same files. Here
+//! the data is in the volume of the path that was mounted first. Any other path leads to an empty
+//! volume, or to the project's folder, which has had no writes since it was copied.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::cluster::deployment::Deployment;
+use crate::cluster::state::ClusterState;
+use crate::cluster::written_binds::volume_name;
+use crate::error::Error;
+use crate::manifest::bind_mounts::{self, BindMount};
+use crate::manifest::bundle::Bundle;
+use crate::manifest::spec::DeploymentSpec;
+use crate::manifest::storage::is_inside;
+
+/// Checks new files, whose binds are `mounts`, against the current revision.
+pub(super) fn check(
+    state: &ClusterState,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+    mounts: &[BindMount],
+) -> Result<(), Error> {
+    let Some(running) = state.lasting_deployment(&spec.name) else {
+        return Ok(());
+    };
+    let origin = bundle.compose_origin().unwrap_or_default();
+    check_originals(state, running, spec, &origin.originals)?;
+
+    let before = bind_mounts::list(&running.revision().bundle, running.spec());
+    for old in &before {
+        if bundle.binds.contains_key(&old.path) || !has_data(state, running.spec(), &old.path) {
+            continue;
+        }
+
+        let was_moved_in = origin.originals.contains_key(&old.path);
+        let successor = mounts.iter().find(|new| {
+            (is_inside(&new.path, &old.path) || was_moved_in && is_renamed(old, new))
+                && !running.revision().bundle.binds.contains_key(&new.path)
+                && !has_data(state, spec, &new.path)
+        });
+        if let Some(new) = successor {
+            return Err(lacks_writes(spec, &new.path, &old.path));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that no new path of the host or external volume is the original of moved data.
+fn check_originals(
+    state: &ClusterState,
+    running: &Deployment,
+    spec: &DeploymentSpec,
+    originals: &BTreeMap<String, String>,
+) -> Result<(), Error> {
+    let added = &host_paths(spec) - &host_paths(running.spec());
+
+    for (key, original) in originals {
+        if has_data(state, running.spec(), key)
+            && let Some(path) = added.iter().find(|path| is_inside(path, original))
+        {
+            return Err(lacks_writes(spec, path, key));
+        }
+    }
+    Ok(())
+}
+
+fn host_paths(spec: &DeploymentSpec) -> BTreeSet<String> {
+    spec.services
+        .values()
+        .flat_map(|service| spec.host_mounts(service))
+        .map(|(path, _)| path)
+        .collect()
+}
+
+/// Returns true if another bind takes the place of one. A parent folder still shows its data.
+fn is_renamed(old: &BindMount, new: &BindMount) -> bool {
+    new.service == old.service && new.target == old.target && !is_inside(&old.path, &new.path)
+}
+
+/// Returns true if a node has the volume with this key, or writes to the copy with this path.
+fn has_data(state: &ClusterState, spec: &DeploymentSpec, key: &str) -> bool {
+    let exists = |volume: &str| state.holders(&spec.name, volume).next().is_some();
+
+    exists(&volume_name(&spec.name, key))
+        || spec
+            .volumes
+            .get(key)
+            .is_some_and(|volume| exists(&volume.engine_name))
+}
+
+fn lacks_writes(spec: &DeploymentSpec, new: &str, old: &str) -> Error {
+    let message = format!(
+        "{new} lacks the writes to {old}, which are in a volume of the cluster; keep the former \
+         mount, or else save the current files with `jaco cp`, put them into {new}, stop the \
+         service, and run `jaco volume remove {}/{old}`",
+        spec.name
+    );
+    Error::invalid("volumes", message)
+}
