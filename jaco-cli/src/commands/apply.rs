@@ -130,6 +130,15 @@ async fn submit(
         return Ok(planned);
     }
 
+    if planned.changes.iter().any(|change| {
+        change.action == ChangeAction::Removed
+            && change.kind == "service"
+            && bundle.inactive.contains(change.name.as_str())
+    }) {
+        let consequence = "This removes the services whose profiles are off; --profile keeps them.";
+        confirm(context, consequence, false)?;
+    }
+
     let name = planned.deployment.as_str();
     // Retry both calls together: a retry may go to a node that does not have the blobs.
     let mut applied: AppliedRevision = with_retries(|| async {

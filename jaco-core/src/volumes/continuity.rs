@@ -28,6 +28,21 @@ pub(super) fn check(
     let origin = bundle.compose_origin().unwrap_or_default();
     check_originals(state, running, spec, &origin.originals)?;
 
+    // docker compose leaves the services of other profiles running.
+    if let Some(name) = origin.hostnames.keys().find(|name| {
+        bundle.inactive.contains(name.as_str())
+            && running
+                .replicas_of(name)
+                .any(|replica| replica.is_serving())
+    }) {
+        let message = format!(
+            "{name} runs, and would be removed because its profile is off; pass its --profile or \
+             set COMPOSE_PROFILES, or first run `jaco stop {}/{name}`",
+            spec.name
+        );
+        return Err(Error::invalid("profiles", message));
+    }
+
     let before = bind_mounts::list(&running.revision().bundle, running.spec());
     for old in &before {
         if bundle.binds.contains_key(&old.path) || !has_data(state, running.spec(), &old.path) {

@@ -297,3 +297,17 @@ fn original_never_takes_the_place_of_its_copy() {
     let error = check_edit(&moved(NAMED, "my-db"), &external).unwrap_err();
     assert!(error.message.contains("the writes to db,"), "{error}");
 }
+
+#[test]
+fn forgotten_profile_does_not_remove_a_moved_service() {
+    let active = "services: {web: {image: web}, app: {image: app, volumes: [/d]}}";
+    let inactive = active.replace("image: app", "image: app, profiles: [extra]");
+    let mut cluster = moved(active, "unnamed");
+
+    let error = check_edit(&cluster, &inactive).unwrap_err();
+    assert!(error.message.contains("--profile"), "{error}");
+
+    cluster.must(shop::scale("app", 0));
+    converge(&mut cluster, |_| {});
+    check_edit(&cluster, &inactive).unwrap();
+}
