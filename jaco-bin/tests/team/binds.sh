@@ -39,6 +39,10 @@ END
     inside 'test ! -e /config/removed -a ! -L /config/link'
     prints 'shop/./config.*shop/./single.conf' jaco volume list
 
+    mv config saved
+    fails 'put them back.*./config: data' apply
+    mv saved config
+
     echo theirs >config/users
     expect 4 'have changed users in ./config' apply
     eventually prints mine inside 'cat /config/users'

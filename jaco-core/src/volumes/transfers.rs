@@ -373,7 +373,8 @@ pub fn plan_backup(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Er
     }
 
     if volumes.is_empty() {
-        let message = "nothing to back up: add `backup: \"30 3 * * *\"` to jaco.yaml and apply it";
+        let message = "nothing to back up: add `backup: \"30 3 * * *\"` to jaco.yaml and apply it; \
+                       it covers named volumes, and binds that are `data`";
         return Err(refused(message));
     }
     state.volume_copies.require_store()?;

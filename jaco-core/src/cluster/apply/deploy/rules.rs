@@ -233,28 +233,22 @@ fn check_shared_networks(state: &ClusterState, spec: &DeploymentSpec) -> Result<
 /// Rejects a relative bind whose inferred kind changed between data and config. The containers
 /// would lose sight of their data or their configuration.
 pub(super) fn check_bind_kinds(old: &Deployment, new: &Bundle) -> Result<(), Error> {
-    let word = |kind| match kind {
-        BindKind::Config => "config",
-        BindKind::Data => "data",
-    };
     for (path, bound) in new.binds.iter().filter(|(_, bound)| !bound.is_chosen) {
         let mut revisions = old.revisions.values().rev();
         let before = revisions.find_map(|revision| revision.bundle.binds.get(path));
-        let Some(before) = before.filter(|before| before.kind != bound.kind) else {
+        if before.is_none_or(|before| before.kind == bound.kind) {
             continue;
-        };
-        if new.is_from_source() && bound.kind == BindKind::Data {
-            let message = format!(
-                "bind {path:?} would change from config to data; commit its files, or set \
-                 `binds: {{{path}: data}}` for its service in jaco.yaml"
-            );
-            return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", path));
         }
 
-        let (before, now) = (word(before.kind), word(bound.kind));
+        // The advice is never `config`, which drops the writes to a copy.
+        let change = match bound.kind {
+            BindKind::Data if new.is_from_source() => "config to data; commit its files, or",
+            BindKind::Data => "config to data, because its files are gone; put them back, or",
+            BindKind::Config => "data to config, because the files there have changed; to keep it,",
+        };
         let message = format!(
-            "bind {path:?} would change from {before} to {now}, because the files there have \
-             changed; to keep it, set `binds: {{{path}: {before}}}` for its service in jaco.yaml"
+            "bind {path:?} would change from {change} set `binds: {{{path}: data}}` for its \
+             service in jaco.yaml"
         );
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", path));
     }
