@@ -40,6 +40,10 @@ impl<'a> Comparison<'a> {
             notices: BTreeSet::new(),
         };
 
+        let is_running = stack
+            .containers
+            .iter()
+            .any(|container| container.is_running);
         let mut differences = BTreeSet::new();
         for container in &stack.containers {
             if let Some(service) = spec.services.get(container.service.as_str()) {
@@ -51,6 +55,13 @@ impl<'a> Comparison<'a> {
                 );
                 differences.extend(changed_variables(container, service));
                 differences.extend(opened_port(container, spec, service));
+                if is_running && !container.is_running && !service.may_complete() {
+                    this.notices.insert(format!(
+                        "{} is stopped, and will be kept running; if it is meant to exit, set \
+                         `restart: on-failure`",
+                        container.service
+                    ));
+                }
             } else {
                 this.check_omitted(container);
             }
@@ -69,6 +80,18 @@ impl<'a> Comparison<'a> {
                     .iter()
                     .find_map(|other| former_folder(other, spec)),
             );
+        }
+
+        for (key, volume) in &spec.volumes {
+            if let Some(device) = volume.driver_opts.get("device")
+                && device.starts_with('.')
+                && spec.mounting(key).next().is_some()
+            {
+                this.obstacles.insert(format!(
+                    "a node cannot find the `device` of volume {key}: change it to {}",
+                    stack.locate(device)
+                ));
+            }
         }
 
         for import in imports {

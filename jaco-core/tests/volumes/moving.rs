@@ -311,3 +311,11 @@ fn forgotten_profile_does_not_remove_a_moved_service() {
     converge(&mut cluster, |_| {});
     check_edit(&cluster, &inactive).unwrap();
 }
+
+#[test]
+fn relative_device_is_refused_before_the_stack_stops() {
+    let compose = NAMED.replace("name: my-db", "driver_opts: {o: bind, device: ./db}");
+
+    let error = plan(&compose, &stack([container("app", "shop_db")])).unwrap_err();
+    assert!(error.message.contains("to /srv/shop/db"), "{error}");
+}
