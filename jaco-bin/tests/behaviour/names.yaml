@@ -151,6 +151,19 @@ sidecar-is-updated-with-its-peer:
     eventually inside app timeout 5 wget -qO- http://vpn/
   outcome: two
 
+listening-sidecar-is-updated-alone:
+  compose:
+    services:
+      vpn: {command: [idle]}
+      web: {network_mode: "service:vpn", environment: {TITLE: "${TITLE:-one}"}}
+  steps: |
+    up
+    define TITLE two
+    up
+    await_containers web 1
+    inside web sh -c 'echo $TITLE'
+  outcome: two
+
 address-survives-an-update:
   compose:
     services:

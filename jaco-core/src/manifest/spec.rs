@@ -260,6 +260,9 @@ impl ServiceSpec {
                 "it has a volume; for plain files, but never for a database, \
                  `deploy.update_config.order: start-first` avoids the gap",
             ),
+            None if matches!(self.network_mode, NetworkMode::Service(_)) => {
+                Some("its replacement would need the same ports in the network that it shares")
+            }
             Some(UpdateOrder::StartFirst) | None => None,
         }
     }
