@@ -29,6 +29,7 @@ pub(crate) mod canaries;
 pub(crate) mod cert_names;
 pub mod certs;
 pub(crate) mod changes;
+mod claims;
 pub mod command;
 pub(crate) mod commit_log;
 pub(crate) mod consensus;

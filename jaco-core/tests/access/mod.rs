@@ -1,6 +1,7 @@
 //! Integration tests of the module `jaco_core::access`.
 
 mod access_props;
+mod foreign_names_props;
 mod image_rights;
 mod sessions;
 mod variable_rights;

@@ -18,7 +18,7 @@
 //! | modules | subject |
 //! |---|---|
 //! | `deploy` | applying, scaling and deleting a deployment |
-//! | `deploy::claims`, `deploy::rules` | conflicts with other deployments, and with nodes |
+//! | `deploy::rules` | conflicts with other deployments, and with nodes |
 //! | `rollbacks`, `reverts` | requested and automatic rollbacks |
 //! | `membership` | joining, draining and removing nodes |
 //! | `schedule` | the steps of the scheduler |

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::env_files;
 use super::images::HexNames;
+use super::kept::{self, KeptSpecs};
 use super::{data, domains, host, images, variables};
 use crate::access::{Rights, Role};
 use crate::cluster::command::Command;
@@ -158,18 +159,33 @@ pub fn check_revision(
         host::check(state, spec, spec.services.keys())?;
     }
     if rights.deployments.is_some() {
-        check_network_count(state, spec)?;
-    }
-    // These rules were checked for the parent of a preview.
-    if rights.deployments.is_some() && !spec.name.is_preview() {
-        check_shared_networks(state, spec)?;
-        domains::check(state, spec, current_spec(state, &spec.name), rights)?;
-        check_configs(state, spec)?;
-        check_login_secrets(state, spec)?;
-        check_preview_logins(state, spec)?;
+        check_limited(state, spec, rights)?;
     }
     data::check_revision(state, spec)?;
     check_port_count(state, spec)
+}
+
+/// Checks the rules for a token that is limited to some deployments.
+fn check_limited(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    rights: &Rights,
+) -> Result<(), Error> {
+    check_network_count(state, spec)?;
+
+    let current = current_spec(state, &spec.name);
+    let kept = KeptSpecs::of(state, &spec.name, rights);
+    // The other rules were checked for the parent of a preview.
+    if spec.name.is_preview() {
+        return domains::check_preview(state, spec, &kept);
+    }
+
+    check_shared_networks(state, spec)?;
+    domains::check(state, spec, current, rights, &kept)?;
+    kept::check(state, spec, &kept)?;
+    check_configs(state, spec)?;
+    check_login_secrets(state, spec)?;
+    check_preview_logins(state, spec)
 }
 
 /// Checks the images and variables of an apply. The images of `spec` must have been pinned.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::kept::KeptSpecs;
 use crate::access::Rights;
 use crate::certs::on_demand::DemandRoutes;
 use crate::cluster::dns_zones::ManagedZone;
@@ -17,9 +18,10 @@ pub(super) fn check(
     spec: &DeploymentSpec,
     current: Option<&DeploymentSpec>,
     rights: &Rights,
+    kept: &KeptSpecs,
 ) -> Result<(), Error> {
     let had: BTreeSet<&str> = current.into_iter().flat_map(domains).collect();
-    let others = ForeignDomains::of(state, rights);
+    let others = ForeignDomains::of(state, rights, kept);
     let listed: Vec<&str> = rights.domains().collect();
     let zones = ManagedZone::all(state);
 
@@ -39,13 +41,15 @@ pub(super) fn check(
             "it would get the requests for every host"
         } else if others.have_previews_at(domain) {
             "another deployment has its previews there"
-        } else if others.former.contains(domain) {
-            "another deployment needs it for a rollback"
+        } else if others.may_return_to(domain) {
+            "another deployment needs it for a rollback or an undelete"
         } else if others.serve(domain) {
             "a wildcard route of another deployment serves it"
-        } else if ManagedZone::containing(&zones, domain).is_some()
-            && !had_earlier(state, spec, domain)
-        {
+        } else if had_earlier(kept, domain) {
+            continue;
+        } else if others.fallbacks.contains(domain) {
+            "it covers a host of another deployment"
+        } else if ManagedZone::containing(&zones, domain).is_some() {
             "JACO would create DNS records for it"
         } else {
             continue;
@@ -61,14 +65,39 @@ pub(super) fn check(
     check_skipped_rules(state, spec, rights)
 }
 
+/// Checks the domains of a preview, which the token chooses through the preview's name.
+pub(super) fn check_preview(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    kept: &KeptSpecs,
+) -> Result<(), Error> {
+    let former = former_domains(state, kept);
+    let Some(domain) = domains(spec).find(|domain| former.contains(domain)) else {
+        return Ok(());
+    };
+
+    Err(denied(format!(
+        "another deployment needs {domain} for a rollback or an undelete; choose another name"
+    )))
+}
+
 /// Returns true if a kept revision of the deployment has the domain, as in a rollback.
-fn had_earlier(state: &ClusterState, spec: &DeploymentSpec, domain: &str) -> bool {
-    state.deployments.get(&spec.name).is_some_and(|deployment| {
-        deployment.revisions.values().any(|revision| {
-            domains(&revision.spec).any(|earlier| earlier == domain)
-                || of_previews(&revision.spec).as_deref() == Some(domain)
-        })
+fn had_earlier(kept: &KeptSpecs, domain: &str) -> bool {
+    kept.own().any(|spec| {
+        domains(spec).any(|earlier| earlier == domain)
+            || of_previews(spec).as_deref() == Some(domain)
     })
+}
+
+/// Returns the domains that have no route, and that another deployment may bring back.
+fn former_domains<'a>(state: &ClusterState, kept: &'a KeptSpecs) -> BTreeSet<&'a str> {
+    let mut former: BTreeSet<&str> = kept.foreign().flat_map(domains).collect();
+    for deployment in state.deployments.values() {
+        for domain in domains(deployment.spec()) {
+            former.remove(domain);
+        }
+    }
+    former
 }
 
 /// Checks that each new `forward_auth` names a domain that has a route, or that the token lists.
@@ -165,12 +194,14 @@ struct ForeignDomains<'a> {
     customers: BTreeSet<String>,
     /// The wildcards of `previews.domain`.
     previews: BTreeSet<String>,
-    /// The domains that only their earlier revisions have.
+    /// The domains that only their earlier revisions have, or that they had when deleted.
     former: BTreeSet<&'a str>,
+    /// The wildcards that would get the requests for one of their hosts while it has no route.
+    fallbacks: BTreeSet<String>,
 }
 
 impl<'a> ForeignDomains<'a> {
-    fn of(state: &'a ClusterState, rights: &Rights) -> Self {
+    fn of(state: &'a ClusterState, rights: &Rights, kept: &'a KeptSpecs) -> Self {
         let others = state.deployments.values();
         let others: Vec<_> = others
             .filter(|deployment| !rights.covers(&deployment.name))
@@ -191,17 +222,13 @@ impl<'a> ForeignDomains<'a> {
         let customers = state.certs.keys().filter(is_foreign).map(Domain::as_str);
         let customers = customers.flat_map(|host| [Some(host.to_owned()), wildcard_of(host)]);
 
-        let mut former: BTreeSet<&str> = others
-            .iter()
-            .flat_map(|deployment| deployment.revisions.values())
-            .flat_map(|revision| domains(&revision.spec))
-            .collect();
-        for route in &routes {
-            former.remove(route.domain.as_str());
-        }
-
         Self {
-            former,
+            former: former_domains(state, kept),
+            fallbacks: kept
+                .foreign()
+                .flat_map(domains)
+                .filter_map(wildcard_of)
+                .collect(),
             login_servers: (routes.iter().filter_map(|route| route.rules.auth_domain())).collect(),
             patterns: (routes
                 .iter()
@@ -214,6 +241,11 @@ impl<'a> ForeignDomains<'a> {
                 .filter_map(|deployment| of_previews(deployment.spec()))
                 .collect(),
         }
+    }
+
+    fn may_return_to(&self, domain: &str) -> bool {
+        self.former.contains(domain)
+            || wildcard_of(domain).is_some_and(|wildcard| self.former.contains(&*wildcard))
     }
 
     fn have_previews_at(&self, domain: &str) -> bool {

@@ -9,6 +9,7 @@ mod domains;
 mod env_files;
 mod host;
 mod images;
+mod kept;
 mod migrations;
 mod reach;
 mod reserved;

@@ -29,7 +29,6 @@ use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::host_access::Granted;
 use crate::manifest::spec::{DeploymentSpec, ServiceKind};
 
-mod claims;
 mod rules;
 
 pub(super) use rules::{check, may_exec, may_run, may_use_files};

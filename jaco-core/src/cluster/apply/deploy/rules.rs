@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::claims::{Claims, HostPort, host_ports};
 use crate::access::Rights;
 use crate::access::entry::EntryCaller;
 use crate::cluster::addresses::{ADDRESSES_PER_NETWORK, Scope};
+use crate::cluster::claims::{Claims, HostPort, host_ports};
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::files::used;
 use crate::cluster::state::ClusterState;

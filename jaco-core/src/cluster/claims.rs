@@ -133,7 +133,7 @@ impl<'a> Claims<'a> {
 pub(super) struct HostPort<'a> {
     pub(super) service: &'a ServiceName,
     pub(super) port: u16,
-    protocol: Protocol,
+    pub(super) protocol: Protocol,
     /// The service, if it listens only on the nodes where it runs. `None` for a published port.
     listener: Option<&'a ServiceSpec>,
 }
