@@ -86,6 +86,7 @@ pub(crate) mod restore_options;
 pub(crate) mod retention;
 pub mod rollout;
 pub(crate) mod running_migrations;
+pub(crate) mod service_names;
 pub mod sources;
 pub mod state;
 mod step;

@@ -3,8 +3,10 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use jaco_core::access::{Rights, Role};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Replica, ReplicaState};
+use jaco_core::cluster::precheck::check_revision;
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, NetworkName};
 use jaco_core::node::network::dns::{DnsAnswer, QueryKind, Question, zones};
@@ -144,5 +146,61 @@ fn ambiguous_short_name_does_not_resolve() {
         add(&mut cluster, "blog", "postgres", network);
         assert_eq!(found(&cluster, app, "postgres"), None, "{network}");
         assert_eq!(found(&cluster, app, "postgres.data"), postgres);
+    }
+}
+
+#[test]
+fn limited_token_is_refused_exactly_if_it_hides_a_name() {
+    let spec = |name: &str, services: &str| {
+        let networks = "networks: {a: {external: true}, b: {external: true}}";
+        let compose = format!("services: {{{services}}}\n{networks}");
+        Project::default().spec(&format!("deployment: {name}"), &compose)
+    };
+    let rights = Rights {
+        deployments: Some(["blog".into()].into()),
+        ..Rights::of(Role::Deploy)
+    };
+
+    let mut before = Cluster::of(1);
+    for name in ["a", "b"] {
+        before.must(Command::NetworkCreate { name: name.into() });
+    }
+    for (name, services) in [
+        ("shop", "app: {image: i, networks: [a, b]}"),
+        ("data", "db: {image: i, networks: [a]}"),
+        ("blog", "x: {image: i, networks: [a, b]}"),
+    ] {
+        before.deploy(spec(name, services)).unwrap();
+    }
+    before.settle();
+    let app = address(&before, "shop", "app", "@a");
+    let answers = |cluster: &Cluster| ["db", "data-db-1"].map(|name| found(cluster, app, name));
+
+    for services in [
+        "db: {image: i, networks: [a]}",
+        "db: {image: i, networks: [b]}",
+        "free: {image: i, networks: [a]}",
+        "x: {image: i, networks: {a: {aliases: [DB]}}}",
+        "x: {image: i, networks: {a: {aliases: [db.jaco.internal]}}}",
+        "x: {image: i, networks: {a: {aliases: [db.data]}}}",
+        "x: {image: i, networks: [a], container_name: data-db-1}",
+        "x: {image: i, networks: [a], hostname: db.jaco.internal}",
+        "x: {image: i, networks: [a], hostname: db}, db: {image: i}",
+        "x: {image: i, networks: [a]}, db: {image: i, network_mode: 'service:x'}",
+    ] {
+        let blog = spec("blog", services);
+        let is_allowed = check_revision(&before.state, &blog, &rights).is_ok();
+
+        let mut after = before.clone();
+        after.deploy(blog).unwrap();
+        after.settle();
+        assert_eq!(
+            answers(&after) == answers(&before),
+            is_allowed,
+            "{services}"
+        );
+
+        // The token can keep what an admin has deployed.
+        check_revision(&after.state, &spec("blog", services), &rights).unwrap();
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::env_files;
 use super::images::HexNames;
 use super::kept::{self, KeptSpecs};
-use super::{data, domains, host, images, variables};
+use super::{data, domains, host, images, shared_names, variables};
 use crate::access::{Rights, Role};
 use crate::cluster::command::Command;
 use crate::cluster::files;
@@ -181,6 +181,7 @@ fn check_limited(
     }
 
     check_shared_networks(state, spec)?;
+    shared_names::check(state, spec, &kept)?;
     domains::check(state, spec, current, rights, &kept)?;
     kept::check(state, spec, &kept)?;
     check_configs(state, spec)?;

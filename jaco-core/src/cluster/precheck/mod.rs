@@ -13,6 +13,7 @@ mod kept;
 mod migrations;
 mod reach;
 mod reserved;
+mod shared_names;
 mod variables;
 
 use std::time::Duration;

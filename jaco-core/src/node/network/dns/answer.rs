@@ -4,7 +4,8 @@ use std::borrow::Cow;
 use std::net::Ipv4Addr;
 use std::slice;
 
-use super::zone::{DOMAIN, Zone, Zones, below_domain};
+use super::zone::{Zone, Zones};
+use crate::cluster::service_names::{DOMAIN, below_domain};
 
 /// The TTL of answers in seconds. It is short so that clients soon stop using removed replicas.
 pub const TTL: u32 = 5;

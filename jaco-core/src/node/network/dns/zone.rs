@@ -9,6 +9,7 @@ use crate::cluster::addresses::{Pool, gateway};
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::lineage::{LineageRecord, has_distinct_replicas, has_identity};
 use crate::cluster::previews;
+use crate::cluster::service_names::{DOMAIN, is_on, offered_now, short_name};
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::is_avoided;
 use crate::id::{DeploymentName, NetworkName, NodeName, ServiceName};
@@ -17,9 +18,6 @@ use crate::node::containers;
 use crate::node::ingress::previews::PreviewClients;
 use crate::node::ingress::trust::TrustedPeers;
 use crate::node::network::bridges;
-
-/// The parent domain of all cluster names.
-pub(super) const DOMAIN: &str = "jaco.internal";
 
 /// All DNS data that a node serves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -286,11 +284,12 @@ impl Zone {
         let own = client.map(own_names).unwrap_or_default();
         for (deployment, theirs) in all {
             let is_own = client.is_some_and(|client| client.name == deployment.name);
+            let private = private_hostnames(deployment, network);
             let plain = theirs.names.iter().filter(|(name, _)| !name.contains('.'));
             for (name, addresses) in plain {
                 let full = zone.names.entry(format!("{name}{}", theirs.suffix));
                 full.or_default().extend(addresses);
-                let is_offered = !own.contains(name) && !is_only_hostname(deployment, name);
+                let is_offered = !own.contains(name) && !private.contains(name);
                 if is_own || (client.is_some() && is_offered) {
                     let short = zone.names.entry(name.clone()).or_default();
                     short.extend(addresses);
@@ -313,7 +312,7 @@ impl Zone {
         };
         // A service without replicas keeps its name, since it may get some later.
         for (name, service) in &deployment.spec().services {
-            if is_on(deployment, service, network) {
+            if is_on(deployment.spec(), service, network) {
                 zone.name_service(name, service, network, None);
             }
         }
@@ -440,27 +439,18 @@ fn service_names<'a>(
     std::iter::once(name.as_str()).chain(others.map(String::as_str))
 }
 
-/// Returns true for a `hostname` that is not also a service's name or alias. Other deployments
-/// do not get it as a short name, since it could make the name of a service ambiguous.
-fn is_only_hostname(deployment: &Deployment, name: &str) -> bool {
-    let is_it = |other: &str| other.eq_ignore_ascii_case(name);
-    let services = || deployment.spec().services.iter();
+/// Returns each `hostname` that is not also a service's name or alias on this network. Other
+/// deployments do not get it as a short name, since it could make the name of a service ambiguous.
+fn private_hostnames(deployment: &Deployment, network: &NetworkName) -> BTreeSet<String> {
+    let offered = offered_now(deployment, network);
 
-    let mut hostnames = services().filter_map(|(_, service)| service.container.hostname.as_deref());
-    let mut names = services().flat_map(|(name, service)| {
-        let aliases = service
-            .networks
-            .values()
-            .flat_map(|network| &network.aliases);
-        std::iter::once(name.as_str()).chain(aliases.map(String::as_str))
-    });
-    hostnames.any(is_it) && !names.any(is_it)
-}
-
-/// Returns a name as zones store it: in lower case, and without [`DOMAIN`].
-fn short_name(name: &str) -> String {
-    let name = name.to_ascii_lowercase();
-    below_domain(&name).unwrap_or(&name).to_owned()
+    deployment
+        .active_revisions()
+        .flat_map(|revision| revision.spec.services.values())
+        .filter_map(|service| service.container.hostname.as_deref())
+        .map(short_name)
+        .filter(|name| !offered.contains(name))
+        .collect()
 }
 
 /// Returns the names of a deployment's services and replicas, on any network.
@@ -473,29 +463,6 @@ fn own_names(deployment: &Deployment) -> BTreeSet<String> {
     });
     let replicas = deployment.replicas.keys().map(|id| id.as_str());
     names.chain(replicas).map(str::to_ascii_lowercase).collect()
-}
-
-/// Strips [`DOMAIN`] from the end of `name`.
-pub(super) fn below_domain(name: &str) -> Option<&str> {
-    name.strip_suffix(DOMAIN)?.strip_suffix('.')
-}
-
-/// Returns true if the service's replicas are reachable on `network`.
-fn is_on(deployment: &Deployment, service: &ServiceSpec, network: &NetworkName) -> bool {
-    let services = &deployment.spec().services;
-    let mut service = service;
-    // Validation rejects cycles, so this bound is never reached.
-    for _ in 0..=services.len() {
-        match &service.network_mode {
-            NetworkMode::Networks => return service.networks.contains_key(network),
-            NetworkMode::None | NetworkMode::Host => return false,
-            NetworkMode::Service(with) => match services.get(with) {
-                Some(other) => service = other,
-                None => return false,
-            },
-        }
-    }
-    false
 }
 
 /// Returns the replica that holds this one's addresses: itself, unless it shares another's network.

@@ -1,0 +1,81 @@
+//! Keeps a limited token from taking another deployment's name on a shared network.
+//!
+//! Suppose that `shop` reaches the database of `data` as `db`. If `blog` added that name, it would
+//! no longer resolve for `shop`. While `data` is deleted, it would even lead to `blog`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::kept::KeptSpecs;
+use crate::cluster::service_names::{offered, offered_now};
+use crate::cluster::state::ClusterState;
+use crate::error::{Error, ErrorCode};
+use crate::id::{DeploymentName, NetworkName};
+use crate::manifest::spec::DeploymentSpec;
+
+/// Checks the names that `spec` adds to its shared networks.
+pub(super) fn check(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    kept: &KeptSpecs,
+) -> Result<(), Error> {
+    for network in shared_networks(spec) {
+        let mut added = offered(spec, network);
+        if let Some(deployment) = state.deployments.get(&spec.name) {
+            added = &added - &offered_now(deployment, network);
+        }
+
+        if let Some(name) = find_taken(kept, network, &added) {
+            let network = network.as_str().trim_start_matches('@');
+            let message = format!(
+                "on the shared network \"{network}\", \"{name}\" is the name of another \
+                 deployment's service; choose another name, or use a token for all deployments"
+            );
+            return Err(Error::new(ErrorCode::PermissionDenied, message)
+                .with("right", "deploy, all deployments")
+                .with("network", network));
+        }
+    }
+    Ok(())
+}
+
+/// Returns one of `names` under which a foreign client on `network` may reach a third deployment.
+fn find_taken<'a>(
+    kept: &KeptSpecs,
+    network: &NetworkName,
+    names: &'a BTreeSet<String>,
+) -> Option<&'a String> {
+    // A client looks a name up on all its networks, so the owner may be on another one.
+    let mut clients: BTreeMap<&NetworkName, BTreeSet<&DeploymentName>> = BTreeMap::new();
+    for client in kept
+        .foreign()
+        .filter(|spec| spec.networks.contains_key(network))
+    {
+        for visible in shared_networks(client) {
+            clients.entry(visible).or_default().insert(&client.name);
+        }
+    }
+
+    for (visible, members) in clients {
+        // A deployment always resolves its own names.
+        let owners = kept
+            .foreign()
+            .filter(|owner| members.iter().any(|client| **client != owner.name));
+
+        for owner in owners {
+            for theirs in offered(owner, visible) {
+                let replica_prefix = format!("{}-{theirs}-", owner.name);
+                let taken = names
+                    .iter()
+                    .find(|name| **name == theirs || name.starts_with(&replica_prefix));
+                if taken.is_some() {
+                    return taken;
+                }
+            }
+        }
+    }
+    None
+}
+
+fn shared_networks(spec: &DeploymentSpec) -> impl Iterator<Item = &NetworkName> {
+    spec.networks.keys().filter(|network| network.is_shared())
+}
