@@ -10,7 +10,7 @@ use std::time::Duration;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::Bundle;
 use jaco_core::moving::stack::{ComposeContainer, ComposeMount, ComposeStack};
-use jaco_core::node::containers::labels::{DEPLOYMENT_LABEL, HELPER_IMAGE};
+use jaco_core::node::containers::labels::{ContainerRole, DEPLOYMENT_LABEL, HELPER_IMAGE};
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -44,11 +44,7 @@ pub(super) async fn find(deployment: &str, bundle: &Bundle) -> Result<ComposeSta
     let (mut containers, others): (Vec<_>, Vec<_>) = inspect("container", &["--all"])
         .await?
         .into_iter()
-        .partition(|container| {
-            Path::new(&label(container, FOLDER_LABEL))
-                .canonicalize()
-                .is_ok_and(|own| own == folder)
-        });
+        .partition(|container| is_of_folder(container, &folder));
     containers.retain(|container| label(container, ONE_OFF_LABEL) != "True");
 
     let mut projects = BTreeSet::from_iter(
@@ -86,12 +82,32 @@ pub(super) async fn find(deployment: &str, bundle: &Bundle) -> Result<ComposeSta
         )
         .await?
         {
-            stack
-                .volumes
-                .insert(text(&volume["Labels"][VOLUME_LABEL]), text(&volume["Name"]));
+            stack.volumes.extend(key_and_name(&volume));
         }
     }
     Ok(stack)
+}
+
+/// Returns true for a container that docker compose has created from this folder. Any deployment
+/// can give the same labels to its replicas.
+fn is_of_folder(container: &Value, folder: &Path) -> bool {
+    let labels = &container["Config"]["Labels"];
+    let name = text(&container["Name"]).replace('/', "");
+    let image = text(&container["Config"]["Image"]);
+
+    ContainerRole::of(&name, &image, |key| labels[key].as_str()).is_none()
+        && Path::new(&text(&labels[FOLDER_LABEL]))
+            .canonicalize()
+            .is_ok_and(|own| own == folder)
+}
+
+/// Returns a volume's key in the compose file and its name in Docker, unless it is a deployment's.
+fn key_and_name(volume: &Value) -> Option<(String, String)> {
+    let labels = &volume["Labels"];
+
+    labels[DEPLOYMENT_LABEL]
+        .is_null()
+        .then(|| (text(&labels[VOLUME_LABEL]), text(&volume["Name"])))
 }
 
 /// Returns the names that the project may have had before `docker compose down`.
@@ -318,4 +334,25 @@ fn mounts(container: &Value) -> impl Iterator<Item = &Value> {
 
 fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use jaco_core::node::containers::labels::REPLICA_LABEL;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn deployment_cannot_join_a_stack_by_its_labels() {
+        let mut container = json!({"Name": "/blog-x-1", "Config": {"Labels": {FOLDER_LABEL: "/"}}});
+        assert!(is_of_folder(&container, Path::new("/")));
+        container["Config"]["Labels"][REPLICA_LABEL] = json!("blog-x-1");
+        assert!(!is_of_folder(&container, Path::new("/")));
+
+        let mut volume = json!({"Name": "jaco_blog_data", "Labels": {VOLUME_LABEL: "data"}});
+        assert!(key_and_name(&volume).is_some());
+        volume["Labels"][DEPLOYMENT_LABEL] = json!("blog");
+        assert!(key_and_name(&volume).is_none());
+    }
 }
