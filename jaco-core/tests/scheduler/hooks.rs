@@ -311,3 +311,16 @@ services:
     run_nodes(&mut cluster);
     assert_eq!(serving(&cluster, "web"), ["app:1"]);
 }
+
+#[test]
+fn rollback_is_not_complete_while_a_step_runs() {
+    let mut cluster = migrating(SHOP);
+    cluster.must(rollback(1));
+    run(&mut cluster);
+    assert_eq!(serving(&cluster, "web"), ["app:1"; 2]);
+    assert_eq!(outcome(&cluster), WaitOutcome::Moving);
+    assert!(details(&cluster).contains("waiting for the migration"));
+
+    end_hook(&mut cluster, Completed);
+    assert_eq!(outcome(&cluster), WaitOutcome::Steady);
+}

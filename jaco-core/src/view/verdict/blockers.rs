@@ -90,6 +90,23 @@ fn of_all_services(state: &ClusterState, deployment: &Deployment) -> Option<Depl
     Some(DeploymentCondition::new(kind, "volumes", message))
 }
 
+/// Returns the condition of a running step that no service waits for, as after a rollback. It is
+/// still changing the data.
+pub(super) fn abandoned_step(
+    state: &ClusterState,
+    deployment: &Deployment,
+) -> Option<DeploymentCondition> {
+    let step = deployment
+        .running_steps()
+        .find(|step| !state.is_lost(&step.node))?;
+
+    Some(DeploymentCondition::new(
+        ConditionKind::AwaitsStage,
+        "update",
+        awaits_migration(&step.id),
+    ))
+}
+
 fn awaits_migration(id: &ReplicaId) -> String {
     format!("waiting for the migration {id}; `jaco rollout abort` gives that up")
 }

@@ -43,6 +43,10 @@ pub(crate) fn conditions(
         }
     }
 
+    if summarize(deployment, &conditions) == ChangeState::Complete {
+        conditions.extend(blockers::abandoned_step(state, deployment));
+    }
+
     let since = last_progress(deployment);
     for condition in &mut conditions {
         if condition.kind.effect() != ChangeEffect::None {

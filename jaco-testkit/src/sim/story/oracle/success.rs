@@ -11,6 +11,7 @@ pub(super) const RULES: &[PromiseRule] = &[
     PromiseRule::Exit(files_run),
     PromiseRule::Exit(operation_is_complete),
     PromiseRule::Exit(hooks_have_passed),
+    PromiseRule::Exit(rollback_outlasts_migration),
     PromiseRule::Exit(constraint_holds),
     PromiseRule::Exit(refusal_changes_nothing),
     PromiseRule::Exit(conditions_are_enforced),
@@ -168,6 +169,18 @@ fn hooks_have_passed(story: &Transcript, step: &StepRecord) -> Objection {
         !crashes,
         "a deploy succeeds, but a service keeps crashing",
     ))
+}
+
+fn rollback_outlasts_migration(story: &Transcript, step: &StepRecord) -> Objection {
+    given(step.action() == UserAction::Rollback && story.has(ProjectFeature::PreStart))?;
+    given(has_converged(story, step))?;
+
+    expect(
+        story
+            .running(AppRole::Migrate, step.ended)
+            .all(|run| run.began > step.began),
+        "a rollback succeeds while a migration runs",
+    )
 }
 
 fn constraint_holds(story: &Transcript, step: &StepRecord) -> Objection {
