@@ -38,9 +38,9 @@ pub(crate) fn target(deployment: &Deployment, wanted: Option<u64>) -> Result<Dat
     let message = match &choices[..] {
         [only] => return Ok(only.data.clone()),
         [newest, .., first] => format!(
-            "revision {} failed, and may have changed the data before the newest snapshot; pass \
-             `--to {}` for the data from before that failure, or `--to {}` for the newest; `jaco \
-             rollout status {name}` lists all",
+            "revision {} failed or was rolled back, and may have changed the data before the \
+             newest snapshot; pass `--to {}` for the data from before that revision, or \
+             `--to {}` for the newest; `jaco rollout status {name}` lists all",
             first.data.revision, first.data.base, newest.data.base
         ),
         [] if saved.is_empty() => format!(
@@ -55,8 +55,19 @@ pub(crate) fn target(deployment: &Deployment, wanted: Option<u64>) -> Result<Dat
     Err(Error::new(ErrorCode::NoPreviousRevision, message))
 }
 
-/// Returns the snapshots from before the latest update and before the failed attempts that led up
-/// to it, newest first. Each belongs to a release that has served, and that no rollback has left.
+/// Returns true if the update after a snapshot has never served, or one of its hooks has failed.
+pub(crate) fn precedes_failure(deployment: &Deployment, point: &UndoPoint) -> bool {
+    let release = deployment.release_of(point.stored_in).release;
+    let hooks = deployment.revisions[&point.stored_in].update().hooks;
+
+    !deployment.served_releases().contains_key(&release)
+        || hooks.iter().any(|run| matches!(run.outcome, Some(Err(_))))
+}
+
+/// Returns the snapshots from before the latest update and before the attempts that led up to it,
+/// newest first. An attempt has failed, or was rolled back without its data.
+///
+/// Each snapshot belongs to a release that has served, and that no rollback has left.
 pub(crate) fn latest_attempts(deployment: &Deployment) -> Vec<UndoPoint> {
     let records = deployment.releases();
     let served = deployment.served_releases();
@@ -65,9 +76,7 @@ pub(crate) fn latest_attempts(deployment: &Deployment) -> Vec<UndoPoint> {
 
     let mut attempts: Vec<UndoPoint> = Vec::new();
     for point in deployment.undo_points() {
-        let hooks = deployment.revisions[&point.stored_in].update().hooks;
-        let has_failed = !has_served(point.stored_in)
-            || hooks.iter().any(|run| matches!(run.outcome, Some(Err(_))));
+        let has_failed = precedes_failure(deployment, &point);
 
         // The step for a new secret or variable changes no schema, unless it fails.
         let update = &records[&point.stored_in];
@@ -76,8 +85,14 @@ pub(crate) fn latest_attempts(deployment: &Deployment) -> Vec<UndoPoint> {
         {
             continue;
         }
+
+        let was_rolled_back = attempts.first().is_some_and(|newest| {
+            records
+                .range(point.stored_in..newest.stored_in)
+                .any(|(_, later)| later.release < update.release)
+        });
         if let Some(later) = attempts.last()
-            && (!has_failed
+            && (!(has_failed || was_rolled_back)
                 || restores
                     .range(point.stored_in..later.stored_in)
                     .next()

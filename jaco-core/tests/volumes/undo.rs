@@ -396,3 +396,25 @@ fn undo_leaves_a_stopped_worker_stopped() {
     assert_eq!(serving(&cluster, "web"), ["app:1"]);
     assert!(serving(&cluster, "worker").is_empty());
 }
+
+#[test]
+fn snapshot_after_a_plain_rollback_is_not_the_default() {
+    let mut cluster = migrated();
+    act(
+        &mut cluster,
+        UpdateAction::RollBackRelease { from: 2, to: 1 },
+    )
+    .unwrap();
+    update(&mut cluster, SETTINGS, COMPOSE, 2);
+    back_up(&mut cluster, "migrated", u64::MAX);
+    end_hook(&mut cluster, Completed);
+
+    let refusal = default_undo(&cluster).unwrap_err();
+    assert!(refusal.contains("`--to 1` for the data from before"));
+    assert!(refusal.contains("`--to 3` for the newest"));
+
+    update(&mut cluster, SETTINGS, COMPOSE, 3);
+    back_up(&mut cluster, "next", u64::MAX);
+    end_hook(&mut cluster, Completed);
+    assert_eq!(default_undo(&cluster), Ok(4));
+}

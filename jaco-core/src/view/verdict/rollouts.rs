@@ -92,10 +92,16 @@ pub(super) fn retry_advice(deployment: &Deployment) -> String {
     }
 
     let attempts = undo::latest_attempts(deployment);
-    if let (Some(newest), Some(first)) = (attempts.first(), attempts.last())
+    if let Some((newest, earlier)) = attempts.split_first()
         && deployment.release_of(newest.stored_in).release
             == deployment.release_of(reverted.number).release
     {
+        // The old version has worked with the data of a release that an operator rolled back.
+        let first = earlier
+            .iter()
+            .take_while(|point| undo::precedes_failure(deployment, point))
+            .last()
+            .unwrap_or(newest);
         advice += &format!(
             "; if the old version does not work with the data, `jaco rollback {} --data --to {}` \
              restores the snapshot of {}, from before the first failure",

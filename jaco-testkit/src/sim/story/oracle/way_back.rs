@@ -16,6 +16,7 @@ pub(super) const RULES: &[PromiseRule] = &[
     PromiseRule::Effect(rollback_avoids_bad_releases),
     PromiseRule::Exit(rollback_is_available),
     PromiseRule::Exit(undo_gives_usable_data),
+    PromiseRule::Exit(undo_removes_the_migration),
     PromiseRule::Settled(data_is_saved),
     PromiseRule::Settled(served_release_is_not_skipped),
 ];
@@ -211,6 +212,22 @@ fn undo_gives_usable_data(story: &Transcript, step: &StepRecord) -> Objection {
         !step.after.site.answers.is_empty() || step.before.site.answers.is_empty(),
         "`rollback --data` stops the site",
     ))
+}
+
+fn undo_removes_the_migration(story: &Transcript, step: &StepRecord) -> Objection {
+    given(
+        step.action() == UserAction::RollbackData && step.has_succeeded() && story.ran_alone(step),
+    )?;
+    undone_deploy(story, step)?;
+
+    let undone = step.before.site.release()?;
+    let web = story.running(AppRole::Web, step.ended).last()?;
+    given(story.migrates() && web.began > step.began && web.release_number()? < undone)?;
+
+    expect(
+        web.found?.schema < undone,
+        "`rollback --data` restores data that has the migration",
+    )
 }
 
 /// The snapshot from before the last migration that began on intact data is on offer.
