@@ -76,6 +76,11 @@ pub(crate) fn latest_attempts(deployment: &Deployment) -> Vec<UndoPoint> {
 
     let mut attempts: Vec<UndoPoint> = Vec::new();
     for point in deployment.undo_points() {
+        // A repeated command must not remove the writes since its first run.
+        if restores.range(point.stored_in..).next().is_some() {
+            break;
+        }
+
         let has_failed = precedes_failure(deployment, &point);
 
         // The step for a new secret or variable changes no schema, unless it fails.
@@ -91,13 +96,7 @@ pub(crate) fn latest_attempts(deployment: &Deployment) -> Vec<UndoPoint> {
                 .range(point.stored_in..newest.stored_in)
                 .any(|(_, later)| later.release < update.release)
         });
-        if let Some(later) = attempts.last()
-            && (!(has_failed || was_rolled_back)
-                || restores
-                    .range(point.stored_in..later.stored_in)
-                    .next()
-                    .is_some())
-        {
+        if !(attempts.is_empty() || has_failed || was_rolled_back) {
             break;
         }
         attempts.push(point);

@@ -418,3 +418,14 @@ fn snapshot_after_a_plain_rollback_is_not_the_default() {
     end_hook(&mut cluster, Completed);
     assert_eq!(default_undo(&cluster), Ok(4));
 }
+
+#[test]
+fn restored_snapshot_is_no_longer_the_default() {
+    let mut cluster = migrated();
+    act(&mut cluster, undo(1)).unwrap();
+    complete(&mut cluster);
+    run(&mut cluster);
+
+    assert!(default_undo(&cluster).unwrap_err().starts_with("pass --to"));
+    act(&mut cluster, undo(1)).unwrap();
+}
