@@ -227,3 +227,21 @@ async fn stopped_deployment_starts_no_service_of_an_older_release() {
     incident.go_back().await;
     assert!(incident.shop.containers().await.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn variable_is_not_tied_to_an_update_that_may_fail() {
+    let incident = Incident::after_update("", WEB).await;
+    let migrating = "
+services:
+  web: {image: 'web:1', environment: [KEY], pre_start: [{command: migrate}]}
+";
+    incident.apply("", migrating).await;
+    let error = incident.set_key(1).await.unwrap_err();
+    assert!(error.message.contains("update is in progress"), "{error}");
+
+    incident
+        .write(UpdateAction::Abort.command(&incident.name))
+        .await;
+    incident.set_key(1).await.unwrap();
+    assert_eq!(incident.images(), ["web:2"]);
+}

@@ -399,6 +399,17 @@ impl Deployment {
             .is_some_and(|healthy| self.release_of(healthy).release != self.release().release)
     }
 
+    /// Returns true while an update of more than variables may still fail and go back.
+    pub(crate) fn is_trying_new_code(&self) -> bool {
+        let record = self.release();
+
+        record.entry == ReleaseEntry::Applied
+            && self.rollouts.keys().any(|name| self.is_rolling_out(name))
+            && self
+                .ran_whole
+                .is_some_and(|healthy| self.release_of(healthy).earlier_code != record.earlier_code)
+    }
+
     /// Returns true if `revision` was rolled back automatically.
     pub fn has_failed(&self, revision: u64) -> bool {
         let next = self.revisions.get(&(revision + 1));

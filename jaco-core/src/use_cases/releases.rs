@@ -212,7 +212,7 @@ pub async fn plan_variables(
     Ok(planned)
 }
 
-/// Checks that new values would reach the containers that serve. Returns notices.
+/// Checks that new values would reach the containers that serve, and stay there. Returns notices.
 fn check_reach(
     running: &Deployment,
     values: &BTreeMap<String, String>,
@@ -226,6 +226,11 @@ fn check_reach(
     {
         let message = "only the canary would get the new values; run `jaco rollout promote` or \
                        `jaco rollout abort` first";
+        return Err(Error::invalid("variables", message));
+    }
+    if running.is_trying_new_code() {
+        let message = "an update is in progress, and its failure would bring the old values back; \
+                       wait for it, or run `jaco rollout abort` first";
         return Err(Error::invalid("variables", message));
     }
 
