@@ -64,8 +64,16 @@ pub(crate) fn precedes_failure(deployment: &Deployment, point: &UndoPoint) -> bo
         || hooks.iter().any(|run| matches!(run.outcome, Some(Err(_))))
 }
 
+fn precedes_migration(deployment: &Deployment, point: &UndoPoint) -> bool {
+    let spec = &deployment.revisions[&point.stored_in].spec;
+
+    spec.services.iter().any(|(name, service)| {
+        spec.is_migration_job(name) || !service.extras().pre_start.is_empty()
+    })
+}
+
 /// Returns the snapshots from before the latest update and before the attempts that led up to it,
-/// newest first. An attempt has failed, or was rolled back without its data.
+/// newest first. An attempt has failed, or was rolled back after its migration.
 ///
 /// Each snapshot belongs to a release that has served, and that no rollback has left.
 pub(crate) fn latest_attempts(deployment: &Deployment) -> Vec<UndoPoint> {
@@ -96,7 +104,8 @@ pub(crate) fn latest_attempts(deployment: &Deployment) -> Vec<UndoPoint> {
                 .range(point.stored_in..newest.stored_in)
                 .any(|(_, later)| later.release < update.release)
         });
-        if !(attempts.is_empty() || has_failed || was_rolled_back) {
+        let has_left_schema = was_rolled_back && precedes_migration(deployment, &point);
+        if !(attempts.is_empty() || has_failed || has_left_schema) {
             break;
         }
         attempts.push(point);
