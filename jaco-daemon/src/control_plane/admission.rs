@@ -25,13 +25,16 @@ impl LocalControlPlane {
         from.map(attempt).transpose()?;
 
         let _guard = self.admitting.lock().await;
-        let admission = self.admit_locked(request).await?;
+        let admission = self.admit_locked(request).await;
 
-        if let Some(from) = from {
-            let mut attempts = self.attempts.lock();
-            attempts.refund(from);
+        // A host retries during an election, which is no attempt to guess a token.
+        let is_refused = admission
+            .as_ref()
+            .is_err_and(|error| !matches!(error.code, ErrorCode::NoLeader | ErrorCode::QuorumLost));
+        if let Some(from) = from.filter(|_| !is_refused) {
+            self.attempts.lock().refund(from);
         }
-        Ok(admission)
+        admission
     }
 
     async fn admit_locked(&self, request: AdmissionRequest) -> Result<Admission, Error> {

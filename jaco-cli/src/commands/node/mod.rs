@@ -124,12 +124,13 @@ async fn join(context: &Context, peer: String, token: String) -> Result<(), Fail
         None => String::new(),
     };
 
+    let request = &messages::JoinRequest {
+        peer,
+        token,
+        ca_cert,
+    };
     let answer = client
-        .join(messages::JoinRequest {
-            peer,
-            token,
-            ca_cert,
-        })
+        .retry(|client| async move { client.join(request.clone()).await })
         .await?;
 
     let hostname = answer.hostname.to_string();
