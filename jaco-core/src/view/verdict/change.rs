@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::model::{ChangeEffect, ChangeState, ConditionKind, DeploymentCondition, Severity};
-use super::{blockers, replicas, rollouts};
+use super::{blockers, ports, replicas, rollouts};
 use crate::cluster::deployment::{Deployment, Phase, RevisionCause};
 use crate::cluster::releases::ReleaseEntry;
 use crate::cluster::state::ClusterState;
@@ -29,6 +29,7 @@ pub(crate) fn conditions(
     let mut conditions = rollouts::failures(state, deployment);
     conditions.extend(blockers::conditions(state, deployment, &outlook.blockers));
     conditions.extend(replicas::closed_ports(deployment));
+    conditions.extend(ports::conditions(state, deployment));
 
     for progress in progress(state, deployment) {
         conditions.extend(replicas::failures(state, deployment, &progress));

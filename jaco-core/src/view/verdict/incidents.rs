@@ -42,11 +42,13 @@ pub(super) fn complete(deployment: &Deployment, conditions: &mut [DeploymentCond
 }
 
 fn is_reported(condition: &DeploymentCondition) -> bool {
-    use ConditionKind::{NodeLost, RecordUnreadable, RolledBack, RolloutPaused, VolumeLost};
+    use ConditionKind::{
+        NodeLost, PortTaken, RecordUnreadable, RolledBack, RolloutPaused, VolumeLost,
+    };
 
     match condition.kind {
         // The finding is that of the node, the record, the volume, or the first paused rollout.
-        NodeLost | RecordUnreadable | VolumeLost | RolloutPaused => true,
+        NodeLost | PortTaken | RecordUnreadable | VolumeLost | RolloutPaused => true,
         // An earlier rollback does not explain what is wrong now.
         RolledBack => false,
         _ => condition.incident.is_some(),

@@ -3,7 +3,7 @@
 //!
 //! | module | conditions |
 //! |---|---|
-//! | `change` | all that holds up a revision, from `blockers`, `replicas` and `rollouts` |
+//! | `change` | all that holds up a revision, from `blockers`, `ports`, `replicas` and `rollouts` |
 //! | `serving` | outages, stops and maintenance |
 //! | `failing` | crash loops and failed runs, which can hide behind a complete change |
 //! | `data` | backups and standby copies |
@@ -27,6 +27,7 @@ mod data;
 mod failing;
 mod incidents;
 pub(crate) mod model;
+mod ports;
 mod probation;
 mod replicas;
 mod rollouts;

@@ -183,6 +183,10 @@ pub enum ConditionKind {
     CrashLoop,
     /// No replica listens on the port of a route.
     PortClosed,
+    /// No node can open a published port.
+    PortTaken,
+    /// Some nodes cannot open a published port.
+    PortPartlyTaken,
     RouteFailing,
     LoginServerMissing,
     ScheduledJobFailing,
@@ -238,6 +242,7 @@ impl ConditionKind {
             | Self::VolumeLost
             | Self::NodeLost
             | Self::NoNode
+            | Self::PortTaken
             | Self::RolloutPaused
             | Self::StageFailed
             | Self::ReplicaStuck => (Severity::Failure, ChangeEffect::Blocks),
@@ -249,6 +254,7 @@ impl ConditionKind {
             | Self::RouteUnconfirmed
             | Self::ImageOutdated
             | Self::Unplaced
+            | Self::PortPartlyTaken
             | Self::Unknown => (Severity::Warning, ChangeEffect::None),
             Self::CanaryInDoubt => (Severity::Warning, ChangeEffect::Delays),
             Self::AwaitsStage

@@ -13,6 +13,7 @@ use jaco_core::manifest::spec::{
 use jaco_core::node::ingress;
 use jaco_core::node::ingress::port_forwards::PortForwards;
 use jaco_core::view::route;
+use jaco_core::view::verdict::{ChangeState, verdict};
 use jaco_testkit::builders::{Cluster, bundle, capacity, deployment, node_report, service};
 
 fn publishing(host: u16) -> DeploymentSpec {
@@ -132,6 +133,29 @@ fn reports_from_older_nodes_are_accepted() {
     }
     let read: NodeReport = serde_json::from_value(stored).unwrap();
     assert_eq!((read.metrics_port, read.mesh), (None, report.mesh));
+}
+
+#[test]
+fn port_that_no_node_can_open_blocks_the_change() {
+    let mut cluster = Cluster::of(2);
+    cluster.deploy(publishing(6_000)).unwrap();
+    cluster.settle();
+
+    for (node, change) in [("n1", ChangeState::Complete), ("n2", ChangeState::Blocked)] {
+        reported(&mut cluster, node, |report| {
+            report
+                .closed
+                .insert("[::]:6000".to_owned(), "in use".to_owned());
+        });
+
+        let deployment = cluster.state.deployments.values().next().unwrap();
+        let verdict = verdict(&cluster.state, deployment);
+        assert_eq!(verdict.change, change);
+        assert_eq!(
+            verdict.conditions[0].message,
+            "n1 cannot listen on [::]:6000: in use"
+        );
+    }
 }
 
 #[test]

@@ -1,0 +1,50 @@
+//! Finds the published ports that nodes cannot open, usually because another program has them.
+
+use std::net::SocketAddr;
+
+use super::model::{ConditionKind, DeploymentCondition};
+use crate::cluster::deployment::Deployment;
+use crate::cluster::node::Node;
+use crate::cluster::state::ClusterState;
+
+/// Returns a condition for each service with such a port. `jaco doctor` reports the nodes.
+pub(super) fn conditions(
+    state: &ClusterState,
+    deployment: &Deployment,
+) -> Vec<DeploymentCondition> {
+    let live = || state.nodes.values().filter(|node| node.is_live());
+    let mut conditions = Vec::new();
+
+    for (name, service) in &deployment.spec().services {
+        let failures = service
+            .ports
+            .iter()
+            .filter(|_| !deployment.is_stopped(name))
+            .map(|port| Vec::from_iter(live().filter_map(|node| failure(node, port.host))))
+            .max_by_key(Vec::len)
+            .unwrap_or_default();
+
+        if let Some(first) = failures.first() {
+            let kind = if failures.len() == live().count() {
+                ConditionKind::PortTaken
+            } else {
+                ConditionKind::PortPartlyTaken
+            };
+            conditions.push(DeploymentCondition::of_service(kind, name, first));
+        }
+    }
+    conditions
+}
+
+fn failure(node: &Node, port: u16) -> Option<String> {
+    let (address, reason) = node.report.as_ref()?.closed.iter().find(|(address, _)| {
+        address
+            .parse()
+            .is_ok_and(|address: SocketAddr| address.port() == port)
+    })?;
+
+    Some(format!(
+        "{} cannot listen on {address}: {reason}",
+        node.name
+    ))
+}
