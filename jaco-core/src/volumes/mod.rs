@@ -151,6 +151,20 @@ pub fn has_siblings(list: &VolumeList, row: &VolumeRow) -> bool {
     })
 }
 
+/// Returns true if an operator names a node's unrecorded copy of a lost volume. Removing it does
+/// not accept the loss, since another node or a backup may have the data that counts.
+pub fn is_leftover(state: &ClusterState, wanted: &Wanted, id: &VolumeId) -> bool {
+    let record = state.volume_copies.record(&id.deployment, &id.volume);
+
+    wanted.node.is_some()
+        && record.is_some_and(|record| {
+            record.lost_with.is_some() && !record.former.contains_key(&id.node)
+        })
+        && state
+            .holders(&id.deployment, &id.volume)
+            .all(|holder| *holder != id.node)
+}
+
 /// Returns an unreachable node that also holds the volume.
 fn unreachable_holder<'a>(
     state: &'a ClusterState,

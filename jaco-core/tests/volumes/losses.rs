@@ -17,6 +17,7 @@ use jaco_core::volumes::presence::{Presence, VolumeLedger, had_data_at, is_mount
 use jaco_core::volumes::standby::{Outages, is_spare, scrub_delay};
 use jaco_core::volumes::tasks::{CopyWork, due};
 use jaco_core::volumes::transfers::{plan_backup, plan_cancel, plan_move, plan_promotion};
+use jaco_core::volumes::{Wanted, is_leftover};
 use jaco_testkit::builders::{Cluster, capacity};
 
 use crate::support::copies::{
@@ -501,4 +502,26 @@ fn recovery_promotes_no_copy_on_a_lost_member() {
         cluster.state.volume_copies.records["shop"][VOLUME].lost_with,
         Some(node)
     );
+}
+
+#[test]
+fn removing_another_nodes_copy_does_not_accept_a_loss() {
+    let (mut cluster, node, other) = with_standby();
+    let keeps_loss = |cluster: &Cluster, node: &NodeName| {
+        let named = Wanted {
+            node: Some(node.clone()),
+            ..wanted("db")
+        };
+        let id = VolumeId {
+            deployment: "shop".into(),
+            volume: VOLUME.to_owned(),
+            node: node.clone(),
+        };
+        is_leftover(&cluster.state, &named, &id)
+    };
+    assert!(!keeps_loss(&cluster, &other));
+
+    find(&mut cluster, &node, &CopyFinding::VolumeMissing);
+    assert!(keeps_loss(&cluster, &other));
+    assert!(!keeps_loss(&cluster, &node));
 }

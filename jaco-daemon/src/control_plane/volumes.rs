@@ -149,7 +149,7 @@ impl VolumeCalls for LocalControlPlane {
         let removed = volumes.remove(&id).await;
         removed.map_err(|reason| failed(&id, &reason))?;
 
-        if !volumes::has_siblings(&list, &row) {
+        if !volumes::has_siblings(&list, &row) && !volumes::is_leftover(&state, wanted, &id) {
             self.record_held(caller, id, false)
                 .await
                 .map_err(Error::after_change)?;
