@@ -67,6 +67,13 @@ impl<'a> VolumeGroup<'a> {
         groups
     }
 
+    /// Returns the group of a deployment's volume, given by its Docker name.
+    pub(crate) fn of(deployment: &'a Deployment, volume: &str) -> Option<Self> {
+        Self::all(deployment.spec())
+            .into_iter()
+            .find(|group| group.names().any(|name| name == volume))
+    }
+
     /// Returns the Docker names of the volumes.
     pub fn names(&self) -> impl Iterator<Item = &'a str> + Clone {
         self.volumes

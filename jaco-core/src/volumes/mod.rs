@@ -77,6 +77,7 @@ use crate::manifest::is_same_path;
 use crate::manifest::spec::{Placement, ServiceSpec, VolumeSpec};
 use crate::scheduler::placement::static_rejection;
 use crate::view::volume::{VolumeList, VolumeRow};
+use group::VolumeGroup;
 
 /// A deployment and the Docker name of one of its volumes. The name alone does not identify it,
 /// since any deployment can declare any name.
@@ -240,8 +241,8 @@ pub fn is_being_released(state: &ClusterState, id: &VolumeId) -> bool {
     !users.is_empty() && users.iter().all(leaves)
 }
 
-/// Returns the node, key and spec for restoring a volume. The node is the one that has the volume,
-/// or else one that can run the services that mount it.
+/// Returns the node, key and spec for restoring a volume. It prefers the node with the volume or
+/// the rest of its group, and otherwise picks a node that can run the services that mount it.
 ///
 /// # Errors
 ///
@@ -274,6 +275,11 @@ pub fn destination(
             None => Ok((first.clone(), key, volume)),
             Some(second) => Err(ambiguous(wanted, [first, second].into_iter())),
         };
+    }
+
+    let group = live.and_then(|deployment| VolumeGroup::of(deployment, &volume.engine_name));
+    if let Some(home) = group.and_then(|group| group.holder(state)) {
+        return Ok((home.clone(), key, volume));
     }
 
     let node =

@@ -4,8 +4,10 @@ use jaco_core::access::Caller;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::{Command, precheck};
 use jaco_core::id::NodeName;
+use jaco_core::volumes::destination;
 use jaco_testkit::builders::{Cluster, seen};
 
+use crate::support::copies::wanted;
 use crate::support::shop::{self, converge, nodes, only, running};
 
 const VOLUMES: &str = "volumes: {data: {}, outside: {external: true}, \
@@ -198,4 +200,33 @@ fn second_writer_needs_a_choice_in_the_files() {
         let reason = refusal(&cluster, &shop::scale("app", replicas));
         assert_eq!(!reason.is_empty(), is_refused, "{mount}, {setting}");
     }
+}
+
+#[test]
+fn lost_volumes_of_a_service_return_to_one_node() {
+    let compose = "services: {db: {image: db, volumes: ['db:/db', 'wal:/wal']}}\n\
+        volumes: {db: {}, wal: {}}";
+    let mut cluster = running("", compose);
+    let node = only(&cluster, "db").node;
+    cluster.must(Command::NodeRemove {
+        node,
+        force: true,
+        is_compromised: false,
+    });
+
+    let members = Vec::from_iter(cluster.state.nodes.keys().cloned());
+    let adopt = |key: &str, node: &NodeName| {
+        shop::restart(&format!(
+            r#"@extension:{{"adopt_volume":["jaco_shop_{key}","{node}"]}}"#
+        ))
+    };
+    assert_eq!(refusal(&cluster, &adopt("wal", &members[0])), "");
+    cluster.must(adopt("db", &members[1]));
+
+    assert!(refusal(&cluster, &adopt("wal", &members[0])).contains("is mounted with db"));
+    assert_eq!(refusal(&cluster, &adopt("wal", &members[1])), "");
+    assert_eq!(
+        destination(&cluster.state, &wanted("wal")).unwrap().0,
+        members[1]
+    );
 }

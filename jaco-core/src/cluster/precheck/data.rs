@@ -7,10 +7,11 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::unnamed;
 use crate::cluster::written_binds;
 use crate::error::Error;
-use crate::id::{NodeName, ServiceName};
+use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, MountSource, Placement, ServiceSpec};
 use crate::manifest::storage::MountStorage;
 use crate::scheduler::placement::{excluded, static_rejection};
+use crate::volumes::group::VolumeGroup;
 
 pub(super) fn check_revision(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
     let current = state
@@ -40,6 +41,38 @@ pub(super) fn check_revision(state: &ClusterState, spec: &DeploymentSpec) -> Res
     } else {
         Err(Error::invalid("volumes", mistakes.join("; ")))
     }
+}
+
+/// Rejects adopting a volume on one node while those that are mounted with it are on another.
+pub(super) fn check_adoption(
+    state: &ClusterState,
+    name: &DeploymentName,
+    volume: &str,
+    node: &NodeName,
+) -> Result<(), Error> {
+    let deployment = state.deployments.get(name);
+    let Some(group) = deployment.and_then(|deployment| VolumeGroup::of(deployment, volume)) else {
+        return Ok(());
+    };
+    let is_on_node = |volume: &str| state.holders(name, volume).any(|holder| holder == node);
+
+    for other in group.names() {
+        if other != volume
+            && !is_on_node(volume)
+            && !is_on_node(other)
+            && let Some(home) = state.holders(name, other).next()
+        {
+            let target = format!("{name}/{}", display_key(group.spec, volume));
+            let other = display_key(group.spec, other);
+            let message = format!(
+                "volume {target} is mounted with {other}, which is on {home}; adopt it there, or \
+                 copy it with `jaco backup export {target} <file> --node {node}` and \
+                 `jaco backup import {target} <file>`"
+            );
+            return Err(Error::invalid("node", message));
+        }
+    }
+    Ok(())
 }
 
 /// Returns true if a service runs on a node that it may use, whatever a scale-down left elsewhere.

@@ -135,6 +135,11 @@ fn check_arguments(
             &state.deleted(name)?.revision_to_undelete().spec,
             &caller.rights,
         ),
+        Operation::AdoptVolume(name, volume, node)
+            if caller.rights.has(Role::Deploy, Some(name)) =>
+        {
+            data::check_adoption(state, name, volume, node)
+        }
         Operation::SetVariables { basis, .. } => {
             variables::check_change(state, &caller.rights, &basis.deployment)
         }
