@@ -42,6 +42,15 @@ impl DockerFailure {
         matches!(self, Self::Refused { status: 409, reason } if reason.contains(TEXT))
     }
 
+    /// Returns true if the directory of a mounted volume does not exist.
+    pub(super) fn is_directory_gone(&self) -> bool {
+        const TEXTS: [&str; 2] = ["symlinks from mount source", "no such file or directory"];
+        let Self::Refused { reason, .. } = self else {
+            return false;
+        };
+        TEXTS.iter().all(|text| reason.contains(*text))
+    }
+
     /// Returns true if the engine's disk is full.
     pub(super) fn is_disk_full(&self) -> bool {
         matches!(self, Self::Refused { reason, .. } if reason.contains("no space left on device"))

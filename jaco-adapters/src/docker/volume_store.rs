@@ -210,12 +210,16 @@ impl VolumeStore for DockerRuntime {
         Ok(self.empty_since(&volume.engine_name).await?.is_some())
     }
 
-    async fn empty_since(&self, name: &str) -> Result<Option<Timestamp>, RuntimeError> {
-        let mounted = Mounted::new(self.engine(), name).await?;
-        let start = mounted.first_entries().await;
-        mounted.close().await;
+    async fn has_directory(&self, name: &str) -> Result<bool, RuntimeError> {
+        Ok(self.start_of_volume(name).await?.is_some())
+    }
 
-        time_of_empty_root(&start?)
+    async fn empty_since(&self, name: &str) -> Result<Option<Timestamp>, RuntimeError> {
+        let Some(start) = self.start_of_volume(name).await? else {
+            return Ok(Some(Timestamp::default()));
+        };
+
+        time_of_empty_root(&start)
             .map_err(|error| RuntimeError::Refused(format!("cannot read volume {name}: {error}")))
     }
 
@@ -292,6 +296,18 @@ impl VolumeStore for DockerRuntime {
 }
 
 impl DockerRuntime {
+    /// Returns the start of a volume's archive, or `None` if its directory is gone.
+    async fn start_of_volume(&self, name: &str) -> Result<Option<Vec<u8>>, RuntimeError> {
+        let mounted = Mounted::new(self.engine(), name).await?;
+        let start = mounted.first_entries().await;
+        mounted.close().await;
+
+        match start {
+            Err(failure) if failure.is_directory_gone() => Ok(None),
+            start => Ok(Some(start?)),
+        }
+    }
+
     async fn listed(
         &self,
         filters: HashMap<&str, Vec<String>>,

@@ -43,7 +43,13 @@ pub trait VolumeStore: Send + Sync + 'static {
     /// checks who owns one without labels.
     async fn is_empty(&self, volume: &VolumeSpec) -> Result<bool, RuntimeError>;
 
-    /// Returns the modification time of a volume's directory, if that is empty.
+    /// Returns false if a volume is listed, but its directory is gone or is a dangling link.
+    async fn has_directory(&self, _name: &str) -> Result<bool, RuntimeError> {
+        Ok(true)
+    }
+
+    /// Returns the modification time of a volume's directory, if that is empty, or the zero time if
+    /// it is gone.
     async fn empty_since(&self, _name: &str) -> Result<Option<Timestamp>, RuntimeError> {
         Ok(None)
     }

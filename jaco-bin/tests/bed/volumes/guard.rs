@@ -255,6 +255,12 @@ fn disk_that_returns_after_a_restore_is_not_used() {
         poll_ok(SOON, "the service runs", || host.jaco_text(&exec)).unwrap()
     };
 
+    // Docker still lists a volume without a directory.
+    reboot_with("mv $DATA $DISK");
+    wait_until_missing(host);
+    fs::rename(&disk, &data).unwrap();
+    run("true");
+
     reboot_with("mv $DATA $DISK; mkdir $DATA; mount --bind $DISK $DATA");
     run("echo old >/data/age");
     let archive = project.path("data.tar.gz");

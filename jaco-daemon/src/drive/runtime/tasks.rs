@@ -264,7 +264,10 @@ impl ReplicaTasks {
         tracing::info!(subsystem = "runtime", %replica, "starting container");
         match existing {
             Some(container) => self.restart(&desired[replica], container, &request).await?,
-            None => drop(self.runtime.start(&request).await?),
+            None => {
+                let started = self.runtime.start(&request).await;
+                started.inspect_err(|_| self.volumes.presence.suspect(&named))?;
+            }
         }
         self.meter.record(Measured::ContainerStarted);
 

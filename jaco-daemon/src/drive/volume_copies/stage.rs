@@ -262,8 +262,14 @@ impl Copier {
                 self.discard(&owned).await?;
             }
 
-            let exists =
+            let mut exists =
                 !presence.is_absent(&owned).await? && !presence.was_created(name, id).await?;
+            if exists && presence.lacks_directory(&owned).await? {
+                // No worker can mount it.
+                self.discard(&owned).await?;
+                exists = false;
+            }
+
             if exists && transfer.is_in_place() {
                 if earlier.is_some() {
                     self.keep_returned(task, id, transfer, name).await?;

@@ -46,6 +46,7 @@ impl Copier {
 
         let volumes = task.names().collect::<Vec<_>>().join(", ");
         tracing::warn!(subsystem = "runtime", volumes, %error, "failed to copy volume");
+        self.volumes.presence.suspect(&volume_ids(&task));
 
         match task.failure(error.to_string()) {
             Some(event) => drop(self.commit(&task, event).await),

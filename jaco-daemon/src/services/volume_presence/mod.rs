@@ -39,6 +39,8 @@ pub(crate) struct VolumePresence {
     changes: Arc<Mutex<VolumeChanges>>,
     /// The volumes whose directories have been checked since their last container started.
     checked: Mutex<BTreeSet<String>>,
+    /// The volumes whose directories have not been seen since a start or a copy failed.
+    suspected: Mutex<BTreeSet<String>>,
     witnesses: Witnesses,
 }
 
@@ -82,6 +84,7 @@ impl VolumePresence {
             locks,
             changes: Arc::default(),
             checked: Mutex::default(),
+            suspected: Mutex::default(),
             witnesses: Witnesses::new(backups),
         })
     }
@@ -144,6 +147,25 @@ impl VolumePresence {
             checked.remove(name);
             self.witnesses.read_marks.lock().remove(name);
         }
+    }
+
+    /// Records that a start or a copy has failed on these volumes.
+    pub(crate) fn suspect(&self, volumes: &[OwnedVolume]) {
+        let names = volumes.iter().map(|(_, name)| name.clone());
+        self.suspected.lock().extend(names);
+    }
+
+    /// Returns true if Docker lists a volume whose directory is gone. That check takes a helper
+    /// container, so it is made only after a failure or a loss.
+    pub(crate) async fn lacks_directory(&self, id: &OwnedVolume) -> Result<bool, RuntimeError> {
+        let is_suspected = self.suspected.lock().contains(&id.1);
+        let is_missing = is_recorded_missing(&self.member.state(), id);
+        if (is_suspected || is_missing) && !self.store.has_directory(&id.1).await? {
+            return Ok(true);
+        }
+
+        self.suspected.lock().remove(&id.1);
+        Ok(false)
     }
 
     /// Returns true if Docker has no volume of this name that the deployment could use.
@@ -289,7 +311,7 @@ impl VolumePresence {
         self.update(|ledger| ledger.forget_contents(id))
     }
 
-    /// Looks a volume up, and counts the empty mount point of its disk as absent.
+    /// Looks a volume up, and counts it as absent if its directory is gone or an empty mount point.
     async fn look_inside(
         &self,
         id: &OwnedVolume,
@@ -301,7 +323,7 @@ impl VolumePresence {
         };
 
         let place = VolumePlace::of(&labels, self.store.own_disk(&id.1).await?);
-        if self.is_empty_mount_point(id, &place).await? {
+        if self.is_empty_mount_point(id, &place).await? || self.lacks_directory(id).await? {
             return Ok((Presence::Absent, None));
         }
         Ok((presence, Some(place)))
