@@ -274,6 +274,22 @@ impl VolumeCopies {
     }
 }
 
+impl CopyRecord {
+    /// Returns the time of the data that the store would bring back after a loss: that of the last
+    /// backup, or of a snapshot that was restored since.
+    pub(crate) fn restorable_at(&self) -> Option<Timestamp> {
+        let backup = self.backup.as_ref()?;
+        let restore = self
+            .arrival
+            .as_ref()
+            .filter(|arrival| arrival.kind == TransferKind::Restore && arrival.at > backup.at);
+
+        restore
+            .and_then(|arrival| arrival.data_at)
+            .or(Some(backup.at))
+    }
+}
+
 impl SnapshotStore {
     /// Validates a destination, and the password of an existing store if one is given.
     ///

@@ -293,7 +293,9 @@ pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<
                 let name = row.name();
                 let age = |at: Timestamp| format_duration(now.since(at));
                 let standby = standby.as_ref().and_then(|it| Some((&it.to, it.data_at?)));
-                let fate = match (standby, &row.backup) {
+                let volume = &group.volumes[key].engine_name;
+                let record = state.volume_copies.record(&deployment.name, volume);
+                let fate = match (standby, record.and_then(CopyRecord::restorable_at)) {
                     (Some((to, at)), _) => {
                         let when = match row.promote_after_seconds.map(Duration::from_secs) {
                             Some(after) if is_recent => format!("after {}", format_duration(after)),
@@ -308,10 +310,10 @@ pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<
                             newer.unwrap_or_default()
                         )
                     }
-                    (None, Some(backup)) => format!(
+                    (None, Some(at)) => format!(
                         "can be restored from a backup that is {} old, with \
                          `jaco backup restore {name}`",
-                        age(backup.at)
+                        age(at)
                     ),
                     (None, None) => "has no standby copy and no backup".to_owned(),
                 };

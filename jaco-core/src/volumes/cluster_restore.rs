@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Wanted;
-use super::restores::{self, ChosenSnapshots, RestoreRequest};
+use super::restores::{self, RestoreRequest};
 use super::snapshots::SnapshotChoice;
 use super::store::{SnapshotHistory, StoreRequest};
 use super::transfers::{plan_restore, refused};
@@ -73,7 +73,9 @@ pub(crate) fn plan(
     let mut chosen = restores::choose(state, history, &request).unwrap_or_default();
     let is_own = state.own_history();
     chosen.snapshots.retain(|_, snapshot| is_own(snapshot));
-    repeat_restores(GenerationRecord::of(state, name), history, &mut chosen);
+    chosen.repeat_restores(GenerationRecord::of(state, name), history, |volume, _| {
+        lost.contains(volume)
+    });
     chosen
         .snapshots
         .retain(|volume, _| lost.remove(volume.as_str()));
@@ -111,26 +113,6 @@ pub(crate) fn plan(
         .iter()
         .map(|key| format!("{name}/{key} has no backup, and is not restored"));
     Ok((commands, notices.chain(chosen.notices).collect()))
-}
-
-/// Takes the snapshot that an operator has restored, unless a backup has followed that restore.
-fn repeat_restores(
-    record: GenerationRecord,
-    history: &SnapshotHistory,
-    chosen: &mut ChosenSnapshots,
-) {
-    for (volume, (id, restored_at)) in record.restored {
-        let mut stored = history.volumes.get(&volume).into_iter().flatten();
-
-        if chosen
-            .snapshots
-            .get(&volume)
-            .is_none_or(|backup| backup.at < restored_at)
-            && let Some(snapshot) = stored.find(|snapshot| snapshot.id == id)
-        {
-            chosen.snapshots.insert(volume, snapshot.clone());
-        }
-    }
 }
 
 /// Fails if a node still has a lost volume, which may be newer or older than its backup.

@@ -6,10 +6,11 @@ use super::Wanted;
 use super::group::VolumeGroup;
 use super::snapshots::{SnapshotChoice, SnapshotList};
 use super::store::SnapshotHistory;
-use super::transfers::{plan_restore, refused, restored_with};
+use super::transfers::{is_down, plan_restore, refused, restored_with};
 use super::unprotected::DataPlace;
 use crate::cluster::ClusterState;
-use crate::cluster::lost_volumes::display_key;
+use crate::cluster::generations::GenerationRecord;
+use crate::cluster::lost_volumes::{display_key, is_missing};
 use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSnapshot};
 use crate::error::Error;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
@@ -50,6 +51,38 @@ pub struct ChosenSnapshots {
     pub(super) notices: Vec<String>,
 }
 
+impl ChosenSnapshots {
+    /// Takes the snapshots that an operator has restored, unless a backup has followed. The backups
+    /// in between have the data that the operator rejected.
+    pub(super) fn repeat_restores(
+        &mut self,
+        record: GenerationRecord,
+        history: &SnapshotHistory,
+        applies: impl Fn(&str, &VolumeSnapshot) -> bool,
+    ) {
+        for (volume, (id, restored_at)) in record.restored {
+            let mut stored = history.volumes.get(&volume).into_iter().flatten();
+            let Some(snapshot) = stored.find(|snapshot| snapshot.id == id) else {
+                continue;
+            };
+            let newest = self.snapshots.get(&volume);
+            if newest.is_some_and(|backup| backup.at >= restored_at) || !applies(&volume, snapshot)
+            {
+                continue;
+            }
+
+            let skipped = self.snapshots.insert(volume, snapshot.clone());
+            if let Some(backup) = skipped.filter(|backup| backup.at > snapshot.at) {
+                self.notices.push(format!(
+                    "a restore has replaced the data in the backup of {}, so it is skipped; \
+                     `--snapshot {:.8}` restores it anyway",
+                    backup.at, backup.id
+                ));
+            }
+        }
+    }
+}
+
 /// The step that begins a restore, and what the operator should know about it.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -74,7 +107,7 @@ pub fn choose(
     let mut usable = history.without_failed();
     let foreign_notices = prefer_own(state, &mut usable, choice);
 
-    let volumes = if wanted.key.is_empty() {
+    let volumes: Vec<String> = if wanted.key.is_empty() {
         for (volume, all) in &usable.volumes {
             let snapshot = choice.select(all).cloned();
             chosen
@@ -97,6 +130,26 @@ pub fn choose(
             .unwrap_or_default();
         volumes
     };
+
+    // With its data at hand, an operator may be going back and forth between backups.
+    if *choice == SnapshotChoice::Latest {
+        let name = &wanted.deployment;
+        chosen.repeat_restores(
+            GenerationRecord::of(state, name),
+            history,
+            |volume, snapshot| {
+                let is_lost = is_missing(state, name, volume)
+                    || state.holders(name, volume).all(|node| is_down(state, node));
+                // Only a backup includes the files of its deployment.
+                let lacks_files = snapshot.is_replaced && wanted.key.is_empty();
+
+                is_lost
+                    && !lacks_files
+                    && !history.has_failed(snapshot)
+                    && volumes.iter().any(|other| other == volume)
+            },
+        );
+    }
 
     for volume in &volumes {
         let newest = history

@@ -284,3 +284,20 @@ fn latest_skips_the_backups_of_a_restored_copy_and_of_the_abandoned_side() {
     assert_eq!(restored_id(&cluster), "shared");
     assert!(notices.contains("from another cluster"), "{notices}");
 }
+
+#[test]
+fn loss_does_not_bring_back_what_a_restore_replaced() {
+    let (mut cluster, node) = with_store(YEARLY, COMPOSE);
+    let history = history(&mut cluster, VOLUME, &["good", "rejected"]);
+    wait(&mut cluster, 60);
+    restore(&mut cluster, &history, &by_id("good")).unwrap();
+    complete(&mut cluster);
+
+    let chosen = choose(&cluster.state, &history, &latest("db")).unwrap();
+    assert_eq!(chosen.snapshots[VOLUME].id, "rejected");
+
+    lose(&mut cluster, &node);
+    let notices = restore(&mut cluster, &history, &latest("db")).unwrap();
+    assert_eq!(restored_id(&cluster), "good");
+    assert!(notices.contains("`--snapshot rejected`"), "{notices}");
+}
