@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::deployment::{Deployment, Replica};
 use super::state::ClusterState;
+use super::volume_copies::CopyRecord;
 use super::volumes::{is_unnamed, of_service, unnamed_key};
 use super::{generations, written_binds};
 use crate::cluster::volume_users::mounts_volume;
@@ -99,7 +100,7 @@ pub(crate) fn describe(
 
     let record = state.volume_copies.record(&deployment.name, volume);
     let standby = record.and_then(|record| record.standby.as_ref());
-    let backup = record.and_then(|record| record.backup.as_ref());
+    let backup = record.and_then(CopyRecord::restorable_at);
     let policy = spec.policies.get(display_key(spec, volume));
     let is_backed_up = backup.is_some() || policy.is_some_and(|policy| policy.backup.is_some());
 
@@ -126,11 +127,14 @@ pub(crate) fn describe(
         ));
     }
     if is_backed_up {
-        let from = backup.map(|backup| format!(" from the backup of {}", backup.at));
+        let from = backup.map(|at| format!(" from the backup of {at}"));
         let from = from.filter(|_| standby.is_some()).unwrap_or_default();
-        remedies.push(format!(
-            "restore it{from} with `jaco backup restore {target}`"
-        ));
+        let is_newer = standby.is_some_and(|copy| backup > Some(copy.snapshot.at));
+        let position = remedies.len() - usize::from(is_newer);
+        remedies.insert(
+            position,
+            format!("restore it{from} with `jaco backup restore {target}`"),
+        );
     } else if is_named && !is_outdated {
         remedies.push(format!(
             "fill it from an archive with `jaco backup import {target} <file>`"
@@ -143,9 +147,16 @@ pub(crate) fn describe(
         ));
     } else {
         if is_named && !is_on_member {
-            remedies.push(format!(
-                "take it from a node that has it with `jaco volume adopt {target}`"
-            ));
+            // A host that has joined again may have newer data than any copy.
+            let position = if state.nodes.contains_key(node) {
+                0
+            } else {
+                remedies.len()
+            };
+            remedies.insert(
+                position,
+                format!("take it from a node that has it with `jaco volume adopt {target}`"),
+            );
         }
         remedies.push(format!(
             "start without its data with `jaco volume remove {target}`"

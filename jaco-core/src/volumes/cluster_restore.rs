@@ -136,9 +136,13 @@ pub(crate) fn require_no_survivor(
         return Ok(());
     }
 
+    let homes: BTreeSet<&str> = lost_volumes::all(state, deployment)
+        .map(|(_, node)| node.as_str())
+        .collect();
     Err(refused(format!(
-        "a host still has its data; take that with {}, after which `jaco backup restore` can \
-         still replace it with a backup",
+        "a host still has its data, which was last used on {}; take that with {}, after which \
+         `jaco backup restore` can still replace it with a backup",
+        Vec::from_iter(homes).join(" and "),
         commands.join(", ")
     )))
 }

@@ -525,3 +525,18 @@ fn removing_another_nodes_copy_does_not_accept_a_loss() {
     assert!(keeps_loss(&cluster, &other));
     assert!(!keeps_loss(&cluster, &node));
 }
+
+#[test]
+fn advice_for_a_lost_volume_begins_with_the_newer_copy() {
+    let (mut cluster, node, _) = with_standby();
+    wait(&mut cluster, 10);
+    back_up(&mut cluster, &node);
+    find(&mut cluster, &node, &CopyFinding::VolumeMissing);
+
+    let advice = notices(&cluster);
+    let position = |command: &str| advice.find(command).unwrap();
+    assert!(
+        position("backup restore") < position("volume promote"),
+        "{advice}"
+    );
+}
