@@ -245,6 +245,11 @@ fn row(
         // The test of an earlier backup does not apply to a requested one.
         CopyKind::Test => policy.is_some() && record.requested <= record.answered,
     });
+    let is_blocked =
+        policy.is_some() && record.requested.is_some() && group.has_missing_volume(state);
+    let blocked =
+        is_blocked.then(|| (CopyKind::Backup, "its service has lost a volume".to_owned()));
+
     CopyRow {
         deployment: deployment.name.clone(),
         volume: key.to_owned(),
@@ -269,6 +274,7 @@ fn row(
         set_aside_on: aside.map(|(it, _)| it.clone()).collect(),
         errors: errors
             .map(|(kind, it)| (*kind, it.reason.clone()))
+            .chain(blocked)
             .collect(),
     }
 }

@@ -540,3 +540,14 @@ fn advice_for_a_lost_volume_begins_with_the_newer_copy() {
         "{advice}"
     );
 }
+
+#[test]
+fn requested_backup_fails_if_its_volume_is_missing() {
+    let (mut cluster, node, _) = with_standby();
+    let request = plan_backup(&cluster.state, &wanted("db")).unwrap();
+    cluster.must(Command::VolumeCopies(request));
+    find(&mut cluster, &node, &CopyFinding::VolumeMissing);
+
+    let row = status(&cluster.state, None).volumes.remove(0);
+    assert!(row.errors.contains_key(&CopyKind::Backup));
+}
