@@ -147,7 +147,12 @@ pub(crate) fn mesh_key(
     generate: impl FnOnce() -> [u8; 32],
 ) -> io::Result<Zeroizing<[u8; 32]>> {
     let path = config.data_dir.join(MESH_KEY);
-    let shape = || io::Error::other(format!("{} does not contain a valid key", path.display()));
+    let shape = || {
+        io::Error::other(format!(
+            "{} does not contain a valid key; delete it, and jacod creates another",
+            path.display()
+        ))
+    };
 
     let key = match files.read_text(&path) {
         Ok(text) if text.trim().len() > 64 => {
