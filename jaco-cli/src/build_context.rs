@@ -105,6 +105,17 @@ impl BuildContext {
         Ok(())
     }
 
+    /// Returns the paths that a build reads. Without a trace, it may read all.
+    pub(crate) fn read_by(&self, trace: Option<&BuildTrace>) -> Vec<&String> {
+        match trace {
+            Some(trace) => trace
+                .select(&self.listed, Metadata::is_symlink)
+                .into_keys()
+                .collect(),
+            None => self.listed.keys().collect(),
+        }
+    }
+
     /// Returns the hash of the inputs of a build that began after this listing, or `None` if one of
     /// them has changed since.
     pub(crate) fn fingerprint(

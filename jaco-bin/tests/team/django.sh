@@ -88,6 +88,7 @@ write_project() {
 
     printf 'REGISTRY=%s\nRELEASE=1\n' "$REGISTRY" | tee .env >.env.preview
     echo PASSWORD=preview >>.env.preview
+    echo .env >.dockerignore
     cat >compose.preview.yaml <<END
 services: {postgres: {deploy: {placement: {constraints: [node.hostname == node-3]}}}}
 END

@@ -17,6 +17,7 @@ use jaco_core::manifest::{Build, Builds, ServiceBuild};
 use jaco_core::view::deployment::RevisionRow;
 use jaco_core::view::image_transfer::ImageEvent;
 
+use super::inputs::print_notices;
 use super::{push, source_commits};
 use crate::args::ComposeFiles;
 use crate::build_context::{BuildContext, read_dockerfile};
@@ -135,9 +136,11 @@ pub(super) async fn images(
         let name = match (earlier, on_node.remove(&build.service)) {
             (Some(name), _) => name.clone(),
             (None, Some((node, files))) => {
+                let notice = service.check_env_files(&spec.name, &files.read_by(None))?;
+                print_notices(context, notice.as_slice());
                 build_on_node(context, &spec.name, build, options, node, files).await?
             }
-            (None, None) => build_and_publish(context, &spec.name, build, &options).await?,
+            (None, None) => build_and_publish(context, &spec.name, service, &options).await?,
         };
         images.insert(build.service.clone(), name);
     }
@@ -232,23 +235,27 @@ async fn architectures(context: &Context, on: Option<&str>) -> Result<Vec<String
 async fn build_and_publish(
     context: &Context,
     deployment: &DeploymentName,
-    build: &Build,
+    definition: &ServiceBuild,
     options: &BuildOptions,
 ) -> Result<String, Failure> {
+    let build = &definition.build;
     let service = ServiceName::new(&build.service);
     context.printer.note(&format!("Building {service}"));
 
     // Under a fixed name, a builder that loads nothing would leave the last image to be deployed.
     let unique = format!("{:?} {}", SystemTime::now(), std::process::id());
     let temporary = built_name(deployment, &service, &sha256_hex(unique.as_bytes()));
-    let files = BuildContext::list(build)
-        .ok()
-        .filter(|_| options.allows_reuse());
+    let files = BuildContext::list(build).ok();
     let trace = docker::build(build, options, &temporary)?;
 
     let image = docker::inspect(&temporary)?;
     docker::tag(&temporary, &built_name(deployment, &service, "latest"))?;
     docker::untag(&temporary);
+
+    if let Some(files) = &files {
+        let notice = definition.check_env_files(deployment, &files.read_by(trace.as_ref()))?;
+        print_notices(context, notice.as_slice());
+    }
 
     let named = |hash: &str| match build.repository() {
         Some(repository) => format!("{repository}:{}", short(hash)),
@@ -256,6 +263,7 @@ async fn build_and_publish(
     };
     let inputs = trace
         .zip(files)
+        .filter(|_| options.allows_reuse())
         .and_then(|(trace, files)| files.fingerprint(build, options, &trace));
 
     // The token of a preview cannot read a history before the preview exists.

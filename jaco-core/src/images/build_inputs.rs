@@ -17,7 +17,10 @@ use super::building::BuildOptions;
 use super::dockerignore::{ANY_TEXT, normalize, to_regex};
 use super::reference::PinnedImage;
 use crate::cluster::builds::BuildTrace;
+use crate::error::Error;
 use crate::hash::sha256_hex;
+use crate::id::DeploymentName;
+use crate::manifest::{ServiceBuild, paths};
 
 /// The variable and the value that make buildx write a build's steps into its metadata file.
 pub const FULL_METADATA: (&str, &str) = ("BUILDX_METADATA_PROVENANCE", "max");
@@ -72,6 +75,38 @@ impl<'a> FinishedBuild<'a> {
             Some(running) if running.image == self.by_id => self.by_id,
             _ => self.by_inputs.filter(|_| !is_taken).unwrap_or(self.by_id),
         }
+    }
+}
+
+impl ServiceBuild {
+    /// Returns a notice if one of the files that the build reads from its context is an env file
+    /// of production, and `deployment` is another environment.
+    ///
+    /// # Errors
+    ///
+    /// `validation_failed` instead, if `deployment` is a preview.
+    pub fn check_env_files(
+        &self,
+        deployment: &DeploymentName,
+        read: &[&String],
+    ) -> Result<Option<String>, Error> {
+        let foreign = read
+            .iter()
+            .map(|name| paths::join(&self.build.context, name))
+            .find(|path| self.foreign_env_files.contains(path));
+        let Some(path) = foreign else {
+            return Ok(None);
+        };
+
+        let message = format!(
+            "the build of {} gets {path}, which has the variables of production; list the file in \
+             .dockerignore, or in the `environment` of {deployment} to share it",
+            self.build.service
+        );
+        if deployment.is_preview() {
+            return Err(Error::invalid("build.context", message));
+        }
+        Ok(Some(message))
     }
 }
 

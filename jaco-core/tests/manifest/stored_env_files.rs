@@ -1,6 +1,7 @@
 //! Stored variables in place of an `env_file`, and production's secrets in other environments.
 
-use jaco_core::manifest::{Builds, ResolveRequest, Source, resolve};
+use jaco_core::manifest::{Builds, ResolveRequest, Source, resolve, service_builds};
+use jaco_testkit::manifests::Sample;
 
 use crate::support::{Project, lines};
 
@@ -118,4 +119,32 @@ fn secret_of_staging_needs_a_source_of_its_own() {
             "{entry}: {report}"
         );
     }
+}
+
+#[test]
+fn build_of_a_preview_gets_no_env_file_of_production() {
+    let check = |project: &Project, deployment: &str, shared: &str, read: &str| {
+        let builds = Sample::new("shop", "services: {web: {build: .}}")
+            .with(
+                "jaco.yaml",
+                format!("{JACO}previews: {{environment: [{shared}]}}"),
+            )
+            .with_request(|request| service_builds(request, project))
+            .unwrap();
+
+        builds[0].check_env_files(&deployment.into(), &[&read.to_owned()])
+    };
+
+    let mut project = stored().file(".env", "LIVE=live");
+    assert_eq!(check(&project, "shop", "cluster", ".env").unwrap(), None);
+    assert!(
+        check(&staging(), "test", "cluster", ".env")
+            .unwrap()
+            .is_some()
+    );
+
+    project.inputs.preview = Some("pr-1".to_owned());
+    assert!(check(&project, "shop.pr-1", "cluster", ".env").is_err());
+    assert!(check(&project, "shop.pr-1", "cluster", "app.py").is_ok());
+    assert!(check(&project, "shop.pr-1", ".env", ".env").is_ok());
 }

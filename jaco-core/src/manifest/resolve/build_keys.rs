@@ -1,6 +1,6 @@
 //! Decodes `build:` as docker compose does, with its arguments and secrets filled in.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +34,8 @@ pub struct ServiceBuild {
     /// The service's `platform`, or else its `build.platforms`.
     pub(crate) platforms: Vec<String>,
     pub(crate) extras: BuildExtras,
+    /// The paths of production's env files, if the build is for another environment or a preview.
+    pub(crate) foreign_env_files: BTreeSet<String>,
 }
 
 /// The keys of `build:` that [`Build`] has no field for.

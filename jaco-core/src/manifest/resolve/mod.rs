@@ -367,7 +367,14 @@ pub fn service_builds(
             variables: &documents.variables,
             files,
         };
-        Some(reader.decode(&findings))
+
+        let mut builds = reader.decode(&findings);
+        if let Some(base) = &documents.base {
+            for build in &mut builds {
+                build.foreign_env_files = &base.env_files - &base.shared_env_files;
+            }
+        }
+        Some(builds)
     });
 
     let (report, _) = findings.into_parts();
@@ -383,8 +390,8 @@ struct Documents {
     off: Vec<YamlEntry>,
     variables: FileVariables,
     secrets: Vec<CommandSecret>,
-    /// The deployment of which this is a preview.
-    parent: Option<BaseDeployment>,
+    /// The deployment of which this is an environment or a preview.
+    base: Option<BaseDeployment>,
     /// The first compose file.
     file: FileId,
 }
@@ -472,7 +479,7 @@ fn documents(
         off,
         variables,
         secrets,
-        parent: base.filter(|_| findings.accepts_previews.get()),
+        base,
         file: compose_file,
     })
 }
@@ -550,7 +557,9 @@ fn resolve_parts(
         None => request.jaco.text.clone(),
     };
     let mut bundle = reading.into_bundle(jaco, text, inactive);
-    if let Some(parent) = &documents.parent {
+    if let Some(parent) = &documents.base
+        && findings.accepts_previews.get()
+    {
         let directory = paths::parent(&request.compose.name);
         preview_secrets::check_copies(&bundle, &compose, directory, parent, findings);
     }
