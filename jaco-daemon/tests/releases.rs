@@ -245,3 +245,32 @@ services:
     incident.set_key(1).await.unwrap();
     assert_eq!(incident.images(), ["web:2"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn password_does_not_fall_back_to_its_default() {
+    let incident = Incident::after_update("", WEB).await;
+    let api = incident.daemon.control_plane();
+    let compose = "services: {web: {image: 'web:2', command: '${DB_PASS:-admin} ${LEVEL:-info}'}}";
+    let deploy = async |variables: &str| {
+        let resolved = Sample::new("shop", compose)
+            .with(".env", variables)
+            .resolve();
+        pass_a_minute().await;
+        api.deploy(
+            &incident.root,
+            resolved.bundle.unwrap(),
+            DeployOptions::default(),
+        )
+        .await
+    };
+    deploy("DB_PASS=strong\nLEVEL=debug").await.unwrap();
+
+    for variables in ["LEVEL=debug", "DB_PASS="] {
+        let error = deploy(variables).await.unwrap_err();
+        assert!(error.message.contains("values of DB_PASS;"), "{error}");
+    }
+
+    let notices = deploy("DB_PASS=admin").await.unwrap().notices.concat();
+    assert!(notices.contains("values of LEVEL"), "{notices}");
+    deploy("").await.unwrap();
+}

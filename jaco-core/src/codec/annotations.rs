@@ -14,6 +14,7 @@ use crate::images::reference::Digest;
 use crate::manifest::annotations::{ReleaseEdit, SourceCommit};
 use crate::manifest::bind_facts::{ComposeOrigin, LastingBinds, OwnersByBind};
 use crate::manifest::bundle::Bundle;
+use crate::manifest::interpolate::OverriddenDefaults;
 use crate::manifest::variable_uses::{AbsentEnvFiles, VariableUses};
 
 /// The start of every reserved key.
@@ -26,6 +27,7 @@ const PLACEHOLDERS: &str = "jaco=placeholders";
 pub(super) const EDIT: &str = "jaco=edit";
 const VARIABLE_USES: &str = "jaco=variable-uses";
 const ABSENT_ENV_FILES: &str = "jaco=absent-env-files";
+const DEFAULTS: &str = "jaco=defaults";
 const REOPEN: &str = "jaco=reopen";
 const BIND_OWNERS: &str = "jaco=bind-owners";
 const LASTING_BINDS: &str = "jaco=lasting-binds";
@@ -41,6 +43,7 @@ payloads! {
     ReleaseEdit, (0, 3), "the kind of the change";
     VariableUses, (0, 3), "the list of used variables";
     AbsentEnvFiles, (0, 3), "the list of absent env files";
+    OverriddenDefaults, (0, 3), "the list of variables with defaults";
     bool, (0, 2), "a flag of the apply";
     OwnersByBind, (0, 3), "the list of owners in binds";
     LastingBinds, (0, 3), "the list of binds";
@@ -60,6 +63,7 @@ pub(super) fn check(key: &str, json: &str) -> Result<(), DecodeError> {
         EDIT => check_as::<ReleaseEdit>(json),
         VARIABLE_USES => check_as::<VariableUses>(json),
         ABSENT_ENV_FILES => check_as::<AbsentEnvFiles>(json),
+        DEFAULTS => check_as::<OverriddenDefaults>(json),
         PLACEHOLDERS | REOPEN => check_as::<bool>(json),
         _ if key.starts_with(RESERVED_PREFIX) => Err(DecodeError("an entry of the bundle")),
         _ => Ok(()),
@@ -214,6 +218,17 @@ impl Bundle {
             .ok()
             .flatten()
             .unwrap_or_default()
+    }
+
+    pub(crate) fn set_defaults(&mut self, defaults: &OverriddenDefaults) {
+        self.variables.remove(DEFAULTS);
+        if !defaults.is_empty() {
+            self.annotate(DEFAULTS, defaults);
+        }
+    }
+
+    pub(crate) fn defaults(&self) -> OverriddenDefaults {
+        self.annotation(DEFAULTS).ok().flatten().unwrap_or_default()
     }
 
     /// Returns the hash of each variable that is the source of a secret or config.

@@ -52,6 +52,11 @@ impl Bundle {
         self.variables.remove(annotations::EDIT);
         self.variables
             .retain(|key, json| annotations::check(key, json).is_ok());
+
+        // These files have already run with their defaults, so a restore must not fail over them.
+        let mut defaults = self.defaults();
+        defaults.retain(|_, is_overridden| *is_overridden);
+        self.set_defaults(&defaults);
     }
 
     /// Replaces a stored bundle by one with the same spec, and keeps its records.

@@ -120,6 +120,18 @@ impl Bundle {
         Ok(blobs)
     }
 
+    /// Returns the variables that a file or a command set in `old`, and that now get their default.
+    pub(crate) fn reverted_variables(&self, old: &Self) -> Vec<String> {
+        let before = old.defaults();
+
+        self.defaults()
+            .into_iter()
+            .filter(|(name, is_set)| !is_set && before.get(name) == Some(&true))
+            .map(|(name, _)| name)
+            .filter(|_| self.compose != old.compose)
+            .collect()
+    }
+
     /// Returns the services that leave the pace of their rollouts to JACO. A spec cannot show this,
     /// since it has the defaults filled in.
     pub(crate) fn unpaced_services(&self) -> BTreeSet<ServiceName> {

@@ -5,12 +5,17 @@
 //! Invariant (`tests/manifest/manifest_props.rs`): no input panics, and text without `$` is
 //! unchanged.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use super::bounds::MAX_VALUE;
 
 /// Maximum nesting depth of `${A:-${B:-…}}`.
 const MAX_NESTING: usize = 32;
+
+/// The variables that have a default: true if another value replaces it, and false if it applies
+/// for lack of a value.
+pub(crate) type OverriddenDefaults = BTreeMap<String, bool>;
 
 /// An interpolation error and its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,20 +65,30 @@ pub fn interpolate<'v>(
     text: &str,
     lookup: impl Fn(&str) -> Option<&'v str>,
 ) -> Result<Filled, Fault> {
+    interpolate_with_defaults(text, lookup).map(|(filled, _)| filled)
+}
+
+/// Works like [`interpolate`], and also returns the use of each default that is not empty.
+pub(super) fn interpolate_with_defaults<'v>(
+    text: &str,
+    lookup: impl Fn(&str) -> Option<&'v str>,
+) -> Result<(Filled, OverriddenDefaults), Fault> {
     let mut template = Template {
         text,
         lookup: &lookup,
         unset: Vec::new(),
+        defaults: OverriddenDefaults::new(),
     };
     let text = template.expand(0, text.len(), 0)?;
     let unset = template.unset;
-    Ok(Filled { text, unset })
+    Ok((Filled { text, unset }, template.defaults))
 }
 
 struct Template<'t, 'v> {
     text: &'t str,
     lookup: &'t dyn Fn(&str) -> Option<&'v str>,
     unset: Vec<String>,
+    defaults: OverriddenDefaults,
 }
 
 /// The operator after the name in `${NAME…}`.
@@ -147,6 +162,12 @@ impl Template<'_, '_> {
         }
         let (operator, or_empty, skip) = operator(rest).ok_or_else(|| self.invalid(dollar))?;
         let value = (self.lookup)(name).filter(|value| !(or_empty && value.is_empty()));
+
+        let default = &rest[skip..];
+        if matches!(operator, Operator::Default) && !default.is_empty() && value != Some(default) {
+            self.defaults.insert(name.to_owned(), value.is_some());
+        }
+
         let argument =
             |template: &mut Self| template.expand(close - rest.len() + skip, close, nesting + 1);
         match (operator, value) {

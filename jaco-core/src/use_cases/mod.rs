@@ -102,6 +102,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
             digests::pin_promoted(&bundle, &mut spec)?;
             notices = self.pin_images(caller, &state, &mut spec, query.pull).await;
             notices.extend(view::losses::warnings(&state, &spec));
+            notices.extend(view::losses::of_defaults(&state, &bundle, &spec));
             notices.extend(view::losses::of_stored_variables(&state, &bundle, &spec));
 
             // The images of a reader's plan are not looked up.

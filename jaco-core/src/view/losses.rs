@@ -62,6 +62,16 @@ pub fn warnings(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
     warnings.into_iter().collect()
 }
 
+/// Returns a warning if variables have lost their values, so that their defaults apply.
+pub fn of_defaults(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Option<String> {
+    let running = state.lasting_deployment(&spec.name)?;
+    let names = bundle
+        .reverted_variables(&running.revision().bundle)
+        .join(", ");
+
+    (!names.is_empty()).then(|| format!("defaults replace the values of {names:.1000}"))
+}
+
 /// Returns the warnings about stored variables that a default or a file takes the place of.
 pub(crate) fn of_stored_variables(
     state: &ClusterState,

@@ -137,6 +137,7 @@ impl DeploymentCalls for LocalControlPlane {
         precheck::check_inputs(&state, &bundle, &spec, &caller.rights)?;
         found?;
         notices.extend(login_servers::pin(&state, &mut spec));
+        notices.extend(view::losses::of_defaults(&state, &bundle, &spec));
 
         take_bytes(&mut bundle.contents);
         if !options.dry_run {

@@ -1,5 +1,6 @@
 //! Rejects an apply that loses variables because an env file has gone, as in a fresh checkout, or
-//! has appeared, as on a developer's machine.
+//! has appeared, as on a developer's machine. Also rejects one that resets a password to its
+//! default.
 
 use std::collections::BTreeSet;
 
@@ -7,6 +8,11 @@ use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
+
+/// The endings of words that mark a variable as a credential, as in `PGPASSWORD` or `KEY_BASE`.
+const CREDENTIALS: [&str; 7] = [
+    "KEY", "PASS", "PASSWD", "PASSWORD", "PWD", "SECRET", "TOKEN",
+];
 
 pub(super) fn check(
     state: &ClusterState,
@@ -21,6 +27,8 @@ pub(super) fn check(
     else {
         return Ok(());
     };
+    check_defaults(&running.revision().bundle, bundle)?;
+
     let absent_before = running.revision().bundle.absent_env_files();
 
     let describe = |(service, files): (&String, &BTreeSet<String>)| {
@@ -57,6 +65,24 @@ pub(super) fn check(
         losses.join("; ")
     );
     Err(Error::invalid("env_file", message))
+}
+
+/// Rejects a credential that falls back to its default, which every reader of the files has. For
+/// other variables, that is the usual way to undo a setting.
+fn check_defaults(old: &Bundle, new: &Bundle) -> Result<(), Error> {
+    let is_credential = |word: &str| CREDENTIALS.into_iter().any(|end| word.ends_with(end));
+    let mut names = new.reverted_variables(old);
+    names.retain(|name| name.to_uppercase().split('_').any(is_credential));
+    if names.is_empty() {
+        return Ok(());
+    }
+
+    let message = format!(
+        "defaults would replace the values of {:.500}; set them in an env file or with \
+         `jaco env set`; to use a default, set the variable to it",
+        names.join(", ")
+    );
+    Err(Error::invalid("environment", message))
 }
 
 /// Describes the stored variables that services run with, and that a new env file takes from them.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::variables::FileVariables;
 use crate::error::{ErrorCode, Span};
 use crate::manifest::findings::Findings;
-use crate::manifest::interpolate::{Fault, TemplateError, interpolate};
+use crate::manifest::interpolate::{Fault, TemplateError, interpolate, interpolate_with_defaults};
 use crate::manifest::read::Path;
 use crate::manifest::size::Size;
 use crate::manifest::yaml::{At, Scalar, Value, YamlEntry, YamlNode};
@@ -105,15 +105,16 @@ impl Filler<'_> {
     fn scalar(&self, text: &str, at: At, path: &Path<'_>) -> Option<String> {
         self.findings
             .charge_budget(Size::items(text.matches('$').count()), at)?;
-        match interpolate(text, |name| self.value(name, at)) {
-            Ok(filled)
+        match interpolate_with_defaults(text, |name| self.value(name, at)) {
+            Ok((filled, _))
                 if self.findings.shows_unset_variables
                     && !filled.unset.is_empty()
                     && is_read_by_proxies(path) =>
             {
                 Some(self.with_placeholders(text, &filled.unset, at))
             }
-            Ok(filled) => {
+            Ok((filled, defaults)) => {
+                self.variables.record_defaults(at, defaults);
                 for name in filled
                     .unset
                     .iter()

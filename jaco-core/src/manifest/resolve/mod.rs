@@ -566,6 +566,7 @@ fn resolve_parts(
 
     let secrets = variables.secret_values_in(&bundle.compose, compose.at);
     bundle.set_secret_values(&secrets.iter().map(String::as_str).collect());
+    bundle.set_defaults(&variables.uses.borrow_mut().take_defaults(&compose));
     bundle.set_absent_env_files(&variables.uses.borrow().absent_files);
     if inputs.is_some_and(|inputs| inputs.current_compose.is_some()) {
         bundle.mark_placeholders();

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::manifest::interpolate::OverriddenDefaults;
 use crate::manifest::variable_uses::{
     AbsentEnvFiles, EnvStandIn, StoredValues, ValueTemplate, VariableUses,
 };
@@ -24,6 +25,8 @@ const CLIENT_KEYS: [&str; 9] = [
 pub(super) struct UseLog {
     /// The values at each line and column, of which an anchor or several files can have many.
     filled: BTreeMap<(u32, u32), Vec<FilledValue>>,
+    /// The defaults at each line and column.
+    defaults: BTreeMap<(u32, u32), OverriddenDefaults>,
     /// The variables that were read outside the compose files.
     pub(super) need_files: BTreeSet<String>,
     pub(super) stand_ins: BTreeMap<String, EnvStandIn>,
@@ -63,6 +66,32 @@ impl UseLog {
                 result,
                 is_found: false,
             });
+        }
+    }
+
+    pub(super) fn add_defaults(&mut self, at: At, defaults: OverriddenDefaults) {
+        self.defaults
+            .entry((at.span.line, at.span.column))
+            .or_default()
+            .extend(defaults);
+    }
+
+    /// Removes and returns the defaults of those values that are still in the merged document.
+    pub(super) fn take_defaults(&mut self, node: &YamlNode) -> OverriddenDefaults {
+        match &node.value {
+            Value::Sequence(items) => items
+                .iter()
+                .flat_map(|item| self.take_defaults(item))
+                .collect(),
+            Value::Mapping(mapping) => mapping
+                .entries
+                .iter()
+                .flat_map(|entry| self.take_defaults(&entry.value))
+                .collect(),
+            Value::Scalar(_) | Value::Unknown => self
+                .defaults
+                .remove(&(node.at.span.line, node.at.span.column))
+                .unwrap_or_default(),
         }
     }
 

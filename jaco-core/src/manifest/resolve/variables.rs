@@ -9,7 +9,7 @@ use super::recording::RecordingFiles;
 use super::supplied::SuppliedKey;
 use super::use_log::UseLog;
 use crate::manifest::findings::Findings;
-use crate::manifest::interpolate::interpolate;
+use crate::manifest::interpolate::{OverriddenDefaults, interpolate};
 use crate::manifest::project_files::ProjectFiles;
 use crate::manifest::read::{Located, Path, View};
 use crate::manifest::redact::is_distinctive;
@@ -190,6 +190,18 @@ impl FileVariables {
             self.uses
                 .borrow_mut()
                 .add(node.at, template, result.map(str::to_owned));
+        }
+    }
+
+    /// Records the defaults of a value. Stored variables are left out, because only an explicit
+    /// command removes one.
+    pub(super) fn record_defaults(&self, at: At, mut defaults: OverriddenDefaults) {
+        if let Some(stored) = &self.of_cluster {
+            defaults.retain(|name, _| !stored.contains_key(name));
+        }
+
+        if !defaults.is_empty() {
+            self.uses.borrow_mut().add_defaults(at, defaults);
         }
     }
 

@@ -328,6 +328,7 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
         let bound = bind(&state.files, &Arc::new(spec.clone()))?;
         notices.extend(update_notices(state, &bound));
         let mut warnings = losses::warnings(state, &spec);
+        warnings.extend(losses::of_defaults(state, &resolved.bundle, &spec));
         warnings.extend(losses::of_stored_variables(state, &resolved.bundle, &spec));
 
         let running = state.lasting_deployment(&spec.name);
