@@ -242,3 +242,27 @@ fn commands_of_manifests_need_consent_and_must_succeed() {
         assert!(errors.contains(reason), "{errors}");
     }
 }
+
+#[test]
+fn stored_compose_file_selects_files_of_the_project() {
+    let project = Project::new("stored-list").unwrap();
+    for (name, text) in [
+        ("shop/jaco.yaml", "deployment: shop\nenvironment: [cluster]"),
+        ("shop/compose.yaml", "services: {web: {image: 'w:dev'}}"),
+        ("shop/live.yaml", "services: {web: {image: 'w:live'}}"),
+        ("other.yaml", "services: {web: {image: other}}"),
+    ] {
+        project.write(name, text).unwrap();
+    }
+    let read = |list: &str| {
+        let jaco = project.dir().join("shop/jaco.yaml");
+        let mut manifests = jaco_client::project::read(&jaco, &[]).unwrap();
+        manifests.inputs_mut().cluster =
+            Some([("COMPOSE_FILE".to_owned(), list.to_owned())].into());
+        manifests.with_listed_files()
+    };
+
+    let bundle = read("compose.yaml:live.yaml").unwrap().bundle().unwrap();
+    assert!(bundle.compose.contains("w:live"));
+    assert!(read("../other.yaml").is_err());
+}

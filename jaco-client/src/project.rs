@@ -28,6 +28,9 @@ pub struct Manifests {
     compose: Source,
     overrides: Vec<Source>,
     from_stdin: bool,
+    /// The compose files that were found. It is empty if the caller has named them.
+    discovered: Vec<PathBuf>,
+    environment: Option<String>,
     inputs: ProjectInputs,
 }
 
@@ -224,13 +227,9 @@ fn with_inputs(
     inputs: ProjectInputs,
 ) -> Result<Manifests, Error> {
     let discovered = match compose {
-        [] => match &compose_files(
-            &jaco_source,
-            &LocalFiles::in_directory_of(&jaco_source.name).with(&inputs),
-        )?[..]
-        {
-            [] => discover(jaco)?,
-            listed => listed.iter().map(|path| expand_home(path)).collect(),
+        [] => match listed_files(&jaco_source, &inputs)? {
+            listed if listed.is_empty() => discover(jaco)?,
+            listed => listed,
         },
         _ => Vec::new(),
     };
@@ -268,14 +267,27 @@ fn with_inputs(
         source(first)?
     };
 
-    let overrides = others.iter().chain(&overlay).map(|path| source(path));
+    let overrides = others
+        .iter()
+        .chain(&overlay)
+        .map(|path| source(path))
+        .collect::<Result<_, _>>()?;
     Ok(Manifests {
         jaco: jaco_source,
         compose,
-        overrides: overrides.collect::<Result<_, _>>()?,
+        overrides,
         from_stdin,
+        discovered,
+        environment: environment.map(str::to_owned),
         inputs,
     })
+}
+
+/// Returns the paths in `COMPOSE_FILE`.
+fn listed_files(jaco: &Source, inputs: &ProjectInputs) -> Result<Vec<PathBuf>, Error> {
+    let listed = compose_files(jaco, &LocalFiles::in_directory_of(&jaco.name).with(inputs))?;
+
+    Ok(listed.iter().map(|path| expand_home(path)).collect())
 }
 
 /// Checks that neither a link nor `COMPOSE_FILE` leads out of the directories that the user has
@@ -354,6 +366,36 @@ impl Manifests {
     /// Returns the inputs that `environment:` asks for. This crate never runs a command.
     pub fn required_inputs(&self) -> Result<RequiredInputs, Report> {
         required_inputs(&self.jaco, &self.files())
+    }
+
+    /// Reads other compose files if the collected inputs have changed `COMPOSE_FILE`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if such a file is unreadable or outside the project.
+    pub fn with_listed_files(self) -> Result<Self, Error> {
+        if self.discovered.is_empty() {
+            return Ok(self);
+        }
+        let listed = listed_files(&self.jaco, &self.inputs)?;
+        if listed.is_empty() || listed == self.discovered {
+            return Ok(self);
+        }
+
+        // The author of a stored variable must not choose among the other projects of this machine.
+        let jaco = PathBuf::from(&self.jaco.name);
+        require_inside(std::slice::from_ref(&jaco), listed.iter()).map_err(|_| {
+            let message = "COMPOSE_FILE leads outside the project; name the files with --compose";
+            Error::invalid("environment", message)
+        })?;
+
+        with_inputs(
+            self.jaco,
+            &jaco,
+            &[],
+            self.environment.as_deref(),
+            self.inputs,
+        )
     }
 
     /// Returns the commands of secrets. See [`commands_of_secrets`].

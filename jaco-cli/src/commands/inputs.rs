@@ -65,6 +65,7 @@ impl<'a> LoadedProject<'a> {
             _ => PermittedCommands::Confirmed,
         };
         value_commands::run(&mut manifests, required.commands, permitted).await?;
+        manifests = manifests.with_listed_files()?;
 
         let commands = manifests
             .commands_of_secrets(&files.profiles)

@@ -54,7 +54,7 @@ use overlay::{BaseDeployment, MergedJaco};
 use reading::ProjectReader;
 use recording::RecordingFiles;
 use secret_commands::CommandSecret;
-use variables::FileVariables;
+use variables::{FILES, FileVariables};
 
 pub use super::inputs::Source;
 pub use build_keys::ServiceBuild;
@@ -129,12 +129,17 @@ pub fn resolve(request: &ResolveRequest<'_>, files: &dyn ProjectFiles) -> Resolv
 ///
 /// # Errors
 ///
-/// `validation_failed` for more than 32 files.
+/// `validation_failed` for more than 32 files, or if the caller may not read the stored list.
 pub fn compose_files(jaco: &Source, files: &dyn ProjectFiles) -> Result<Vec<String>, Error> {
     let findings = Findings::default();
     let document = overlay::load(jaco, findings.open(&jaco.name), files, &findings).document;
     let files = RecordingFiles::new(files, &jaco.name, &jaco.name);
     let variables = FileVariables::load(&jaco.name, document.as_ref(), &files, &findings);
+    if variables.get(FILES) == Some(placeholders::placeholder(FILES).as_str()) {
+        let message =
+            "this plan cannot read the stored COMPOSE_FILE; name the files with --compose";
+        return Err(Error::invalid("environment", message));
+    }
     if variables.compose_files().count() > MAX_MERGED_FILES {
         let message = format!("COMPOSE_FILE lists more than {MAX_MERGED_FILES} files");
         return Err(Error::new(ErrorCode::ValidationFailed, message));

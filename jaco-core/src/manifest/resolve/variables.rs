@@ -19,7 +19,7 @@ use crate::manifest::yaml::{At, YamlNode, write_json};
 use crate::manifest::{decode_text, dotenv, paths};
 
 const PROFILES: &str = "COMPOSE_PROFILES";
-const FILES: &str = "COMPOSE_FILE";
+pub(super) const FILES: &str = "COMPOSE_FILE";
 const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 const COMMIT: &str = "JACO_COMMIT";
 const PREVIEW: &str = "JACO_PREVIEW";
