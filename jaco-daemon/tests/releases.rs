@@ -9,15 +9,13 @@ use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::variables::VariableChange;
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
-use jaco_core::manifest::inputs::ProjectInputs;
-use jaco_core::manifest::resolve;
 use jaco_core::ports::control_plane::DeployOptions;
 use jaco_core::use_cases::{UseCases, releases};
 use jaco_core::view::rollback::{RollbackScope, plan};
 use jaco_daemon::Daemon;
 use jaco_testkit::builders::serving_images;
 use jaco_testkit::fakes::Behaviour;
-use jaco_testkit::manifests::{BareFolder, Sample};
+use jaco_testkit::manifests::Sample;
 
 use crate::support::{Shop, pass_a_minute};
 
@@ -75,11 +73,11 @@ impl Incident {
     }
 
     async fn apply(&self, settings: &str, compose: &str) {
-        let mut inputs = ProjectInputs::default();
-        inputs.cluster = Some(BTreeMap::new());
         let resolved = Sample::new("shop", compose)
             .with("jaco.yaml", format!("{JACO}{settings}"))
-            .with_request(|request| resolve(request, &BareFolder::new(inputs)));
+            .with(".env", "KEY=0")
+            .with_stored(BTreeMap::new())
+            .resolve();
 
         let api = self.daemon.control_plane();
         api.deploy(
@@ -273,4 +271,14 @@ async fn password_does_not_fall_back_to_its_default() {
     let notices = deploy("DB_PASS=admin").await.unwrap().notices.concat();
     assert!(notices.contains("values of LEVEL"), "{notices}");
     deploy("").await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn variable_that_an_env_file_hides_is_refused() {
+    let compose = "services: {web: {image: 'web:TAG', env_file: .env}}";
+    let incident = Incident::after_update("", compose).await;
+
+    let error = incident.set_key(1).await.unwrap_err();
+    assert!(error.message.contains("KEY from `env_file"), "{error}");
+    incident.set_key(0).await.unwrap();
 }

@@ -124,7 +124,7 @@ async fn change(
 
     let (command, key) = match parent {
         Some(_) => ("`jaco preview up`", "previews.environment"),
-        None => ("apply", "environment"),
+        None => ("deploy", "environment"),
     };
     context.printer.note(&format!(
         "The next {command} uses this, if `{key}` in jaco.yaml lists `cluster`."

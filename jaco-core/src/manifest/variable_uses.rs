@@ -35,6 +35,9 @@ pub(crate) struct VariableUses {
     /// The hash of each value that those services got.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) supplied: BTreeMap<String, String>,
+    /// The hash of each value that a service got from an existing `.env` instead.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) from_env_file: BTreeMap<String, String>,
 }
 
 /// The rank of the stored variables among the other variables of a service.
@@ -81,6 +84,19 @@ impl VariableUses {
             .chain(of_stand_ins)
             .cloned()
             .collect()
+    }
+
+    /// Returns a variable whose stored value is yet to be applied, but would not reach a service
+    /// that has another value from `.env`.
+    pub(crate) fn shadowed(&self, values: &StoredValues) -> Option<&str> {
+        let pending = self.pending(values);
+
+        self.from_env_file
+            .iter()
+            .filter(|(name, used)| hash_of(values, name).is_some_and(|stored| stored != **used))
+            .map(|(name, _)| name.as_str())
+            .filter(|name| !self.overridden.contains(*name))
+            .find(|name| pending.contains(*name) || !self.reads(name))
     }
 
     /// Returns true if a stored variable of this name has an effect.

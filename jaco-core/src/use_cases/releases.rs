@@ -239,6 +239,14 @@ fn check_reach(
         .bundle
         .variable_uses()
         .unwrap_or_default();
+    if let Some(name) = uses.shadowed(values) {
+        let message = format!(
+            "this release has {name} from `env_file: .env`, so the stored value would not reach \
+             it; move that file away and run `jaco deploy` first"
+        );
+        return Err(Error::invalid("variables", message));
+    }
+
     let mut notices = Vec::new();
     for name in values.keys().filter(|name| !uses.reads(name)) {
         let overridden = format!("a source after `cluster` in `environment` overrides {name}");

@@ -4,6 +4,7 @@ pub mod fuzz;
 pub mod oversized;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::fs;
 use std::path::Path;
 
@@ -18,11 +19,12 @@ pub const COMPOSE: &str = "compose.yaml";
 const JACO: &str = "jaco.yaml";
 
 /// A project whose deployment is `shop`.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Sample {
     /// The name shown in reports.
     pub name: String,
     files: BTreeMap<String, String>,
+    inputs: Option<ProjectInputs>,
 }
 
 /// Returns the projects that `make parity` compares with docker compose.
@@ -50,10 +52,14 @@ impl Sample {
     /// Creates a project with an empty `.env`.
     pub fn new(name: &str, compose: impl Into<String>) -> Self {
         let (name, files) = (name.to_owned(), BTreeMap::new());
-        Self { name, files }
-            .with(JACO, "deployment: shop\nenvironment: .env\n")
-            .with(".env", "")
-            .with(COMPOSE, compose)
+        Self {
+            name,
+            files,
+            inputs: None,
+        }
+        .with(JACO, "deployment: shop\nenvironment: .env\n")
+        .with(".env", "")
+        .with(COMPOSE, compose)
     }
 
     /// Parses one project of `projects.txt`.
@@ -71,6 +77,13 @@ impl Sample {
     #[must_use]
     pub fn with(mut self, path: &str, text: impl Into<String>) -> Self {
         self.files.insert(path.to_owned(), text.into());
+        self
+    }
+
+    /// Sets the variables of the cluster.
+    #[must_use]
+    pub fn with_stored(mut self, values: BTreeMap<String, String>) -> Self {
+        self.inputs.get_or_insert_default().cluster = Some(values);
         self
     }
 
@@ -128,6 +141,15 @@ impl Sample {
     }
 }
 
+impl fmt::Debug for Sample {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sample")
+            .field("name", &self.name)
+            .field("files", &self.files)
+            .finish_non_exhaustive()
+    }
+}
+
 impl ProjectFiles for Sample {
     fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
         let text = self.files.get(path).ok_or(FileError::NotFound)?;
@@ -145,6 +167,10 @@ impl ProjectFiles for Sample {
 
     fn variable(&self, _: &str) -> Option<String> {
         None
+    }
+
+    fn inputs(&self) -> Option<&ProjectInputs> {
+        self.inputs.as_ref()
     }
 }
 

@@ -13,6 +13,7 @@ use super::loader::Loader;
 use super::overlay::BaseDeployment;
 use super::preview_secrets;
 use super::variables::FileVariables;
+use crate::hash::sha256_hex;
 use crate::manifest::dotenv::Variables;
 use crate::manifest::project_files::FileError;
 use crate::manifest::read::{Path, View, boolean, choice, non_empty};
@@ -112,6 +113,14 @@ fn read_all(
             .unwrap_or_default();
         report_other_environment(&file, &read, loader, variables, base);
 
+        if service.is_some() && variables.of_cluster.is_some() && file.path == loader.locate(".env")
+        {
+            let hashes = read
+                .iter()
+                .filter(|(name, _)| !own.contains_key(name.as_str()))
+                .map(|(name, value)| (name.clone(), sha256_hex(value.as_bytes())));
+            variables.uses.borrow_mut().from_env_file.extend(hashes);
+        }
         if let Some(stand_in) = &mut stand_in {
             stand_in.overridden.extend(read.keys().cloned());
         }
@@ -222,7 +231,12 @@ fn report_other_environment(
         _ => return,
     };
 
-    let message = format!("{reason}; give each environment its own env_file");
+    let advice = if base.is_none() && variables.of_cluster.is_some() {
+        "the service gets the file's value; move the file away to use the stored variables"
+    } else {
+        "give each environment its own env_file"
+    };
+    let message = format!("{reason}; {advice}");
     loader.findings.notice(file.at, &file.key, message);
 }
 

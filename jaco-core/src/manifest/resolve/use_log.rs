@@ -31,6 +31,7 @@ pub(super) struct UseLog {
     pub(super) need_files: BTreeSet<String>,
     pub(super) stand_ins: BTreeMap<String, EnvStandIn>,
     pub(super) absent_files: AbsentEnvFiles,
+    pub(super) from_env_file: BTreeMap<String, String>,
 }
 
 struct FilledValue {
@@ -139,6 +140,7 @@ impl UseLog {
         }
         uses.need_files = self.need_files;
         uses.stand_ins = self.stand_ins;
+        uses.from_env_file = self.from_env_file;
         uses.set_values(values);
         uses
     }
