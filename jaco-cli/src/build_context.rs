@@ -150,6 +150,35 @@ impl BuildContext {
             .then(|| trace.fingerprint(options, &self.dockerfile_text, &files))
     }
 
+    /// Creates a link to the context in `folder`, through which BuildKit reads no stale file.
+    ///
+    /// BuildKit keeps one copy for all contexts whose directories have the same name, and skips the
+    /// files whose size and time are unchanged. The link's name therefore depends on the full path,
+    /// and on the last write to each file whose time was set, as by `tar` or `cp -p`.
+    #[cfg(unix)]
+    pub(crate) fn link_in(&self, folder: &Path) -> Option<PathBuf> {
+        use std::os::unix::fs::{MetadataExt, symlink};
+
+        let root = self.root.canonicalize().ok()?;
+        let backdated: Vec<_> = self
+            .listed
+            .iter()
+            .filter(|(_, file)| file.is_file() && file.ctime() != file.mtime())
+            .map(|(name, file)| (name, file.ino(), file.ctime(), file.ctime_nsec()))
+            .collect();
+        let identity = format!("{} {backdated:?}", root.display());
+        let link = folder.join(sha256_hex(identity.as_bytes()));
+
+        symlink(root, &link).ok()?;
+        Some(link)
+    }
+
+    /// Returns `None`, because creating a link needs a privilege on Windows.
+    #[cfg(not(unix))]
+    pub(crate) fn link_in(&self, _folder: &Path) -> Option<PathBuf> {
+        None
+    }
+
     /// Returns the files as a tar archive.
     pub(crate) fn pack(self) -> Box<dyn Archive> {
         archive::produce(move |output| {
@@ -245,4 +274,44 @@ fn invalid(message: String) -> Failure {
     Error::new(ErrorCode::ValidationFailed, message)
         .with("field", "build.context")
         .into()
+}
+
+#[cfg(test)]
+#[cfg(unix)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+
+    fn link_name(root: &Path) -> PathBuf {
+        let build = Build {
+            context: root.display().to_string(),
+            dockerfile_inline: Some("FROM scratch".to_owned()),
+            ..Build::default()
+        };
+        let folder = tempfile::tempdir().unwrap();
+        let link = BuildContext::list(&build)
+            .ok()
+            .and_then(|files| files.link_in(folder.path()))
+            .unwrap();
+
+        assert_eq!(link.canonicalize().unwrap(), root.canonicalize().unwrap());
+        link.file_name().unwrap().into()
+    }
+
+    #[test]
+    fn link_changes_with_a_file_that_keeps_its_size_and_time() {
+        let root = tempfile::tempdir().unwrap();
+
+        let [first, second] = ["one", "two"].map(|text| {
+            let mut file = File::create(root.path().join("new")).unwrap();
+            file.write_all(text.as_bytes()).unwrap();
+            file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+            fs::rename(root.path().join("new"), root.path().join("page")).unwrap();
+            link_name(root.path())
+        });
+
+        assert_ne!(first, second);
+        assert_eq!(second, link_name(root.path()));
+    }
 }

@@ -14,11 +14,13 @@ use jaco_core::manifest::Build;
 use jaco_core::ports::container_runtime::Archive;
 use serde_json::Value;
 
+use crate::build_context::BuildContext;
 use crate::{Failure, archive};
 
 /// Builds an image and tags it as `name`. Docker prints its progress to standard error.
 pub(crate) fn build(
     build: &Build,
+    files: Option<&BuildContext>,
     options: &BuildOptions,
     name: &str,
 ) -> Result<Option<BuildTrace>, Failure> {
@@ -28,7 +30,8 @@ pub(crate) fn build(
 
     let mut docker = Command::new("docker");
     docker.env(NO_ATTESTATIONS, "1").envs(options.environment());
-    if has_buildx() {
+    let uses_buildx = has_buildx();
+    if uses_buildx {
         // Only `docker buildx build` uses the selected builder, which most exports of a cache need.
         docker.args(options.exports_cache().then_some("buildx"));
         docker
@@ -57,7 +60,10 @@ pub(crate) fn build(
         docker.args(["--file", &file]);
     }
 
-    docker.arg(&build.context);
+    let link = files
+        .filter(|_| uses_buildx)
+        .and_then(|files| files.link_in(folder.path()));
+    docker.arg(link.as_deref().unwrap_or(Path::new(&build.context)));
     run(docker, build.dockerfile_inline.as_deref())?;
 
     let metadata = std::fs::read(metadata).unwrap_or_default();
@@ -111,7 +117,12 @@ pub(crate) fn tag(image: &str, name: &str) -> Result<(), Failure> {
 pub(crate) fn publish(name: &str) -> Result<(), Failure> {
     let mut docker = Command::new("docker");
     docker.args(["push", name]);
-    run(docker, None)
+    run(docker, None).map_err(|_| {
+        failed(format!(
+            "cannot push {name}: see above; to send the build straight to the nodes, remove the \
+             registry from `image`; to run the registry's own image, pass --no-build"
+        ))
+    })
 }
 
 /// Describes a local image.

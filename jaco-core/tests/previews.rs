@@ -846,3 +846,20 @@ fn mount_cannot_copy_an_env_file_of_production() {
         assert_eq!(shared.refused(&jaco, &compose), "");
     }
 }
+
+#[test]
+fn preview_queries_only_servers_that_it_may_reach() {
+    for (egress, expected) in [(false, 0), (true, 1)] {
+        let policy = POLICY.replace("max: 2", &format!("egress: {egress}"));
+        let mut cluster = shop::running(&policy, COMPOSE);
+        let node = cluster.state.nodes.values().next().unwrap().mesh_address;
+        let compose = format!("services: {{db: {{image: db, dns: [198.51.100.7, {node}]}}}}");
+        cluster.must(command(&cluster, "pr-1", "", &compose).unwrap());
+        cluster.settle();
+
+        let preview = &cluster.state.deployments["shop.pr-1"];
+        let replica = preview.replicas.values().next().unwrap();
+        let zones = dns::zones(&cluster.state, &replica.node);
+        assert_eq!(zones.upstreams(replica.address().unwrap()).len(), expected);
+    }
+}

@@ -228,7 +228,7 @@ fn bad_variables_change_nothing() {
 
     for (name, value) in [
         ("1A", "a"),
-        ("A-B", "a"),
+        ("A=B", "a"),
         ("", "a"),
         ("A", "\0"),
         ("A", &"a".repeat(256 << 10)),
@@ -239,6 +239,7 @@ fn bad_variables_change_nothing() {
         );
     }
     assert_eq!(node.last_index(), index);
+    node.set_variable("log.file-size", "1").unwrap();
 }
 
 #[test]

@@ -118,8 +118,13 @@ pub fn load(files: &dyn FileSystem, config: &Config, sealer: &dyn Sealer) -> io:
         return Ok(identity);
     }
 
-    let key = sealer.open_text(NODE_KEY, &stored.key_sealed);
-    identity.key = Zeroizing::new(key.map_err(io::Error::other)?.to_string());
+    let key = sealer
+        .open_text(NODE_KEY, &stored.key_sealed)
+        .map_err(|error| {
+            let path = config.state_key.display();
+            io::Error::other(format!("{error}; copy {path} from another member"))
+        })?;
+    identity.key = Zeroizing::new(key.to_string());
     Ok(identity)
 }
 

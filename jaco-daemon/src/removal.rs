@@ -8,6 +8,7 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use jaco_core::cluster::fork::{self, ClusterFork};
 use jaco_core::cluster::{ClusterState, members};
+use jaco_core::id::MemberId;
 use jaco_core::node::network::firewall::Ruleset;
 use jaco_core::ports::{ContainerRuntime, Firewall, MemberLog, Mesh};
 
@@ -41,13 +42,14 @@ pub(crate) struct Teardown {
 /// its copy of the state.
 pub(crate) async fn when_removed(
     member: LocalMember,
+    id: MemberId,
     consensus: Arc<dyn MemberLog>,
     node: Teardown,
 ) {
     // The last state in which this node was a member, if it has seen its removal.
     let before = tokio::select! {
         biased;
-        before = until_dropped(&member) => Some(before),
+        before = until_dropped(&member, id) => Some(before),
         () = until_refused(&member, &*consensus) => None,
         () = node.signals.fork_left.notified() => None,
     };
@@ -118,12 +120,14 @@ async fn remove_containers(member: &LocalMember, runtime: &dyn ContainerRuntime)
 }
 
 /// Waits until the state no longer has this node, and returns the state before.
-async fn until_dropped(member: &LocalMember) -> Arc<ClusterState> {
+///
+/// The name does not identify it: a host that joins again replays its earlier removal.
+pub(crate) async fn until_dropped(member: &LocalMember, id: MemberId) -> Arc<ClusterState> {
     let mut before = None;
     loop {
         let state = member.state();
         let index = state.index;
-        if state.nodes.contains_key(&member.name) {
+        if state.member(id).is_some() {
             before = Some(state);
         } else if let Some(before) = before {
             return before;

@@ -12,6 +12,7 @@ use jaco_core::id::DeploymentName;
 use jaco_core::ports::control_plane::DeployOptions;
 use jaco_core::use_cases::{UseCases, releases};
 use jaco_core::view::rollback::{RollbackScope, plan};
+use jaco_core::view::verdict::verdict;
 use jaco_daemon::Daemon;
 use jaco_testkit::builders::serving_images;
 use jaco_testkit::fakes::Behaviour;
@@ -139,6 +140,24 @@ impl Incident {
         applied.notices
     }
 
+    async fn roll_back_to(&self, revision: u64) {
+        let api = self.daemon.control_plane();
+
+        api.rollback(&self.root, &self.name, Some(revision))
+            .await
+            .unwrap();
+        pass_a_minute().await;
+    }
+
+    fn variable(&self, name: &str) -> String {
+        let state = self.shop.machine.state();
+
+        state.deployments["shop"].spec().services["web"]
+            .container
+            .environment[name]
+            .clone()
+    }
+
     /// Returns the sorted images of the replicas that serve.
     fn images(&self) -> Vec<String> {
         serving_images(&self.shop.machine.state(), None)
@@ -195,8 +214,11 @@ async fn new_variables_do_not_displace_the_previous_code() {
 
     let state = incident.shop.machine.state();
     let planned = |to| plan(&state, &incident.name, to, RollbackScope::Release).unwrap();
-    assert!(planned(None).notices[0].starts_with("only variables go back"));
-    assert_eq!(planned(Some(1)).images.len(), 1);
+    assert_eq!(planned(None).to, 1);
+    assert_eq!(
+        planned(None).notices,
+        ["these variables keep their current values: KEY"]
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -281,4 +303,110 @@ async fn variable_that_an_env_file_hides_is_refused() {
     let error = incident.set_key(1).await.unwrap_err();
     assert!(error.message.contains("KEY from `env_file"), "{error}");
     incident.set_key(0).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn env_file_does_not_contradict_a_stored_variable() {
+    let incident = Incident::after_update("", WEB).await;
+    incident.set_key(1).await.unwrap();
+    let api = incident.daemon.control_plane();
+
+    for (file, keys, is_refused) in [
+        ("KEY=1", "env_file: .env", false),
+        ("KEY=mine", "env_file: .env", true),
+        ("KEY=mine", "env_file: .env, environment: [KEY]", false),
+        ("KEY=mine", "env_file: [.env, later.env]", false),
+    ] {
+        let compose = format!("services: {{web: {{image: 'web:2', {keys}}}}}");
+        let resolved = Sample::new("shop", compose.as_str())
+            .with("jaco.yaml", JACO)
+            .with(".env", file)
+            .with("later.env", "KEY=1")
+            .with_stored([("KEY".to_owned(), "1".to_owned())].into())
+            .resolve();
+
+        let outcome = api
+            .deploy(
+                &incident.root,
+                resolved.bundle.unwrap(),
+                DeployOptions::default(),
+            )
+            .await;
+        let refusal = outcome
+            .err()
+            .map(|error| error.message.contains("the stored KEY"));
+        assert_eq!(refusal, is_refused.then_some(true), "{file}, {keys}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn variables_that_went_back_are_reported() {
+    let incident = Incident::after_update("", WEB).await;
+    let monitored = "
+services:
+  web: {image: 'web:2', environment: [KEY], deploy: {update_config: {monitor: 5m}}}
+";
+    incident.apply("", monitored).await;
+    incident.set_key(1).await.unwrap();
+    incident
+        .write(UpdateAction::Abort.command(&incident.name))
+        .await;
+
+    let state = incident.shop.machine.state();
+    let status = format!("{:?}", verdict(&state, &state.deployments["shop"]));
+    assert!(status.contains("values were rolled back"), "{status}");
+
+    let notices = incident.delete_and_undelete().await.concat();
+    assert!(notices.contains("older variables"), "{notices}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn rollback_of_code_keeps_a_rotated_variable() {
+    let compose = "services: {web: {image: 'web:TAG', environment: {URL: 'vTAG/${KEY:-old}'}}}";
+    let incident = Incident::after_update("", compose).await;
+    incident.set_key(7).await.unwrap();
+
+    incident.go_back().await;
+    assert_eq!(incident.images(), ["web:1"]);
+    assert_eq!(incident.variable("URL"), "v1/7");
+
+    for revision in [1, 2, 1, 1] {
+        incident.roll_back_to(revision).await;
+        assert_eq!(incident.images(), [format!("web:{revision}")]);
+        assert_eq!(incident.variable("URL"), format!("v{revision}/7"));
+    }
+
+    incident.set_key(8).await.unwrap();
+    assert_eq!(incident.variable("URL"), "v1/8");
+}
+
+#[tokio::test(start_paused = true)]
+async fn variable_goes_back_only_with_its_own_revision() {
+    let incident = Incident::after_update("", WEB).await;
+    incident.set_key(7).await.unwrap();
+    incident.set_key(8).await.unwrap();
+
+    let state = incident.shop.machine.state();
+    let error = plan(&state, &incident.name, Some(3), RollbackScope::Release).unwrap_err();
+    assert!(error.message.contains("--to 3"), "{error}");
+
+    incident.roll_back_to(3).await;
+    assert_eq!(incident.variable("KEY"), "7");
+}
+
+#[tokio::test(start_paused = true)]
+async fn rollback_that_cannot_keep_a_variable_is_refused() {
+    let compose = "services: {web: {image: 'web:TAG', user: '${KEY:-5}'}}";
+    let incident = Incident::after_update("", compose).await;
+    incident.apply("", &WEB.replace("TAG", "2")).await;
+    incident.set_key(7).await.unwrap();
+
+    let api = incident.daemon.control_plane();
+    let refused = api.rollback(&incident.root, &incident.name, Some(1)).await;
+    assert!(
+        refused
+            .unwrap_err()
+            .message
+            .contains("current value of KEY")
+    );
 }

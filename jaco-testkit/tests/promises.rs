@@ -58,8 +58,8 @@ const EXCUSED_CALLS: &[(&str, &str)] = &[
          Deploy/PushImage",
     ),
     (
-        "the oracle takes each release from a checkout; `team/undo.sh` makes these calls",
-        "Deploy/Rollback Releases/ApplyVariables Releases/UpdateImage Releases/Undelete",
+        "stories go back by releases, not by revisions; `team/undo.sh` makes this call",
+        "Deploy/Rollback",
     ),
     (
         "no story copies data from one host to another, or gives up writes",
@@ -116,6 +116,29 @@ fn failed_cleanup_does_not_fail_the_test_of_a_snapshot() {
 
     assert!(after.contains("Success"), "{timeline}");
     assert!(!after.contains("already in progress"), "{timeline}");
+}
+
+#[test]
+fn commands_without_files_keep_scales_and_stops() {
+    let text = "
+        project database pre-start worker variables
+        jaco stop shop/worker --wait
+        jaco scale shop/web=3 --wait
+        settle
+        jaco env set shop MODE
+        release good
+        jaco image update shop/web $IMAGE --wait
+        settle
+        jaco env apply shop --wait
+        settle
+        jaco delete shop
+        settle
+        jaco undelete shop --wait
+    ";
+    let played = story::play(&text.parse().unwrap());
+
+    assert!(played.breaches.is_empty(), "{played}");
+    assert!(!played.to_string().contains("Refused"), "{played}");
 }
 
 #[test]

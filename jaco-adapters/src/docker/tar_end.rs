@@ -1,5 +1,5 @@
 //! Detects truncated tar archives. If the engine cannot read a file, it cuts the archive short but
-//! ends the response normally.
+//! ends the response normally. It also unpacks an archive that ends between two files.
 
 const BLOCK_BYTES: usize = 512;
 /// Maximum size of an extended header that is parsed.
@@ -17,6 +17,8 @@ pub(super) struct TarEnd {
     /// header.
     size: Option<u64>,
     is_complete: bool,
+    /// True if the first block is a tar header, and false for a compressed archive.
+    is_plain: Option<bool>,
 }
 
 impl TarEnd {
@@ -52,7 +54,15 @@ impl TarEnd {
         self.is_complete
     }
 
+    /// Returns true for an uncompressed archive without its end marker. A compressed one has an
+    /// end of its own, which the engine checks.
+    pub(super) fn is_truncated(&self) -> bool {
+        self.is_plain == Some(true) && !self.is_complete
+    }
+
     fn enter(&mut self, header: &[u8]) {
+        self.is_plain
+            .get_or_insert(header[257..].starts_with(b"ustar"));
         if header.iter().all(|byte| *byte == 0) {
             self.is_complete = true;
             return;
@@ -67,7 +77,9 @@ impl TarEnd {
         } else {
             size
         };
-        self.skip = size.next_multiple_of(BLOCK_BYTES as u64);
+        self.skip = size
+            .checked_next_multiple_of(BLOCK_BYTES as u64)
+            .unwrap_or(u64::MAX);
         let is_extended = header[156] == b'x' && size <= MAX_EXTENDED_BYTES;
         self.extended = is_extended.then(Vec::new);
     }
@@ -126,6 +138,19 @@ mod tests {
             let cut = (last as f64 * cut) as usize;
             prop_assert!(!is_complete(&archive[..cut], chunk), "{cut} of {last}");
         }
+    }
+
+    #[test]
+    fn only_a_plain_archive_counts_as_truncated() {
+        let mut plain = TarEnd::default();
+        plain.follow(tar::Header::new_gnu().as_bytes());
+        assert!(plain.is_truncated());
+        plain.follow(&[0; BLOCK_BYTES]);
+        assert!(!plain.is_truncated());
+
+        let mut compressed = TarEnd::default();
+        compressed.follow(&[0xff; BLOCK_BYTES]);
+        assert!(!compressed.is_truncated());
     }
 
     #[test]

@@ -13,7 +13,7 @@ use bollard::query_parameters::{
     DownloadFromContainerOptionsBuilder, InspectContainerOptions, ListVolumesOptionsBuilder,
     RemoveVolumeOptions, UploadToContainerOptionsBuilder,
 };
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use jaco_core::id::{ClusterId, DeploymentName, ReplicaId};
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::VolumeSpec;
@@ -24,6 +24,7 @@ use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_store::{LocalVolume, VolumeEntries, VolumeStore};
 use jaco_core::time::Timestamp;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::archives::outgoing;
@@ -103,9 +104,19 @@ impl Mounted {
         // Upload to `/`: the archive includes the volume's root directory and its owner.
         let options = UploadToContainerOptionsBuilder::new().path("/").build();
         let (chunks, progress) = outgoing(archive);
-        let body = body_try_stream(chunks);
+        let end = Arc::new(Mutex::new(TarEnd::default()));
+        let sent = Arc::clone(&end);
+        let body = body_try_stream(chunks.inspect_ok(move |chunk| sent.lock().follow(chunk)));
         let filled = docker.upload_to_container(&self.container, Some(options), body);
-        Ok(progress.wait(filled).await??)
+        progress.wait(filled).await??;
+
+        if end.lock().is_truncated() {
+            return Err(DockerFailure::Refused {
+                status: 0,
+                reason: "the archive is incomplete: it has no end marker".to_owned(),
+            });
+        }
+        Ok(())
     }
 
     async fn close(self) {

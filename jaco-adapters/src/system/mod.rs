@@ -5,13 +5,15 @@ mod linux;
 #[cfg(target_os = "linux")]
 pub mod manager;
 #[cfg(target_os = "linux")]
+mod sockets;
+#[cfg(target_os = "linux")]
 pub(crate) mod turns;
 #[cfg(target_os = "linux")]
 mod usage;
 
 pub use jaco_client::system::{SystemClock, SystemIds};
 #[cfg(target_os = "linux")]
-pub use {linux::*, usage::HostUsage};
+pub use {linux::*, sockets::listening_ports, usage::HostUsage};
 
 /// Returns the system hostname, or `localhost` if it is unavailable.
 pub fn hostname() -> String {

@@ -195,6 +195,32 @@ fn call_uses_new_connection_after_goaway() {
     assert_eq!(calls.load(Ordering::SeqCst), 5);
 }
 
+#[test]
+fn pages_stay_on_http1_after_a_grpc_call() {
+    let authority = Authority::new();
+    let upstream = Upstream::raw(|mut wire| {
+        let mut first = [0];
+        wire.stream().peek(&mut first).unwrap();
+        // The preface of HTTP/2 starts with `PRI`.
+        if first == *b"P" {
+            serve_one_call(wire.stream(), &Arc::default());
+        } else if wire.request().is_some() {
+            wire.send(&ok("page"));
+        }
+    });
+    let rig = rig(&authority, &[upstream.address]);
+
+    speak(&rig, &authority, |mut sender: Sender| async move {
+        let answered = all(call(&sender, words(&["one"])).await.unwrap()).await;
+        assert_eq!(answered, ["one!"]);
+
+        let request = Request::get("https://a.test/").body(tonic::body::Body::empty());
+        let response = sender.send_request(request.unwrap()).await.unwrap();
+        let text = response.into_body().collect().await.unwrap().to_bytes();
+        assert_eq!(text, "page");
+    });
+}
+
 /// Serves one call and then sends GOAWAY.
 fn serve_one_call(stream: &std::net::TcpStream, calls: &Arc<AtomicUsize>) {
     let stream = stream.try_clone().unwrap();

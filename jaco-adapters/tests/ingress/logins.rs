@@ -258,3 +258,64 @@ fn login_page_has_no_body_for_head_over_http2() {
         assert!(response.collect().await.unwrap().to_bytes().is_empty());
     });
 }
+
+/// Headers that the ingress, the login server and `request_headers` control.
+const GUARDED: [&str; 5] = [
+    "X-Forwarded-User",
+    "X-Real-IP",
+    "Remote-User",
+    "X-Role",
+    "X-Debug",
+];
+
+/// Asserts that the value `forged` reaches the service in none of the requests.
+fn assert_never_forwarded(requests: impl IntoIterator<Item = String>) {
+    let server = Upstream::text("admitted");
+    let upstream = Upstream::answering(|seen| Some(ok(&format!("{}{}", seen.head, seen.trailers))));
+    let keys = "forward_auth: 'http://auth:80/', request_headers: {X-Role: guest, X-Debug: ''}";
+    let mut policy = asking(&server, keys);
+    policy.service_auth = policy.rules.forward_auth.clone();
+    let rig = rig(&upstream, policy);
+
+    for request in requests {
+        let response = rig.ask(&request);
+        let seen = response.text();
+        assert!(seen.contains("guest") && !seen.contains("forged"), "{seen}");
+    }
+}
+
+#[test]
+fn guarded_headers_are_removed_in_every_spelling() {
+    let spellings = "-_.!#$%&'*+^`|~"
+        .chars()
+        .flat_map(|mark| GUARDED.map(|name| name.replace('-', &mark.to_string())));
+
+    assert_never_forwarded(spellings.map(|name| request(&format!("{name}: forged\r\n"))));
+}
+
+#[test]
+fn guarded_headers_do_not_pass_as_trailers() {
+    assert_never_forwarded(GUARDED.map(|name| {
+        format!(
+            "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\
+             Trailer: é, {name}\r\n\r\n1\r\na\r\n0\r\n{name}: forged\r\n\r\n"
+        )
+    }));
+}
+
+#[test]
+fn only_the_service_sees_the_conditions_of_a_request() {
+    let server = Upstream::text("admitted");
+    let upstream = Upstream::text("inside");
+
+    rig(
+        &upstream,
+        asking(&server, "forward_auth: 'http://auth:80/'"),
+    )
+    .ask(&request("If-None-Match: *\r\nRange: bytes=9-\r\n"));
+
+    for name in ["if-none-match", "range"] {
+        assert!(server.request().header(name).is_empty());
+        assert_eq!(upstream.request().header(name).len(), 1);
+    }
+}

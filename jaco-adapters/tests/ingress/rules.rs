@@ -264,6 +264,7 @@ fn compression_is_skipped_where_it_would_harm() {
         "Content-Type: text/event-stream",
         "Content-Type: text/html\r\nContent-Encoding: br",
         "Content-Type: text/html\r\nCache-Control: public, no-transform",
+        "Content-Type: text/html\r\nContent-Range: bytes 0-4999/5000",
     ] {
         let response = Rig::single(&page(headers)).ask(&request(accept));
         assert!(is_unchanged(response), "{headers}");

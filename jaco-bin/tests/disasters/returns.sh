@@ -132,6 +132,11 @@ old_host() {
     follow 'Data is damaged'
     serves second
     jaco volume snapshot shop
+
+    join 2
+    jaco scale shop/db=0 --wait
+    (cd "$HOSTS/1" && rm -r "${disk[1]}" && tar -xf ~/disk.tar "${disk[1]}")
+    eventually fails 'older than its last copy' jaco volume move shop/db --wait
 }
 
 old_voter() {

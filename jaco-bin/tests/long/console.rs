@@ -66,7 +66,7 @@ fn updates_are_handled_in_the_console() {
     logs_are_searched_and_downloaded(&mut tab, &console);
     canary_is_promoted_and_aborted(&mut tab, &console, &bed);
     variable_is_stored_but_not_shown(&mut tab, &console, &bed);
-    variable_is_applied_and_undone(&mut tab, &bed);
+    variable_outlasts_a_rollback(&mut tab, &bed);
 
     for (page, text) in [("routes", MARKUP), ("audit", "rollout aborted")] {
         tab.open(page);
@@ -159,7 +159,7 @@ fn variable_is_stored_but_not_shown(tab: &mut ConsoleTab, console: &Console<'_>,
     assert!(console.read("variables/shop")["variables"][0]["value"].is_null());
 }
 
-fn variable_is_applied_and_undone(tab: &mut ConsoleTab, bed: &Bed) {
+fn variable_outlasts_a_rollback(tab: &mut ConsoleTab, bed: &Bed) {
     let serves = |greeting: &str| {
         let print = ["exec", "shop/web", "--", "sh", "-c", "echo $GREETING"];
 
@@ -178,10 +178,10 @@ fn variable_is_applied_and_undone(tab: &mut ConsoleTab, bed: &Bed) {
 
     tab.activate("More");
     tab.activate("Previous release");
-    tab.shows("only variables go back");
+    tab.shows("keep their current values: GREETING");
     tab.activate("Roll back");
     tab.shows("Rolling back shop");
-    serves("");
+    serves("two lines");
 
     tab.confirm("Remove");
     tab.shows("stores no variables");

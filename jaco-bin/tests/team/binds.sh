@@ -30,7 +30,12 @@ END
     prints '1883 600' inside 'stat -c "%u %a" /key'
     omits config jaco volume list
 
-    # The replacement is placed before the node has seen these writes.
+    ln -s config alias
+    echo "services: {app: {volumes: ['./alias:/alias']}}" >compose.override.yaml
+    fails './alias leads into ./config' apply
+    rm alias compose.override.yaml
+
+    # The update begins before the node has seen these writes.
     inside 'echo mine | tee /config/users /single.conf'
     echo new >config/edited
     rm config/{removed,link}
@@ -50,6 +55,9 @@ END
     echo 'services: [{name: app, binds: {./config: data}}]' >>jaco.yaml
     apply
     prints '^mine.mine$' inside 'cat /config/users /single.conf'
+
+    jaco cp config/users shop/app:/single.conf
+    prints '^theirs$' inside 'cat /single.conf'
 
     jaco stop --wait
     jaco volume remove shop/./config

@@ -52,6 +52,7 @@ import json, os, sys
 if "build" not in sys.argv:
     os.execv({shutil.which("docker")!r}, sys.argv)
 inline = sys.stdin.read() if "-" in sys.argv else None
+sys.argv[-1] = os.path.realpath(sys.argv[-1])
 json.dump([sys.argv[2:], dict(os.environ), inline], open("call.json", "w"))
 sys.exit(1)
 """,

@@ -70,6 +70,9 @@ END
     prints 'sleep:1@sha256' cat ../out/compose.yaml
     prints "hostname: .?$name" cat ../out/compose.yaml
 
+    # Either side can have the newer data now, although no container runs.
+    fails 'the cluster has its own ./uploads' jaco deploy
+
     printf '\0' >../out/jaco-volumes/db/binary
     (cd ../out && jaco validate)
     rmdir "$outside"

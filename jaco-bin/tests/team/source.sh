@@ -41,6 +41,8 @@ main() {
     abort_pauses_the_source
     repeated_add_keeps_the_branch
     deletion_pauses_the_source
+    new_source_keeps_the_selected_files
+    committed_data_is_not_left_out
 }
 
 rollback_stays() {
@@ -133,4 +135,40 @@ deletion_pauses_the_source() {
     prints PAUSED jaco source list
     jaco source remove shop
     omits git:shop jaco token list
+}
+
+new_source_keeps_the_selected_files() {
+    printf 'deployment: blog\nenvironment: [cluster]\n' >jaco.yaml
+    cat >compose.yaml <<END
+services:
+  web: {image: '$REGISTRY/sleep:1', stop_signal: SIGKILL}
+  worker: {image: '$REGISTRY/sleep:1', stop_signal: SIGKILL, profiles: [jobs]}
+END
+    echo 'services: {web: {environment: [MODE=development]}}' >compose.override.yaml
+    echo 'services: {web: {environment: [MODE=live]}}' >compose.live.yaml
+    commit blog
+    jaco deploy -f compose.yaml -f compose.live.yaml --profile jobs
+
+    expect 4 'is held.*compose.live.yaml.*worker would be removed' \
+        jaco source add blog $url --branch production
+    jaco env set blog COMPOSE_FILE=compose.yaml:compose.live.yaml COMPOSE_PROFILES=jobs
+    prints APPLIED jaco source sync blog
+    prints MODE=live jaco exec blog/web -- env
+}
+
+committed_data_is_not_left_out() {
+    mkdir pages
+    echo welcome >pages/home
+    sed -i 's|web: {|&volumes: ["./pages:/pages"], |' compose.yaml
+    echo 'services: [{name: web, binds: {./pages: data}}]' >>jaco.yaml
+    commit pages
+    expect 4 'is held.*starts without the files' jaco source sync blog
+
+    jaco volume import blog/./pages ./pages
+    prints 'commits do not change its files' jaco source sync blog
+    prints welcome jaco exec blog/web -- cat /pages/home
+
+    sed -i /binds/d jaco.yaml
+    commit undecided
+    expect 4 'was rejected.*from data to config' jaco source sync blog
 }

@@ -196,7 +196,8 @@ fn print_urls(printer: Printer, status: &Status) {
     {
         let scheme = if route.tls { "https" } else { "http" };
         let path = route.path.trim_end_matches('/');
-        let url = format!("{scheme}://{}{path}/", route.domain);
+        let host = route.domain.as_str().replace('*', "<any>");
+        let url = format!("{scheme}://{host}{path}/");
 
         let mut missing = status.certs.iter().filter(|cert| cert.not_after.is_none());
         let later = if missing.any(|cert| cert.domain == route.domain) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use jaco_client::messages;
-use jaco_client::project::Manifests;
+use jaco_client::project::{Manifests, expand_home};
 use jaco_core::cluster::expected_revision;
 use jaco_core::error::ErrorCode;
 use jaco_core::hash::sha256_hex;
@@ -99,6 +99,7 @@ pub(super) async fn images(
         .map_err(|report| diagnostics::refused(context, manifests, report))?;
     for service in &mut services {
         service.build.no_cache |= args.no_cache;
+        service.expand_home(|path| expand_home(path).display().to_string());
     }
 
     // The log decides this later. Checking now saves an outdated pipeline its build.
@@ -246,7 +247,7 @@ async fn build_and_publish(
     let unique = format!("{:?} {}", SystemTime::now(), std::process::id());
     let temporary = built_name(deployment, &service, &sha256_hex(unique.as_bytes()));
     let files = BuildContext::list(build).ok();
-    let trace = docker::build(build, options, &temporary)?;
+    let trace = docker::build(build, files.as_ref(), options, &temporary)?;
 
     let image = docker::inspect(&temporary)?;
     docker::tag(&temporary, &built_name(deployment, &service, "latest"))?;

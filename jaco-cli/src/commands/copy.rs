@@ -50,6 +50,8 @@ const FINISH_UPLOAD: &str = r#"action=$1 staging=$2 code=0
         [ -z "$locked" ] || chmod -- u-w "$folder"
     done
     exit $code"#;
+/// A script that overwrites its second argument with the content of its first.
+const OVERWRITE: &str = r#"[ -f "$1" ] && cat <"$1" >"$2""#;
 /// Number of paths that one command gets.
 const PATHS_PER_COMMAND: usize = 200;
 
@@ -210,9 +212,18 @@ impl CopyContainer<'_> {
 
             let path = format!("{folder}/{staging}/{}", name.display());
             let command = ["mv", "-f", "--", &path, folder];
-            let exit = self
+            let mut exit = self
                 .exec(&command, ArchiveInput::default(), &mut io::sink())
                 .await?;
+
+            // A rename onto a mounted file fails with EBUSY.
+            if exit.code != 0 && exit.errors.ends_with("busy") {
+                let destination = format!("{folder}/{}", name.display());
+                let command = ["sh", "-c", OVERWRITE, "sh", &path, &destination];
+                exit = self
+                    .exec(&command, ArchiveInput::default(), &mut io::sink())
+                    .await?;
+            }
             self.check_move(&exit)
         };
         let replaced: Result<(), Failure> = replace.await;

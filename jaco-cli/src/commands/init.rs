@@ -82,7 +82,8 @@ pub(super) fn report_unused_domain(context: &Context, starter: &Starter, text: O
         return;
     };
 
-    if !starter.routes(domain) {
+    // With a service and a port, the route is in the file, and states why it is commented out.
+    if text == Some(domain) && !starter.routes(domain) {
         context.printer.note(&format!(
             "notice: {domain} has no route, because the compose file does not show which service \
              and port should get it. Add this under `routes:` in {JACO}:\n  \

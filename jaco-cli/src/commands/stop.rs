@@ -39,21 +39,8 @@ pub(crate) async fn stop(
     waiting: WaitArgs,
 ) -> Result<(), Failure> {
     let target = CommandTarget::resolve_exactly(context, target).await?;
-    let (deployment, status) = read(context, &target).await?;
+    let services = services_to_stop(context, &target).await?;
 
-    let client = client(&context.global)?;
-    // An older daemon lacks this call, and has no canaries.
-    let update = client.rollout(named(&deployment.row.name)).await.ok();
-    let only = service_of(&target);
-    let services =
-        stopping::services_to_stop(&deployment, &status, update.as_ref(), only.as_ref())?;
-
-    for job in status.schedules.iter().filter(|_| only.is_none()) {
-        context.printer.note(&format!(
-            "notice: {} keeps running on its schedule",
-            job.service
-        ));
-    }
     if !services.is_empty() {
         let names: Vec<&str> = services.iter().map(ServiceName::as_str).collect();
         let consequence = format!(
@@ -101,17 +88,15 @@ pub(super) async fn suspend(
     stopped: &mut Vec<(ServiceName, u32)>,
 ) -> Result<(), Failure> {
     let target = CommandTarget::resolve_exactly(context, Some(name)).await?;
-    let (deployment, status) = read(context, &target).await?;
-    let update = client(&context.global)?
-        .rollout(named(&deployment.row.name))
-        .await
-        .ok();
 
-    for service in stopping::services_to_stop(&deployment, &status, update.as_ref(), None)? {
+    for service in services_to_stop(context, &target).await? {
         context.printer.note(&format!("Stopping {name}/{service}"));
         let applied = scale_service(context, name, &service, 0).await?;
         let sizes = applied.changes.iter().find_map(|change| change.replicas);
         stopped.extend(sizes.map(|[before, _]| (service, before as u32)));
+    }
+    for (service, _) in stopped.iter() {
+        for_stop(context, name, service.as_str(), WaitArgs::FOR_STEP).await?;
     }
     for_deployment(context, name, WaitArgs::FOR_STEP).await
 }
@@ -126,6 +111,41 @@ pub(super) async fn resume(
         scale_service(context, name, &service, replicas).await?;
     }
     for_deployment(context, name, WaitArgs::FOR_STEP).await
+}
+
+/// Returns the services of the target that run, in the order in which they stop.
+async fn services_to_stop(
+    context: &Context,
+    target: &CommandTarget,
+) -> Result<Vec<ServiceName>, Failure> {
+    let (deployment, mut status) = read(context, target).await?;
+    let only = service_of(target);
+
+    // Version 0.2 cannot stop a schedule. It refuses a named service, with the reason.
+    if only.is_none()
+        && !status.schedules.is_empty()
+        && history(context, &target.deployment)
+            .await?
+            .stopped
+            .is_none()
+    {
+        for job in status.schedules.drain(..) {
+            context.printer.note(&format!(
+                "notice: {} keeps running on its schedule",
+                job.service
+            ));
+        }
+    }
+
+    let client = client(&context.global)?;
+    // An older daemon lacks this call, and has no canaries.
+    let update = client.rollout(named(&deployment.row.name)).await.ok();
+    Ok(stopping::services_to_stop(
+        &deployment,
+        &status,
+        update.as_ref(),
+        only.as_ref(),
+    )?)
 }
 
 async fn scale_service(
@@ -292,7 +312,19 @@ async fn scale(
         }
         Some(last) => {
             let last = known_revision(&scaled.deployment, last.revision);
-            for_revision(context, &last, waiting).await.map(drop)
+            for_revision(context, &last, waiting).await?;
+
+            // A revision is complete before the runs of its stopped schedules have ended.
+            for stopped in scaled.services.iter().filter(|row| row.replicas == 0) {
+                for_stop(
+                    context,
+                    &scaled.deployment,
+                    stopped.service.as_str(),
+                    waiting,
+                )
+                .await?;
+            }
+            Ok(())
         }
         None => for_deployment(context, &scaled.deployment, waiting).await,
     }

@@ -55,11 +55,16 @@ pub(super) async fn set(context: &Context, args: VolumeStoreArgs) -> Result<(), 
         })?;
     }
 
-    context.printer.note(&format!(
-        "Volumes are backed up to {}, with the cluster's state and images. Keep the password on \
-         another machine: without it, the backups are lost with the cluster.",
-        set.destination
-    ));
+    let place = &set.destination;
+    let summary = if args.read_only {
+        format!("Restores read from {place}. Nothing is backed up while the store is read-only.")
+    } else {
+        format!(
+            "Volumes are backed up to {place}, with the cluster's state and images. Keep the \
+             password on another machine: without it, the backups are lost with the cluster."
+        )
+    };
+    context.printer.note(&summary);
     context.printer.document(&receipt, |_| {
         match args.save_password.or(args.password_file) {
             Some(path) => format!("The password is in {}\n", path.display()),

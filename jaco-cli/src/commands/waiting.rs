@@ -4,10 +4,10 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use jaco_client::messages;
+use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::error::ErrorCode;
 use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::replica::ReplicaRow;
-use jaco_core::view::status::StatusReport;
+use jaco_core::view::status::{Status, StatusReport};
 use jaco_core::view::verdict::ChangeState;
 use tokio::time::{sleep, timeout};
 
@@ -117,15 +117,19 @@ pub(super) async fn for_stop(
     service: &str,
     args: WaitArgs,
 ) -> Result<(), Failure> {
-    let is_own = |row: &ReplicaRow| row.service.as_str() == service && !row.one_off;
-    let poll = async {
-        while read(context, deployment)
-            .await?
-            .status
-            .replicas
+    let is_running = |status: &Status| {
+        let is_scheduled = status
+            .schedules
             .iter()
-            .any(is_own)
-        {
+            .any(|job| job.service.as_str() == service);
+
+        status.replicas.iter().any(|row| {
+            let has_ended = matches!(row.state, ReplicaState::Completed | ReplicaState::Failed);
+            row.service.as_str() == service && (!row.one_off || is_scheduled && !has_ended)
+        })
+    };
+    let poll = async {
+        while is_running(&read(context, deployment).await?.status) {
             sleep(POLL_INTERVAL).await;
         }
         Ok(())

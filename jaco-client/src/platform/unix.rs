@@ -45,7 +45,8 @@ pub fn mode(file: &Metadata) -> u32 {
     file.permissions().mode() & 0o7777
 }
 
-pub(crate) fn owner(file: &Metadata) -> (u32, u32) {
+/// Returns the user and group ID of a file.
+pub fn owner(file: &Metadata) -> (u32, u32) {
     (file.uid(), file.gid())
 }
 

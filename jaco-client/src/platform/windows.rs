@@ -47,7 +47,8 @@ pub fn mode(_: &Metadata) -> u32 {
     0o755
 }
 
-pub(crate) fn owner(_: &Metadata) -> (u32, u32) {
+/// Returns the user and group ID of root, since Windows has no such IDs.
+pub fn owner(_: &Metadata) -> (u32, u32) {
     (0, 0)
 }
 

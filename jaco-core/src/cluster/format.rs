@@ -20,7 +20,7 @@
 //! release, each step the time at which it passed, and a deleted deployment is kept for a week.
 //! Volumes have generations, members can change their address, and a state can come from a store.
 //! The label `jaco.public-address` can hold a list of IPv4 and IPv6 addresses.
-//! The outcome of a write is kept for ten minutes.
+//! The outcome of a write is kept for ten minutes. A volume's own node ends its standby copy.
 
 use super::state::{ClusterState, STATE_FORMAT};
 use crate::id::NodeName;

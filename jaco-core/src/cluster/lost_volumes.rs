@@ -135,7 +135,7 @@ pub(crate) fn describe(
             position,
             format!("restore it{from} with `jaco backup restore {target}`"),
         );
-    } else if is_named && !is_outdated {
+    } else if is_named && !is_outdated && standby.is_none() {
         remedies.push(format!(
             "fill it from an archive with `jaco backup import {target} <file>`"
         ));

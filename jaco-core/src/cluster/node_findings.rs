@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::floating::FloatingStep;
 use crate::id::{DeploymentName, NodeName};
+use crate::manifest::spec::Protocol;
 use crate::time::Timestamp;
 
 /// The reason why each image is missing, by its deployment and its name.
@@ -27,6 +28,8 @@ pub enum NodeFinding {
     SavedState(Result<(), String>),
     /// It has compared the state with those in the store.
     ComparedStore(Option<StoreConflict>),
+    /// Programs on its host listen on these ports, which no deployment publishes.
+    Listens(BTreeSet<(u16, Protocol)>),
 }
 
 /// A saved state that contradicts the cluster's own.

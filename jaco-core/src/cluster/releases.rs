@@ -182,7 +182,7 @@ impl ReleaseRecord {
 
         for (name, service) in &new.spec.services {
             if let Some(before) = old.spec.services.get(name) {
-                resize(&mut record.sizes, name, before.replicas, service.replicas);
+                resize(&mut record.sizes, name, before.size(), service.size());
             }
         }
         record
@@ -201,7 +201,7 @@ pub(super) fn resize(sizes: &mut ServiceSizes, name: &ServiceName, before: u32, 
 }
 
 /// Returns the services of `new` that differ from `old` in more than the cluster's secrets.
-fn changed_versions<'a>(
+pub(super) fn changed_versions<'a>(
     old: &DeploymentSpec,
     new: &'a DeploymentSpec,
 ) -> impl Iterator<Item = &'a ServiceName> {
@@ -356,12 +356,11 @@ impl Deployment {
         )
     }
 
-    /// Returns true if a service is scaled to zero, although its files ask for replicas.
+    /// Returns true if a service is scaled to zero, although its files ask for replicas or runs.
     pub(crate) fn is_stopped(&self, name: &ServiceName) -> bool {
         let service = self.spec().services.get(name);
 
-        service.is_some_and(|service| service.replicas == 0 && service.schedule.is_none())
-            && self.declared_replicas(name) > Some(0)
+        service.is_some_and(|service| service.size() == 0) && self.declared_replicas(name) > Some(0)
     }
 
     pub(super) fn is_all_stopped(&self) -> bool {

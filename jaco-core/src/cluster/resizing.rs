@@ -21,7 +21,7 @@ pub enum RollbackScope {
     Revision,
     /// Its release. The current scales and stops stay.
     Release,
-    /// Its release and its data. Scales stay, and so do stops that leave the site running.
+    /// Its release and its data. The current scales and stops stay.
     Data,
 }
 
@@ -32,8 +32,15 @@ impl ServiceSpec {
     }
 
     /// Sets the number of replicas. A global placement ignores that number, so a stop replaces the
-    /// placement until the next start.
+    /// placement until the next start. A scheduled service only stops or starts.
     pub(super) fn set_replicas(&mut self, replicas: u32) {
+        if self.schedule.is_some() {
+            let mut extras = self.extras();
+            extras.stopped_schedule = replicas == 0;
+            self.set_extras(&extras);
+            return;
+        }
+
         if self.is_declared_global() {
             let mut extras = self.extras();
             extras.stopped_global = replicas == 0;
@@ -62,16 +69,9 @@ impl RollbackScope {
             Self::Release => as_it_ran
                 .reset(|_| true)
                 .with_sizes_of(deployment, |_, _| true),
-            Self::Data => {
-                let is_down = deployment.spec().services.iter().any(|(name, service)| {
-                    deployment.is_stopped(name)
-                        && (service.is_stateful() || deployment.is_routed(name))
-                });
-                as_it_ran
-                    .reset(|service| service.replicas == 0)
-                    .with_sizes_of(deployment, |_, _| true)
-                    .reset(|service| is_down && service.replicas == 0)
-            }
+            Self::Data => as_it_ran
+                .reset(|service| service.replicas == 0)
+                .with_sizes_of(deployment, |_, _| true),
             Self::Revision => as_it_ran,
         }
     }
@@ -129,15 +129,18 @@ impl ResizedSpec {
             let adds_writers = running.replicas > own.replicas.max(1)
                 && own.is_stateful()
                 && !(running.is_stateful() && own.volume_keys().eq(running.volume_keys()));
-            let is_scalable =
-                (running.replicas == 0 || !own.is_declared_global()) && !own.is_triggered();
+            let is_scalable = if running.size() == 0 {
+                own.schedule.is_some() || !own.is_triggered()
+            } else {
+                !own.is_declared_global() && !own.is_triggered()
+            };
 
             if is_scalable && !adds_writers && is_kept(own, size) {
                 let declared = self
                     .sizes
                     .get(&name)
-                    .map_or(own.replicas, |size| size.declared);
-                own.set_replicas(running.replicas);
+                    .map_or(own.size(), |size| size.declared);
+                own.set_replicas(running.size());
                 self.sizes.insert(name, ServiceSize { declared, ..size });
             }
         }
@@ -147,7 +150,7 @@ impl ResizedSpec {
     fn stop_added_services(&mut self, running: &DeploymentSpec) {
         for (name, service) in &mut Arc::make_mut(&mut self.spec).services {
             if !running.services.contains_key(name) {
-                resize(&mut self.sizes, name, service.replicas, 0);
+                resize(&mut self.sizes, name, service.size(), 0);
                 service.set_replicas(0);
             }
         }

@@ -95,11 +95,11 @@ fn mistake(name: &str, value: &str) -> Option<String> {
         && !name.starts_with(|first: char| first.is_ascii_digit())
         && name
             .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+            .all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte));
     if !is_valid {
         return Some(format!(
-            "variable name \"{name:.MAX_NAME$}\" must be 1 to {MAX_NAME} letters, digits or `_`, \
-             and not start with a digit"
+            "variable name \"{name:.MAX_NAME$}\" must be 1 to {MAX_NAME} letters, digits, `_`, \
+             `.` or `-`, and not start with a digit"
         ));
     }
 

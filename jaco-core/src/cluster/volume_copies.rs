@@ -234,7 +234,7 @@ pub enum CopyEvent {
     },
     /// The node removed a volume that had moved.
     MovedRemoved { volume: String },
-    /// The node deletes a standby copy that is no longer configured.
+    /// A standby copy is no longer configured, and its node may delete it.
     StandbyEnded { volume: String },
 }
 

@@ -27,6 +27,8 @@ const PLACEHOLDERS: &str = "jaco=placeholders";
 pub(super) const EDIT: &str = "jaco=edit";
 const VARIABLE_USES: &str = "jaco=variable-uses";
 const ABSENT_ENV_FILES: &str = "jaco=absent-env-files";
+const COMPOSE_VARIANTS: &str = "jaco=compose-variants";
+const HIDDEN_VARIABLES: &str = "jaco=hidden-variables";
 const DEFAULTS: &str = "jaco=defaults";
 const REOPEN: &str = "jaco=reopen";
 const BIND_OWNERS: &str = "jaco=bind-owners";
@@ -34,6 +36,7 @@ const LASTING_BINDS: &str = "jaco=lasting-binds";
 const COMPOSE_ORIGIN: &str = "jaco=compose-origin";
 
 type PromotedDigests = BTreeMap<ServiceName, Digest>;
+type NameSet = BTreeSet<String>;
 
 payloads! {
     u64, (0, 2), "the expected revision";
@@ -44,6 +47,7 @@ payloads! {
     VariableUses, (0, 3), "the list of used variables";
     AbsentEnvFiles, (0, 3), "the list of absent env files";
     OverriddenDefaults, (0, 3), "the list of variables with defaults";
+    NameSet, (0, 3), "a list of names";
     bool, (0, 2), "a flag of the apply";
     OwnersByBind, (0, 3), "the list of owners in binds";
     LastingBinds, (0, 3), "the list of binds";
@@ -63,6 +67,7 @@ pub(super) fn check(key: &str, json: &str) -> Result<(), DecodeError> {
         EDIT => check_as::<ReleaseEdit>(json),
         VARIABLE_USES => check_as::<VariableUses>(json),
         ABSENT_ENV_FILES => check_as::<AbsentEnvFiles>(json),
+        COMPOSE_VARIANTS | HIDDEN_VARIABLES => check_as::<NameSet>(json),
         DEFAULTS => check_as::<OverriddenDefaults>(json),
         PLACEHOLDERS | REOPEN => check_as::<bool>(json),
         _ if key.starts_with(RESERVED_PREFIX) => Err(DecodeError("an entry of the bundle")),
@@ -215,6 +220,36 @@ impl Bundle {
 
     pub(crate) fn absent_env_files(&self) -> AbsentEnvFiles {
         self.annotation(ABSENT_ENV_FILES)
+            .ok()
+            .flatten()
+            .unwrap_or_default()
+    }
+
+    /// Records the names of the compose files, apart from a usual one such as `compose.yaml`.
+    pub(crate) fn set_compose_variants(&mut self, names: &NameSet) {
+        self.variables.remove(COMPOSE_VARIANTS);
+        if !names.is_empty() {
+            self.annotate(COMPOSE_VARIANTS, names);
+        }
+    }
+
+    pub(crate) fn compose_variants(&self) -> NameSet {
+        self.annotation(COMPOSE_VARIANTS)
+            .ok()
+            .flatten()
+            .unwrap_or_default()
+    }
+
+    /// Records the stored variables for which a service gets another value from `.env`.
+    pub(crate) fn set_hidden_variables(&mut self, names: &NameSet) {
+        self.variables.remove(HIDDEN_VARIABLES);
+        if !names.is_empty() {
+            self.annotate(HIDDEN_VARIABLES, names);
+        }
+    }
+
+    pub(crate) fn hidden_variables(&self) -> NameSet {
+        self.annotation(HIDDEN_VARIABLES)
             .ok()
             .flatten()
             .unwrap_or_default()

@@ -4,6 +4,7 @@ use super::annotations::{self, check_as};
 use super::payload::{DecodeError, Payload, UnknownFields, payloads};
 use super::revisions::{RELEASE_KEY, TAGS_KEY, UPDATE_KEY};
 use crate::cluster::image_updates::TagRecords;
+use crate::cluster::kept_variables::RollbackTarget;
 use crate::cluster::previews::PreviewOpening;
 use crate::cluster::sources::SourceApply;
 use crate::cluster::update::UpdateRecord;
@@ -11,10 +12,12 @@ use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
 
 const OPENING_KEY: &str = "jaco=preview";
+const ROLLBACK_KEY: &str = "jaco=rollback";
 const SOURCE_KEY: &str = "jaco=source";
 
 payloads! {
     PreviewOpening, (0, 2), "the opening of the preview";
+    RollbackTarget, (0, 3), "the target of the rollback";
     SourceApply, (0, 2), "the poll of the git source";
 }
 
@@ -23,6 +26,7 @@ pub(super) fn check(bundle: &Bundle, spec: &DeploymentSpec) -> Result<(), Decode
     for (key, json) in &bundle.variables {
         match key.as_str() {
             OPENING_KEY => check_as::<PreviewOpening>(json)?,
+            ROLLBACK_KEY => check_as::<RollbackTarget>(json)?,
             SOURCE_KEY => check_as::<SourceApply>(json)?,
             // A member of version 0.2 forwards these with a stored bundle. `apply` replaces them.
             UPDATE_KEY => check_as::<UpdateRecord>(json)?,
@@ -53,10 +57,11 @@ impl Bundle {
         self.variables
             .retain(|key, json| annotations::check(key, json).is_ok());
 
-        // These files have already run with their defaults, so a restore must not fail over them.
+        // These files have already run with their values, so a restore must not fail over them.
         let mut defaults = self.defaults();
         defaults.retain(|_, is_overridden| *is_overridden);
         self.set_defaults(&defaults);
+        self.set_hidden_variables(&[].into());
     }
 
     /// Replaces a stored bundle by one with the same spec, and keeps its records.
@@ -75,6 +80,19 @@ impl Bundle {
 
     pub(crate) fn take_preview_opening(&mut self) -> Result<Option<PreviewOpening>, DecodeError> {
         self.take_annotation(OPENING_KEY)
+    }
+
+    /// Marks the apply as a rollback. [`Self::admit`] refuses this mark from a client.
+    pub(crate) fn set_rollback_target(&mut self, target: RollbackTarget) {
+        self.annotate(ROLLBACK_KEY, &target);
+    }
+
+    pub(crate) fn rollback_target(&self) -> Option<RollbackTarget> {
+        self.annotation(ROLLBACK_KEY).ok()?
+    }
+
+    pub(crate) fn remove_rollback_target(&mut self) {
+        self.variables.remove(ROLLBACK_KEY);
     }
 
     pub(crate) fn set_source_apply(&mut self, apply: &SourceApply) {

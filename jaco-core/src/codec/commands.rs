@@ -441,7 +441,7 @@ impl NodeFinding {
     pub fn command(self, state: &ClusterState, node: &NodeName) -> Option<Command> {
         // A routine report must not end the time in which an upgrade can be undone.
         let is_due = match self {
-            Self::SavedState(Ok(())) => state.has_format_3(),
+            Self::SavedState(Ok(())) | Self::Listens(_) => state.has_format_3(),
             _ => state.may_enter_format_3(),
         };
 

@@ -18,6 +18,7 @@ use crate::cluster::generations::GenerationRecord;
 use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::images::ImageGaps;
 use crate::cluster::lineage::LineageRecord;
+use crate::cluster::occupied_ports::OccupiedPorts;
 use crate::cluster::previews::PreviewRecord;
 use crate::cluster::sources::SourceRecord;
 use crate::cluster::state::ClusterState;
@@ -80,6 +81,7 @@ records! {
     Import: ImportedPart = "import";
     Lineage: LineageRecord = "lineage";
     Login: ConsoleLogin = "login";
+    OccupiedPorts: OccupiedPorts = "occupied_ports";
     Preview: PreviewRecord = "preview";
     Source: SourceRecord = "source";
     Store: StoreRecord = "store";
@@ -106,6 +108,7 @@ payloads! {
     GenerationRecord, (0, 3), "the record of outdated volumes";
     ImageGaps, (0, 3), "the record of lacking images";
     ImportedPart, (0, 3), "a part of the restored state";
+    OccupiedPorts, (0, 3), "the record of occupied ports";
     StoreRecord, (0, 3), "the record of the store";
 }
 

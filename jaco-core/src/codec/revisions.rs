@@ -31,6 +31,11 @@ impl Revision {
         self.bundle.annotation(RELEASE_KEY).ok()?
     }
 
+    /// Returns the checks of the watched tags. An unreadable record has none.
+    pub(crate) fn tag_records(&self) -> TagRecords {
+        self.read(TAGS_KEY).unwrap_or_default()
+    }
+
     /// Checks that this version can read all records of the revision.
     pub(crate) fn check_records(&self) -> Result<(), DecodeError> {
         self.read::<UpdateRecord>(UPDATE_KEY)?;
@@ -64,9 +69,8 @@ impl Deployment {
         self.change_record(number, RELEASE_KEY, |stored| *stored = record);
     }
 
-    /// Returns the checks of the watched tags. An unreadable record has none.
     pub(crate) fn tag_records(&self) -> TagRecords {
-        self.revision().read(TAGS_KEY).unwrap_or_default()
+        self.revision().tag_records()
     }
 
     pub(crate) fn store_tag_records(&mut self, records: TagRecords) {

@@ -18,6 +18,7 @@ use crate::cluster::dns_zones::{DnsAction, DnsReport};
 use crate::cluster::event_kind::EventKind;
 use crate::cluster::exposure::{ApiExposure, SingleSignOn};
 use crate::cluster::image_updates::{TagCommand, TagRecords, TagStep};
+use crate::cluster::kept_variables::RollbackTarget;
 use crate::cluster::node_findings::NodeFinding;
 use crate::cluster::operation::{Operation, RefusedCall};
 use crate::cluster::previews::{PreviewOpening, PreviewRecord};
@@ -336,6 +337,7 @@ fn every_record_of_a_revision_round_trips() {
         "basic_auth": null, "data": {"v": {"scrub": ["s"], "service": "db"}}}}"#,
     );
     round_trip::<PreviewOpening>(r#"{"instance":1, "is_new":true, "terms":"t", "transfers":[]}"#);
+    round_trip::<RollbackTarget>(r#"{"release": 1}"#);
     round_trip::<SourceApply>(r#"{"step": 1, "fingerprint": "f", "notices": ["n"]}"#);
     round_trip::<SourceCommit>(r#"{"id": "i", "dirty": true, "repository": "r"}"#);
     round_trip::<RestoreOptions>(r#"{"skips_save": true, "overwrites": true, "source": "s"}"#);

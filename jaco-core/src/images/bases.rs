@@ -9,6 +9,9 @@ use crate::error::Error;
 use crate::manifest::ServiceBuild;
 use crate::manifest::interpolate::interpolate;
 
+/// More bytes than the reference of an image has. It bounds arguments that repeat one another.
+const MAX_REFERENCE: usize = 512;
+
 impl ServiceBuild {
     /// Checks the base images in this service's Dockerfile against `all` builds of the project.
     ///
@@ -44,11 +47,15 @@ impl ServiceBuild {
 
 /// Returns the images of `FROM`, `COPY --from` and `RUN --mount`, without the file's own stages.
 fn bases(dockerfile: &str, args: &BTreeMap<String, String>) -> Vec<Reference> {
-    let mut defaults = BTreeMap::new();
-    let mut stages = BTreeSet::new();
+    let mut values = args.clone();
+    let mut is_in_stage = false;
+    let mut stages: BTreeSet<String> = BTreeSet::new();
     let mut found = Vec::new();
 
-    let lines = dockerfile.lines().map(str::trim_end);
+    let lines = dockerfile
+        .trim_start_matches('\u{feff}')
+        .lines()
+        .map(str::trim_end);
     let lines = lines.filter(|line| !line.is_empty() && !line.trim_start().starts_with('#'));
     let instructions = Vec::from_iter(lines).join("\n").replace("\\\n", "");
 
@@ -64,25 +71,42 @@ fn bases(dockerfile: &str, args: &BTreeMap<String, String>) -> Vec<Reference> {
                 .flat_map(|mount| mount.split(','))
                 .filter_map(|field| field.strip_prefix("from="))
                 .collect(),
-            "ARG" => {
-                defaults.extend(words.filter_map(|word| word.split_once('=')));
+            // Only the arguments before the first stage apply to `FROM`.
+            "ARG" if !is_in_stage => {
+                for (name, default) in words.filter_map(|word| word.split_once('=')) {
+                    if !args.contains_key(name) {
+                        let value = expand(default, &values).unwrap_or_default();
+                        values.insert(name.to_owned(), value);
+                    }
+                }
                 continue;
             }
             _ => continue,
         };
 
-        let value = |name: &str| {
-            let default = || Some(defaults.get(name)?.trim_matches(['"', '\'']));
-            args.get(name).map(String::as_str).or_else(default)
-        };
-        for image in images {
-            if let Ok(image) = interpolate(image, value)
-                && !stages.contains(image.text.as_str())
-            {
-                found.push(Reference::parse(&image.text));
+        for image in images
+            .into_iter()
+            .filter_map(|image| expand(image, &values))
+        {
+            if !stages.contains(&image) {
+                found.push(Reference::parse(&image));
             }
         }
-        stages.extend(words.nth(1).filter(|_| instruction == "FROM"));
+        if instruction == "FROM" {
+            is_in_stage = true;
+            stages.extend(words.nth(1).map(str::to_ascii_lowercase));
+        }
     }
     found
+}
+
+/// Removes the quotes of a word and fills in its arguments, unless it is too long or malformed.
+fn expand(word: &str, values: &BTreeMap<String, String>) -> Option<String> {
+    if word.len() > MAX_REFERENCE {
+        return None;
+    }
+
+    let unquoted = word.replace(['"', '\''], "");
+    let filled = interpolate(&unquoted, |name| values.get(name).map(String::as_str)).ok()?;
+    (filled.text.len() <= MAX_REFERENCE).then_some(filled.text)
 }

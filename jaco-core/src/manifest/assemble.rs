@@ -483,6 +483,7 @@ fn extras(service: &ComposeService, entry: Option<&Override>) -> ServiceExtras {
         previews: None,
         links: service.links.clone(),
         stopped_global: false,
+        stopped_schedule: false,
         host_ports: service.host_ports.clone(),
         triggers: service.job.as_ref().map(|job| job.triggers),
         image_update: entry.and_then(|entry| Some(entry.update.clone()?.value)),

@@ -1,6 +1,6 @@
 //! The facts about relative binds and their origin that travel in a bundle, next to the files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +56,9 @@ pub struct BindOwners {
     /// has only its newest files.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub times: BTreeMap<String, u64>,
+    /// The other binds that contain this one or equal it, although their paths do not show that.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) leads_into: BTreeSet<String>,
 }
 
 /// Returns true for a file that exists only because Git cannot track empty folders.
@@ -87,6 +90,12 @@ pub struct ComposeOrigin {
     /// The old host of each service that needs it, although it has no data there.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) hosts: BTreeMap<ServiceName, NodeName>,
+    /// The services without a restart policy that had exited while the rest of their stack ran.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) exited: BTreeSet<ServiceName>,
+    /// The owner and mode of each private or executable secret and config, by its `file`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) file_access: BTreeMap<String, FileAccess>,
     /// The node with its paths of the host and external volumes.
     pub(crate) node: Option<NodeName>,
 }
@@ -99,6 +108,8 @@ impl ComposeOrigin {
         self.volume_names.extend(later.volume_names);
         self.originals.extend(later.originals);
         self.hosts.extend(later.hosts);
+        self.exited.extend(later.exited);
+        self.file_access.extend(later.file_access);
         self.node = later.node;
     }
 }

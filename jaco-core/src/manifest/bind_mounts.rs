@@ -1,13 +1,18 @@
-//! Lists and changes the mounts in a bundle's compose document. A spec lacks the paths of copies.
+//! Lists the mounts in a bundle's compose document, and edits it. A spec lacks the paths of copies.
 
+use std::collections::BTreeMap;
+
+use super::bind_facts::FileAccess;
 use super::blob_source::BindKind;
 use super::bundle::{BoundAs, Bundle};
 use super::findings::Findings;
 use super::merge::{volume_source, volume_target};
 use super::paths;
 use super::spec::{DeploymentSpec, MountSource};
-use super::yaml::{self, Value, YamlNode};
+use super::yaml::{self, Mapping, Value, YamlEntry, YamlNode};
 use crate::id::ServiceName;
+
+const FILE_SECTIONS: [&str; 2] = ["secrets", "configs"];
 
 /// A mount of a bind that is data, or may become data.
 #[derive(Clone, Debug)]
@@ -117,6 +122,96 @@ pub(crate) fn remove_volume_names(bundle: &mut Bundle, keys: &[&String]) {
 
     bundle.compose.clear();
     yaml::write_json(&document, &mut bundle.compose);
+}
+
+/// Sets `restart: on-failure` for those of these services that have no restart policy.
+pub(crate) fn allow_exits(bundle: &mut Bundle, names: &[&str]) {
+    let Some(mut document) = document(bundle) else {
+        return;
+    };
+
+    for service in document.section_mut("services") {
+        let at = service.value.at;
+        let deploy = service.value.get("deploy");
+        let has_policy = service.value.get("restart").is_some()
+            || deploy.is_some_and(|deploy| deploy.get("restart_policy").is_some());
+
+        if !has_policy
+            && names.contains(&service.key.as_str())
+            && let Some(settings) = service.value.as_mapping_mut()
+        {
+            settings.set("restart", at, YamlNode::text("on-failure", at));
+        }
+    }
+
+    bundle.compose.clear();
+    yaml::write_json(&document, &mut bundle.compose);
+}
+
+/// Returns the `file` of each secret and config.
+pub(crate) fn declared_files(bundle: &Bundle) -> Vec<String> {
+    let Some(document) = document(bundle) else {
+        return Vec::new();
+    };
+
+    FILE_SECTIONS
+        .into_iter()
+        .flat_map(|section| document.section(section))
+        .filter_map(|entry| file_of(entry).map(str::to_owned))
+        .collect()
+}
+
+/// Sets the owner and mode of the secrets and configs with these files, unless a service sets any.
+pub(crate) fn set_file_access(bundle: &mut Bundle, files: &BTreeMap<String, FileAccess>) {
+    let Some(mut document) = document(bundle) else {
+        return;
+    };
+
+    for section in FILE_SECTIONS {
+        let by_name: BTreeMap<String, FileAccess> = document
+            .section(section)
+            .iter()
+            .filter_map(|entry| Some((entry.key.clone(), *files.get(file_of(entry)?)?)))
+            .collect();
+
+        for service in document.section_mut("services") {
+            let list = service.value.get_mut(section).map(|list| &mut list.value);
+            if let Some(Value::Sequence(entries)) = list {
+                for entry in entries {
+                    if let Some(settings) = with_access(entry, &by_name) {
+                        entry.value = Value::Mapping(settings);
+                    }
+                }
+            }
+        }
+    }
+
+    bundle.compose.clear();
+    yaml::write_json(&document, &mut bundle.compose);
+}
+
+/// Returns the long form of a service's secret or config, if it lacks the access in `by_name`.
+fn with_access(entry: &YamlNode, by_name: &BTreeMap<String, FileAccess>) -> Option<Mapping> {
+    let source = entry.get("source").unwrap_or(entry);
+    let access = by_name.get(source.as_text()?)?;
+
+    let mut settings = entry.as_mapping().cloned().unwrap_or_default();
+    settings.set("source", entry.at, source.clone());
+    for (key, value) in [
+        ("uid", access.uid.to_string()),
+        ("gid", access.gid.to_string()),
+        ("mode", format!("0{:o}", access.mode)),
+    ] {
+        if settings.get(key).is_some() {
+            return None;
+        }
+        settings.set(key, entry.at, YamlNode::text(value, entry.at));
+    }
+    Some(settings)
+}
+
+fn file_of(declared: &YamlEntry) -> Option<&str> {
+    declared.value.get("file")?.as_text()
 }
 
 fn document(bundle: &Bundle) -> Option<YamlNode> {

@@ -1,13 +1,13 @@
 //! Reads and changes the compose document of a resolved bundle, without its files.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::blob::Content;
 use super::bounds::MAX_EXPANDED;
 use super::bundle::Bundle;
 use super::findings::Findings;
 use super::placeholders::is_opaque;
-use super::variable_uses::{EnvStandIn, StoredValues, ValueTemplate, needs_files};
+use super::variable_uses::{EnvStandIn, StoredValues, ValueTemplate, VariableUses, needs_files};
 use super::yaml::{self, Value, YamlNode};
 use crate::error::Error;
 use crate::hash::sha256_hex;
@@ -57,7 +57,7 @@ impl Bundle {
         &mut self,
         values: &StoredValues,
     ) -> Result<Vec<String>, Error> {
-        let (Some(mut uses), Some(mut document)) = (self.variable_uses(), self.document()) else {
+        let Some(mut uses) = self.variable_uses() else {
             let message = "this release has no record of its variables; list `cluster` under \
                            `environment` in jaco.yaml, and deploy the files once";
             return Err(Error::invalid("variables", message));
@@ -66,6 +66,112 @@ impl Bundle {
         if let Some(name) = pending.intersection(&uses.need_files).next() {
             return Err(needs_files(name));
         }
+
+        self.interpolate_again(&uses, &pending, values)?;
+
+        let mut blobs = Vec::new();
+        for name in &pending {
+            if let Some(hash) = self.variables.get_mut(name) {
+                let value = values.get(name).ok_or_else(|| needs_files(name))?;
+                *hash = sha256_hex(value.as_bytes());
+                self.contents
+                    .insert(hash.clone(), Content::detached(value.len() as u64));
+                blobs.push(value.clone());
+            }
+        }
+
+        uses.set_values(values);
+        self.set_variable_uses(Some(&uses));
+        Ok(blobs)
+    }
+
+    /// Gives an older release the values that `running` has from the cluster's variables, since the
+    /// old ones may have leaked. Returns the names of those that differed.
+    ///
+    /// A variable that is part of the code in both releases keeps its old value.
+    pub(crate) fn keep_variables_of(&mut self, running: &Self) -> Result<BTreeSet<String>, Error> {
+        let (Some(mut uses), Some(newer)) = (self.variable_uses(), running.variable_uses()) else {
+            return Ok(BTreeSet::new());
+        };
+        let old = uses.hashes();
+        let new = newer.hashes();
+
+        let mut kept = BTreeSet::new();
+        for (name, hash) in &new {
+            if uses.reads(name)
+                && old.get(name).and_then(Option::as_ref) != hash.as_ref()
+                && (uses.is_passed_on(name) || newer.is_passed_on(name))
+            {
+                uses.set_hash(name, hash.as_ref());
+                kept.insert(name.clone());
+            }
+        }
+        if kept.is_empty() {
+            return Ok(kept);
+        }
+
+        // Each bundle lists the stored values that occur in its document, for their redaction.
+        let known: BTreeMap<String, String> = [self.secret_values(), running.secret_values()]
+            .into_iter()
+            .flatten()
+            .chain([String::new()])
+            .map(|value| (sha256_hex(value.as_bytes()), value))
+            .collect();
+        let hashes = uses.hashes();
+        let values: StoredValues = hashes
+            .iter()
+            .filter_map(|(name, hash)| Some((name.clone(), known.get(hash.as_ref()?)?.clone())))
+            .collect();
+        let is_unknown = |name: &String| {
+            hashes.get(name).is_some_and(Option::is_some) && !values.contains_key(name)
+        };
+
+        for name in &kept {
+            let lacks_value = uses.supplied.contains_key(name) && is_unknown(name)
+                || uses
+                    .templates_with(name)
+                    .flat_map(|template| template.fallbacks.keys())
+                    .any(is_unknown);
+            if lacks_value || !uses.is_passed_on(name) {
+                return Err(cannot_keep(name));
+            }
+
+            if let Some(mounted) = self.variables.get_mut(name) {
+                let hash = new[name].as_ref().ok_or_else(|| cannot_keep(name))?;
+                let content = running
+                    .contents
+                    .get(hash)
+                    .cloned()
+                    .or_else(|| Some(Content::of(values.get(name)?.clone().into_bytes())))
+                    .ok_or_else(|| cannot_keep(name))?;
+
+                mounted.clone_from(hash);
+                self.contents.insert(hash.clone(), content);
+            }
+        }
+        self.interpolate_again(&uses, &kept, &values)
+            .map_err(|_| cannot_keep(&Vec::from_iter(kept.clone()).join(", ")))?;
+
+        if hashes
+            .iter()
+            .all(|(name, hash)| new.get(name) == Some(hash))
+        {
+            uses.basis = newer.basis;
+        }
+        self.set_variable_uses(Some(&uses));
+        Ok(kept)
+    }
+
+    /// Writes the values of the `pending` variables into the document, and has them redacted.
+    fn interpolate_again(
+        &mut self,
+        uses: &VariableUses,
+        pending: &BTreeSet<String>,
+        values: &StoredValues,
+    ) -> Result<(), Error> {
+        let mut document = self
+            .document()
+            .ok_or_else(|| Error::internal("the stored compose document is malformed"))?;
 
         let mut bytes = 0;
         let mut count = |added: usize| {
@@ -100,24 +206,11 @@ impl Bundle {
         }
         self.set_document(&document);
 
-        let mut blobs = Vec::new();
-        for name in &pending {
-            if let Some(hash) = self.variables.get_mut(name) {
-                let value = values.get(name).ok_or_else(|| needs_files(name))?;
-                *hash = sha256_hex(value.as_bytes());
-                self.contents
-                    .insert(hash.clone(), Content::detached(value.len() as u64));
-                blobs.push(value.clone());
-            }
-        }
-
         let known = self.secret_values();
         let added = pending.iter().filter_map(|name| values.get(name));
         self.set_secret_values(&known.iter().chain(added).map(String::as_str).collect());
 
-        uses.set_values(values);
-        self.set_variable_uses(Some(&uses));
-        Ok(blobs)
+        Ok(())
     }
 
     /// Returns the variables that a file or a command set in `old`, and that now get their default.
@@ -206,6 +299,16 @@ fn supply(
         None => drop(environment.remove(name)),
     }
     Some(())
+}
+
+fn cannot_keep(names: &str) -> Error {
+    let message = format!(
+        "the earlier release cannot take the current value of {names}; choose another one from \
+         `jaco history`, or first return to its value with `jaco env set --apply` (`jaco history \
+         --diff --show-secrets` compares values)"
+    );
+
+    Error::invalid("variables", message)
 }
 
 fn refusal(name: &str, template: &ValueTemplate) -> Error {

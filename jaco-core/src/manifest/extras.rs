@@ -62,6 +62,9 @@ pub struct ServiceExtras {
     /// True while a global service is stopped. It is then a spread service without replicas.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) stopped_global: bool,
+    /// True while a scheduled service is stopped. Its runs are then skipped.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) stopped_schedule: bool,
 }
 
 /// The `triggers` of a job, apart from its schedule.
@@ -123,6 +126,15 @@ impl PreviewData {
 }
 
 impl ServiceSpec {
+    /// Returns the number that a scale sets: the replicas, or 1 for a schedule that is not stopped.
+    pub(crate) fn size(&self) -> u32 {
+        if self.schedule.is_some() {
+            u32::from(!self.extras().stopped_schedule)
+        } else {
+            self.replicas
+        }
+    }
+
     /// Returns true if the service has a container for each run, and no replicas.
     pub(crate) fn is_triggered(&self) -> bool {
         self.schedule.is_some() || self.extras().triggers.is_some()

@@ -75,7 +75,11 @@ pub(crate) fn fill(mut bundle: Bundle, values: &BTreeMap<String, String>) -> Opt
         let mut filled = format!("{kept}{}", parts.next()?);
 
         for part in parts {
-            let (name, tail) = part.split_once('.').unwrap_or((part, ""));
+            // A name with a dot cannot be interpolated, so it is always the complete value.
+            let (name, tail) = match part.strip_suffix('.') {
+                Some(name) if values.contains_key(name) => (name, ""),
+                _ => part.split_once('.').unwrap_or((part, "")),
+            };
             let value = values.get(name).map_or("", String::as_str);
             findings.charge_budget(Size::bytes(value.len()), at)?;
             filled.extend([value, tail]);

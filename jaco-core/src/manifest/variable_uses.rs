@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::interpolate::interpolate;
+use super::placeholders::is_opaque;
 use super::spec::ServiceSpec;
 use crate::error::Error;
 use crate::hash::sha256_hex;
@@ -102,6 +103,43 @@ impl VariableUses {
     /// Returns true if a stored variable of this name has an effect.
     pub(crate) fn reads(&self, name: &str) -> bool {
         self.read.contains_key(name) || self.is_supplied(name)
+    }
+
+    /// Returns the hash of each value in the document, or `None` for a variable that was unset.
+    pub(super) fn hashes(&self) -> BTreeMap<String, Option<String>> {
+        let supplied = self
+            .supplied
+            .iter()
+            .map(|(name, hash)| (name.clone(), Some(hash.clone())));
+
+        supplied.chain(self.read.clone()).collect()
+    }
+
+    /// Records that the document has another value of a variable.
+    pub(super) fn set_hash(&mut self, name: &str, hash: Option<&String>) {
+        if let Some(read) = self.read.get_mut(name) {
+            *read = hash.cloned();
+        }
+
+        self.supplied.remove(name);
+        if let Some(hash) = hash.filter(|_| self.is_supplied(name)) {
+            self.supplied.insert(name.to_owned(), hash.clone());
+        }
+    }
+
+    /// Returns true if a variable is only passed to containers. Otherwise it is part of the code,
+    /// like the tag of an image.
+    pub(super) fn is_passed_on(&self, name: &str) -> bool {
+        !self.need_files.contains(name)
+            && self.templates_with(name).all(|template| {
+                is_opaque(&Vec::from_iter(template.path.iter().map(String::as_str)))
+            })
+    }
+
+    pub(super) fn templates_with(&self, name: &str) -> impl Iterator<Item = &ValueTemplate> {
+        self.templates
+            .iter()
+            .filter(move |template| template.fallbacks.contains_key(name))
     }
 
     fn is_supplied(&self, name: &str) -> bool {

@@ -55,10 +55,11 @@ impl<'a> Comparison<'a> {
                 );
                 differences.extend(changed_variables(container, service));
                 differences.extend(opened_port(container, spec, service));
+                this.obstacles.extend(failing_check(container));
+                this.check_neighbours(container, service);
                 if is_running && !container.is_running && !service.may_complete() {
                     this.notices.insert(format!(
-                        "{} is stopped, and will be kept running; if it is meant to exit, set \
-                         `restart: on-failure`",
+                        "{} is stopped, and will be started",
                         container.service
                     ));
                 }
@@ -71,6 +72,17 @@ impl<'a> Comparison<'a> {
                 "{}: {ALIGN_FILES}",
                 Vec::from_iter(differences).join(", ")
             ));
+        }
+
+        for (name, containers) in stack.by_service() {
+            if let Some(service) = spec.services.get(name)
+                && containers.len() > service.replicas.max(1) as usize
+            {
+                this.notices.insert(format!(
+                    "{name} has {} containers, and the files ask for fewer; `scale` keeps them",
+                    containers.len()
+                ));
+            }
         }
 
         if stack.containers.is_empty() && stack.deployed.services.is_empty() {
@@ -126,6 +138,42 @@ impl<'a> Comparison<'a> {
             self.notices.insert(format!(
                 "the proxy {service} is stopped, and does not move in"
             ));
+        }
+    }
+
+    /// Checks for containers outside the stack that share a Docker network with a service, such as
+    /// a common database. A network that the files have dropped is no longer needed.
+    fn check_neighbours(&mut self, container: &ComposeContainer, service: &ServiceSpec) {
+        for network in &container.networks {
+            let is_joined = service
+                .networks
+                .keys()
+                .filter_map(|name| self.spec.networks.get(name))
+                .any(|joined| joined.shared.as_ref() == Some(network));
+            let remedy = if is_joined {
+                "stop them until they move in too, or use published ports and drop that network \
+                 from the services' `networks`"
+            } else if self.stack.networks.contains(network) {
+                "stop them until they move in too, or use published ports and run `docker \
+                 network disconnect` for them"
+            } else {
+                continue;
+            };
+
+            let neighbours: Vec<&str> = self
+                .stack
+                .others
+                .iter()
+                .filter(|other| other.is_running && other.networks.contains(network))
+                .map(|other| other.name.as_str())
+                .collect();
+            if !neighbours.is_empty() {
+                self.obstacles.insert(format!(
+                    "it would be cut off from containers on the Docker network {network} ({}): \
+                     {remedy}",
+                    neighbours.join(", ")
+                ));
+            }
         }
     }
 
@@ -191,14 +239,14 @@ impl<'a> Comparison<'a> {
             for mount in &other.mounts {
                 let name = &other.name;
                 let is_shared = mount.volume.as_ref() == volume
-                    && (volume.is_some() || is_inside(&mount.source, &folder));
+                    && (volume.is_some() || self.stack.leads_into(&mount.source, &folder));
 
                 if is_shared {
                     self.obstacles.insert(format!(
                         "the container {name} mounts {key} too, and would not get the copy: \
                          {remedy}, or remove that container"
                     ));
-                } else if volume.is_none() && is_inside(&folder, &mount.source) {
+                } else if volume.is_none() && self.stack.leads_into(&folder, &mount.source) {
                     self.notices.insert(format!(
                         "the container {name} will not see later changes of {key}"
                     ));
@@ -213,14 +261,14 @@ impl<'a> Comparison<'a> {
 
         for (name, service) in &self.spec.services {
             for (path, _) in self.spec.host_mounts(service) {
-                if is_inside(&path, &folder)
+                if self.stack.leads_into(&path, &folder)
                     || is_inside(&path, &self.stack.folder) && overlaps(&path, &folder)
                 {
                     self.obstacles.insert(format!(
                         "{path} of {name} would not show the copy of {key}: make both paths \
                          relative, or both absolute"
                     ));
-                } else if overlaps(&path, &folder) {
+                } else if self.stack.leads_into(&folder, &path) {
                     self.notices.insert(format!(
                         "{path} of {name} will not show later changes of {key}"
                     ));
@@ -253,6 +301,17 @@ fn former_folder(container: &ComposeContainer, spec: &DeploymentSpec) -> Option<
             "{name} was started in {folder}, which no longer exists: if it belongs to this \
              project, run `docker compose -p {project} up -d --force-recreate` here, and \
              otherwise stop it during the move"
+        )
+    })
+}
+
+/// Describes a failing health check, which docker compose tolerates and a deploy would wait for.
+fn failing_check(container: &ComposeContainer) -> Option<String> {
+    (container.is_running && container.is_unhealthy).then(|| {
+        format!(
+            "{} is unhealthy, and would get no requests: correct its `healthcheck` or set \
+             `disable: true` there, and run `docker compose up -d`",
+            container.service
         )
     })
 }

@@ -143,17 +143,32 @@ pub fn plan(
         .containers
         .iter()
         .any(|container| container.is_running);
-    let mut imports = Vec::new();
-    for (key, volume) in &sources {
-        let mut rows = existing.volumes.iter();
-        if rows.any(|row| {
+    let is_in_cluster = |key: &str| {
+        existing.volumes.iter().any(|row| {
             row.deployment == *name
                 && is_same_path(split_sibling(&row.volume).0, split_sibling(key).0)
-        }) {
-            if is_running || is_requested {
-                obstacles.push(format!(
-                    "the cluster has its own {key}: run `jaco volume remove {name}/{key}`"
-                ));
+        })
+    };
+
+    // A small bind is not imported, but an earlier deployment may have left writes to it.
+    for row in existing
+        .volumes
+        .iter()
+        .filter(|row| is_running && row.deployment == *name)
+    {
+        let bound = bundle.binds.get(&row.volume);
+        if bound.is_some_and(|bound| bound.kind == BindKind::Config && !bound.is_chosen)
+            && stack.deployed.services.is_empty()
+        {
+            obstacles.push(second_history(spec, &row.volume));
+        }
+    }
+
+    let mut imports = Vec::new();
+    for (key, volume) in &sources {
+        if is_in_cluster(key) {
+            if is_running || is_requested || stack.has_returned {
+                obstacles.push(second_history(spec, key));
             }
         } else if let Some(node) = node_for(spec, key, stack, inventory, existing) {
             let inner = sources
@@ -207,10 +222,20 @@ pub fn plan(
                 .collect(),
             originals: originals(bundle, stack, &sources),
             hosts: stack.hosts(spec),
+            exited: stack.exited(),
+            file_access: stack.file_access.clone(),
             node: stack.node.clone().filter(|_| has_host_data),
             ..stack.hostnames()
         },
     })
+}
+
+fn second_history(spec: &DeploymentSpec, key: &str) -> String {
+    format!(
+        "the cluster has its own {key}, which --start-empty keeps: only if the data on this \
+         machine is newer, run `jaco volume remove {}/{key}`",
+        spec.name
+    )
 }
 
 /// Keeps a folder a volume if it was empty for the plan, and got text before the stack stopped.
@@ -226,16 +251,28 @@ pub fn keep_imported_kinds(planned: &Bundle, last: &mut Bundle) {
 pub fn are_imports_unused(events: &[Event], deployment: &str, began_at: u64) -> bool {
     let has = |kind| {
         events.iter().any(|event| {
-            event.kind == kind
-                && event.index > began_at
-                && event
-                    .payload
-                    .get("deployment")
-                    .is_some_and(|name| name == deployment)
+            event.kind == kind && event.index > began_at && concerns(event, deployment)
         })
     };
 
     has(EventType::VolumeRestore) && !has(EventType::Apply) && !has(EventType::Delete)
+}
+
+/// Returns true if the audit log has an import for a deployment, and no later deletion of it.
+pub fn has_import_since_deletion(events: &[Event], deployment: &str) -> bool {
+    events
+        .iter()
+        .filter(|event| matches!(event.kind, EventType::VolumeRestore | EventType::Delete))
+        .filter(|event| concerns(event, deployment))
+        .max_by_key(|event| event.index)
+        .is_some_and(|event| event.kind == EventType::VolumeRestore)
+}
+
+fn concerns(event: &Event, deployment: &str) -> bool {
+    event
+        .payload
+        .get("deployment")
+        .is_some_and(|name| name == deployment)
 }
 
 /// Checks the target of `jaco volume import` against the project's files.

@@ -1,6 +1,6 @@
 //! Lays out a folder in which docker compose runs a deployment with its current data.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::deployment::ReplicaState;
 use crate::cluster::volumes::split_sibling;
@@ -13,6 +13,7 @@ use crate::manifest::spec::{DeploymentSpec, MountSource, Placement};
 use crate::view::changes::{Change, ChangeAction};
 use crate::view::status::Status;
 use crate::view::volume::{VolumeList, VolumeRow};
+use crate::volumes::bind_layout::below;
 
 pub use super::compose_file::{adapt, keep_sizes};
 
@@ -134,6 +135,8 @@ pub fn notices(spec: &DeploymentSpec) -> Vec<String> {
 
 /// Returns the volumes to copy, each before those inside it. `running` is the list from before the
 /// deployment was stopped, which shows the current one of several volumes with the same name.
+/// `mounted` has the keys of the deployment's volumes, including nested binds that the files no
+/// longer name.
 ///
 /// # Errors
 ///
@@ -141,6 +144,7 @@ pub fn notices(spec: &DeploymentSpec) -> Vec<String> {
 pub fn exports(
     bundle: &Bundle,
     spec: &DeploymentSpec,
+    mounted: &BTreeSet<String>,
     list: &VolumeList,
     running: &VolumeList,
 ) -> Result<Vec<PlannedExport>, Error> {
@@ -179,7 +183,7 @@ pub fn exports(
             .map(|old| old.used_by.clone())
             .unwrap_or_default()
     };
-    let mut exports = Vec::new();
+    let mut exports: Vec<PlannedExport> = Vec::new();
     for (key, mut rows) in by_key {
         if rows.len() > 1 {
             rows.retain(|row| !users(row).is_empty());
@@ -198,13 +202,22 @@ pub fn exports(
                 is_same_path(path, key) && matches!(&files[..], [file] if file.path.is_empty())
             });
         let folder = if is_file { MOVED_FILES } else { MOVED_VOLUMES };
+        let place = if key.starts_with("./") {
+            (is_bind || mounted.contains(key)).then(|| key.to_owned())
+        } else if mounted.contains(key) && !is_file {
+            exports
+                .iter()
+                .find_map(|outer| Some(format!("{}/{}", outer.path, below(key, &outer.key)?)))
+        } else {
+            None
+        };
 
         for (number, row) in (1..).zip(&rows) {
             exports.push(PlannedExport {
                 row: (*row).clone(),
-                path: match number {
-                    1 if is_bind && key.starts_with("./") => key.to_owned(),
-                    1 => format!("{folder}{}", folder_name(key)),
+                path: match (number, &place) {
+                    (1, Some(place)) => place.clone(),
+                    (1, None) => format!("{folder}{}", folder_name(key)),
                     _ => format!("{folder}{}.{number}", folder_name(key)),
                 },
                 is_file,

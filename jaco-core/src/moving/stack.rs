@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::{NodeName, ServiceName};
 use crate::images::{Digest, Reference};
-use crate::manifest::bind_facts::{ComposeOrigin, is_generated_hostname};
+use crate::manifest::bind_facts::{ComposeOrigin, FileAccess, is_generated_hostname};
+use crate::manifest::bind_mounts;
+use crate::manifest::bundle::Bundle;
 use crate::manifest::paths;
 use crate::manifest::spec::{DeploymentSpec, PullPolicy};
 use crate::manifest::storage::is_inside;
@@ -19,13 +21,21 @@ pub struct ComposeStack {
     pub others: Vec<ComposeContainer>,
     /// The Docker name of each volume, by its key in the compose file.
     pub volumes: BTreeMap<String, String>,
+    /// The Docker networks that the project has created.
+    pub networks: BTreeSet<String>,
     /// The node that the client's machine is, if it is one.
     pub node: Option<NodeName>,
     /// The absolute path of the project, as docker compose has spelled it.
     pub folder: String,
     /// The user's home directory.
     pub home: String,
+    /// True if the project has moved in or out before, and nothing was imported since its
+    /// deployment was deleted. Either side may then have the newer data.
+    pub has_returned: bool,
     pub(super) deployed: DeployedParts,
+    /// The mounted paths of this machine, each with its symbolic links resolved.
+    real_paths: BTreeMap<String, String>,
+    pub(super) file_access: BTreeMap<String, FileAccess>,
 }
 
 /// A container on the client's machine.
@@ -44,6 +54,8 @@ pub struct ComposeContainer {
     pub number: u64,
     pub hostname: String,
     pub is_running: bool,
+    /// True if its health check has failed too often. Docker also reports that after a stop.
+    pub is_unhealthy: bool,
     /// Its restart policy as `docker update` takes it, such as `on-failure:3`.
     pub restart: String,
     /// The ports that it publishes on the host.
@@ -51,6 +63,8 @@ pub struct ComposeContainer {
     /// Those of them that it publishes only on a loopback address.
     pub loopback_ports: BTreeSet<u16>,
     pub mounts: Vec<ComposeMount>,
+    /// The names of its Docker networks.
+    pub networks: BTreeSet<String>,
     pub environment: BTreeMap<String, String>,
     /// The name of its image in the compose file.
     pub image: String,
@@ -131,6 +145,50 @@ impl ComposeStack {
         runs_twice
     }
 
+    /// Records where the paths lead that the files and the other containers mount.
+    pub fn resolve_links(
+        &mut self,
+        bundle: &Bundle,
+        spec: &DeploymentSpec,
+        real_path: impl Fn(&str) -> Option<String>,
+    ) {
+        let mut mounted = BTreeSet::from_iter(bundle.binds.keys().map(|bind| self.locate(bind)));
+        for service in spec.services.values() {
+            mounted.extend(spec.host_mounts(service).map(|(path, _)| path));
+        }
+        for other in &self.others {
+            mounted.extend(other.mounts.iter().map(|mount| mount.source.clone()));
+        }
+
+        self.real_paths = mounted
+            .into_iter()
+            .filter(|path| path.starts_with('/'))
+            .filter_map(|path| real_path(&path).map(|real| (path, real)))
+            .collect();
+    }
+
+    /// Records the private and the executable secrets and configs of a stack that has run here.
+    /// docker compose mounts the files themselves, and many programs reject a readable key.
+    pub fn read_file_access(&mut self, bundle: &Bundle, read: impl Fn(&str) -> Option<FileAccess>) {
+        let has_run = !self.containers.is_empty() || !self.volumes.is_empty();
+        if !has_run || !self.deployed.services.is_empty() {
+            return;
+        }
+
+        self.file_access = bind_mounts::declared_files(bundle)
+            .into_iter()
+            .filter_map(|path| read(&self.locate(&path)).map(|access| (path, access)))
+            .filter(|(_, access)| access.mode & 0o004 == 0 || access.mode & 0o111 != 0)
+            .collect();
+    }
+
+    /// Returns true if a path is in a folder, as it is written or through symbolic links.
+    pub(super) fn leads_into(&self, path: &str, folder: &str) -> bool {
+        let real = self.real_paths.get(path).zip(self.real_paths.get(folder));
+
+        is_inside(path, folder) || real.is_some_and(|(path, folder)| is_inside(path, folder))
+    }
+
     /// Returns the path on this machine of a bind in the compose file.
     pub(super) fn locate(&self, bind: &str) -> String {
         match bind.strip_prefix('~') {
@@ -146,6 +204,18 @@ impl ComposeStack {
             .filter_map(|container| spec.services.get_key_value(container.service.as_str()))
             .filter(|(_, service)| spec.needs_its_host(service))
             .filter_map(|(name, _)| Some((name.clone(), self.node.clone()?)))
+            .collect()
+    }
+
+    /// Returns the services without a restart policy that have exited while others still run.
+    pub(super) fn exited(&self) -> BTreeSet<ServiceName> {
+        let is_running = self.containers.iter().any(|container| container.is_running);
+
+        self.containers
+            .iter()
+            .filter(|container| is_running && !container.is_running)
+            .filter(|container| matches!(container.restart.as_str(), "" | "no"))
+            .map(|container| container.service.as_str().into())
             .collect()
     }
 

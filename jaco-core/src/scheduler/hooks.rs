@@ -89,7 +89,10 @@ fn has_its_data(deployment: &Deployment, owner: &ServiceName) -> bool {
     spec.used_by_migration(owner)
         .into_iter()
         .filter(|name| {
-            spec.services[*name].is_stateful() && deployment.declared_replicas(name) > Some(0)
+            let service = &spec.services[*name];
+            service.is_stateful()
+                && !service.is_triggered()
+                && deployment.declared_replicas(name) > Some(0)
         })
         .all(|name| {
             deployment

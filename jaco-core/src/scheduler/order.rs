@@ -6,6 +6,7 @@ use crate::cluster::deployment::{Deployment, Phase};
 use crate::cluster::files::bind;
 use crate::cluster::kept_data::keeps_data;
 use crate::cluster::state::ClusterState;
+use crate::cluster::written_binds;
 use crate::id::ServiceName;
 use crate::manifest::spec::{DeploymentSpec, ServiceKind, ServiceSpec};
 
@@ -19,6 +20,29 @@ pub(super) fn has_unnamed_volume(
     let mut seen = replicas.flat_map(|replica| &replica.observed.volumes);
 
     spec.declares_unnamed_volume() || seen.any(|path| spec.keeps(path))
+}
+
+/// Returns the path of a copy that must not get a second writer, even before its first write.
+///
+/// Many programs read their state at the start and save it when they stop. A replacement that
+/// started earlier would later overwrite that state with the old one. Files that ask for several
+/// replicas, a canary or an order have settled the question.
+pub(super) fn exclusive_copy(
+    deployment: &Deployment,
+    name: &ServiceName,
+    spec: &ServiceSpec,
+) -> Option<String> {
+    if spec.replicas > 1 || spec.update.order.is_some() {
+        return None;
+    }
+
+    let mut copies = written_binds::lasting(&deployment.revision().bundle, name, spec);
+    spec.container
+        .mounts
+        .iter()
+        .filter(|mount| !mount.read_only && written_binds::is_copy(mount))
+        .find_map(|mount| copies.remove(&mount.target))
+        .filter(|_| spec.extras().rollout.canary.is_none())
 }
 
 /// Returns a notice for each running service that `spec` replaces with a gap, or with two
@@ -35,6 +59,15 @@ pub fn update_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String
     });
 
     let notices = replaced.filter_map(|(name, service)| {
+        let volumes = state.volumes.get(&spec.name);
+        let written = written_binds::of_service(volumes, deployment, (name, service));
+        if let Some(bind) = written.first().filter(|_| !service.is_stateful()) {
+            return Some(format!(
+                "{name} stops before its replacement starts, because {} has been written",
+                bind.path
+            ));
+        }
+
         let is_unnamed = has_unnamed_volume(deployment, name, service)
             || !service.is_stateful() && keeps_data(state, &spec.name, name, service);
 
@@ -46,7 +79,12 @@ pub fn update_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String
                 "the old and the new container of {name} use its volumes at the same time, \
                  because it sets `order: start-first`"
             )),
-            None => None,
+            None => exclusive_copy(deployment, name, service).map(|path| {
+                format!(
+                    "{name} stops before its replacement starts, because it can write to {path}; \
+                     if it only reads that bind, `:ro` avoids the gap"
+                )
+            }),
         }
     });
     notices.chain(stage_notices(state, spec)).collect()

@@ -1,20 +1,21 @@
 //! Resolves the manifests of a commit. Without a checkout, no path leads to a node's files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::files::{CommitFiles, reject_lfs_pointer};
 use crate::cluster::sources::GitSource;
 use crate::error::{Error, Span, Violation};
 use crate::hash::sha256_hex;
 use crate::images::Reference;
+use crate::manifest::bind_facts::is_placeholder;
 use crate::manifest::bounds::MAX_CONTENTS;
 use crate::manifest::inputs::ProjectInputs;
 use crate::manifest::project_files::{COMPOSE_NAMES, FileError, ListedFile, ProjectFiles};
 use crate::manifest::redact::fingerprinted_variables;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{
-    self, Builds, Bundle, Notice, ResolveRequest, Resolved, ServiceBuild, Source, decode_text,
-    paths,
+    self, BindKind, Builds, Bundle, Notice, ResolveRequest, Resolved, ServiceBuild, Source,
+    decode_text, paths,
 };
 
 const MAX_NOTICES: usize = 20;
@@ -33,6 +34,8 @@ pub(crate) struct ResolvedCommit {
     pub(crate) notices: Vec<String>,
     /// The images that the source's builder must provide. Only [`Builds::Assumed`] has any.
     pub(crate) builds: Vec<ServiceBuild>,
+    /// The binds of the kind `data` that have committed files, which no volume gets.
+    pub(crate) committed_data: Vec<String>,
 }
 
 /// Resolves the manifests of a commit. `variables` are those of `jaco env`.
@@ -46,6 +49,7 @@ pub(crate) fn resolve(
     let mut project = CommitProject {
         commit,
         builds,
+        directory: String::new(),
         inputs: ProjectInputs {
             commit: Some(commit.id().to_owned()),
             cluster: Some(variables.clone()),
@@ -59,13 +63,22 @@ pub(crate) fn resolve(
             require_versioned_images(&bundle, &spec)?;
         }
 
-        let notices = project.public_notices(source, &resolved.notices)?;
+        let committed_data = project.committed_data(&bundle);
+        let mut notices = project.public_notices(source, &resolved.notices)?;
+        notices.extend(committed_data.iter().take(MAX_NOTICES).map(|path| {
+            format!(
+                "{path:.MAX_NOTICE_LENGTH$} is a volume, so commits do not change its files; copy \
+                 them with `jaco cp`, or build them into the image"
+            )
+        }));
+
         return Ok(ResolvedCommit {
             fingerprint: fingerprint(&bundle, variables),
             bundle,
             spec,
             notices,
             builds,
+            committed_data,
         });
     }
 
@@ -144,6 +157,8 @@ fn place(file: &str, span: Option<Span>) -> String {
 struct CommitProject<'a> {
     commit: &'a dyn CommitFiles,
     builds: Builds<'a>,
+    /// The directory of the first compose file, once that has been found.
+    directory: String,
     inputs: ProjectInputs,
 }
 
@@ -168,6 +183,8 @@ impl CommitProject<'_> {
             .iter()
             .map(|path| self.manifest(path))
             .collect::<Result<_, _>>()?;
+        paths::parent(&compose[0].name).clone_into(&mut self.directory);
+
         let request = ResolveRequest {
             jaco: &jaco,
             compose: &compose[0],
@@ -193,6 +210,36 @@ impl CommitProject<'_> {
             }
         }
         Ok((resolved, Vec::new()))
+    }
+
+    /// Returns the binds of the kind `data` that have files. A file belongs to its innermost bind.
+    fn committed_data(&self, bundle: &Bundle) -> Vec<String> {
+        let located: BTreeMap<String, &String> = bundle
+            .binds
+            .keys()
+            .map(|bind| (paths::join(&self.directory, bind), bind))
+            .collect();
+
+        let mut found = BTreeSet::new();
+        for path in self.commit.entries().keys() {
+            // Each pair is a possible bind, and the path of the file below it.
+            let folders = path
+                .rmatch_indices('/')
+                .map(|(slash, _)| (&path[..slash], &path[slash + 1..]));
+            let innermost = std::iter::once((path.as_str(), ""))
+                .chain(folders)
+                .chain([(".", path.as_str())])
+                .find_map(|(bind, rest)| Some((*located.get(bind)?, rest)));
+
+            // A deeper placeholder stands for a folder that the service expects.
+            if let Some((bind, rest)) = innermost
+                && bundle.binds[bind].kind == BindKind::Data
+                && !is_placeholder(rest)
+            {
+                found.insert(bind);
+            }
+        }
+        found.into_iter().cloned().collect()
     }
 
     /// Returns the notices as every reader may see them. One that is the same with other values of
@@ -370,6 +417,30 @@ mod tests {
 
         let resolved = resolve(&GitSource::default(), &commit, &cluster, Builds::Assumed).unwrap();
         assert!(resolved.notices[0].starts_with("prod.yaml:"));
+    }
+
+    #[test]
+    fn committed_files_of_a_data_folder_are_found() {
+        let compose = "services: {web: {image: web, volumes: ['./jaco-volumes/a:/a']}}";
+
+        for (file, expected) in [
+            ("jaco-volumes/a/index.html", 1),
+            ("jaco-volumes/a/cache/.gitkeep", 1),
+            ("jaco-volumes/a/.gitkeep", 0),
+            ("jaco-volumes/ab/index.html", 0),
+        ] {
+            let entries = ["jaco.yaml", ".env", "compose.yaml", file]
+                .map(|path| (path.to_owned(), TreeEntry::new(0o100_644, 1)));
+            let commit = OneCommit(entries.into(), compose.to_owned());
+
+            let resolved = resolve(
+                &GitSource::default(),
+                &commit,
+                &BTreeMap::new(),
+                Builds::Assumed,
+            );
+            assert_eq!(resolved.unwrap().committed_data.len(), expected, "{file}");
+        }
     }
 
     #[test]

@@ -20,6 +20,7 @@ use async_trait::async_trait;
 use crate::access::{Caller, Role};
 use crate::cluster::apply::{admits, rollback_target};
 use crate::cluster::deployment::Maintenance;
+use crate::cluster::kept_variables::RollbackTarget;
 use crate::cluster::operation::Operation;
 use crate::cluster::update_action::{RollbackRisks, UpdateAction};
 use crate::cluster::{ClusterState, Command, Outcome, precheck};
@@ -41,7 +42,7 @@ use crate::view::receipt::RunStarted;
 use crate::view::revision_diff::{self, RevisionDiff, RevisionRange};
 use crate::volumes::{bind_layout, undo};
 use offload::SameThread;
-use revisions::commit_revision;
+use revisions::{commit_revision, renewed_rollback};
 
 pub use offload::Offload;
 
@@ -180,19 +181,20 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         deployment: &DeploymentName,
         to: Option<u64>,
     ) -> Result<AppliedRevision, Error> {
-        let to = match to {
-            Some(to) => to,
-            None => {
-                caller.require(&*self.state(false).await?, Role::Deploy, Some(deployment))?;
-                // Read consistently, since a lagging node could mistake an earlier revision for the
-                // current one.
-                rollback_target(&*self.state(true).await?, deployment)?
-            }
-        };
-        let command = Command::Rollback {
+        // Read consistently, since a lagging node could mistake an earlier revision for the
+        // current one.
+        let state = self.state(true).await?;
+        caller.require(&state, Role::Deploy, Some(deployment))?;
+
+        let from = state.deployment(deployment)?.current;
+        let to = to.map_or_else(|| rollback_target(&state, deployment), Ok)?;
+        let target = RollbackTarget::Revision(to);
+
+        let renewed = renewed_rollback(&state, caller, deployment, from, target)?;
+        let command = renewed.unwrap_or_else(|| Command::Rollback {
             deployment: deployment.clone(),
             to: Some(to),
-        };
+        });
         commit_revision(self, caller, deployment, command).await
     }
 
@@ -207,12 +209,18 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         let state = self.state(true).await?;
         caller.require(&state, Role::Deploy, Some(deployment))?;
 
+        let running = state.deployment(deployment)?;
         let to = match to {
             Some(to) => to,
-            None => undo::target(state.deployment(deployment)?, None)?.base,
+            None => undo::target(running, None)?.base,
         };
-        self.steer_update(caller, deployment, UpdateAction::RollBackData(to, risks))
-            .await
+        let target = RollbackTarget::Data(to, risks);
+        let command = renewed_rollback(&state, caller, deployment, running.current, target)?
+            .unwrap_or_else(|| UpdateAction::RollBackData(to, risks).command(deployment));
+
+        let mut applied = commit_revision(self, caller, deployment, command).await?;
+        applied.notices = view::rollout::unstoppable_steps(&state, running);
+        Ok(applied)
     }
 
     /// Performs an action on the latest update, and returns the revision that is current then.

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::revisions::commit_revision;
+use super::revisions::{commit_revision, renewed_rollback};
 use super::variables;
 use crate::access::{Caller, Role};
 use crate::cluster::apply::{previous_release, service_not_found};
 use crate::cluster::deleted::DeletionRecord;
 use crate::cluster::deployment::Deployment;
+use crate::cluster::kept_variables::RollbackTarget;
 use crate::cluster::operation::Operation;
 use crate::cluster::update_action::UpdateAction;
 use crate::cluster::variables::VariableChange;
@@ -22,6 +23,7 @@ use crate::manifest::{Bundle, parse};
 use crate::ports::ControlPlane;
 use crate::ports::control_plane::DeployOptions;
 use crate::view::changes::{AppliedRevision, changes};
+use crate::view::variables::outdated_notice;
 
 /// Returns to the release of revision `to`, or else to the previous release that served.
 ///
@@ -44,7 +46,8 @@ pub async fn roll_back(
 
     // In the middle of an upgrade, the revision returns with the sizes that it had.
     let command = if state.supports_format_3() {
-        UpdateAction::RollBackRelease { from, to }.command(name)
+        renewed_rollback(&state, caller, name, from, RollbackTarget::Release(to))?
+            .unwrap_or_else(|| UpdateAction::RollBackRelease { from, to }.command(name))
     } else {
         expected_revision::compare(name, current, from)?;
         Command::Rollback {
@@ -53,6 +56,22 @@ pub async fn roll_back(
         }
     };
     commit_revision(plane, caller, name, command).await
+}
+
+/// Gives the files of a backup the stored variables that the deployment runs with, if it exists.
+///
+/// # Errors
+///
+/// `validation_failed` if those files cannot take one of the values.
+pub fn with_running_variables(
+    state: &ClusterState,
+    name: &DeploymentName,
+    mut bundle: Bundle,
+) -> Result<Bundle, Error> {
+    if let Some(running) = state.deployments.get(name) {
+        bundle.keep_variables_of(&running.revision().bundle)?;
+    }
+    Ok(bundle)
 }
 
 /// Scales several services in this order, all or none. Each gets its own revision.
@@ -104,7 +123,10 @@ pub async fn undelete(
     .await?;
 
     if let Ok(deleted) = before.deleted(name) {
-        let spec = &deleted.revision_to_undelete().spec;
+        let restored = deleted.revision_to_undelete();
+        applied.notices.extend(outdated_notice(&before, restored));
+
+        let spec = &restored.spec;
         let volumes = spec
             .services
             .values()

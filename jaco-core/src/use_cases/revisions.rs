@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use crate::access::Caller;
-use crate::cluster::Command;
+use crate::cluster::apply::earlier_revision;
+use crate::cluster::kept_variables::{RollbackTarget, renew};
+use crate::cluster::{ClusterState, Command};
 use crate::error::Error;
 use crate::id::DeploymentName;
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
@@ -30,4 +32,31 @@ pub(super) async fn commit_revision(
         .map_err(Error::after_change)?;
     let changes = view::changes(old.as_deref(), after.deployment(deployment)?.spec());
     AppliedRevision::new(outcome, changes, Vec::new())
+}
+
+/// Returns the command for a rollback from revision `from`, if its target has outdated variables.
+pub(super) fn renewed_rollback(
+    state: &ClusterState,
+    caller: &Caller,
+    name: &DeploymentName,
+    from: u64,
+    target: RollbackTarget,
+) -> Result<Option<Command>, Error> {
+    let deployment = state.deployment(name)?;
+    // `apply` reports a missing revision, unless this is the retry of a committed call.
+    let Ok(earlier) = earlier_revision(deployment, target.revision()) else {
+        return Ok(None);
+    };
+    let Some((mut files, _)) = renew(state, deployment, earlier, target.scope())? else {
+        return Ok(None);
+    };
+
+    let bundle = Arc::make_mut(&mut files.bundle);
+    bundle.expect_revision(from);
+    bundle.set_rollback_target(target);
+    Ok(Some(Command::Apply {
+        bundle: files.bundle,
+        spec: files.spec,
+        privileged: caller.rights.allow_privileged,
+    }))
 }

@@ -132,6 +132,9 @@ fn named_services(services: &BTreeMap<crate::id::ServiceName, ServiceSpec>) -> I
             flat.insert("placement".to_owned(), serde_json::json!(Placement::Global));
         }
 
+        flat.remove("stopped_schedule");
+        flat.insert("replicas".to_owned(), service.size().into());
+
         let labels = service.container.declared_labels();
         flat.insert("labels".to_owned(), serde_json::json!(labels));
 

@@ -136,6 +136,30 @@ fn of_new_stand_ins(old: &Bundle, new: &Bundle) -> Vec<String> {
         .collect()
 }
 
+/// Describes what a new source would undo, because it has neither the `--compose` and `--profile`
+/// of the last deploy, nor an override file that git ignores.
+pub(crate) fn of_new_source(running: &Deployment, bundle: &Bundle) -> Vec<String> {
+    let mut warnings = Vec::new();
+
+    let before = running.revision().bundle.compose_variants();
+    let files = Vec::from_iter(&before ^ &bundle.compose_variants()).join(", ");
+    if !files.is_empty() {
+        warnings.push(format!(
+            "the source and the last deploy read different compose files ({files:.300}); commit \
+             those of the deploy, and list them in the variable COMPOSE_FILE"
+        ));
+    }
+
+    for name in &bundle.inactive {
+        if running.spec().services.contains_key(name.as_str()) {
+            warnings.push(format!(
+                "{name} would be removed, because the variable COMPOSE_PROFILES lacks its profile"
+            ));
+        }
+    }
+    warnings
+}
+
 /// Describes the migrations that would run on newer data if the branch is reset to `commit`.
 pub(crate) fn of_earlier_commit(
     running: &Deployment,

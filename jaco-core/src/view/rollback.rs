@@ -1,5 +1,7 @@
 //! The target and the effects of a rollback, which are shown before it begins.
 
+use std::sync::Arc;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +12,7 @@ use crate::cluster::apply::{earlier_revision, previous_release, rollback_target}
 use crate::cluster::deployment::{Deployment, Revision};
 use crate::cluster::files::bind;
 use crate::cluster::kept_data::keeps_data;
+use crate::cluster::kept_variables::renew;
 use crate::cluster::project_secrets::reverted_secrets;
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
@@ -68,7 +71,18 @@ pub fn plan(
         (RollbackScope::Release, None) => previous_release(state, name)?,
         (RollbackScope::Revision, None) => rollback_target(state, name)?,
     };
-    let target = earlier_revision(deployment, to)?;
+
+    let mut restored = Arc::clone(earlier_revision(deployment, to)?);
+    let mut notices = Vec::from_iter(choice_notice(deployment, &restored, scope));
+    if let Some((files, kept)) = renew(state, deployment, &restored, scope)? {
+        files.put_into(Arc::make_mut(&mut restored));
+        let names = Vec::from_iter(kept).join(", ");
+        notices.push(format!(
+            "these variables keep their current values: {names}"
+        ));
+    }
+
+    let target = &restored;
     let spec = scope.resize(state, deployment, target).spec;
     let spec = bind(&state.files, &spec).unwrap_or(spec);
 
@@ -83,7 +97,7 @@ pub fn plan(
         commit: target.bundle.commit(),
         changes: changes(Some(deployment.spec()), &spec),
         images: Vec::new(),
-        notices: Vec::from_iter(choice_notice(deployment, target, scope)),
+        notices,
     };
 
     for (service, restored) in &spec.services {
@@ -111,11 +125,8 @@ pub fn plan(
     }
 
     plan.notices.extend(losses(deployment.spec(), &spec));
-    if variables::differ_from(state, target) {
-        plan.notices.push(format!(
-            "that release has older variables; `jaco env apply {name}` applies the stored ones"
-        ));
-    }
+    plan.notices
+        .extend(variables::outdated_notice(state, target));
     plan.notices.extend(parent_notices(state, &spec));
     Ok(plan)
 }
@@ -139,9 +150,12 @@ fn choice_notice(
             "release {release} is newer than the current one; {advice}"
         ))
     } else if current.has_same_code() && current.predecessor == Some(release) {
-        Some("only variables go back; repeat this for the code before them".to_owned())
+        (scope != RollbackScope::Data)
+            .then(|| "only variables go back, and the code stays the same".to_owned())
     } else {
-        let skipped = current.predecessor.filter(|previous| *previous > release)?;
+        let skipped = current
+            .earlier_code
+            .filter(|previous| *previous > release)?;
         Some(format!(
             "this goes further back than release {skipped}, which served last"
         ))

@@ -167,7 +167,9 @@ fn schedules(deployment: &Deployment) -> impl Iterator<Item = ScheduledJobRow> {
             service: service.clone(),
             cron: schedule.cron.clone(),
             timezone: schedule.timezone.clone(),
-            next_run_at: schedule.next(*begun),
+            next_run_at: schedule
+                .next(*begun)
+                .filter(|_| !deployment.is_stopped(service)),
         })
     })
 }

@@ -27,12 +27,7 @@ pub fn services_to_stop(
     only: Option<&ServiceName>,
 ) -> Result<Vec<ServiceName>, Error> {
     let running = selected(deployment, only).rev().filter(|row| {
-        if is_scheduled(status, &row.service) {
-            // The cluster refuses a scheduled service that was named, with the reason.
-            only.is_some()
-        } else {
-            row.wanted > 0 && !has_completed(status, &row.service)
-        }
+        has_next_run(status, &row.service) || row.wanted > 0 && !has_completed(status, &row.service)
     });
     let services: Vec<ServiceName> = running.map(|row| row.service.clone()).collect();
 
@@ -55,8 +50,14 @@ pub fn services_to_start<'a>(
     status: &Status,
     only: Option<&ServiceName>,
 ) -> Vec<&'a ServiceName> {
+    let is_manual = |service: &ServiceName| {
+        !deployment.compose["services"][service.as_str()]["triggers"].is_null()
+            && status.schedules.iter().all(|job| job.service != *service)
+    };
+
     selected(deployment, only)
-        .filter(|row| row.wanted == 0 && !is_scheduled(status, &row.service))
+        .filter(|row| row.wanted == 0 && !has_next_run(status, &row.service))
+        .filter(|row| !is_manual(&row.service))
         .map(|row| &row.service)
         .collect()
 }
@@ -70,8 +71,11 @@ fn selected<'a>(
     services.filter(move |row| only.is_none_or(|name| *name == row.service))
 }
 
-fn is_scheduled(status: &Status, service: &ServiceName) -> bool {
-    status.schedules.iter().any(|job| job.service == *service)
+fn has_next_run(status: &Status, service: &ServiceName) -> bool {
+    status
+        .schedules
+        .iter()
+        .any(|job| job.service == *service && job.next_run_at.is_some())
 }
 
 /// Returns the services, each after those that it depends on.

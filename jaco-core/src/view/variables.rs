@@ -7,9 +7,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::ClusterState;
-use crate::cluster::deployment::Revision;
+use crate::cluster::deployment::{Deployment, Revision};
 use crate::cluster::variables::stored;
 use crate::id::DeploymentName;
+use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::placeholders::placeholder;
 
 /// The output of `jaco env`.
@@ -82,7 +83,7 @@ impl VariableList {
 }
 
 /// Returns true if the stored variables are not those that a revision was applied with.
-pub(super) fn differ_from(state: &ClusterState, revision: &Revision) -> bool {
+fn differ_from(state: &ClusterState, revision: &Revision) -> bool {
     let hash = stored(&state.files, &revision.spec.name).map(|blob| &blob.hash);
 
     revision.spec.name.is_ordinary()
@@ -90,4 +91,32 @@ pub(super) fn differ_from(state: &ClusterState, revision: &Revision) -> bool {
             .bundle
             .variable_uses()
             .is_some_and(|uses| uses.basis.as_ref() != hash)
+}
+
+/// Returns a warning if a revision that comes back lacks the stored variables.
+pub(crate) fn outdated_notice(state: &ClusterState, restored: &Revision) -> Option<String> {
+    let name = &restored.spec.name;
+
+    differ_from(state, restored).then(|| {
+        format!("that release has older variables; `jaco env apply {name}` applies the stored ones")
+    })
+}
+
+/// Returns the next step if the current revision lacks the stored variables.
+pub(super) fn pending_advice(state: &ClusterState, deployment: &Deployment) -> Option<String> {
+    if !differ_from(state, deployment.revision()) {
+        return None;
+    }
+
+    let name = &deployment.name;
+    let have_failed = deployment.revisions.values().any(|revision| {
+        revision.edit() == Some(ReleaseEdit::Variables)
+            && deployment.has_failed(revision.number)
+            && !differ_from(state, revision)
+    });
+    Some(if have_failed {
+        format!("the stored values were rolled back; check them before `jaco env apply {name}`")
+    } else {
+        format!("changed since this release; `jaco env apply {name}` applies them")
+    })
 }

@@ -175,7 +175,11 @@ fn notices(state: &ClusterState, deployment: &Deployment) -> Vec<String> {
 
 /// Returns the problem and the advice if a promotion has passed over a backup with newer data.
 fn newer_backup(row: &CopyRow) -> Option<(String, String)> {
-    let arrival = row.arrival.as_ref()?;
+    let is_restoring = row
+        .transfer
+        .as_ref()
+        .is_some_and(|transfer| transfer.kind == TransferKind::Restore);
+    let arrival = row.arrival.as_ref().filter(|_| !is_restoring)?;
     let (backup, data_at) = (row.backup.as_ref()?, arrival.data_at?);
     if arrival.kind != TransferKind::Promotion || backup.at <= data_at || backup.at > arrival.at {
         return None;
@@ -388,15 +392,6 @@ pub(super) fn problems(
             let advice = "its node has no working guard; see `journalctl --unit jaco` there";
             report(ProblemKind::StandbyOld, problem, advice);
         }
-        if let Some((kind, reason)) =
-            (row.transfer.as_ref()).and_then(|it| Some((it.kind, it.error.as_ref()?)))
-        {
-            let problem = format!(
-                "the {} of volume {name} is failing: {reason}",
-                kind.as_str()
-            );
-            report(ProblemKind::TransferFailing, problem, retried);
-        }
         if let Some((problem, advice)) = set_aside(state, deployment, &row) {
             report(ProblemKind::DataSetAside, problem, &advice);
         }
@@ -421,6 +416,9 @@ fn set_aside(
                 .map_or_else(String::new, |at| format!(" from {at}"));
             let data = if was_outdated(state, &deployment.name, volume) {
                 "other data"
+            } else if arrival.kind != TransferKind::Promotion {
+                // An earlier transfer may have set the data aside.
+                "other data, which may be newer"
             } else {
                 "the newer data"
             };

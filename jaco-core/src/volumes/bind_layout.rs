@@ -33,6 +33,7 @@ pub fn arrange(
 
     let mut mounts = bind_mounts::list(bundle, spec);
     continuity::check(state, bundle, spec, &mounts)?;
+    continuity::check_links(state, bundle, spec, &mounts)?;
 
     let nested = nested_mounts(state, spec, &mounts)?;
     if !nested.is_empty() {
@@ -40,6 +41,7 @@ pub fn arrange(
         *spec = parse(bundle)?;
         mounts.extend(nested);
     }
+    continuity::check_overlaps(state, bundle, spec, &mounts)?;
 
     compose_origin::keep_hosts(state, bundle, spec);
     bundle.set_lasting_binds(&lasting(state, bundle, spec, &mounts));
@@ -264,27 +266,30 @@ fn needs_owners(
 }
 
 fn notices(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec<String> {
-    let name = &spec.name;
-    let is_new = |volume: &str| state.holders(name, volume).next().is_none();
-
     bundle
         .bind_owners()
         .into_iter()
-        .filter(|(path, owners)| {
-            owners.has_files
-                && spec
-                    .volumes
-                    .get(path)
-                    .is_some_and(|volume| is_new(&volume.engine_name))
-                && is_new(&volume_name(name, path))
-        })
-        .map(|(path, _)| {
-            format!(
-                "{path} is a volume that starts without the files of that folder; `jaco volume \
-                 import {name}/{path} {path}` fills an empty one"
-            )
-        })
+        .filter(|(_, owners)| owners.has_files)
+        .filter_map(|(path, _)| empty_start(state, spec, &path))
         .collect()
+}
+
+/// Returns a warning if the folder at `path`, which has files, becomes a new volume.
+pub(crate) fn empty_start(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    path: &str,
+) -> Option<String> {
+    let name = &spec.name;
+    let is_new = |volume: &str| state.holders(name, volume).next().is_none();
+    let volume = spec.volumes.get(path)?;
+
+    (is_new(&volume.engine_name) && is_new(&volume_name(name, path))).then(|| {
+        format!(
+            "{path} is a volume that starts without the files of that folder; `jaco volume \
+             import {name}/{path} {path}` fills an empty one"
+        )
+    })
 }
 
 /// Returns a notice for each data folder that has changed in the project since the last revision.

@@ -140,8 +140,8 @@ pub(crate) fn require_no_survivor(
         .map(|(_, node)| node.as_str())
         .collect();
     Err(refused(format!(
-        "a host still has its data, which was last used on {}; take that with {}, after which \
-         `jaco backup restore` can still replace it with a backup",
+        "a host still has its data, which was last used on {}; take that with {}, which \
+         first compares it with the last backup, or use `jaco backup restore`",
         Vec::from_iter(homes).join(" and "),
         commands.join(", ")
     )))

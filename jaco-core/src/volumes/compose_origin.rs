@@ -9,7 +9,8 @@ use crate::manifest::bundle::{Bundle, parse};
 use crate::manifest::spec::{Attribute, Constraint, DeploymentSpec};
 
 /// Keeps the record of a move in the bundle, from which alone a backup restores the deployment.
-/// A volume whose `name` is that of its original refers to the copy.
+/// A volume whose `name` is that of its original refers to the copy, secrets and configs keep
+/// their owners and modes, and a set-up container may exit as it did before.
 pub(super) fn restore(
     state: &ClusterState,
     bundle: &mut Bundle,
@@ -26,12 +27,29 @@ pub(super) fn restore(
         .volumes
         .iter()
         .filter(|(key, volume)| {
-            volume.is_plain() && origin.volume_names.get(*key) == Some(&volume.engine_name)
+            let names = [origin.volume_names.get(*key), origin.originals.get(*key)];
+            volume.is_plain() && names.contains(&Some(&volume.engine_name))
         })
         .map(|(key, _)| key)
         .collect();
     if !copied.is_empty() {
         bind_mounts::remove_volume_names(bundle, &copied);
+        *spec = parse(bundle)?;
+    }
+
+    if !origin.file_access.is_empty() {
+        bind_mounts::set_file_access(bundle, &origin.file_access);
+        *spec = parse(bundle)?;
+    }
+
+    let exited: Vec<&str> = spec
+        .services
+        .iter()
+        .filter(|(name, service)| origin.exited.contains(*name) && !service.may_complete())
+        .map(|(name, _)| name.as_str())
+        .collect();
+    if !exited.is_empty() {
+        bind_mounts::allow_exits(bundle, &exited);
         *spec = parse(bundle)?;
     }
     Ok(())

@@ -62,6 +62,102 @@ pub(super) fn check(
     Ok(())
 }
 
+/// Checks that no bind starts to show the project's files where an overlapping bind has data.
+/// `mounts` include those of nested binds.
+pub(super) fn check_overlaps(
+    state: &ClusterState,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+    mounts: &[BindMount],
+) -> Result<(), Error> {
+    let Some(running) = state.lasting_deployment(&spec.name) else {
+        return Ok(());
+    };
+    let current = &running.revision().bundle;
+
+    for old in bind_mounts::list(current, running.spec()) {
+        if !has_data(state, running.spec(), &old.path) {
+            continue;
+        }
+        let is_kept = bundle.binds.contains_key(&old.path);
+
+        for new in mounts.iter().filter(|new| new.path != old.path) {
+            let is_added = !current.binds.contains_key(&new.path);
+            let is_stale = if is_inside(&old.path, &new.path) {
+                let target = format!("{}{}", new.target, &old.path[new.path.len()..]);
+                let own = &spec.services[&new.service].container.mounts;
+                let had_data = new.service == old.service && target == old.target;
+
+                (had_data || is_added && !is_source_code(new))
+                    && own.iter().all(|mount| mount.target != target)
+            } else {
+                is_added
+                    && is_inside(&new.path, &old.path)
+                    && !is_source_code(&old)
+                    && !has_data(state, spec, &new.path)
+            };
+
+            if is_stale && is_kept && !new.is_data() {
+                return Err(stale_copy(new, &old.path));
+            } else if is_stale {
+                return Err(lacks_writes(spec, &new.path, &old.path));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks that no two binds start to reach the same writable files under different paths.
+pub(super) fn check_links(
+    state: &ClusterState,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+    mounts: &[BindMount],
+) -> Result<(), Error> {
+    let running = state.lasting_deployment(&spec.name);
+    let is_new = |path: &str| {
+        running.is_none_or(|running| !running.revision().bundle.binds.contains_key(path))
+    };
+    let mut writable: BTreeMap<&str, bool> = BTreeMap::new();
+    for mount in mounts {
+        *writable.entry(mount.path.as_str()).or_default() |= !mount.read_only;
+    }
+
+    for (path, owners) in bundle.bind_owners() {
+        for other in &owners.leads_into {
+            let pair = [path.as_str(), other.as_str()];
+            let is_written = matches!(
+                pair.map(|bind| writable.get(bind).copied()),
+                [Some(true), Some(_)] | [Some(_), Some(true)]
+            );
+
+            if is_written && (is_new(&path) || is_new(other)) {
+                let message = format!(
+                    "{path} leads into {other}, but each would get its own files; write both \
+                     paths in the same way and without symbolic links, or make both `:ro`"
+                );
+                return Err(Error::invalid("volumes", message));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns true for a writable copy of the entire project. A read-only one may be for backups.
+fn is_source_code(bind: &BindMount) -> bool {
+    !bind.is_data() && !bind.read_only && bind.path.ends_with('.')
+}
+
+fn stale_copy(copy: &BindMount, data: &str) -> Error {
+    let BindMount { path, service, .. } = copy;
+    let message = format!(
+        "{path} of {service} would lack the writes to {data}, which are in a volume of the \
+         cluster; mount {data} instead, or accept that with `binds: {{{path}: config}}` in \
+         jaco.yaml"
+    );
+    Error::invalid("volumes", message)
+}
+
 /// Checks that no new path of the host or external volume is the original of moved data.
 fn check_originals(
     state: &ClusterState,

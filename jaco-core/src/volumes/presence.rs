@@ -19,7 +19,7 @@ use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::epoch::EpochRecord;
 use crate::cluster::generations;
 use crate::cluster::lost_volumes::{is_missing, is_only_copy};
-use crate::cluster::volume_copies::{TransferKind, VolumeSnapshot};
+use crate::cluster::volume_copies::{TransferKind, TransferStage, VolumeSnapshot};
 use crate::cluster::volumes::is_unnamed;
 use crate::id::{ClusterId, DeploymentName, NodeName};
 use crate::manifest::labels::TRANSFER_LABEL;
@@ -362,9 +362,17 @@ pub fn is_comparable(
     node: &NodeName,
     (deployment, volume): &OwnedVolume,
 ) -> bool {
+    // A move reads the volume until its last stage. Other transfers replace it.
+    let is_source = state
+        .volume_copies
+        .transfer(deployment, volume)
+        .is_none_or(|(_, transfer)| {
+            transfer.kind == TransferKind::Move && transfer.stage < TransferStage::Finishing
+        });
+
     generations::newest(state, deployment, volume) > Timestamp::default()
         && state.holders(deployment, volume).eq([node])
-        && state.volume_copies.transfer(deployment, volume).is_none()
+        && is_source
         && state.has_generations()
 }
 

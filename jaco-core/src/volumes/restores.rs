@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::Wanted;
 use super::group::VolumeGroup;
 use super::snapshots::{SnapshotChoice, SnapshotList};
 use super::store::SnapshotHistory;
-use super::transfers::{is_down, plan_restore, refused, restored_with};
+use super::transfers::{is_down, plan_restore, promotion, refused, restored_with};
 use super::unprotected::DataPlace;
+use super::{OwnedVolume, Wanted};
 use crate::cluster::ClusterState;
 use crate::cluster::generations::GenerationRecord;
-use crate::cluster::lost_volumes::{display_key, is_missing};
+use crate::cluster::lost_volumes::{self, display_key, is_missing};
 use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSnapshot};
 use crate::error::Error;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
@@ -27,6 +27,8 @@ pub struct RestoreRequest {
     pub options: RestoreOptions,
     /// If true, nothing is changed, and only the notices are returned.
     pub is_preview: bool,
+    /// True if the volume's node no longer has it, which the state may not show yet.
+    pub has_vanished: bool,
 }
 
 impl RestoreRequest {
@@ -37,6 +39,7 @@ impl RestoreRequest {
             choice,
             options: RestoreOptions::default(),
             is_preview: false,
+            has_vanished: false,
         }
     }
 }
@@ -138,7 +141,8 @@ pub fn choose(
             GenerationRecord::of(state, name),
             history,
             |volume, snapshot| {
-                let is_lost = is_missing(state, name, volume)
+                let is_lost = request.has_vanished
+                    || is_missing(state, name, volume)
                     || state.holders(name, volume).all(|node| is_down(state, node));
                 // Only a backup includes the files of its deployment.
                 let lacks_files = snapshot.is_replaced && wanted.key.is_empty();
@@ -177,11 +181,26 @@ pub fn choose(
                 .iter()
                 .filter_map(|volume| foreign_notices.get(volume));
             chosen.notices.extend(relevant.cloned());
+            if *choice == SnapshotChoice::Latest {
+                chosen.notices.extend(volumes.iter().filter_map(|volume| {
+                    let record = state.volume_copies.record(&wanted.deployment, volume)?;
+                    unlisted_notice(record.backup.as_ref()?, history.volumes.get(volume)?)
+                }));
+            }
             Ok(chosen)
         }
         Some(skipped) => Err(refused(format!("there is no good backup: {skipped}"))),
         None => Err(choice.not_found(&wanted.deployment)),
     }
+}
+
+/// Returns a notice if the store lists only backups from before the last recorded one.
+fn unlisted_notice(last: &VolumeSnapshot, listed: &[VolumeSnapshot]) -> Option<String> {
+    let newest = SnapshotChoice::Latest.select(listed)?;
+    let at = last.at;
+
+    (newest.id != last.id && newest.at < at)
+        .then(|| format!("the backup of {at} is missing or damaged, so it is skipped"))
 }
 
 /// Drops the snapshots of other clusters where one of its own fits, and always those of restored
@@ -258,6 +277,12 @@ pub fn plan(
 
     if let CopyStep::Begin { transfers, .. } = &mut step {
         for transfer in transfers {
+            if !request.options.skips_save
+                && cannot_save(state, spec, transfer)
+                && let Some(problem) = newer_standby(state, spec, transfer)
+            {
+                return Err(refused(format!("{problem}, or pass --no-save")));
+            }
             notices.extend(omissions(state, spec, transfer, request));
 
             // An older node would unpack over the live data in this stage.
@@ -281,6 +306,62 @@ pub fn plan(
     Ok(RestorePlan { step, notices })
 }
 
+fn restored_group<'a>(spec: &'a DeploymentSpec, restore: &Transfer) -> Option<VolumeGroup<'a>> {
+    VolumeGroup::all(spec).into_iter().find(|group| {
+        group
+            .names()
+            .any(|name| restore.snapshots.contains_key(name))
+    })
+}
+
+/// Returns true if a new restore has no current data to save first.
+fn cannot_save(state: &ClusterState, spec: &DeploymentSpec, restore: &Transfer) -> bool {
+    restored_group(spec, restore).is_some_and(|group| {
+        !group.is_in_transfer(state) && (!restore.is_in_place() || group.has_missing_volume(state))
+    })
+}
+
+/// Returns a message if a restore would overwrite a standby copy that is newer than its snapshots.
+pub fn newer_standby(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    restore: &Transfer,
+) -> Option<String> {
+    let copied_at = promotion(state, &restored_group(spec, restore)?)
+        .ok()?
+        .data_at?;
+    let target = format!("{}/{}", spec.name, restore.volumes.keys().next()?);
+
+    (copied_at > restore.data_at?).then(|| {
+        format!(
+            "the standby copy of {copied_at} is newer than this backup, and would be lost; run \
+             `jaco volume promote {target}` first"
+        )
+    })
+}
+
+/// Checks that an archive may fill a volume.
+///
+/// # Errors
+///
+/// `validation_failed` if the volume is lost, and the archive would displace its standby copy.
+pub fn check_import(state: &ClusterState, (name, volume): &OwnedVolume) -> Result<(), Error> {
+    let record = state.volume_copies.record(name, volume);
+
+    if let Some(copy) = record.and_then(|record| record.standby.as_ref())
+        && let Some(deployment) = state.deployments.get(name)
+        && lost_volumes::all(state, deployment).any(|(lost, _)| lost == volume)
+    {
+        let target = format!("{name}/{}", display_key(deployment.spec(), volume));
+        return Err(refused(format!(
+            "the standby copy of {} would be lost; continue from it with `jaco volume promote \
+             {target}`, or delete it with `jaco volume remove {target}`",
+            copy.snapshot.at
+        )));
+    }
+    Ok(())
+}
+
 /// Returns a notice for everything that the restored services use, and that is not restored.
 fn omissions(
     state: &ClusterState,
@@ -289,9 +370,7 @@ fn omissions(
     request: &RestoreRequest,
 ) -> Vec<String> {
     let is_restored = |volume: &VolumeSpec| transfer.snapshots.contains_key(&volume.engine_name);
-    let mut groups = VolumeGroup::all(spec).into_iter();
-    let Some(group) = groups.find(|group| group.volumes.values().any(|volume| is_restored(volume)))
-    else {
+    let Some(group) = restored_group(spec, transfer) else {
         return Vec::new();
     };
 
@@ -313,7 +392,9 @@ fn omissions(
     }
 
     let to = &transfer.to;
-    let empty = others.map(|(key, _)| format!("volume {key} has no backup, and starts empty"));
+    let empty = others
+        .filter(|(key, _)| transfer.volumes.contains_key(**key))
+        .map(|(key, _)| format!("volume {key} has no backup, and starts empty"));
     let local = group.left_behind(state).into_iter().map(|data| {
         let service = data.service;
         let path = data.path;

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::ClusterState;
-use crate::cluster::deployment::Deployment;
+use crate::cluster::deployment::{Deployment, Revision};
 use crate::cluster::files;
 use crate::cluster::images::ClusterImage;
 use crate::cluster::volume_copies::VolumeSnapshot;
@@ -152,10 +152,32 @@ pub struct SharedValue {
     pub bytes: Vec<u8>,
 }
 
+/// Returns the revision that a backup of the deployment's data must include.
+///
+/// While an update waits for its snapshot, the data is still that of the earlier release. The new
+/// one may fail, and a restore would then deploy it and repeat its migration.
+pub fn revision_of_data(deployment: &Deployment) -> &Revision {
+    let base = deployment
+        .update()
+        .data
+        .filter(|data| !data.is_restore && data.open_stage().is_some())
+        .and_then(|data| deployment.revisions.get(&data.base));
+
+    // Within one release, the current revision has the newer secrets.
+    base.filter(|base| deployment.release_of(base.number).release != deployment.release().release)
+        .unwrap_or(deployment.revision())
+        .as_ref()
+}
+
 impl SavedDeployment {
     /// Describes the current revision, given its contents with their bytes.
     pub fn new(deployment: &Deployment, contents: &BTreeMap<String, Content>) -> Self {
-        let spec = deployment.spec();
+        Self::of_revision(deployment.revision(), contents)
+    }
+
+    /// Describes a revision, given its contents with their bytes.
+    pub fn of_revision(revision: &Revision, contents: &BTreeMap<String, Content>) -> Self {
+        let spec = &revision.spec;
         let mounts = spec
             .services
             .values()
@@ -186,7 +208,7 @@ impl SavedDeployment {
             .iter()
             .filter_map(|(hash, content)| Some((hash.clone(), hex(content.bytes()?))));
         Self {
-            bundle: Bundle::clone(&deployment.revision().bundle),
+            bundle: Bundle::clone(&revision.bundle),
             blobs: blobs.collect(),
             shared,
             variables: BTreeMap::new(),

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use super::group::VolumeGroup;
 use super::snapshots::Retention;
+use super::standby::is_repairable;
 use crate::cluster::ClusterState;
 use crate::cluster::backup::schedule::BackupFailure;
-use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
+use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState, RevisionCause};
 use crate::cluster::lost_volumes::is_missing;
 use crate::cluster::precheck::check_shared_network;
 use crate::cluster::volume_copies::{
@@ -296,11 +297,19 @@ fn clean_ups(state: &ClusterState, node: &NodeName) -> Vec<CopyTask> {
                     group.standby_interval().is_some() && group.names().any(|name| name == volume)
                 })
             };
-            let copy = record.standby.as_ref().filter(|copy| copy.node == *node);
+            let may_end_standby = record.standby.as_ref().is_some_and(|copy| {
+                // Only the volume's node can see that the copy is not the last one.
+                let decides = if state.has_format_3() {
+                    is_held
+                } else {
+                    copy.node == *node
+                };
+                decides && is_repairable(state, &copy.node, &(deployment.clone(), volume.clone()))
+            });
 
             let work = if record.former.get(node) == Some(&FormerCopy::Moved) && !is_held {
                 CopyWork::RemoveMoved
-            } else if copy.is_some_and(|copy| !state.is_lost(&copy.from)) && !has_standby() {
+            } else if may_end_standby && !has_standby() {
                 let volume = volume.clone();
                 CopyWork::Report(CopyEvent::StandbyEnded { volume })
             } else {
@@ -401,13 +410,25 @@ pub fn next_backup(
     now: Timestamp,
 ) -> Option<Timestamp> {
     let backup = record.and_then(|record| record.backup.as_ref());
-    let last = backup.map_or(deployment.revision().at, |backup| backup.at);
+    let last = backup.map_or_else(|| deployed_at(deployment), |backup| backup.at);
     if last > now + MAX_FUTURE {
         return Some(now);
     }
 
     let first = backup.is_none().then(|| last + FIRST_BACKUP_AFTER);
     policy.schedule.next(last).into_iter().chain(first).min()
+}
+
+/// Returns the time of the newest revision that is not an operation.
+fn deployed_at(deployment: &Deployment) -> Timestamp {
+    use RevisionCause::{NewFile, Restart, Scale};
+
+    deployment
+        .revisions
+        .values()
+        .rfind(|revision| !matches!(revision.cause(), Scale { .. } | Restart(_) | NewFile { .. }))
+        .unwrap_or(deployment.revision())
+        .at
 }
 
 /// Returns the key, backup policy and record of each volume of a group that is backed up.

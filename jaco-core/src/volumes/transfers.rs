@@ -244,7 +244,7 @@ pub fn plan_restore(
             continue;
         };
 
-        let from = group.holder(state);
+        let mut from = group.holder(state);
         let mut restore = match from.filter(|holder| !is_down(state, holder)) {
             Some(holder) if node.is_some_and(|node| node != holder) => {
                 return Err(refused(format!(
@@ -256,7 +256,14 @@ pub fn plan_restore(
                 restore
                     .volumes
                     .retain(|_, volume| snapshots.contains_key(&volume.engine_name));
-                restore.stage = TransferStage::Stopping;
+
+                // The node may have only the rest of the group, as after an adoption.
+                let is_held = |name: &str| state.holders(&spec.name, name).next().is_some();
+                if restore.names().any(is_held) {
+                    restore.stage = TransferStage::Stopping;
+                } else {
+                    from = None;
+                }
                 restore
             }
             None => {

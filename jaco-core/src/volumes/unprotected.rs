@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::cluster::store_record::StoreRecord;
 use crate::cluster::volumes::unnamed;
 use crate::cluster::{ClusterState, written_binds};
 use crate::id::ServiceName;
@@ -124,17 +125,25 @@ pub fn unprotected(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Unprotect
             }
         });
 
-    let unstored = state
-        .volume_copies
-        .store
-        .is_none()
-        .then(|| UnprotectedData {
-            name: deployment.to_string(),
-            problem: format!("no volume of {deployment} is backed up, because there is no store"),
-            advice: "set one with `jaco backup store`".to_owned(),
-        });
+    let unstored = store_obstacle(state).map(|(reason, advice)| UnprotectedData {
+        name: deployment.to_string(),
+        problem: format!("no volume of {deployment} is backed up, because {reason}"),
+        advice: advice.to_owned(),
+    });
 
     unstored.into_iter().chain(named).chain(local).collect()
+}
+
+/// Returns the reason why no backup can be stored, and the advice.
+fn store_obstacle(state: &ClusterState) -> Option<(&'static str, &'static str)> {
+    if state.volume_copies.store.is_none() {
+        return Some(("there is no store", "set one with `jaco backup store`"));
+    }
+
+    StoreRecord::of(state).is_read_only.then_some((
+        "the store is read-only",
+        "after your restores, set a writable one with `jaco backup store`",
+    ))
 }
 
 fn is_written(spec: &DeploymentSpec, key: &str) -> bool {

@@ -1,11 +1,12 @@
-//! A token for `shop` takes nothing that `shop-eu` needs for a rollback or an undelete.
+//! A token for `shop` takes nothing that `shop-eu` needs for a rollback or an undelete, and no port
+//! of a host's program.
 
 use std::time::Duration;
 
 use jaco_core::access::{Rights, Role};
-use jaco_core::cluster::Command;
 use jaco_core::cluster::precheck::check_revision;
-use jaco_core::manifest::spec::DeploymentSpec;
+use jaco_core::cluster::{Command, occupied_ports};
+use jaco_core::manifest::spec::{DeploymentSpec, Protocol};
 use jaco_testkit::builders::Cluster;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -79,7 +80,41 @@ fn token_can_return_to_a_port_that_an_admin_gave_it() {
     assert!(is_allowed(&cluster, &shop(9000)));
 }
 
+/// Lets `n1` list these TCP ports. Returns true if it sent a report.
+fn listen(cluster: &mut Cluster, ports: &[u16]) -> bool {
+    let open = ports.iter().map(|port| (*port, Protocol::Tcp)).collect();
+    let Some(finding) = occupied_ports::finding(&cluster.state, &"n1".into(), open, cluster.now)
+    else {
+        return false;
+    };
+
+    cluster.must(finding.command(&cluster.state, &"n1".into()).unwrap());
+    true
+}
+
 proptest! {
+    #[test]
+    fn port_of_a_program_is_refused_until_it_stays_closed(
+        history in proptest::collection::vec(any::<bool>(), 1..12),
+    ) {
+        let shop = |port| spec("shop", "web", port, "b.test");
+        let mut cluster = Cluster::of(1);
+        cluster.report_version("n1", "0.3.0");
+        cluster.deploy(shop(9000)).unwrap();
+        prop_assert!(!listen(&mut cluster, &[9000]));
+
+        for (step, is_open) in history.iter().enumerate() {
+            cluster.now = cluster.now + Duration::from_secs(400);
+            let ports = Vec::from_iter(is_open.then_some(5432));
+            listen(&mut cluster, &ports);
+            prop_assert!(!listen(&mut cluster, &ports));
+
+            let was_open = history[step.saturating_sub(2)..=step].contains(&true);
+            prop_assert_eq!(is_allowed(&cluster, &shop(5432)), !was_open);
+            prop_assert!(is_allowed(&cluster, &shop(5433)));
+        }
+    }
+
     #[test]
     fn token_is_refused_exactly_if_it_blocks_the_way_back(
         service in select(vec!["web", "eu-web", "eu-db"]),

@@ -148,6 +148,19 @@ fn restart_does_not_hide_a_rollback_from_promotion() {
 }
 
 #[test]
+fn wait_for_a_scale_outlasts_an_apply_of_that_size() {
+    for (size, is_included) in [(1, true), (2, false)] {
+        let mut cluster = deployed("", SHOP);
+        cluster.must(shop::scale("side", 0));
+        cluster.must(shop::scale("side", size));
+        update(&mut cluster, "", SHOP, 2);
+
+        let found = verdict(&cluster.state, &cluster.state.deployments["shop"]);
+        assert_eq!(found.includes.contains(&3), is_included, "{size}");
+    }
+}
+
+#[test]
 fn wait_for_a_release_outlasts_any_number_of_scales() {
     let mut cluster = deployed("", SHOP);
     update(&mut cluster, "", SHOP, 2);
@@ -319,4 +332,60 @@ fn stop_is_refused_before_the_job_has_a_node() {
             .message
             .contains("would interrupt the migration migrate")
     );
+}
+
+#[test]
+fn failed_update_of_a_stopped_service_goes_back() {
+    let mut cluster = deployed("", WEB);
+    cluster.must(shop::scale("web", 0));
+    run(&mut cluster);
+
+    shop::apply(&mut cluster, "", &WEB.replace("TAG", "2")).unwrap();
+    fail_newest(&mut cluster, "web");
+    run(&mut cluster);
+    assert!(serving(&cluster, "web").is_empty());
+
+    cluster.must(shop::scale("web", 1));
+    run(&mut cluster);
+    assert_eq!(serving(&cluster, "web"), ["app:1"]);
+}
+
+#[test]
+fn step_that_failed_for_a_new_secret_is_retried() {
+    let compose = "
+services: {web: {image: app, secrets: [key], pre_start: [{command: migrate}]}}
+secrets: {key: {external: true}}
+";
+
+    for retry in [
+        Some(shop::restart("web")),
+        Some(shop::scale("web", 2)),
+        None,
+    ] {
+        let mut cluster = Cluster::of(3);
+        set_secret(&mut cluster, "old");
+        update(&mut cluster, "", compose, 1);
+        end_hook(&mut cluster, Completed);
+        let old = shop::only(&cluster, "web").id;
+
+        set_secret(&mut cluster, "new");
+        run(&mut cluster);
+        end_hook(&mut cluster, Failed);
+        assert!(details(&cluster).contains("the same one to retry"));
+
+        if let Some(command) = retry {
+            cluster.must(command);
+        } else {
+            set_secret(&mut cluster, "new");
+        }
+        run(&mut cluster);
+        end_hook(&mut cluster, Completed);
+
+        assert!(
+            !cluster.state.deployments["shop"]
+                .replicas
+                .contains_key(&old)
+        );
+        assert_eq!(outcome(&cluster), WaitOutcome::Steady);
+    }
 }

@@ -154,7 +154,11 @@ fn limited_token_is_refused_exactly_if_it_hides_a_name() {
     let spec = |name: &str, services: &str| {
         let networks = "networks: {a: {external: true}, b: {external: true}}";
         let compose = format!("services: {{{services}}}\n{networks}");
-        Project::default().spec(&format!("deployment: {name}"), &compose)
+        let routes = match name {
+            "shop" => "routes: [{domain: acme.blog, service: app, port: 80, tls: off}]",
+            _ => "",
+        };
+        Project::default().spec(&format!("deployment: {name}\n{routes}"), &compose)
     };
     let rights = Rights {
         deployments: Some(["blog".into()].into()),
@@ -174,12 +178,19 @@ fn limited_token_is_refused_exactly_if_it_hides_a_name() {
     }
     before.settle();
     let app = address(&before, "shop", "app", "@a");
-    let answers = |cluster: &Cluster| ["db", "data-db-1"].map(|name| found(cluster, app, name));
+    let answers = |cluster: &Cluster| {
+        ["db", "data-db-1", "acme.blog", "localhost"].map(|name| found(cluster, app, name))
+    };
 
     for services in [
         "db: {image: i, networks: [a]}",
         "db: {image: i, networks: [b]}",
         "free: {image: i, networks: [a]}",
+        "localhost: {image: i, networks: [a]}",
+        "acme: {image: i, networks: [a]}",
+        "x: {image: i, networks: [a], hostname: acme}",
+        "x: {image: i, networks: [a], hostname: acme.blog}",
+        "x: {image: i, networks: {a: {aliases: [ACME]}}}",
         "x: {image: i, networks: {a: {aliases: [DB]}}}",
         "x: {image: i, networks: {a: {aliases: [db.jaco.internal]}}}",
         "x: {image: i, networks: {a: {aliases: [db.data]}}}",

@@ -174,3 +174,19 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn path_without_its_shell_variable_is_rejected() {
+    for mount in [
+        "'${PWD}/data:/d'",
+        "'/home/$USER/data:/d'",
+        "{type: bind, source: $HOME/data, target: /d}",
+    ] {
+        let compose = format!("services: {{a: {{image: a}}, b: {{image: b, volumes: [{mount}]}}}}");
+        let error = Project::default().refused(JACO, &compose);
+        assert!(error.contains("does not come from your shell"), "{error}");
+
+        let inactive = compose.replace("image: b", "image: b, profiles: [tools]");
+        Project::default().spec(JACO, &inactive);
+    }
+}

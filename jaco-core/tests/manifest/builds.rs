@@ -234,6 +234,10 @@ fn image_of_another_build_is_refused_as_a_base() {
 
     for (dockerfile, is_refused) in [
         ("FROM base:latest AS base", true),
+        ("ARG T=latest\nARG B=base:${T}\nFROM $B", true),
+        ("ARG B=base\nFROM debian\nARG B=other\nFROM $B", true),
+        ("\u{feff}FROM \"base\"", true),
+        ("FROM debian AS Base\nFROM base", false),
         ("ARG B=\"base\"\nfrom --platform=$P ${B}", true),
         ("FROM debian\nCOPY --from=base /a /a", true),
         (
@@ -314,4 +318,21 @@ fn lower_case_dockerfile_is_the_fallback() {
     );
     assert_eq!(build.dockerfile_name(|_| true), "Dockerfile");
     assert_eq!(build.dockerfile_name(|_| false), "Dockerfile");
+}
+
+#[test]
+fn builder_gets_no_path_with_a_tilde() {
+    let sources = sources(
+        "services: {web: {build: {context: ~/web, ssh: [git=~/key], \
+         additional_contexts: {lib: ~/lib}}}}",
+    );
+    let mut all = service_builds(&request(&sources, Builds::Assumed), &Project::default()).unwrap();
+
+    all[0].expand_home(|path| path.replace('~', "/ada"));
+
+    assert_eq!(all[0].build.context, "/ada/web");
+    assert_eq!(
+        BuildOptions::of(&all[0], &[]).flags(),
+        ["--build-context=lib=/ada/lib", "--ssh=git=/ada/key"]
+    );
 }

@@ -386,3 +386,15 @@ services:
             .contains("unknown key \"nodes\"")
     );
 }
+
+#[test]
+fn subpath_cannot_leave_its_volume() {
+    for path in ["/a", "..", "a/../../b"] {
+        let mount = format!("{{type: volume, source: d, target: /d, volume: {{subpath: {path}}}}}");
+        let compose =
+            format!("services: {{web: {{image: w, volumes: [{mount}]}}}}\nvolumes: {{d: {{}}}}");
+
+        let refusal = Project::default().refused(JACO, &compose);
+        assert!(refusal.contains("inside the volume"), "{refusal}");
+    }
+}

@@ -108,6 +108,10 @@ fn values_of_production_in_staging_are_reported() {
     assert!(notices(&own, jaco, &secret).contains("also the secret of shop"));
     assert_eq!(notices(&own, jaco, TWO_SERVICES), "");
     assert_eq!(notices(&shared, jaco, &env_file), "");
+
+    let mount = service("volumes: ['./.env:/app/.env:ro']");
+    assert!(notices(&own, jaco, &mount).contains(".env has the variables of shop"));
+    assert!(!notices(&shared, jaco, &mount).contains("of shop"));
 }
 
 #[test]

@@ -191,6 +191,16 @@ fn unclear_domain_is_commented_out_or_named_explicitly() {
 }
 
 #[test]
+fn chosen_domain_keeps_the_restrictions_of_the_proxy() {
+    let compose = "services: {web: {image: w, \
+                   environment: [VIRTUAL_HOST=a.test, NETWORK_ACCESS=internal]}}";
+
+    let text = begin(compose, Some("a.test=web:81")).text;
+    assert!(text.contains("port: 81\n    allow: "), "{text}");
+    assert_eq!(routes_for(compose, "b.test=web:81"), ["a.test web:80"]);
+}
+
+#[test]
 fn watchtower_becomes_update() {
     let enabled = "labels: [com.centurylinklabs.watchtower.enable=true]";
     let disabled = "labels: {com.centurylinklabs.watchtower.enable: false}";

@@ -330,3 +330,41 @@ fn port_that_a_network_keeps_private_gets_no_route() {
 
     assert!(String::from_iter(starter.withheld_routes()).contains("one address only"));
 }
+
+#[test]
+fn unconverted_rule_keeps_its_requests_from_other_routes() {
+    let caddy = |to: &str| SITE.replace("{{upstreams 80}}", to);
+    let nginx = |keys: &str| format!("environment: {{VIRTUAL_HOST: a.test, {keys}}}");
+    let traefik = |rule: &str| format!("labels: ['traefik.http.routers.b.rule={rule}']");
+
+    for (app, login, is_served) in [
+        (SITE, caddy("/admin/* login:4180"), false),
+        (SITE, caddy("/admin.php {{upstreams}}"), false),
+        (SITE, caddy("/admin/* {{upstreams}}"), true),
+        (SITE, "labels: {caddy: a.test}".to_owned(), true),
+        (VIRTUAL_HOST, nginx("VIRTUAL_PATH: '~^/admin'"), false),
+        (
+            VIRTUAL_HOST,
+            nginx("VIRTUAL_PATH: /a, VIRTUAL_DEST: /b"),
+            false,
+        ),
+        (
+            ROUTER,
+            traefik("Host(`a.test`) && PathPrefix(`/{a}`)"),
+            false,
+        ),
+        (ROUTER, traefik("PathPrefix(`/admin/`)"), false),
+        (ROUTER, traefik("Host(`b.test`) && Path(`/admin`)"), true),
+    ] {
+        let text = behind(&format!("image: p, {login}"), app).text;
+
+        assert_eq!(text.contains("\n    service: app"), is_served, "{text}");
+    }
+}
+
+#[test]
+fn second_service_of_a_host_gets_a_comment() {
+    let text = behind(&format!("image: p, {VIRTUAL_HOST}"), VIRTUAL_HOST).text;
+
+    assert!(text.contains("Not converted: the same route to"), "{text}");
+}

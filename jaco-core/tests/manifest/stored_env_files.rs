@@ -148,3 +148,30 @@ fn build_of_a_preview_gets_no_env_file_of_production() {
     assert!(check(&project, "shop.pr-1", "cluster", "app.py").is_ok());
     assert!(check(&project, "shop.pr-1", ".env", ".env").is_ok());
 }
+
+#[test]
+fn stored_variable_can_refer_to_its_preview() {
+    let mut project = Project::default();
+    let value = "${JACO_PREVIEW_URL}/${JACO_PREVIEW}";
+    project.inputs.cluster = Some([("SITE".to_owned(), value.to_owned())].into());
+    project.inputs.preview = Some("pr-1".to_owned());
+    project.inputs.preview_url = Some("https://a.test".to_owned());
+
+    let jaco = format!("{JACO}previews: {{environment: [cluster]}}");
+    assert_eq!(
+        variables(&project, &jaco, "env_file: .env"),
+        "SITE=https://a.test/pr-1"
+    );
+}
+
+#[test]
+fn mount_of_an_absent_env_file_is_reported() {
+    let compose = "services: {web: {image: w, volumes: ['./.env:/app/.env']}}";
+    let notices = stored().resolve(JACO, compose).notices;
+
+    assert!(
+        notices
+            .iter()
+            .any(|notice| notice.message.contains("use `env_file`"))
+    );
+}

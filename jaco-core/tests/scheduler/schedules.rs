@@ -12,7 +12,9 @@ use jaco_core::manifest::spec::{DeploymentSpec, VolumeSpec};
 use jaco_core::node::containers;
 use jaco_core::scheduler::Planner;
 use jaco_core::time::Timestamp;
+use jaco_core::view::deployment::detail;
 use jaco_core::view::status::{WaitOutcome, status, wait_outcome};
+use jaco_core::view::stopping::services_to_start;
 use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
 use proptest::prelude::*;
 
@@ -426,4 +428,34 @@ proptest! {
             prop_assert!(wakes.is_some_and(|at| at <= current.next(since).unwrap()));
         }
     }
+}
+
+#[test]
+fn stopped_schedule_has_no_runs_until_its_start() {
+    let scale = |size| crate::support::shop::scale("backup", size);
+    let mut cluster = every_ten_minutes(Concurrency::Allow);
+    pass(&mut cluster, 10 * MINUTE);
+    assert_eq!(shown(&cluster).replicas.len(), 2);
+
+    cluster.must(scale(0));
+    pass(&mut cluster, 30 * MINUTE);
+    assert_eq!(shown(&cluster).replicas.len(), 1);
+    let stopped = status(&cluster.state, None, None).unwrap();
+    assert_eq!(stopped.schedules[0].next_run_at, None);
+
+    cluster.apply(scale(2)).unwrap_err();
+    cluster.must(scale(1));
+    work(&mut cluster);
+    assert_eq!(begun(&cluster), 1);
+    pass(&mut cluster, 10 * MINUTE);
+    assert_eq!(begun(&cluster), 2);
+}
+
+#[test]
+fn start_leaves_out_a_manual_job() {
+    let state = with_job("{manual: true}").state;
+    let shop = detail(&state, &"shop".into(), false, &[].into()).unwrap();
+    let status = status(&state, None, None).unwrap();
+
+    assert!(services_to_start(&shop, &status, None).is_empty());
 }

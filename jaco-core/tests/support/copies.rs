@@ -16,7 +16,7 @@ use jaco_core::volumes::tasks::{CopyWork, due};
 use jaco_core::volumes::{OwnedVolume, Wanted};
 use jaco_testkit::builders::{Cluster, capacity, node_report};
 
-use super::shop::{only, running};
+use super::shop::{only, restart, running};
 
 pub const VOLUME: &str = "jaco_shop_db";
 pub const COMPOSE: &str = "services: {db: {image: db, volumes: ['db:/db']}}\nvolumes: {db: {}}\n";
@@ -124,6 +124,25 @@ pub fn complete(cluster: &mut Cluster) {
         report(cluster, transfer.actor().unwrap(), event).unwrap();
     }
     cluster.settle();
+}
+
+/// Removes `node`, and adopts `shop/db` on another node, which it returns.
+pub fn adopt_elsewhere(cluster: &mut Cluster, node: &NodeName) -> NodeName {
+    cluster.must(Command::NodeRemove {
+        node: node.clone(),
+        force: true,
+        is_compromised: false,
+    });
+
+    let other = cluster.state.nodes.keys().next().unwrap().clone();
+    cluster.must(adopt("db", &other));
+    other
+}
+
+pub fn adopt(key: &str, node: &NodeName) -> Command {
+    restart(&format!(
+        r#"@extension:{{"adopt_volume":["jaco_shop_{key}","{node}"]}}"#
+    ))
 }
 
 pub fn stop_docker(cluster: &mut Cluster, node: &NodeName) {

@@ -27,6 +27,7 @@ fn compose(services: &[&str]) -> String {
 fn deploy(cluster: &mut Cluster, services: &[&str]) -> Result<Vec<String>, Error> {
     let resolved = Project::default()
         .file("config/users", "admin")
+        .file("etc/app/users", "admin")
         .resolve(JACO, &compose(services));
     let mut bundle = resolved.bundle.unwrap();
     let mut spec = resolved.spec.unwrap();
@@ -49,7 +50,12 @@ fn run(cluster: &mut Cluster, command: Command) {
 }
 
 fn write(cluster: &mut Cluster, node: &NodeName) {
-    let volume = format!("jaco_shop_config-{:.8}", sha256_hex(b"./config"));
+    write_to(cluster, node, "./config");
+}
+
+fn write_to(cluster: &mut Cluster, node: &NodeName, path: &str) {
+    let name = path[2..].replace('/', "_");
+    let volume = format!("jaco_shop_{name}-{:.8}", sha256_hex(path.as_bytes()));
     let report = CopyStep::Report {
         node: node.clone(),
         deployment: "shop".into(),
@@ -190,4 +196,70 @@ fn part_of_a_bind_never_takes_the_place_of_its_data() {
     write(&mut cluster, &home);
     let error = deploy(&mut cluster, &[file]).unwrap_err();
     assert!(error.message.contains("the writes to ./config,"), "{error}");
+}
+
+#[test]
+fn overlapping_bind_has_the_writes_or_is_refused() {
+    let paths = ["./etc", "./etc/app", "./etc/app/users"];
+    let service = |name: &str, path: &str, access: &str| {
+        let target = &path[1..];
+        format!("{name}: {{image: a, volumes: ['{path}:{target}:{access}']}}")
+    };
+
+    for old in paths {
+        let writer = service("a", old, "rw");
+        let mut unwritten = Cluster::of(3);
+        deploy(&mut unwritten, &[&writer]).unwrap();
+
+        let mut written = unwritten.clone();
+        write_to(&mut written, &only(&unwritten, "a").node, old);
+
+        for new in paths {
+            let successor = service("a", new, "rw");
+            let reader = service("b", new, "ro");
+            let is_nested = (old, new) == ("./etc/app", "./etc");
+
+            for (services, has_writes) in [
+                (vec![successor.as_str()], new == old),
+                (
+                    vec![writer.as_str(), reader.as_str()],
+                    new == old || is_nested,
+                ),
+            ] {
+                deploy(&mut unwritten.clone(), &services).unwrap();
+                let outcome = deploy(&mut written.clone(), &services);
+                assert_eq!(outcome.is_ok(), has_writes, "{old} to {services:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn copy_has_two_writers_only_if_the_files_allow_it() {
+    let start_first = "deploy: {update_config: {order: start-first}},";
+
+    for path in ["./config", "./config/users"] {
+        for (keys, access, expected) in [("", "rw", 1), ("", "ro", 2), (start_first, "rw", 2)] {
+            let service = format!("a: {{image: a, {keys} volumes: ['{path}:/c:{access}']}}");
+            let mut started = Cluster::of(3);
+            deploy(&mut started, &[&service]).unwrap();
+            let old = only(&started, "a");
+            let drain = Command::NodeDrain {
+                node: old.node.clone(),
+                drain: true,
+            };
+
+            for command in [shop::restart("a"), drain] {
+                let mut cluster = started.clone();
+                cluster.must(command);
+
+                let mut most = 0;
+                converge(&mut cluster, |cluster| {
+                    most = most.max(shop::replicas(cluster, "a").len());
+                });
+                assert_eq!(most, expected, "{service}");
+                assert_ne!(only(&cluster, "a").id, old.id);
+            }
+        }
+    }
 }

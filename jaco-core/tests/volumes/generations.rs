@@ -11,7 +11,8 @@ use jaco_core::volumes::transfers::plan_restore;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::copies::{
-    COMPOSE, VOLUME, back_up, complete, find, snapshot, volume, wait, with_store,
+    COMPOSE, VOLUME, adopt, adopt_elsewhere, back_up, complete, find, snapshot, volume, wait,
+    with_store,
 };
 
 const YEARLY: &str = "backup: '0 0 1 1 *'\n";
@@ -149,4 +150,26 @@ fn only_the_first_backup_precedes_the_schedule() {
     back_up(&mut cluster, &node);
     wait(&mut cluster, 600);
     assert!(!is_due(&cluster));
+}
+
+#[test]
+fn adoption_accepts_old_data_only_once_it_is_reported() {
+    for is_stale in [false, true] {
+        let (mut cluster, home) = backed_up();
+        let first = cluster.now;
+        wait(&mut cluster, 60);
+        let mark = if is_stale { first } else { cluster.now };
+        back_up(&mut cluster, &home);
+
+        let node = adopt_elsewhere(&mut cluster, &home);
+        let mut ledger = VolumeLedger::default();
+        ledger.record_mark(&cluster.state, &volume(), mark);
+        assert_eq!(is_outdated(&mut ledger, &cluster, &node), is_stale);
+
+        if is_stale {
+            find(&mut cluster, &node, &CopyFinding::VolumeOutdated);
+            cluster.must(adopt("db", &node));
+            assert!(!ledger.is_behind(&cluster.state, &volume()));
+        }
+    }
 }

@@ -7,7 +7,7 @@ use jaco_core::id::NodeName;
 use jaco_core::volumes::destination;
 use jaco_testkit::builders::{Cluster, seen};
 
-use crate::support::copies::wanted;
+use crate::support::copies::{adopt, wanted};
 use crate::support::shop::{self, converge, nodes, only, running};
 
 const VOLUMES: &str = "volumes: {data: {}, outside: {external: true}, \
@@ -215,11 +215,6 @@ fn lost_volumes_of_a_service_return_to_one_node() {
     });
 
     let members = Vec::from_iter(cluster.state.nodes.keys().cloned());
-    let adopt = |key: &str, node: &NodeName| {
-        shop::restart(&format!(
-            r#"@extension:{{"adopt_volume":["jaco_shop_{key}","{node}"]}}"#
-        ))
-    };
     assert_eq!(refusal(&cluster, &adopt("wal", &members[0])), "");
     cluster.must(adopt("db", &members[1]));
 

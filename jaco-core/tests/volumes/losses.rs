@@ -551,3 +551,27 @@ fn requested_backup_fails_if_its_volume_is_missing() {
     let row = status(&cluster.state, None).volumes.remove(0);
     assert!(row.errors.contains_key(&CopyKind::Backup));
 }
+
+#[test]
+fn standby_copy_ends_only_while_its_volume_exists() {
+    let delete = Command::Delete {
+        deployment: "shop".into(),
+    };
+
+    for command in [delete, shop::command("", COMPOSE)] {
+        let (mut cluster, node, standby) = with_standby();
+        find(&mut cluster, &node, &CopyFinding::VolumeMissing);
+        cluster.must(command);
+        assert!(due(&cluster.state, &node, cluster.now).is_empty());
+        assert!(due(&cluster.state, &standby, cluster.now).is_empty());
+
+        find(&mut cluster, &node, &CopyFinding::VolumeReturned);
+        assert!(due(&cluster.state, &standby, cluster.now).is_empty());
+        let work = due(&cluster.state, &node, cluster.now).remove(0).work;
+        let CopyWork::Report(event) = work else {
+            panic!("{work:?}");
+        };
+        report(&mut cluster, &node, event).unwrap();
+        assert_eq!(had_data_at(&cluster.state, &node, &volume()), None);
+    }
+}

@@ -7,13 +7,14 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::volumes::{VolumeId, split_sibling};
 use jaco_core::error::Error;
 use jaco_core::manifest::Bundle;
-use jaco_core::manifest::spec::DeploymentSpec;
+use jaco_core::manifest::bind_facts::FileAccess;
+use jaco_core::manifest::spec::{DeploymentSpec, MountSource};
 use jaco_core::moving::inbound::{self, MoveIn};
 use jaco_core::moving::leftovers::second_writers;
 use jaco_core::moving::outbound;
 use jaco_core::moving::stack::{ComposeContainer, ComposeMount, ComposeStack};
 use jaco_core::node::containers::unnamed_volumes::{self, UnnamedVolumes};
-use jaco_core::view::volume::VolumeList;
+use jaco_core::view::volume::{VolumeList, VolumeRow};
 use jaco_core::view::{self, cluster::inventory};
 use jaco_core::volumes::bind_layout::arrange;
 use jaco_testkit::builders::Cluster;
@@ -25,7 +26,9 @@ const NAMED: &str = "services: {app: {image: app, volumes: ['db:/d']}}
 volumes: {db: {name: my-db}}";
 
 fn files(compose: &str) -> (Bundle, DeploymentSpec) {
-    let resolved = Project::default().resolve(JACO, compose);
+    let resolved = Project::default()
+        .file("config/users", "admin")
+        .resolve(JACO, compose);
 
     (resolved.bundle.unwrap(), resolved.spec.unwrap())
 }
@@ -318,4 +321,181 @@ fn relative_device_is_refused_before_the_stack_stops() {
 
     let error = plan(&compose, &stack([container("app", "shop_db")])).unwrap_err();
     assert!(error.message.contains("to /srv/shop/db"), "{error}");
+}
+
+fn volumes(keys: &[&str]) -> VolumeList {
+    let rows = keys.iter().map(|key| VolumeRow {
+        deployment: "shop".into(),
+        volume: (*key).to_owned(),
+        node: "n2".into(),
+        engine_name: format!("jaco_shop_{key}"),
+        used_by: Vec::new(),
+    });
+
+    VolumeList {
+        volumes: rows.collect(),
+        ..VolumeList::default()
+    }
+}
+
+#[test]
+fn nested_bind_moves_out_into_its_outer_folder() {
+    for keys @ [outer, _] in [["./data", "./data/tv"], ["../data", "../data/tv"]] {
+        let compose = format!("services: {{app: {{image: app, volumes: ['{outer}:/d']}}}}");
+        let (bundle, spec) = files(&compose);
+        let mounted = BTreeSet::from(keys.map(str::to_owned));
+        let list = volumes(&keys);
+
+        let exports = outbound::exports(&bundle, &spec, &mounted, &list, &list).unwrap();
+        assert_eq!(exports[1].path, format!("{}/tv", exports[0].path));
+    }
+}
+
+#[test]
+fn earlier_copy_is_no_import_for_a_stack_that_returned() {
+    let (bundle, spec) = files(NAMED);
+    let nodes = inventory(&Cluster::of(3).state);
+    let mut stack = stack(Vec::<ComposeContainer>::new());
+    stack.volumes.insert("db".to_owned(), "my-db".to_owned());
+
+    for has_returned in [false, true] {
+        stack.has_returned = has_returned;
+        let plan = inbound::plan((&bundle, &spec), &stack, &nodes, &volumes(&["db"]), false);
+        assert_eq!(plan.is_err(), has_returned);
+    }
+}
+
+#[test]
+fn setup_container_may_exit_after_the_move() {
+    let compose = "services: {app: {image: app, volumes: [/d]}, setup: {image: setup}}";
+    let mut setup = ComposeContainer::default();
+    setup.service = "setup".to_owned();
+    let first = plan(compose, &stack([container("app", "unnamed"), setup])).unwrap();
+
+    let mut cluster = Cluster::of(3);
+    for plan in [first, MoveIn::default()] {
+        let spec = deploy(&mut cluster, compose, &plan);
+        assert!(spec.services["setup"].may_complete());
+        assert!(!spec.services["app"].may_complete());
+    }
+
+    let always = compose.replace("image: setup", "image: setup, restart: always");
+    let spec = deploy(&mut cluster, &always, &MoveIn::default());
+    assert!(!spec.services["setup"].may_complete());
+}
+
+#[test]
+fn unhealthy_container_is_refused_before_the_stack_stops() {
+    let mut stack = stack([container("app", "my-db")]);
+    stack.containers[0].is_unhealthy = true;
+    let error = plan(NAMED, &stack).unwrap_err();
+    assert!(error.message.contains("app is unhealthy"), "{error}");
+
+    stack.containers[0].is_running = false;
+    plan(NAMED, &stack).unwrap();
+}
+
+#[test]
+fn name_that_compose_gave_a_volume_means_its_copy() {
+    let mut cluster = moved(&NAMED.replace("name: my-db", ""), "shop_db");
+
+    let spec = deploy(
+        &mut cluster,
+        &NAMED.replace("my-db", "shop_db"),
+        &MoveIn::default(),
+    );
+    assert_eq!(spec.volumes["db"].engine_name, "jaco_shop_db");
+}
+
+#[test]
+fn linked_folder_that_another_project_mounts_is_not_copied() {
+    let compose = "services: {app: {image: app, volumes: ['./config:/d']}}";
+    let (bundle, spec) = files(compose);
+    let mut stack = stack([container("app", "/srv/shop/config")]);
+    stack.others.push(container("player", "/mnt/disk/films"));
+    plan(compose, &stack).unwrap();
+
+    stack.resolve_links(&bundle, &spec, |path| {
+        Some(path.replace("/srv/shop/config", "/mnt/disk"))
+    });
+    let error = plan(compose, &stack).unwrap_err();
+    assert!(error.message.contains("mounts ./config too"), "{error}");
+}
+
+#[test]
+fn secrets_and_configs_keep_their_owner_and_mode() {
+    for (section, entry, mode, expected) in [
+        ("secrets", "key", 0o600, (70, 0o600)),
+        (
+            "configs",
+            "{source: key, target: /run.sh}",
+            0o755,
+            (70, 0o755),
+        ),
+        ("secrets", "key", 0o644, (0, 0o444)),
+        ("secrets", "{source: key, mode: '0440'}", 0o600, (0, 0o440)),
+    ] {
+        let compose = format!(
+            "services: {{app: {{image: app, {section}: [{entry}]}}}}\n\
+             {section}: {{key: {{file: ./config/users}}}}"
+        );
+        let mut stack = stack([container("app", "unnamed")]);
+        stack.containers[0].mounts.clear();
+        stack.read_file_access(&files(&compose).0, |path| {
+            assert_eq!(path, "/srv/shop/config/users");
+            Some(FileAccess::new((70, 70), mode))
+        });
+
+        let mut cluster = Cluster::of(3);
+        for plan in [plan(&compose, &stack).unwrap(), MoveIn::default()] {
+            let spec = deploy(&mut cluster, &compose, &plan);
+            let MountSource::Files(tree) = &spec.services["app"].container.mounts[0].source else {
+                panic!("{entry} is not a file");
+            };
+            assert_eq!((tree.files[0].uid, tree.files[0].mode), expected, "{entry}");
+        }
+    }
+}
+
+#[test]
+fn stack_is_not_cut_off_from_its_neighbours() {
+    let alone = "services: {app: {image: app, volumes: [/d]}}";
+    let joined = "services: {app: {image: app, volumes: [/d], networks: [common]}}
+networks: {common: {external: true}}";
+
+    for (compose, network, is_running, is_refused) in [
+        (joined, "common", true, true),
+        (joined, "common", false, false),
+        (alone, "common", true, false),
+        (alone, "shop_default", true, true),
+    ] {
+        let mut neighbour = container("db", "other");
+        neighbour.is_running = is_running;
+        neighbour.networks.insert(network.to_owned());
+        let mut stack = stack([container("app", "unnamed")]);
+        stack.containers[0].networks.insert(network.to_owned());
+        stack.networks.insert("shop_default".to_owned());
+        stack.others.push(neighbour);
+
+        assert_eq!(plan(compose, &stack).is_err(), is_refused, "{network}");
+    }
+}
+
+#[test]
+fn earlier_writes_to_a_small_bind_need_a_choice() {
+    let (bundle, spec) = files("services: {app: {image: app, volumes: ['./config:/d']}}");
+    let nodes = inventory(&Cluster::of(3).state);
+    let stack = stack([container("app", "/srv/shop/config")]);
+    let existing = volumes(&["./config"]);
+
+    let error = inbound::plan((&bundle, &spec), &stack, &nodes, &existing, true).unwrap_err();
+    assert!(error.message.contains("its own ./config"), "{error}");
+}
+
+#[test]
+fn move_reports_replicas_that_the_files_lack() {
+    let stack = stack([container("app", "my-db"), container("app", "my-db")]);
+
+    let notices = plan(NAMED, &stack).unwrap().notices;
+    assert!(notices[0].starts_with("app has 2 containers"));
 }

@@ -2,12 +2,14 @@
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::Destination;
+use jaco_core::cluster::copy_findings::CopyFinding;
 use jaco_core::cluster::deployment::{Phase, ReplicaState};
-use jaco_core::cluster::volume_copies::TransferStage;
+use jaco_core::cluster::volume_copies::{CopyStep, TransferStage};
 use jaco_core::error::Error;
+use jaco_core::use_cases::recovery::limit_store;
 use jaco_core::view::volume_copies::status;
-use jaco_core::volumes::backups::{command_timeout, expired};
-use jaco_core::volumes::restores::{RestoreOptions, RestoreRequest, choose, plan};
+use jaco_core::volumes::backups::{ExpectedRepository, command_timeout, expired};
+use jaco_core::volumes::restores::{RestoreOptions, RestoreRequest, check_import, choose, plan};
 use jaco_core::volumes::snapshots::{Retention, SnapshotChoice};
 use jaco_core::volumes::store::{
     SnapshotHistory, StoreContents, StoreRequest, StoreSettings, TestResult,
@@ -18,7 +20,8 @@ use jaco_testkit::builders::{Cluster, seen};
 
 use crate::support::Project;
 use crate::support::copies::{
-    COMPOSE, VOLUME, complete, notices, snapshot, transfer, wait, wanted, with_store,
+    COMPOSE, VOLUME, adopt_elsewhere, back_up, complete, find, notices, snapshot, transfer, volume,
+    wait, wanted, with_standby, with_store,
 };
 use crate::support::shop::{lose, only};
 
@@ -296,8 +299,98 @@ fn loss_does_not_bring_back_what_a_restore_replaced() {
     let chosen = choose(&cluster.state, &history, &latest("db")).unwrap();
     assert_eq!(chosen.snapshots[VOLUME].id, "rejected");
 
+    let mut request = latest("db");
+    request.has_vanished = true;
+    let chosen = choose(&cluster.state, &history, &request).unwrap();
+    assert_eq!(chosen.snapshots[VOLUME].id, "good");
+
     lose(&mut cluster, &node);
     let notices = restore(&mut cluster, &history, &latest("db")).unwrap();
     assert_eq!(restored_id(&cluster), "good");
     assert!(notices.contains("`--snapshot rejected`"), "{notices}");
+}
+
+#[test]
+fn lost_volume_is_restored_next_to_an_adopted_one() {
+    let (mut cluster, home) = with_store(YEARLY, WITH_WAL);
+    let history = history(&mut cluster, "jaco_shop_wal", &["good"]);
+    let node = adopt_elsewhere(&mut cluster, &home);
+
+    assert_eq!(restore(&mut cluster, &history, &latest("wal")).unwrap(), "");
+    assert!(transfer(&cluster).unwrap().1.names().eq(["jaco_shop_wal"]));
+
+    complete(&mut cluster);
+    assert_eq!(only(&cluster, "db").node, node);
+}
+
+#[test]
+fn restore_counts_as_a_backup_only_in_its_own_store() {
+    let (mut cluster, _) = with_store(YEARLY, COMPOSE);
+    let history = history(&mut cluster, VOLUME, &["good"]);
+    restore(&mut cluster, &history, &latest("db")).unwrap();
+    complete(&mut cluster);
+
+    for (place, expected) in [
+        ("/backups", ExpectedRepository::Any),
+        ("/other", ExpectedRepository::Unused),
+    ] {
+        let mut store = cluster.state.volume_copies.store.clone().unwrap();
+        store.destination = Destination::Directory(place.to_owned());
+        cluster.must(Command::VolumeCopies(CopyStep::SetStore(store)));
+        assert_eq!(ExpectedRepository::of(&cluster.state, &volume()), expected);
+    }
+}
+
+#[test]
+fn read_only_store_leaves_data_unprotected() {
+    let (mut cluster, _) = with_store(YEARLY, COMPOSE);
+
+    for is_read_only in [true, false] {
+        let command = limit_store(&cluster.state, is_read_only).unwrap();
+        cluster.must(command);
+        assert_eq!(notices(&cluster).contains("read-only"), is_read_only);
+    }
+}
+
+#[test]
+fn restore_names_a_newer_backup_that_the_store_has_lost() {
+    let (mut cluster, node) = with_store(YEARLY, COMPOSE);
+    let history = history(&mut cluster, VOLUME, &["old"]);
+    wait(&mut cluster, 60);
+    back_up(&mut cluster, &node);
+
+    let notices = restore(&mut cluster, &history, &latest("db")).unwrap();
+    assert!(notices.contains("missing or damaged"), "{notices}");
+}
+
+#[test]
+fn restore_keeps_the_newer_standby_copy_of_a_lost_volume() {
+    for is_down in [false, true] {
+        let (mut cluster, node, _) = with_standby();
+        let mut backup = snapshot("older", &cluster);
+        backup.at.0 -= 1_000;
+        let mut history = SnapshotHistory::default();
+        history.add(VOLUME.to_owned(), vec![backup], &Vec::new());
+
+        if is_down {
+            lose(&mut cluster, &node);
+        } else {
+            find(&mut cluster, &node, &CopyFinding::VolumeMissing);
+        }
+        let mut request = latest("db");
+        let refusal = restore(&mut cluster, &history, &request).unwrap_err();
+        assert!(refusal.message.contains("promote shop/db"), "{refusal}");
+
+        request.options.skips_save = true;
+        restore(&mut cluster, &history, &request).unwrap();
+    }
+}
+
+#[test]
+fn import_keeps_the_standby_copy_of_a_lost_volume() {
+    let (mut cluster, node, _) = with_standby();
+    check_import(&cluster.state, &volume()).unwrap();
+
+    find(&mut cluster, &node, &CopyFinding::VolumeMissing);
+    assert!(check_import(&cluster.state, &volume()).is_err());
 }

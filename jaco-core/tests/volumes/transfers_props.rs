@@ -10,6 +10,8 @@ use jaco_core::cluster::volume_copies::{
     CopyEvent, CopyStep, StandbyCopy, TransferKind, TransferStage, VolumeSnapshot,
 };
 use jaco_core::id::{DeploymentName, NodeName};
+use jaco_core::view::verdict::verdict;
+use jaco_core::volumes::presence::is_comparable;
 use jaco_core::volumes::standby::{Outages, accepts_writes};
 use jaco_core::volumes::tasks::{CopyWork, due};
 use jaco_core::volumes::{Wanted, transfers};
@@ -71,6 +73,11 @@ impl Model {
         let holders: Vec<_> = self.cluster.state.holders(&shop(), VOLUME).collect();
         assert_eq!(holders.len(), 1, "{holders:?}");
         holders[0].clone()
+    }
+
+    fn has_standby(&self) -> bool {
+        let record = self.cluster.state.volume_copies.record(&shop(), VOLUME);
+        record.is_some_and(|record| record.standby.is_some())
     }
 
     /// Lets every container that may run write once.
@@ -142,6 +149,8 @@ impl Model {
                 let mut snapshots = BTreeMap::from([(VOLUME.to_owned(), own)]);
                 if *node == transfer.to {
                     snapshots.clone_from(&transfer.snapshots);
+                } else if state.has_generations() && self.has_standby() {
+                    assert!(is_comparable(&state, node, &(shop(), VOLUME.to_owned())));
                 }
                 if transfer.stage == TransferStage::Finishing {
                     let loaded = snapshots[VOLUME].parse().unwrap();
@@ -201,6 +210,24 @@ impl Model {
             _ => self.work(&node, false),
         }
         self.write();
+        self.check_advice();
+    }
+
+    /// Checks that a failing promotion counts against its service, and names the way out.
+    fn check_advice(&self) {
+        let state = &self.cluster.state;
+        let transfer = state.volume_copies.transfer(&shop(), VOLUME);
+        if transfer.is_none_or(|(_, transfer)| transfer.failure.is_none()) {
+            return;
+        }
+
+        let verdict = verdict(state, &state.deployments["shop"]);
+        let mut advice = verdict
+            .conditions
+            .iter()
+            .flat_map(|condition| &condition.advice);
+        assert!(advice.any(|text| text.contains("`jaco volume cancel shop/db`")));
+        assert!(verdict.has_trouble_with(&"db".into()), "{verdict:?}");
     }
 
     /// Runs all nodes that are up for a while.
@@ -263,4 +290,23 @@ fn removal_of_a_lost_node_promotes_its_standby_copy() {
     model.run();
     assert!(model.cluster.state.volume_copies.transfers.is_empty());
     assert!(model.disks[&model.holder()] > 12);
+}
+
+#[test]
+fn failing_promotion_is_a_failure_of_its_service() {
+    let mut model = Model::new();
+    model.run();
+    model.reach(model.holder(), false);
+    model.play((2, 1));
+
+    (1..4).for_each(|node| model.play((8, node)));
+    let copies = &model.cluster.state.volume_copies;
+    assert!(
+        copies
+            .transfer(&shop(), VOLUME)
+            .unwrap()
+            .1
+            .failure
+            .is_some()
+    );
 }

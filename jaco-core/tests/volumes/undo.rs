@@ -1,5 +1,7 @@
 //! The snapshot before an update, and the rollback that restores it.
 
+use std::time::Duration;
+
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::{RollbackRisks, UpdateAction};
@@ -11,7 +13,7 @@ use jaco_core::view::rollback::{RollbackScope, plan};
 use jaco_core::view::rollout;
 use jaco_core::view::status::WaitOutcome;
 use jaco_core::volumes::restores::RestoreOptions;
-use jaco_core::volumes::snapshots::Retention;
+use jaco_core::volumes::snapshots::{Retention, revision_of_data};
 use jaco_core::volumes::store::StoreSettings;
 use jaco_core::volumes::tasks::{self, CopyWork};
 use jaco_core::volumes::undo::expired;
@@ -428,4 +430,54 @@ fn restored_snapshot_is_no_longer_the_default() {
 
     assert!(default_undo(&cluster).unwrap_err().starts_with("pass --to"));
     act(&mut cluster, undo(1)).unwrap();
+}
+
+#[test]
+fn snapshot_of_an_update_has_the_release_before_it() {
+    let saved = |cluster: &Cluster| revision_of_data(&cluster.state.deployments["shop"]).number;
+    let mut cluster = deployed(SETTINGS, COMPOSE);
+
+    for tag in [2, 3] {
+        update(&mut cluster, SETTINGS, COMPOSE, tag);
+        assert_eq!(saved(&cluster), 1);
+    }
+
+    back_up(&mut cluster, "update", u64::MAX);
+    end_hook(&mut cluster, Completed);
+    assert_eq!(saved(&cluster), 3);
+}
+
+#[test]
+fn scale_does_not_postpone_the_first_backup() {
+    let due = |cluster: &Cluster| {
+        let deployment = &cluster.state.deployments["shop"];
+        let policy = deployment.spec().policies["db"].backup.as_ref().unwrap();
+        tasks::next_backup(deployment, policy, None, cluster.now).unwrap()
+    };
+    let mut cluster = deployed(SETTINGS, COMPOSE);
+    let first = due(&cluster);
+
+    cluster.now = cluster.now + Duration::from_secs(60);
+    cluster.must(shop::scale("web", 2));
+    assert_eq!(due(&cluster), first);
+}
+
+#[test]
+fn undo_leaves_a_stopped_site_stopped() {
+    let mut cluster = migrated();
+    for service in ["web", "db"] {
+        cluster.must(shop::scale(service, 0));
+    }
+    run(&mut cluster);
+
+    act(&mut cluster, undo(1)).unwrap();
+    complete(&mut cluster);
+    run(&mut cluster);
+    assert!(serving(&cluster, "web").is_empty());
+
+    for service in ["db", "web"] {
+        cluster.must(shop::scale(service, 1));
+    }
+    run(&mut cluster);
+    assert_eq!(serving(&cluster, "web"), ["app:1"]);
 }

@@ -27,7 +27,7 @@ impl LocalControlPlane {
         let _guard = self.admitting.lock().await;
         let admission = self.admit_locked(request).await;
 
-        // A host retries during an election, which is no attempt to guess a token.
+        // A host retries during an election, which is not an attempt to guess a token.
         let is_refused = admission
             .as_ref()
             .is_err_and(|error| !matches!(error.code, ErrorCode::NoLeader | ErrorCode::QuorumLost));

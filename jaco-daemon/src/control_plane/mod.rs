@@ -155,8 +155,12 @@ impl LocalControlPlane {
             keys: Arc::clone(&storage.keys),
             repositories: Arc::clone(&node.repositories),
         };
-        let removed =
-            removal::when_removed(node.member.clone(), Arc::clone(&storage.log), teardown);
+        let removed = removal::when_removed(
+            node.member.clone(),
+            identity.member,
+            Arc::clone(&storage.log),
+            teardown,
+        );
         *self.membership.write() = Some(Arc::new(ActiveMember::new(node, storage)));
         supervisor.stop_after("removal", StopReason::Removed, removed);
 

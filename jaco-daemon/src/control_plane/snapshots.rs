@@ -12,11 +12,11 @@ use jaco_core::hash::hex;
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, StateCalls, VolumeCalls};
 use jaco_core::secret::Secret;
-use jaco_core::use_cases::{recovery, variables};
+use jaco_core::use_cases::{recovery, releases, variables};
 use jaco_core::view::losses;
 use jaco_core::volumes::restores::{self, RestoreRequest};
 use jaco_core::volumes::store::{StoreContents, StoreRequest};
-use jaco_core::volumes::{backups, transfers, unprotected};
+use jaco_core::volumes::{Wanted, backups, transfers, unprotected};
 
 use super::LocalControlPlane;
 use crate::services::copy_error::CopyError;
@@ -171,17 +171,39 @@ impl LocalControlPlane {
         request: &RestoreRequest,
     ) -> Result<Vec<String>, Error> {
         let name = &request.wanted.deployment;
-        transfers::find(&*self.state(true).await?, &request.wanted)?;
+        let mut request = request.clone();
+        request.has_vanished = self.has_vanished_since_transfer(&request.wanted).await?;
         let history = self.snapshot_history(name).await?;
 
         let state = self.state(true).await?;
-        let chosen = restores::choose(&state, &history, request)?;
-        let plan = restores::plan(&state, state.deployment(name)?.spec(), chosen, request)?;
+        let chosen = restores::choose(&state, &history, &request)?;
+        let plan = restores::plan(&state, state.deployment(name)?.spec(), chosen, &request)?;
 
         if !request.is_preview {
             self.write(caller, Command::VolumeCopies(plan.step)).await?;
         }
         Ok(plan.notices)
+    }
+
+    /// Returns true if the node that a volume was last transferred to responds, and lacks it.
+    async fn has_vanished_since_transfer(&self, wanted: &Wanted) -> Result<bool, Error> {
+        let state = self.state(true).await?;
+        let (name, group) = transfers::find(&state, wanted)?;
+        let record = state.volume_copies.record(&wanted.deployment, &name);
+        let has_arrived = record.is_some_and(|record| record.arrival.is_some());
+        let Some(holder) = group
+            .holder(&state)
+            .filter(|node| has_arrived && !state.is_lost(node))
+        else {
+            return Ok(false);
+        };
+
+        let membership = self.require_member()?;
+        let Ok(node) = membership.node(holder) else {
+            return Ok(false);
+        };
+        let listed = node.volumes().list().await;
+        Ok(listed.is_ok_and(|volumes| volumes.iter().all(|volume| volume.name != name)))
     }
 
     pub(super) async fn restore_all(
@@ -211,6 +233,7 @@ impl LocalControlPlane {
         }
 
         let state = self.state(true).await?;
+        let bundle = releases::with_running_variables(&state, name, bundle)?;
         let (values, mut notices) = saved.shared_values(&state, name);
         notices.extend(transfers::without_snapshot(&spec, &chosen.snapshots));
         let plan = restores::plan(&state, &spec, chosen, request)?;

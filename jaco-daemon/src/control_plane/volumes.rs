@@ -21,7 +21,7 @@ use jaco_core::use_cases::recovery::may_export_alone;
 use jaco_core::view::recovery::{ClusterRestore, StoreListing};
 use jaco_core::view::volume::{VolumeList, VolumeRow};
 use jaco_core::volumes::cluster_restore::RestoreOrder;
-use jaco_core::volumes::restores::RestoreRequest;
+use jaco_core::volumes::restores::{RestoreRequest, check_import};
 use jaco_core::volumes::store::{SnapshotHistory, StoreRequest};
 use jaco_core::volumes::{self, Wanted, ownership};
 
@@ -221,6 +221,10 @@ impl LocalControlPlane {
                 .open_archive(Arc::clone(&membership.sealer), may_open, archive);
 
         let (node, key, volume) = destination(&state, wanted)?;
+        check_import(
+            &state,
+            &(wanted.deployment.clone(), volume.engine_name.clone()),
+        )?;
         let row = VolumeRow {
             deployment: wanted.deployment.clone(),
             engine_name: volume.engine_name.clone(),

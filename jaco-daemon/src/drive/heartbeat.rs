@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::node::NodeReport;
-use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::cluster::{ClusterState, Command, occupied_ports};
 use jaco_core::node::health::engine_watch::EngineWatch;
 use jaco_core::node::health::host::{self, HostLimits};
-use jaco_core::node::health::intervals::{FIRST_REPORT_INTERVAL, HOST_INTERVAL, REPORT_INTERVAL};
+use jaco_core::node::health::intervals::{
+    FIRST_REPORT_INTERVAL, HOST_INTERVAL, LISTENERS_INTERVAL, REPORT_INTERVAL,
+};
 use jaco_core::node::network::advertise::egress_addresses;
 use jaco_core::ports::{ContainerRuntime, IngressProxy};
 use tokio::sync::watch;
@@ -106,6 +108,8 @@ impl Reconciler for HeartbeatLoop {
             member.write(Command::NodeReport { node, report }).await;
         }
 
+        self.report_listeners().await;
+
         Ok(if known.is_some() {
             REPORT_INTERVAL
         } else {
@@ -120,9 +124,33 @@ pub(super) struct HostSurvey {
     addresses: BTreeSet<IpAddr>,
     problems: BTreeMap<String, String>,
     checked_at: Option<Instant>,
+    ports_listed_at: Option<Instant>,
 }
 
 impl HeartbeatLoop {
+    async fn report_listeners(&mut self) {
+        let listed_at = self.host.ports_listed_at;
+        if listed_at.is_some_and(|at| at.elapsed() < LISTENERS_INTERVAL) {
+            return;
+        }
+        self.host.ports_listed_at = Some(Instant::now());
+
+        let open = match self.facts.listening_ports().await {
+            Ok(open) => open,
+            Err(error) => {
+                tracing::warn!(subsystem = "network", %error, "failed to list listening ports");
+                return;
+            }
+        };
+
+        let member = &self.member;
+        let finding =
+            occupied_ports::finding(&member.state(), &member.name, open, member.clock.now());
+        if let Some(finding) = finding {
+            member.report(finding).await;
+        }
+    }
+
     async fn survey_host(&mut self, is_engine_up: bool) {
         match self.facts.interfaces().await {
             Ok(interfaces) => self.host.addresses = egress_addresses(&interfaces),

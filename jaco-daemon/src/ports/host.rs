@@ -1,11 +1,13 @@
 //! The ports for the machine that a daemon runs on.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 
 use async_trait::async_trait;
 use jaco_core::cluster::node::FailedUpgrade;
 use jaco_core::error::Error;
+use jaco_core::manifest::spec::Protocol;
 use jaco_core::node::health::host::HostLimits;
 use jaco_core::node::network::advertise::Interface;
 use jaco_core::ports::container_runtime::Disk;
@@ -31,6 +33,11 @@ pub trait LocalHost: Send + Sync + 'static {
 
     /// Returns true if packets that cross a bridge pass the firewall.
     fn has_bridge_netfilter(&self) -> bool;
+
+    /// Returns the ports on which any program of the host listens.
+    async fn listening_ports(&self) -> io::Result<BTreeSet<(u16, Protocol)>> {
+        Ok(BTreeSet::new())
+    }
 
     /// Returns true if a program is installed.
     fn has_program(&self, _name: &str) -> bool {

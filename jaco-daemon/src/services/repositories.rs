@@ -9,6 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::volume_copies::CopyKind;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::DeploymentName;
 use jaco_core::ports::volume_copies::{FileCall, FileListing, RepositoryFiles};
@@ -59,6 +60,32 @@ impl NodeRepositories {
         }
 
         self.delete(&removed).await
+    }
+
+    /// Reports the standby copies that have vanished from this node, so that they are sent again.
+    pub(crate) async fn report_missing(&self) {
+        let member = &self.member;
+        let state = member.state();
+        let mut missing = Vec::new();
+
+        for (deployment, records) in &state.volume_copies.records {
+            let folder = self.directory.join(deployment.as_str());
+            for (volume, record) in records {
+                let id = (deployment.clone(), volume.clone());
+                if is_repairable(&state, &member.name, &id)
+                    && !record.failures.contains_key(&CopyKind::Standby)
+                    && !member.files.exists(&folder.join(volume).join("config"))
+                {
+                    missing.push(id);
+                }
+            }
+        }
+
+        for id in &missing {
+            member
+                .report_finding(id, &CopyFinding::StandbyDamaged)
+                .await;
+        }
     }
 
     /// Deletes the repositories of a node that is removed, given the last state before that. One

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::FutureExt;
 use jaco_core::access::Caller;
 use jaco_core::cluster::backup::BackupMeta;
 use jaco_core::cluster::backup::destination::Destination;
@@ -43,6 +44,7 @@ use crate::config::{self, HostEnvironment};
 use crate::identity::{self, Identity, StateKeys};
 use crate::member::LocalMember;
 use crate::ports::{BackupError, BackupMedia, HostFileSystem, TokioExecutor};
+use crate::removal::until_dropped;
 
 const FIRST_KEY: [u8; 32] = [7; 32];
 const SECRET: &[u8] = b"battery-staple";
@@ -435,6 +437,26 @@ async fn ca_rotation_renews_every_node_and_drops_the_old_ca() {
         );
         assert_eq!(*pki.installed.lock(), (ca.clone(), stored.chain));
     }
+}
+
+#[tokio::test]
+async fn rejoined_node_ignores_its_earlier_removal() {
+    let members = Members::new().await;
+    let member = &members.nodes[2].keys.member;
+    let mut earlier = Box::pin(until_dropped(member, 3));
+    let mut rejoined = Box::pin(until_dropped(member, 4));
+    assert!(earlier.as_mut().now_or_never().is_none());
+    assert!(rejoined.as_mut().now_or_never().is_none());
+
+    members
+        .commit(Command::NodeRemove {
+            node: member.name.clone(),
+            force: true,
+            is_compromised: false,
+        })
+        .await;
+    assert!(earlier.await.member(3).is_some());
+    assert!(rejoined.now_or_never().is_none());
 }
 
 #[tokio::test]

@@ -91,10 +91,12 @@ impl Repository {
                  --password-file`",
             )
         } else {
-            JobFailure::new(
-                JobFailureKind::NoRepository,
-                "this node does not see the backups; is the store mounted on it?",
-            )
+            let message = if request.is_shared {
+                "this node does not see the backups; is the store mounted on it?"
+            } else {
+                "the copy is missing from the node's data directory"
+            };
+            JobFailure::new(JobFailureKind::NoRepository, message)
         })
     }
 

@@ -241,7 +241,11 @@ impl RequestAttempts<'_> {
             // step.
             match Box::pin(h2c.take(upstream.address, limits)).await {
                 Ok(stream) => {
-                    upstream_use.set_http2(true);
+                    // A gRPC call proves nothing about other requests: a server with pages on the
+                    // same port may hand every HTTP/2 connection to its gRPC handler.
+                    if self.kind.not_understood {
+                        upstream_use.set_http2(true);
+                    }
                     return Box::pin(self.over_http2(upstream, upstream_use, stream)).await;
                 }
                 Err(ConnectError::NotHttp2) => upstream_use.set_http2(false),
@@ -282,7 +286,13 @@ impl RequestAttempts<'_> {
                 connected.map_err(|error| self.eject(&upstream_use, error))?
             }
         };
-        let broken = |error| FailedAttempt::over_http1(error, was_reused);
+        let broken = |error: Http1Error| {
+            // A request whose body is gone gets no second attempt that could record this.
+            if matches!(error, Http1Error::Http2) {
+                upstream_use.set_http2(true);
+            }
+            FailedAttempt::over_http1(error, was_reused)
+        };
         connection
             .begin(&self.message, self.body())
             .map_err(broken)?;

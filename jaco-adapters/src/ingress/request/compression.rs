@@ -3,7 +3,7 @@
 use hyper::body::Body as _;
 use hyper::header::{
     ACCEPT_ENCODING, ACCEPT_RANGES, AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH,
-    CONTENT_TYPE, COOKIE, HeaderMap, HeaderName, HeaderValue, IF_RANGE, RANGE,
+    CONTENT_RANGE, CONTENT_TYPE, COOKIE, HeaderMap, HeaderName, HeaderValue, IF_RANGE, RANGE,
 };
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode};
@@ -52,6 +52,7 @@ pub(super) fn apply(
         content_type: content_type.unwrap_or_default(),
         length,
         is_final: headers.contains_key(CONTENT_ENCODING)
+            || headers.contains_key(CONTENT_RANGE)
             || lists(headers, CACHE_CONTROL, "no-transform"),
     });
     if is_worthwhile && let Some(encoder) = BodyEncoder::new(coding, length, &context.encoders) {

@@ -7,7 +7,9 @@ use hyper::header::SEC_WEBSOCKET_ACCEPT;
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode, Uri, Version};
 use jaco_core::node::ingress::protocol::RequestKind;
-use jaco_core::node::ingress::route_rules::{UpstreamChoice, is_forged_identity};
+use jaco_core::node::ingress::route_rules::{
+    UpstreamChoice, is_forged_identity, is_identity_header,
+};
 use jaco_core::node::ingress::{Route, balance};
 
 use super::attempts::{RequestAttempts, UpstreamResponse};
@@ -61,6 +63,7 @@ impl Exchange<'_> {
 
         if let Some(auth) = &policy.service_auth {
             headers::remove_if(&mut head.headers, |name| is_forged_identity(auth, name));
+            headers::drop_trailers_if(&mut head.headers, |name| is_identity_header(auth, name));
         }
         if self.route.deployment.is_preview() {
             preview_login::hide_cookies(&mut head.headers);

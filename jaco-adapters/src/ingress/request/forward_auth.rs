@@ -55,6 +55,10 @@ pub(super) fn question(
     for name in framing.into_iter().chain([CONNECTION, UPGRADE, TE]) {
         headers.remove(name);
     }
+    // Conditions concern the service's resource. The server's 304, 412 or 416 would be a denial.
+    remove_if(&mut headers, |name| {
+        name.starts_with("if-") || name == "range"
+    });
     remove_if(&mut headers, |name| is_hidden_from_auth(auth, name));
     headers.extend(credentials);
     let authority = match auth.port {

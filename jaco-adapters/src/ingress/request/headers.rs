@@ -6,9 +6,11 @@ use std::fmt::Write;
 use bytes::{Bytes, BytesMut};
 use hyper::header::{
     CONNECTION, CONTENT_LENGTH, COOKIE, Entry, HOST, HeaderMap, HeaderName, HeaderValue, TE,
-    TRANSFER_ENCODING, UPGRADE, VARY,
+    TRAILER, TRANSFER_ENCODING, UPGRADE, VARY,
 };
 use hyper::{Response, StatusCode};
+use jaco_core::manifest::route_rules::RouteRules;
+use jaco_core::node::ingress::route_rules::{describes_client, is_same_header};
 
 use super::error::ProxyError;
 use crate::ingress::upstream::request_head::ForwardedHeaders;
@@ -115,7 +117,14 @@ pub(super) fn to_upstream(
         request_id: Some(forwarded.request_id),
     };
 
+    drop_trailers_if(headers, describes_client);
     if forwarded.is_trusted {
+        // A load balancer replaces the usual spellings, and may pass on a client's other ones.
+        let is_unusual = |letter: char| letter != '-' && !letter.is_ascii_alphanumeric();
+        remove_if(headers, |name| {
+            describes_client(name) && name.contains(is_unusual)
+        });
+
         added.addresses = Some(appended(headers, forwarded.client));
         added.real_ip = forwarded
             .origin
@@ -136,7 +145,7 @@ pub(super) fn to_upstream(
             .host
             .take_if(|_| headers.contains_key(X_FORWARDED_HOST));
     } else {
-        remove_if(headers, claims_identity);
+        remove_if(headers, describes_client);
     }
     Ok(added)
 }
@@ -157,6 +166,32 @@ fn other_port(host: &HeaderValue, listener: &HeaderValue) -> Option<HeaderValue>
 pub(super) fn set_stripped_prefix(headers: &mut HeaderMap, prefix: &str) {
     if let (false, Ok(prefix)) = (prefix.is_empty(), HeaderValue::from_str(prefix)) {
         headers.entry(X_FORWARDED_PREFIX).or_insert(prefix);
+    }
+}
+
+/// Removes the trailers and the other spellings of the names in `request_headers`.
+pub(super) fn remove_aliases(headers: &mut HeaderMap, rules: &RouteRules) {
+    let changed = &rules.request_headers;
+    let is_changed = |name: &str| changed.keys().any(|own| is_same_header(own, name));
+
+    drop_trailers_if(headers, is_changed);
+    // The headers that still describe the client come from the ingress or a trusted load balancer.
+    remove_if(headers, |name| {
+        is_changed(name) && !changed.contains_key(name) && !describes_client(name)
+    });
+}
+
+/// Drops a request's trailers if `is_guarded` accepts the lower-case name of one.
+///
+/// HTTP/1.1 servers such as uvicorn add trailers to the headers. They get only those that the
+/// request announces, so it is enough to remove the announcement.
+pub(super) fn drop_trailers_if(headers: &mut HeaderMap, is_guarded: impl Fn(&str) -> bool) {
+    let has_guarded = headers.get_all(TRAILER).iter().any(|line| {
+        let names = String::from_utf8_lossy(line.as_bytes()).to_ascii_lowercase();
+        names.split(',').any(|name| is_guarded(name.trim()))
+    });
+    if has_guarded {
+        headers.remove(TRAILER);
     }
 }
 
@@ -192,22 +227,6 @@ pub(super) fn vary(headers: &mut HeaderMap, name: &'static str) {
 pub(super) fn lists(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
     let mut lines = headers.get_all(name).iter();
     lines.any(|line| has_token(line, token))
-}
-
-/// Returns true for an untrusted client's claims about its address and connection, which some
-/// applications trust. `_` is treated like `-`, as in those that map header names to variables.
-fn claims_identity(name: &str) -> bool {
-    // The first letter rules out nearly every name.
-    if !name.starts_with(['x', 'f']) {
-        return false;
-    }
-    let starts = |start: &str| {
-        let same = |(ours, theirs): (u8, u8)| ours == theirs || ours == b'-' && theirs == b'_';
-        name.len() >= start.len() && start.bytes().zip(name.bytes()).all(same)
-    };
-    matches!(name, "forwarded" | "x-request-id")
-        || starts("x-forwarded-")
-        || starts("x-real-ip") && name.len() == 9
 }
 
 /// Returns true if `X-Forwarded-Proto` shows that the original client used TLS.

@@ -235,6 +235,8 @@ async fn forward(
     };
 
     if let (Some(policy), Some(rules), Some(host)) = (&route.policy, rules.as_deref_mut(), host) {
+        headers::remove_aliases(&mut head.headers, &policy.rules);
+
         // The rules can read and replace these headers.
         std::mem::take(&mut exchange.forwarded).insert_into(&mut head.headers);
         if let Some(denial) = Box::pin(exchange.authenticate(rules, head, &target)).await? {

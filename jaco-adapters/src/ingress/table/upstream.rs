@@ -17,7 +17,7 @@ pub(super) struct UpstreamState {
     uses: AtomicU64,
     /// End of the ejection, in milliseconds since `created`. Zero if the replica was never ejected.
     ejected_until: AtomicU64,
-    /// [`H2C`] if the replica supports HTTP/2, and zero if that is unknown. Otherwise, the time
+    /// [`H2C`] if the replica needs HTTP/2, and zero if that is unknown. Otherwise, the time
     /// until which it is treated as HTTP/1.1 only, in milliseconds since `created`.
     http1_until: AtomicU64,
     created: Instant,
@@ -125,7 +125,7 @@ impl UpstreamUse {
         }
     }
 
-    /// Records whether the replica supports HTTP/2.
+    /// Records that the replica supports only HTTP/2, or only HTTP/1.1.
     pub(crate) fn set_http2(&self, is_supported: bool) {
         let known = if is_supported {
             H2C

@@ -1,5 +1,6 @@
 //! Access to this host's limits, environment and disk.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -13,6 +14,7 @@ use jaco_adapters::{netlink, system};
 use jaco_cli::failed_upgrade;
 use jaco_core::cluster::node::FailedUpgrade;
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::manifest::spec::Protocol;
 use jaco_core::node::health::host::HostLimits;
 use jaco_core::node::ingress::listeners::ConnectionLimits;
 use jaco_core::node::network::advertise::Interface;
@@ -85,6 +87,10 @@ impl LocalHost for LinuxHost {
 
     fn has_bridge_netfilter(&self) -> bool {
         netlink::has_bridge_netfilter()
+    }
+
+    async fn listening_ports(&self) -> io::Result<BTreeSet<(u16, Protocol)>> {
+        tokio::task::spawn_blocking(system::listening_ports).await?
     }
 
     fn has_program(&self, name: &str) -> bool {

@@ -24,7 +24,7 @@ fn old_disk_overwrites_no_newer_copy() {
 
 #[test]
 fn only_host_from_an_old_disk_is_found_out_by_its_store() {
-    run("oldhost", 1, "returns", "old_host");
+    run("oldhost", 2, "returns", "old_host");
 }
 
 #[test]

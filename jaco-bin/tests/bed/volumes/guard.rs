@@ -256,9 +256,9 @@ fn disk_that_returns_after_a_restore_is_not_used() {
     };
 
     // Docker still lists a volume without a directory.
-    reboot_with("mv $DATA $DISK");
+    reboot_with("mv $DATA $DATA.away");
     wait_until_missing(host);
-    fs::rename(&disk, &data).unwrap();
+    fs::rename(data.with_extension("away"), &data).unwrap();
     run("true");
 
     reboot_with("mv $DATA $DISK; mkdir $DATA; mount --bind $DISK $DATA");

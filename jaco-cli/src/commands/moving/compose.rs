@@ -7,8 +7,10 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use jaco_client::platform;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::Bundle;
+use jaco_core::manifest::bind_facts::FileAccess;
 use jaco_core::moving::stack::{ComposeContainer, ComposeMount, ComposeStack};
 use jaco_core::node::containers::labels::{ContainerRole, DEPLOYMENT_LABEL, HELPER_IMAGE};
 use serde_json::Value;
@@ -76,16 +78,32 @@ pub(super) async fn find(deployment: &str, bundle: &Bundle) -> Result<ComposeSta
     }
 
     for project in projects {
-        for volume in inspect(
-            "volume",
-            &["--filter", &format!("label={PROJECT_LABEL}={project}")],
-        )
-        .await?
-        {
+        let filter = format!("label={PROJECT_LABEL}={project}");
+        for volume in inspect("volume", &["--filter", &filter]).await? {
             stack.volumes.extend(key_and_name(&volume));
+        }
+        if !containers.is_empty() {
+            for network in inspect("network", &["--filter", &filter]).await? {
+                stack.networks.insert(text(&network["Name"]));
+            }
         }
     }
     Ok(stack)
+}
+
+/// Returns a path of this machine with its symbolic links resolved.
+pub(super) fn real_path(path: &str) -> Option<String> {
+    Some(Path::new(path).canonicalize().ok()?.display().to_string())
+}
+
+/// Returns the owner and mode of a file on this machine.
+pub(super) fn file_access(path: &str) -> Option<FileAccess> {
+    let file = std::fs::metadata(path).ok()?;
+
+    Some(FileAccess::new(
+        platform::owner(&file),
+        platform::mode(&file),
+    ))
 }
 
 /// Returns true for a container that docker compose has created from this folder. Any deployment
@@ -157,6 +175,7 @@ fn describe(inspected: &Value) -> ComposeContainer {
         .unwrap_or_default();
     container.hostname = text(&inspected["Config"]["Hostname"]);
     container.is_running = inspected["State"]["Running"] == true;
+    container.is_unhealthy = inspected["State"]["Health"]["Status"] == "unhealthy";
     container.restart = match policy["MaximumRetryCount"].as_u64() {
         Some(count @ 1..) => format!("{}:{count}", text(&policy["Name"])),
         _ => text(&policy["Name"]),
@@ -164,6 +183,12 @@ fn describe(inspected: &Value) -> ComposeContainer {
     container.name = text(&inspected["Name"]).replace('/', "");
     container.image = text(&inspected["Config"]["Image"]);
     container.environment = environment(inspected);
+    container.networks = inspected["NetworkSettings"]["Networks"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(name, _)| name.clone())
+        .collect();
     container.mounts = mounts(inspected)
         .filter(|mount| mount["Type"] != "tmpfs")
         .map(describe_mount)
@@ -297,7 +322,7 @@ pub(super) async fn docker(arguments: &[impl AsRef<OsStr>]) -> Result<String, Fa
     .into())
 }
 
-/// Inspects the containers or volumes that a listing with these flags has.
+/// Inspects the containers, volumes or networks that a listing with these flags has.
 async fn inspect(kind: &str, flags: &[&str]) -> Result<Vec<Value>, Failure> {
     let list = async || docker(&[&[kind, "ls", "--quiet"], flags].concat()).await;
     let mut names = Vec::from_iter(list().await?.lines().map(str::to_owned));

@@ -12,6 +12,7 @@ use futures::future::join_all;
 use jaco_client::Client;
 use jaco_client::messages::{AuditRequest, NameRequest, ReadRequest, VolumeRequest};
 use jaco_client::project::expand_home;
+use jaco_core::cluster::audit::Event;
 use jaco_core::cluster::volumes::split_sibling;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::{self, Bundle};
@@ -93,7 +94,12 @@ impl<'a> StackMove<'a> {
                 return Err(runs_twice(&name).into());
             }
             journal.close()?;
+        } else if journal.has_moved() {
+            let events = audit_events(&client).await?;
+            stack.has_returned = !inbound::has_import_since_deletion(&events, &name);
         }
+        stack.resolve_links(bundle, &spec, compose::real_path);
+        stack.read_file_access(bundle, compose::file_access);
         stack.node = cluster
             .nodes
             .into_iter()
@@ -249,6 +255,7 @@ impl<'a> StackMove<'a> {
         switched?;
         uploaded?;
 
+        journal.mark_moved()?;
         journal.has_started = true;
         journal.save()
     }
@@ -301,12 +308,8 @@ impl<'a> StackMove<'a> {
             return Ok(());
         }
 
-        let request = AuditRequest {
-            consistent: true,
-            ..AuditRequest::default()
-        };
-        let log = with_retries(|| self.client.audit(request.clone())).await?;
-        if !inbound::are_imports_unused(&log.events, &self.name, self.journal.began_at) {
+        let events = audit_events(&self.client).await?;
+        if !inbound::are_imports_unused(&events, &self.name, self.journal.began_at) {
             return Ok(());
         }
 
@@ -327,6 +330,15 @@ impl<'a> StackMove<'a> {
         self.journal.imported.clear();
         self.journal.save()
     }
+}
+
+async fn audit_events(client: &Client) -> Result<Vec<Event>, Failure> {
+    let request = AuditRequest {
+        consistent: true,
+        ..AuditRequest::default()
+    };
+
+    Ok(with_retries(|| client.audit(request.clone())).await?.events)
 }
 
 async fn stop(context: &Context, plan: &MoveIn, journal: &mut MoveJournal) -> Result<(), Failure> {

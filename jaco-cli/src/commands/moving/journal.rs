@@ -73,6 +73,21 @@ impl MoveJournal {
         self.remove()
     }
 
+    /// Records that the data is both here and in the cluster. The mark outlasts the journal.
+    pub(super) fn mark_moved(&self) -> Result<(), Failure> {
+        let path = self.mark();
+
+        write_private(&path, &[]).map_err(|error| exit::file("write", &path, &error))
+    }
+
+    pub(super) fn has_moved(&self) -> bool {
+        self.mark().exists()
+    }
+
+    fn mark(&self) -> PathBuf {
+        self.path.with_extension("moved")
+    }
+
     pub(super) fn exists(&self) -> bool {
         self.path.exists()
     }

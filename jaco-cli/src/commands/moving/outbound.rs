@@ -19,6 +19,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 use super::dry_run;
+use super::journal::MoveJournal;
 use crate::args::{ComposeFiles, InputArgs, MoveOutArgs, WaitArgs};
 use crate::commands::build::{ImageReuse, current_images};
 use crate::commands::confirm::confirm;
@@ -75,7 +76,8 @@ pub(crate) async fn run(context: &Context, args: &MoveOutArgs) -> Result<(), Fai
         .await?
         .changes;
     outbound::check(&spec, &changes)?;
-    let known = outbound::exports(&bundle, &spec, &running, &running)?;
+    let mounted = report.parts.clone().unwrap_or_default().volumes;
+    let known = outbound::exports(&bundle, &spec, &mounted, &running, &running)?;
 
     let folder = &args.folder;
     let cannot_write = |error| exit::file("write", folder, &error);
@@ -85,6 +87,10 @@ pub(crate) async fn run(context: &Context, args: &MoveOutArgs) -> Result<(), Fai
         folder.display()
     );
     confirm(context, &consequence, args.yes)?;
+
+    let cluster = with_retries(|| client.cluster_status(CONSISTENT)).await?;
+    let id = cluster.cluster_id.as_ref().map_or("", |id| id.as_str());
+    MoveJournal::open(id, name)?.mark_moved()?;
     fs::create_dir(folder).map_err(cannot_write)?;
 
     let mut stopped = Vec::new();
@@ -109,7 +115,7 @@ pub(crate) async fn run(context: &Context, args: &MoveOutArgs) -> Result<(), Fai
 
         // A bind can become data while its container stops.
         let list = with_retries(|| client.volumes(CONSISTENT)).await?;
-        let exports = outbound::exports(&bundle, &spec, &list, &running)?;
+        let exports = outbound::exports(&bundle, &spec, &mounted, &list, &running)?;
         outbound::require_unused(&exports, &waiting::read(context, name).await?.status)?;
 
         for export in exports

@@ -14,15 +14,17 @@ use crate::cluster::volumes::VolumeId;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity};
 
-/// Accepts a node's volume, however old it is.
+/// Accepts a node's volume. The operator abandons newer copies only if the volume was reported as
+/// outdated. Otherwise its age is unknown, and the node compares it before a container starts.
 pub(super) fn adopt(state: &mut ClusterState, by: &Identity, id: &VolumeId) -> Applied {
     take_back(state, id)?;
     replaced_data::after_hold(state, id, true);
 
     let newest = generations::newest(state, &id.deployment, &id.volume);
     change_generations(state, &id.deployment, |generations| {
-        generations.outdated.remove(&id.volume);
-        generations.adopted.insert(id.volume.clone(), newest);
+        if generations.outdated.remove(&id.volume) {
+            generations.adopted.insert(id.volume.clone(), newest);
+        }
     });
 
     record(

@@ -41,12 +41,21 @@ pub(super) fn record(
             .into_iter()
             .filter(|(service, _)| is_new(service)),
     );
+    lineage
+        .compose
+        .exited
+        .extend(origin.exited.into_iter().filter(is_new));
     lineage.compose.volume_names.extend(
         origin
             .volume_names
             .into_iter()
             .filter(|(key, _)| spec.volumes.contains_key(key)),
     );
+    lineage.compose.file_access = origin.file_access;
+    lineage
+        .compose
+        .file_access
+        .retain(|path, _| bundle.files.contains_key(path));
     lineage.compose.originals = origin.originals;
     lineage
         .compose

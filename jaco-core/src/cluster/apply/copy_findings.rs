@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use super::adoption;
-use super::copy_records::{URGENT_BACKOFF, change, failure, holds, outdated};
+use super::copy_records::{URGENT_BACKOFF, change, failure, forget_backups, holds, outdated};
 use super::events::record;
 use super::transfers::forget_users;
 use super::volumes::record_written_bind;
@@ -30,6 +30,7 @@ pub(super) fn apply(
 ) -> Result<(), Error> {
     let (deployment, volume, node) = (&id.deployment, id.volume.as_str(), &id.node);
     let now = state.clock;
+    let has_format_3 = state.has_format_3();
 
     match finding {
         CopyFinding::BindWritten => record_written_bind(state, id),
@@ -85,7 +86,7 @@ pub(super) fn apply(
             }
         }
         CopyFinding::BackupsGone => change(state, deployment, volume, |record| {
-            (record.backup, record.tested, record.answered) = (None, None, None);
+            forget_backups(record, has_format_3);
         }),
         CopyFinding::BackupsRemoved(count) => {
             audit(

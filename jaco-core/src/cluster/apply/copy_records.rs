@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::backoff::Backoff;
 use crate::cluster::backup::schedule::BackupFailure;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volume_copies::CopyRecord;
+use crate::cluster::volume_copies::{CopyRecord, TransferKind};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName};
 use crate::time::Timestamp;
@@ -57,5 +57,18 @@ pub(super) fn change(
     records.retain(|_, record| *record != CopyRecord::default());
     if !records.is_empty() {
         all.insert(deployment.clone(), records);
+    }
+}
+
+/// Drops what a record has about a store that has been replaced.
+pub(super) fn forget_backups(record: &mut CopyRecord, has_format_3: bool) {
+    (record.backup, record.tested, record.answered) = (None, None, None);
+
+    // The source of a restore counts as a backup, and lets the schedule write to its repository.
+    if has_format_3
+        && let Some(arrival) = &mut record.arrival
+        && arrival.kind == TransferKind::Restore
+    {
+        arrival.data_at = None;
     }
 }

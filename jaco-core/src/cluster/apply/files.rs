@@ -1,7 +1,7 @@
 //! Sets and removes cluster secrets and configs.
 
-use super::deploy;
 use super::events::record;
+use super::{deploy, hooks};
 use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
@@ -57,11 +57,13 @@ pub(super) fn set(
     let mut file = state.files.get(&key).cloned().unwrap_or_else(new);
     let newest = file.newest();
     if let Some(&FileVersion { version, .. }) = newest.filter(|newest| newest.hash == hash) {
-        // A rollback may have left a deployment on an older version.
+        // A rollback or a failed step may have left a deployment on an older version.
         for deployment in users(state, kind, name) {
-            let spec = state.deployment(&deployment)?.spec();
-            let is_behind = !spec.contents.contains_key(hash) && bind(&state.files, spec).is_ok();
-            if is_behind && state.enter_format_3() {
+            let running = state.deployment(&deployment)?;
+            let spec = running.spec();
+            let is_behind =
+                !spec.contents.contains_key(hash) || !hooks::awaiting_retry(running).is_empty();
+            if is_behind && bind(&state.files, spec).is_ok() && state.enter_format_3() {
                 deploy::renew(
                     state,
                     caller,

@@ -109,11 +109,42 @@ fn known_run(deployment: &Deployment, earlier: &[HookRun], new: &HookRun) -> Opt
         // It has not had a container since its data was replaced.
         _ if same.is_outstanding && same.number == 0 => false,
         OpenStage::Awaited(_) => deployment.one_offs[&same.key()].is_placed,
-        OpenStage::Failed(_) => {
-            !is_rollback && deployment.revision().cause() != RevisionCause::Apply
-        }
+        OpenStage::Failed(_) => !is_rollback && !is_retry(deployment, same),
     };
     is_kept.then(|| same.clone())
+}
+
+/// Returns true if the new revision asks for a failed hook to run again.
+fn is_retry(deployment: &Deployment, failed: &HookRun) -> bool {
+    let owner = failed.service.as_str();
+    let needs_containers = match deployment.revision().cause() {
+        RevisionCause::Apply => return true,
+        RevisionCause::Restart(service) => service.is_none_or(|service| service == owner),
+        RevisionCause::Scale { service, replicas } => service == owner && replicas > 0,
+        RevisionCause::NewFile { .. } => true,
+        _ => false,
+    };
+
+    needs_containers && is_retriable(deployment, failed)
+}
+
+/// Returns true for a failed step of the last healthy release, as after a new secret. That release
+/// has nothing to go back to, so operations retry the step. New code needs another deploy.
+fn is_retriable(deployment: &Deployment, run: &HookRun) -> bool {
+    run.kind == HookKind::PreStart
+        && matches!(run.outcome, Some(Err(_)))
+        && deployment.revision().stored_release().is_some()
+        && deployment.ran_whole.is_some()
+        && !deployment.is_between_releases()
+}
+
+/// Returns the services with a failed step that an operation would run again.
+pub(super) fn awaiting_retry(deployment: &Deployment) -> BTreeSet<ServiceName> {
+    let runs = deployment.recorded_update().hooks.into_iter();
+
+    runs.filter(|run| is_retriable(deployment, run))
+        .map(|run| run.service)
+        .collect()
 }
 
 fn add_container(deployment: &mut Deployment, run: &HookRun, hook: &ServiceSpec) {

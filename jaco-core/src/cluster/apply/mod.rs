@@ -118,6 +118,7 @@ use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
 
 pub use super::volume_users::{external_users, volume_users};
+pub(crate) use deploy::check_bind_kinds;
 pub use deploy::{admits, service_not_found};
 pub(crate) use detaching::{detach, make_drill};
 pub(crate) use files::users as file_users;
@@ -293,6 +294,10 @@ fn apply_files(
     bundle: &Arc<Bundle>,
     spec: &Arc<DeploymentSpec>,
 ) -> Applied {
+    if let Some(target) = bundle.rollback_target().filter(|_| state.has_format_3()) {
+        return update_actions::roll_back_renewed(state, caller, bundle, spec, target);
+    }
+
     match spec.name.kind() {
         DeploymentKind::Preview | DeploymentKind::Rehearsal => {
             previews::apply(state, caller, bundle, spec)

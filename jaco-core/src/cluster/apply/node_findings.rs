@@ -1,4 +1,4 @@
-//! Applies what members report about their address, their images and the store.
+//! Applies what members report about their address, their ports, their images and the store.
 
 use std::collections::BTreeSet;
 
@@ -9,6 +9,7 @@ use crate::cluster::epoch::OF_CLUSTER;
 use crate::cluster::event_kind::EventKind;
 use crate::cluster::images::{ImageGaps, reported_lacking};
 use crate::cluster::node_findings::{LackingImages, NodeFinding, StoreConflict};
+use crate::cluster::occupied_ports::OccupiedPorts;
 use crate::cluster::state::ClusterState;
 use crate::cluster::store_record::StoreRecord;
 use crate::error::Error;
@@ -26,6 +27,11 @@ pub(super) fn apply(state: &mut ClusterState, node: &NodeName, finding: NodeFind
         NodeFinding::Moved(api, cluster) => return change_address(state, node, api, cluster),
         NodeFinding::Floating(address, step) => super::floating::apply(state, node, address, step),
         NodeFinding::LacksImages(lacking) => record_gaps(state, node, lacking),
+        NodeFinding::Listens(open) => {
+            let mut occupied = OccupiedPorts::of(state);
+            occupied.update(node, &open, state.clock);
+            state.store_record(OF_CLUSTER, &occupied);
+        }
         NodeFinding::ComparedStore(conflict) => {
             if let Some(StoreConflict::Ahead { epoch, .. }) = &conflict
                 && *epoch == state.epoch()

@@ -119,7 +119,7 @@ fn store_run(
     Outcome::OneOff { replica }
 }
 
-/// Starts a scheduled run that is due, unless an earlier run blocks it.
+/// Starts a scheduled run that is due, unless its service is stopped or an earlier run blocks it.
 pub(super) fn run_due(
     state: &mut ClusterState,
     name: &DeploymentName,
@@ -133,7 +133,7 @@ pub(super) fn run_due(
     let changed = Arc::make_mut(&mut deployment);
     if let Some(begun) = changed.scheduled.get_mut(service) {
         *begun = until;
-        if begins {
+        if begins && !changed.is_stopped(service) {
             // Skip the run if the concurrency policy rejects it.
             drop(add_run(state, changed, service));
         }

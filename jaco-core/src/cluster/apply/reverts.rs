@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::commit_log;
 use super::deploy::{check, create_revision};
-use super::rollouts;
+use super::{hooks, rollouts};
 use crate::access::entry::EntryCaller;
 use crate::cluster::deployment::{Cause, Deployment, Revision, RevisionCause};
 use crate::cluster::files::bind_secrets;
@@ -129,6 +129,9 @@ fn target(
     let has_data_stage = deployment.update().open_data_stage().is_some();
     if (is_operation || has_new_secret) && resized.spec == *deployment.spec() && !has_data_stage {
         cause.message += "; secrets are never rolled back, so set a value that works";
+        if !hooks::awaiting_retry(deployment).is_empty() {
+            cause.message += ", or the same one to retry";
+        }
         return None;
     }
 

@@ -10,18 +10,19 @@ use crate::access::entry::EntryCaller;
 use crate::cluster::command::Applied;
 use crate::cluster::deployment::{Deployment, Revision, RevisionCause};
 use crate::cluster::files::bind;
+use crate::cluster::kept_variables::RenewedFiles;
 use crate::cluster::resizing::{ResizedSpec, RollbackScope};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 
-/// Returns the newest revision of the release that served before the current one.
+/// Returns the newest revision of the release that served before the current code.
 pub(crate) fn previous_release(state: &ClusterState, name: &DeploymentName) -> Result<u64, Error> {
     let deployment = live(state, name)?;
     let record = deployment.release();
 
     let served = deployment.served_releases();
-    let previous = [record.predecessor, record.earlier_code]
+    let previous = [record.earlier_code, record.predecessor]
         .into_iter()
         .find_map(|release| served.get(&release?).copied());
 
@@ -72,12 +73,12 @@ fn repeats_stop(deployment: &Deployment, revision: &Revision) -> bool {
 
     let runs_now = |name: &ServiceName| {
         let service = deployment.spec().services.get(name);
-        service.is_some_and(|service| service.replicas > 0)
+        service.is_some_and(|service| service.size() > 0)
     };
     let mut services = revision.spec.services.iter();
 
     revision.cause() != RevisionCause::Apply
-        && services.any(|(name, service)| service.replicas == 0 && runs_now(name))
+        && services.any(|(name, service)| service.size() == 0 && runs_now(name))
 }
 
 fn no_previous_revision(deployment: &Deployment, message: String) -> Error {
@@ -97,7 +98,7 @@ pub(super) fn to_revision(
         return Err(no_previous_revision(deployment, message));
     };
 
-    run(state, caller, name, to, RollbackScope::Revision)
+    run(state, caller, name, to, RollbackScope::Revision, None)
 }
 
 pub(super) fn run(
@@ -106,12 +107,16 @@ pub(super) fn run(
     name: &DeploymentName,
     to: u64,
     scope: RollbackScope,
+    renewed: Option<&RenewedFiles>,
 ) -> Applied {
     let deployment = Arc::clone(live(state, name)?);
-    let target = earlier_revision(&deployment, to)?;
-    let resized = scope.resize(state, &deployment, target);
+    let mut target = Arc::clone(earlier_revision(&deployment, to)?);
+    if let Some(files) = renewed {
+        files.put_into(Arc::make_mut(&mut target));
+    }
+    let resized = scope.resize(state, &deployment, &target);
 
-    restore(state, caller, target, resized, RevisionCause::Rollback(to))
+    restore(state, caller, &target, resized, RevisionCause::Rollback(to))
 }
 
 pub(crate) fn earlier_revision(

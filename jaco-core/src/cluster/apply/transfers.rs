@@ -33,7 +33,8 @@ pub(super) fn begin(state: &mut ClusterState, by: &Identity, new: &Transfer) -> 
             && new.snapshots.keys().eq(old.snapshots.keys());
         if !is_retry {
             let message = format!(
-                "a {} of this volume is in progress; see `jaco volume status`",
+                "a {} of this volume is in progress; see `jaco volume status`, or end it with \
+                 `jaco volume cancel`",
                 old.kind.as_str()
             );
             return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "volume"));

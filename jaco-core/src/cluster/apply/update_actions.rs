@@ -11,6 +11,8 @@ use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::{Cause, Deployment, Phase, ReplicaState};
+use crate::cluster::expected_revision;
+use crate::cluster::kept_variables::{RenewedFiles, RollbackTarget};
 use crate::cluster::resizing::RollbackScope;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
@@ -19,6 +21,8 @@ use crate::cluster::update_action::{RollbackRisks, UpdateAction};
 use crate::cluster::volume_copies::Transfer;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, ServiceName};
+use crate::manifest::Bundle;
+use crate::manifest::spec::DeploymentSpec;
 use crate::volumes::undo;
 
 pub(super) fn run(
@@ -37,10 +41,12 @@ pub(super) fn run(
         }
         UpdateAction::RollBackRelease { from, to } => {
             require_current(state, &deployment, from)?;
-            rollbacks::run(state, caller, name, to, RollbackScope::Release)?;
+            rollbacks::run(state, caller, name, to, RollbackScope::Release, None)?;
         }
         UpdateAction::Abort => abort(state, &caller.identity, &deployment)?,
-        UpdateAction::RollBackData(to, risks) => roll_back(state, caller, &deployment, to, risks)?,
+        UpdateAction::RollBackData(to, risks) => {
+            roll_back(state, caller, &deployment, to, risks, None)?;
+        }
     }
 
     let revision = state.deployment(name)?.current;
@@ -48,6 +54,35 @@ pub(super) fn run(
         deployment: name.clone(),
         revision,
         changed: revision != deployment.current || action != UpdateAction::Abort,
+    })
+}
+
+/// Applies a rollback whose files have [the current variables](crate::cluster::kept_variables).
+pub(super) fn roll_back_renewed(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    bundle: &Arc<Bundle>,
+    spec: &Arc<DeploymentSpec>,
+    target: RollbackTarget,
+) -> Applied {
+    let name = &spec.name;
+    let deployment = Arc::clone(deploy::live(state, name)?);
+    let mut files = RenewedFiles {
+        bundle: expected_revision::check(state, name, bundle)?,
+        spec: Arc::clone(spec),
+    };
+    Arc::make_mut(&mut files.bundle).remove_rollback_target();
+
+    let RollbackTarget::Data(to, risks) = target else {
+        let to = target.revision();
+        return rollbacks::run(state, caller, name, to, target.scope(), Some(&files));
+    };
+
+    roll_back(state, caller, &deployment, to, risks, Some(&files))?;
+    Ok(Outcome::Revision {
+        deployment: name.clone(),
+        revision: state.deployment(name)?.current,
+        changed: true,
     })
 }
 
@@ -242,6 +277,7 @@ fn roll_back(
     deployment: &Deployment,
     to: u64,
     risks: RollbackRisks,
+    renewed: Option<&RenewedFiles>,
 ) -> Result<(), Error> {
     let name = &deployment.name;
     let restores = undo::plan(state, deployment, to, risks)?;
@@ -250,7 +286,7 @@ fn roll_back(
     let earlier = take_partial_restore(&mut released).unwrap_or_default();
     hooks::reopen_settled_steps(&mut released, to);
     state.deployments.insert(name.clone(), Arc::new(released));
-    rollbacks::run(state, caller, name, to, RollbackScope::Data)?;
+    rollbacks::run(state, caller, name, to, RollbackScope::Data, renewed)?;
     source_drift::after_data_rollback(state, name);
 
     let mut changed = Deployment::clone(state.deployment(name)?);

@@ -131,10 +131,12 @@ fn add_rollouts(state: &mut ClusterState, deployment: &mut Deployment, record: &
         let is_held =
             record.canaries.contains_key(name) || record.before_start(deployment, name).is_some();
 
+        let is_unwatched = is_interrupted(deployment, name) || ends_stop(deployment, name);
+
         let rerouted = deployment.rerouted_ports(name);
         if !rerouted.is_empty() && state.enter_format_3() {
             rollout.silent_ports = &rollouts::silent_ports(deployment, name) - &rerouted;
-        } else if !(is_held || is_interrupted(deployment, name) && state.enter_format_3()) {
+        } else if !(is_held || is_unwatched && state.enter_format_3()) {
             let verify = record.before_end(deployment, name);
             if verify.is_none_or(|stage| !stage.has_failed() && state.enter_format_3()) {
                 continue;
@@ -154,6 +156,15 @@ fn is_interrupted(deployment: &Deployment, name: &ServiceName) -> bool {
         && deployment
             .replicas_of(name)
             .any(|replica| deployment.is_up_to_date(replica))
+}
+
+/// Returns true if an update starts a stopped service in a new version.
+fn ends_stop(deployment: &Deployment, name: &ServiceName) -> bool {
+    deployment.revision().is_update()
+        && deployment.spec().services[name].replicas > 0
+        && deployment
+            .previous_version(name)
+            .is_some_and(|(old, _)| old.replicas == 0)
 }
 
 /// Gives a rollout to each service whose `verify` has failed without one, for the scheduler to end.

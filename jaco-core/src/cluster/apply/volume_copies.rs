@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::time::Duration;
 
-use super::copy_records::{URGENT_BACKOFF, change, failure, holds, outdated};
+use super::copy_records::{URGENT_BACKOFF, change, failure, forget_backups, holds, outdated};
 use super::events::record;
 use super::{transfers, update_data};
 use crate::backoff::Backoff;
@@ -31,10 +31,11 @@ pub(super) fn step(state: &mut ClusterState, by: &Identity, step: &CopyStep) -> 
             let old = state.volume_copies.store.replace(store.clone());
             let place = store.destination.to_string();
             let has_moved = old.is_some_and(|old| old.destination.to_string() != place);
+            let has_format_3 = state.has_format_3();
             change_all(state, |_, _, record| {
                 record.failures.retain(|kind, _| *kind == CopyKind::Standby);
                 if has_moved {
-                    (record.backup, record.tested, record.answered) = (None, None, None);
+                    forget_backups(record, has_format_3);
                 }
             });
             record(state, by, EventType::VolumeStoreSet, &[("store", &place)]);
@@ -169,10 +170,17 @@ fn report(
         CopyEvent::MovedRemoved { volume } => change(state, deployment, volume, |record| {
             (record.former).retain(|it, copy| it != node || *copy != FormerCopy::Moved);
         }),
-        CopyEvent::StandbyEnded { volume } => change(state, deployment, volume, |record| {
-            record.standby.take_if(|copy| copy.node == *node);
-            record.failures.remove(&CopyKind::Standby);
-        }),
+        CopyEvent::StandbyEnded { volume } => {
+            let has_volume = state.has_format_3()
+                && holds(state, deployment, volume, node)
+                && !is_missing(state, deployment, volume);
+            change(state, deployment, volume, |record| {
+                record
+                    .standby
+                    .take_if(|copy| has_volume || copy.node == *node);
+                record.failures.remove(&CopyKind::Standby);
+            });
+        }
     }
     Ok(())
 }

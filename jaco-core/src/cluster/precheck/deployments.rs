@@ -183,7 +183,7 @@ fn check_limited(
     check_shared_networks(state, spec)?;
     shared_names::check(state, spec, &kept)?;
     domains::check(state, spec, current, rights, &kept)?;
-    kept::check(state, spec, &kept)?;
+    kept::check(state, spec, rights, &kept)?;
     check_configs(state, spec)?;
     check_login_secrets(state, spec)?;
     check_preview_logins(state, spec)

@@ -20,11 +20,15 @@ pub(super) fn check(
     spec: &DeploymentSpec,
 ) -> Result<(), Error> {
     // A source holds such a commit until it is approved.
-    let Some(running) = state
-        .deployments
-        .get(&spec.name)
-        .filter(|running| !running.deleting && !bundle.is_from_source())
-    else {
+    if bundle.is_from_source() {
+        return Ok(());
+    }
+    if let Some(warning) = hidden_variables(bundle) {
+        let advice = "move the file away to use the stored values, or make both the same";
+        return Err(Error::invalid("env_file", format!("{warning}; {advice}")));
+    }
+
+    let Some(running) = state.lasting_deployment(&spec.name) else {
         return Ok(());
     };
     check_defaults(&running.revision().bundle, bundle)?;
@@ -85,12 +89,25 @@ fn check_defaults(old: &Bundle, new: &Bundle) -> Result<(), Error> {
     Err(Error::invalid("environment", message))
 }
 
-/// Describes the stored variables that services run with, and that a new env file takes from them.
+/// Describes the stored variables that `.env` contradicts. That file is usually a developer's own,
+/// or older than a rotation.
+fn hidden_variables(bundle: &Bundle) -> Option<String> {
+    let names = Vec::from_iter(bundle.hidden_variables()).join(", ");
+
+    (!names.is_empty())
+        .then(|| format!("a service would read .env in place of the stored {names:.500}"))
+}
+
+/// Describes the stored variables that an env file takes from the services.
 pub(crate) fn displaced_variables(
     state: &ClusterState,
     bundle: &Bundle,
     spec: &DeploymentSpec,
 ) -> Vec<String> {
+    if let Some(warning) = hidden_variables(bundle) {
+        return vec![warning];
+    }
+
     let Some(running) = state.lasting_deployment(&spec.name) else {
         return Vec::new();
     };

@@ -1,4 +1,5 @@
-//! Keeps a limited token from taking what another deployment needs to go back.
+//! Keeps a limited token from taking what another deployment needs to go back, or the port of a
+//! host's program.
 //!
 //! `apply` compares only current revisions. Suppose that `shop` stops publishing port 9000, or is
 //! deleted. If a token for `blog` could take that port, the rollback or undelete would be refused.
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use crate::access::Rights;
 use crate::cluster::claims::host_ports;
 use crate::cluster::deleted::{DeletedHistory, DeletionRecord};
+use crate::cluster::occupied_ports::OccupiedPorts;
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::DeploymentName;
@@ -77,6 +79,7 @@ impl fmt::Display for ExclusiveClaim {
 pub(super) fn check(
     state: &ClusterState,
     spec: &DeploymentSpec,
+    rights: &Rights,
     kept: &KeptSpecs,
 ) -> Result<(), Error> {
     // `apply` reports a conflict with a current revision, which no right overrides.
@@ -85,6 +88,10 @@ pub(super) fn check(
     let mut added: BTreeSet<ExclusiveClaim> = claims(spec).collect();
     for claim in kept.own().chain(current).flat_map(claims) {
         added.remove(&claim);
+    }
+
+    if !rights.allow_host {
+        check_unoccupied(state, &added)?;
     }
 
     let mut foreign = kept.foreign().flat_map(claims);
@@ -97,6 +104,22 @@ pub(super) fn check(
          token for all deployments"
     );
     Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "deploy, all deployments"))
+}
+
+fn check_unoccupied(state: &ClusterState, added: &BTreeSet<ExclusiveClaim>) -> Result<(), Error> {
+    let occupied = OccupiedPorts::of(state);
+    let mut ports = occupied
+        .ports()
+        .map(|(port, protocol)| ExclusiveClaim::Port(port, protocol));
+    let Some(claim) = ports.find(|claim| added.contains(claim)) else {
+        return Ok(());
+    };
+
+    let message = format!(
+        "a program on a node listens on {claim}, or did so recently; choose another port, or use a \
+         token with --allow-host"
+    );
+    Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "host"))
 }
 
 fn claims(spec: &DeploymentSpec) -> impl Iterator<Item = ExclusiveClaim> {

@@ -22,6 +22,7 @@ use super::audit::EventType;
 use super::command::Command;
 use super::exposure::ApiExposure;
 use super::host_data::HostDataRecord;
+use super::kept_variables::RollbackTarget;
 use super::operation::Operation;
 use super::sources::{SourceAction, SourceRecord};
 use super::state::ClusterState;
@@ -82,6 +83,13 @@ fn check_operation(
     caller: &Caller,
     operation: &Operation<'_>,
 ) -> Result<(), Error> {
+    if let Operation::Basic(Command::Apply { bundle, spec, .. }) = operation
+        && let Some(RollbackTarget::Data(to, risks)) = bundle.rollback_target()
+    {
+        let action = UpdateAction::RollBackData(to, risks);
+        check_operation(state, caller, &Operation::SteerUpdate(&spec.name, action))?;
+    }
+
     if let EntryRequirement::Role(role, deployment) = operation.need()
         && caller.rights.has(role, deployment)
     {

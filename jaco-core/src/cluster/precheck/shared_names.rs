@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::kept::KeptSpecs;
-use crate::cluster::service_names::{offered, offered_now};
+use crate::cluster::service_names::{is_on, offered, offered_now, short_name};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NetworkName};
@@ -19,6 +19,8 @@ pub(super) fn check(
     kept: &KeptSpecs,
 ) -> Result<(), Error> {
     for network in shared_networks(spec) {
+        check_domains(spec, network, kept)?;
+
         let mut added = offered(spec, network);
         if let Some(deployment) = state.deployments.get(&spec.name) {
             added = &added - &offered_now(deployment, network);
@@ -36,6 +38,44 @@ pub(super) fn check(
         }
     }
     Ok(())
+}
+
+/// Rejects a new name that hides a foreign domain, as the service `acme` of the deployment `shop`
+/// hides `acme.shop`.
+fn check_domains(
+    spec: &DeploymentSpec,
+    network: &NetworkName,
+    kept: &KeptSpecs,
+) -> Result<(), Error> {
+    let mut added = qualified_names(spec, network);
+    for earlier in kept.own() {
+        added = &added - &qualified_names(earlier, network);
+    }
+
+    let mut routes = kept.foreign().flat_map(|other| &other.routes);
+    let Some(route) = routes.find(|route| added.contains(route.domain.as_str())) else {
+        return Ok(());
+    };
+
+    let message = format!(
+        "on a shared network, a service would answer for \"{}\", which is another deployment's \
+         domain; choose another name, or use a token for all deployments",
+        route.domain
+    );
+    Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "deploy, all deployments"))
+}
+
+/// Returns the service names, aliases and host names on a network, as `<name>.<deployment>`.
+fn qualified_names(spec: &DeploymentSpec, network: &NetworkName) -> BTreeSet<String> {
+    spec.services
+        .values()
+        .filter(|service| is_on(spec, service, network))
+        .filter_map(|service| service.container.hostname.as_deref())
+        .map(short_name)
+        .filter(|name| !name.contains('.'))
+        .chain(offered(spec, network))
+        .map(|name| format!("{name}.{}", spec.name))
+        .collect()
 }
 
 /// Returns one of `names` under which a foreign client on `network` may reach a third deployment.

@@ -200,6 +200,11 @@ impl MountContext<'_> {
                         "bind {path:?} is a volume that starts empty; use an absolute path to \
                          mount a directory of the node"
                     ));
+                } else if paths::file_name(path) == ".env" {
+                    view.notice(format!(
+                        "bind {path:?} has no file, so it becomes an empty folder; use \
+                         `env_file`, which stored variables can replace"
+                    ));
                 } else if *read_only {
                     let message = format!(
                         "bind {path:?} starts empty, and {:?} only reads it: check the path",
@@ -300,9 +305,20 @@ fn bind_options(view: View<'_>, options: &mut Options) -> Option<()> {
 fn volume_options(view: View<'_>, options: &mut Options) -> Option<()> {
     let mut fields = view.fields()?;
     options.nocopy = fields.take_or_default("nocopy", boolean);
-    options.subpath = fields.take("subpath", non_empty);
+    options.subpath = fields.take("subpath", path_in_volume);
     fields.close_section(&nested_keys::MOUNTED_VOLUME);
     Some(())
+}
+
+fn path_in_volume(view: View<'_>) -> Option<String> {
+    let path = non_empty(view)?;
+    if path.starts_with('/') || paths::join("", &path).split('/').next() == Some("..") {
+        return view.invalid(format!(
+            "{} must be a relative path inside the volume",
+            view.name()
+        ));
+    }
+    Some(path)
 }
 
 fn root_owned(file: CarriedFile) -> FileEntry {

@@ -54,6 +54,33 @@ pub(crate) struct BuildExtras {
 }
 
 impl ServiceBuild {
+    /// Replaces each path that starts with `~`, which the builder would take literally.
+    pub fn expand_home(&mut self, expand: impl Fn(&str) -> String) {
+        let expanded = |path: &str| {
+            if paths::is_in_home(path) {
+                expand(path)
+            } else {
+                path.to_owned()
+            }
+        };
+
+        self.build.context = expanded(&self.build.context);
+        for source in self.extras.contexts.values_mut() {
+            *source = expanded(source);
+        }
+        for key in &mut self.extras.ssh {
+            if let Some((id, path)) = key.split_once('=') {
+                *key = format!("{id}={}", expanded(path));
+            }
+        }
+        self.foreign_env_files = self
+            .foreign_env_files
+            .iter()
+            .map(String::as_str)
+            .map(expanded)
+            .collect();
+    }
+
     /// Returns true if both services can share one image.
     pub fn is_same_image(&self, other: &Self) -> bool {
         self.build.is_same_image(&other.build)

@@ -78,6 +78,7 @@ fn read_all(
     let mut values: IndexMap<String, YamlNode> = IndexMap::new();
     let key = view.path.to_string();
     let mut stand_in: Option<EnvStandIn> = None;
+    let mut of_dot_env = Variables::new();
 
     let mut read = |item: View<'_>| {
         let Some(file) = env_file(item, &key, loader) else {
@@ -120,6 +121,7 @@ fn read_all(
                 .filter(|(name, _)| !own.contains_key(name.as_str()))
                 .map(|(name, value)| (name.clone(), sha256_hex(value.as_bytes())));
             variables.uses.borrow_mut().from_env_file.extend(hashes);
+            of_dot_env.clone_from(&read);
         }
         if let Some(stand_in) = &mut stand_in {
             stand_in.overridden.extend(read.keys().cloned());
@@ -139,6 +141,15 @@ fn read_all(
         uses.absent_files.entry(service.to_owned()).or_default();
         uses.stand_ins
             .extend(stand_in.map(|stand_in| (service.to_owned(), stand_in)));
+
+        // Another environment reads `.env` only if its own files ask for that.
+        of_dot_env.retain(|name, value| {
+            base.is_none()
+                && !own.contains_key(name.as_str())
+                && values.get(name).and_then(YamlNode::as_text) == Some(value.as_str())
+                && variables.contradicts_stored(name, value)
+        });
+        uses.hidden.extend(of_dot_env.into_keys());
     }
     values
 }

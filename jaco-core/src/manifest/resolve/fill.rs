@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::shell_paths;
 use super::variables::FileVariables;
 use crate::error::{ErrorCode, Span};
 use crate::manifest::findings::Findings;
@@ -120,6 +121,7 @@ impl Filler<'_> {
                     .iter()
                     .take_while(|_| !self.findings.is_stopped())
                 {
+                    shell_paths::record_unset(self.variables, name, at);
                     let hint = self.variables.hint(name);
                     let message =
                         format!("variable {name:?} is not set; using an empty value{hint}");

@@ -25,6 +25,7 @@ mod rebase;
 mod recording;
 mod reserved_labels;
 mod secret_commands;
+mod shell_paths;
 mod stdin;
 mod supplied;
 mod use_log;
@@ -46,7 +47,7 @@ use super::yaml::{self, YamlEntry, YamlNode};
 use super::{merge, paths, placeholders};
 use crate::error::{Error, ErrorCode, Report};
 use crate::id::{DeploymentName, PREVIEW_ENVIRONMENT};
-use crate::manifest::project_files::ProjectFiles;
+use crate::manifest::project_files::{COMPOSE_NAMES, ProjectFiles};
 use binds::BindOverrides;
 use build_keys::BuildReader;
 use loader::Loader;
@@ -513,6 +514,7 @@ fn resolve_parts(
     let reading = ProjectReader::new(files, &request.compose.name, has_base, variables, &choices);
     if let Some(compose) = &documents.compose {
         fixed_addresses::check(compose, findings);
+        shell_paths::check(compose, variables, findings);
 
         let builds = BuildReader {
             document: compose,
@@ -562,12 +564,17 @@ fn resolve_parts(
         None => request.jaco.text.clone(),
     };
     let mut bundle = reading.into_bundle(jaco, text, inactive);
-    if let Some(parent) = &documents.base
-        && findings.accepts_previews.get()
-    {
+    if let Some(parent) = &documents.base {
         let directory = paths::parent(&request.compose.name);
         preview_secrets::check_copies(&bundle, &compose, directory, parent, findings);
     }
+
+    let variants = std::iter::once(request.compose)
+        .chain(request.overrides)
+        .filter_map(|source| source.name.rsplit(['/', '\\']).next())
+        .filter(|name| !COMPOSE_NAMES.contains(name))
+        .map(str::to_owned);
+    bundle.set_compose_variants(&variants.collect());
 
     let secrets = variables.secret_values_in(&bundle.compose, compose.at);
     bundle.set_secret_values(&secrets.iter().map(String::as_str).collect());
@@ -580,6 +587,7 @@ fn resolve_parts(
             .mounted_variables()
             .map(|(name, _)| name.clone())
             .collect();
+        bundle.set_hidden_variables(&variables.uses.borrow().hidden);
         bundle.set_variable_uses(variables.uses_in(&compose, &mounted, values).as_ref());
     }
 

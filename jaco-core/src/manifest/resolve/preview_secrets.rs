@@ -47,6 +47,7 @@ pub(super) fn check_env_file(file: &EnvText, base: &BaseDeployment, findings: &F
 }
 
 /// Rejects a mount or a config that has copied an env file of production from `directory`.
+/// Another environment may share the file, and gets a notice.
 pub(super) fn check_copies(
     bundle: &Bundle,
     document: &YamlNode,
@@ -54,7 +55,7 @@ pub(super) fn check_copies(
     base: &BaseDeployment,
     findings: &Findings,
 ) {
-    // `check_secrets` accepts only those that the preview's own file names.
+    // Inherited secrets have their own check.
     let is_secret = |source: &str| {
         document
             .section("secrets")
@@ -66,7 +67,11 @@ pub(super) fn check_copies(
         let located = paths::join(directory, source);
         for file in files {
             let path = paths::join(&located, &file.path);
-            if base.owns_env_file(&path) && !is_secret(source) {
+            if !base.owns_env_file(&path) || is_secret(source) {
+                continue;
+            }
+
+            if findings.accepts_previews.get() {
                 let message = format!(
                     "{path} has the variables of {}, and mounting {source} would copy it; replace \
                      that mount in compose.preview.yaml, or list the file in an `env_file` there \
@@ -74,6 +79,13 @@ pub(super) fn check_copies(
                     base.name
                 );
                 findings.invalid_file(document.at.file, message);
+            } else {
+                let message = format!(
+                    "{path} has the variables of {}, and mounting {source} copies it; replace \
+                     that mount in the compose file of this environment",
+                    base.name
+                );
+                findings.notice_file(document.at.file, message);
             }
         }
     }

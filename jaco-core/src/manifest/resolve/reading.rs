@@ -14,7 +14,7 @@ use crate::manifest::bundle::{BoundAs, Bundle};
 use crate::manifest::paths;
 use crate::manifest::project_files::{FileError, ListedFile, ProjectFiles};
 use crate::manifest::spec::Content;
-use crate::manifest::storage::overlaps;
+use crate::manifest::storage::{is_inside, overlaps};
 
 /// Maximum size of one source, in bytes.
 const MAX_BYTES: u64 = 1024 * 1024;
@@ -92,15 +92,24 @@ impl<'a> ProjectReader<'a> {
 
     fn owners(&self) -> OwnersByBind {
         let taken = self.taken.borrow();
+        let real_paths: BTreeMap<&str, String> = taken
+            .binds
+            .keys()
+            .filter_map(|path| {
+                let real = self.files.real_path(&self.locate(path).ok()?)?;
+                Some((path.as_str(), real))
+            })
+            .collect();
 
         taken
             .binds
             .iter()
             .filter_map(|(path, bound)| {
                 // An inferred bind is small, and one of the kind `data` has only folders.
-                let owners = self
+                let mut owners = self
                     .files
                     .owners(&self.locate(path).ok()?, !bound.is_chosen)?;
+                owners.leads_into = leads_into(path, &real_paths);
                 Some((path.clone(), owners))
             })
             .collect()
@@ -378,6 +387,21 @@ impl ContentSource for ProjectReader<'_> {
     fn taken(&self) -> BTreeMap<String, Content> {
         self.taken.borrow().contents.clone()
     }
+}
+
+/// Returns the binds that contain `path` only once links are resolved. Those of the entire project
+/// and its parents contain almost everything, and are left out.
+fn leads_into(path: &str, real_paths: &BTreeMap<&str, String>) -> BTreeSet<String> {
+    let Some(own) = real_paths.get(path) else {
+        return BTreeSet::new();
+    };
+
+    real_paths
+        .iter()
+        .filter(|(other, real)| is_inside(own, real) && !is_inside(path, other))
+        .filter(|(other, _)| !other.ends_with('.'))
+        .map(|(other, _)| (*other).to_owned())
+        .collect()
 }
 
 fn is_asset(path: &str) -> bool {

@@ -110,6 +110,10 @@ impl ProjectFiles for RecordingFiles<'_> {
         self.files.list(path)
     }
 
+    fn real_path(&self, path: &str) -> Option<String> {
+        self.files.real_path(path)
+    }
+
     fn owners(&self, path: &str, is_recursive: bool) -> Option<BindOwners> {
         self.files.owners(path, is_recursive)
     }

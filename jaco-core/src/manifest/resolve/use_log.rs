@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::manifest::interpolate::OverriddenDefaults;
+use crate::manifest::position::FileId;
 use crate::manifest::variable_uses::{
     AbsentEnvFiles, EnvStandIn, StoredValues, ValueTemplate, VariableUses,
 };
@@ -32,6 +33,10 @@ pub(super) struct UseLog {
     pub(super) stand_ins: BTreeMap<String, EnvStandIn>,
     pub(super) absent_files: AbsentEnvFiles,
     pub(super) from_env_file: BTreeMap<String, String>,
+    /// The stored variables for which a service gets another value from `.env`.
+    pub(super) hidden: BTreeSet<String>,
+    /// The variable of the shell that a value lacks, by its file and offset.
+    pub(super) unset_of_shell: BTreeMap<(FileId, u32), String>,
 }
 
 struct FilledValue {

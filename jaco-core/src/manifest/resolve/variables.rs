@@ -69,6 +69,7 @@ impl FileVariables {
             variables = variables.or([(PREVIEW_URL.to_owned(), url)].into());
         }
 
+        let built_in = variables.clone();
         let sources = listed_sources(jaco, findings);
         if sources.is_empty() && !is_preview {
             let unused = read_quietly(files.unrecorded(), &locate(".env")).unwrap_or_default();
@@ -98,7 +99,9 @@ impl FileVariables {
                     let file = EnvText::required(locate(file), at, &path);
                     file.load(files, findings, &|name| variables.get_or_assume(name))
                 }
-                VariableSource::Cluster => key.cluster_variables(),
+                VariableSource::Cluster => key
+                    .cluster_variables()
+                    .map(|values| built_in.with_preview_in(values)),
                 VariableSource::Command(command) => key.printed_variables(command),
             };
 
@@ -120,6 +123,19 @@ impl FileVariables {
         }
 
         variables
+    }
+
+    /// Replaces the references to a preview's name and URL, since all previews share stored values.
+    fn with_preview_in(&self, mut values: dotenv::Variables) -> dotenv::Variables {
+        for name in [PREVIEW, PREVIEW_URL] {
+            let Some(own) = self.get(name) else {
+                continue;
+            };
+            for value in values.values_mut() {
+                *value = value.replace(&format!("${{{name}}}"), own);
+            }
+        }
+        values
     }
 
     /// Adds variables that take precedence. `None` stands for a source that could not be read.
@@ -257,6 +273,16 @@ impl FileVariables {
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         let value = self.layers.iter().find_map(|layer| layer.get(name));
         value.map(String::as_str)
+    }
+
+    /// Returns true if the cluster stores a variable, and no source has this value for it.
+    pub(super) fn contradicts_stored(&self, name: &str, value: &str) -> bool {
+        let mut values = self.layers.iter().filter_map(|layer| layer.get(name));
+
+        self.stored
+            .as_ref()
+            .is_some_and(|stored| stored.contains_key(name))
+            && values.all(|known| known != value)
     }
 
     pub(super) fn are_known(&self) -> bool {

@@ -58,12 +58,31 @@ impl<'a> DomainChoice<'a> {
     }
 
     /// Returns the route that the value describes, if it names a service.
-    pub(super) fn route(self) -> Option<StarterRoute<'a>> {
+    ///
+    /// It keeps the restrictions of the routes that are `declared` for a proxy.
+    pub(super) fn route(self, declared: &[StarterRoute<'a>]) -> Option<StarterRoute<'a>> {
         let (service, port) = self.upstream?;
+        let new = StarterRoute::new(service, self.domain, port);
+        let own = || {
+            declared
+                .iter()
+                .filter(|route| route.service == service && !route.keys.has("redirect"))
+        };
+
+        let replaced = own().find(|route| route.domain == new.domain && route.path.is_empty());
+        let route = replaced.cloned().unwrap_or_else(|| {
+            let is_restricted = own().any(|route| {
+                route.keys.is_guarded() || matches!(route.withheld, Some(Withheld::Protected(_)))
+            });
+            let reason = "the proxy may restrict access to it, as its other routes show";
+            new.withhold(is_restricted.then(|| Withheld::Protected(reason.to_owned())))
+        });
 
         Some(StarterRoute {
+            port,
+            is_port_guessed: false,
             comment: "from --domain".to_owned(),
-            ..StarterRoute::new(service, self.domain, port)
+            ..route
         })
     }
 }

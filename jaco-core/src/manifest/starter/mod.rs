@@ -138,7 +138,7 @@ pub(crate) fn write(
     let proxied: BTreeSet<&str> = routes.iter().map(|route| route.service).collect();
 
     let domain = choice.map(DomainChoice::domain);
-    if let Some(chosen) = choice.and_then(DomainChoice::route) {
+    if let Some(chosen) = choice.and_then(|choice| choice.route(&routes)) {
         routes.retain(|route| route.domain != chosen.domain || !route.path.is_empty());
         routes.insert(0, chosen);
     }

@@ -6,13 +6,28 @@ use super::route::{StarterRoute, Withheld};
 
 /// Withholds routes that would bypass a protected one, and keeps one for each domain and path.
 pub(super) fn reconcile(mut routes: Vec<StarterRoute<'_>>) -> Vec<StarterRoute<'_>> {
-    let guarded = routes.iter().filter(|route| route.keys.is_guarded());
-    let guarded: Vec<_> = guarded.cloned().collect();
+    let declared = routes.clone();
+    let guarded = Vec::from_iter(declared.iter().filter(|route| route.keys.is_guarded()));
     for route in routes.iter_mut().filter(|route| route.withheld.is_none()) {
-        let reason = guarded.iter().find_map(|other| gap(route, other));
+        let reason = guarded
+            .iter()
+            .find_map(|other| gap(route, other))
+            .or_else(|| {
+                let service = declared.iter().find(|other| diverts(other, route))?.service;
+                Some(format!(
+                    "a rule with a higher priority sends requests to `{service}`"
+                ))
+            });
         route.withheld = reason.map(Withheld::Unsupported);
+
+        let twin = declared.iter().find(|other| {
+            other.withheld.is_none()
+                && other.service != route.service
+                && is_same_place(route, other)
+        });
+        let name = twin.map(|other| format!("the same route to `{}`", other.service));
+        route.keys.dropped.extend(name);
     }
-    withhold_diverted(&mut routes);
     withhold_bypasses(&mut routes);
     routes.sort_by_key(|route| route.withheld.is_some());
     // The same host usually has a router for HTTP and one for HTTPS.
@@ -25,31 +40,23 @@ pub(super) fn reconcile(mut routes: Vec<StarterRoute<'_>>) -> Vec<StarterRoute<'
     routes
 }
 
-/// Withholds each route that would get requests which the proxy passes to another service. That
-/// service may be a login proxy in front of this one.
-fn withhold_diverted(routes: &mut [StarterRoute<'_>]) {
-    for index in 0..routes.len() {
-        if let Some(other) = routes.iter().find(|other| diverts(other, &routes[index])) {
-            let service = other.service;
-            let reason = format!("a router with a higher priority sends requests to `{service}`");
-            routes[index]
-                .withheld
-                .get_or_insert(Withheld::Unsupported(reason));
-        }
-    }
-}
-
+/// Returns true if `route` would get requests that the proxy may pass to the service of `other`.
+/// That service may be a login proxy in front of this one.
 fn diverts(other: &StarterRoute<'_>, route: &StarterRoute<'_>) -> bool {
+    if other.is_isolated || other.service == route.service || route.keys.has("redirect") {
+        return false;
+    }
+
     // Only the routers of Traefik have a priority.
-    let competes = other.priority > route.priority
-        && route.priority != 0
-        && other.service != route.service
-        && share_hosts(route, other)
-        && !route.keys.has("redirect");
+    let outranks = route.priority != 0 && other.priority > route.priority;
     let is_inside = route.path.starts_with(&other.path);
 
-    if other.is_conditional {
-        return competes && (is_inside || other.path.starts_with(&route.path));
+    if matches!(other.withheld, Some(Withheld::Unsupported(_))) {
+        let may_win = match other.domain {
+            Some(_) => share_hosts(route, other) && (outranks || other.priority == route.priority),
+            None => outranks,
+        };
+        return may_win && (is_inside || other.path.starts_with(&route.path));
     }
 
     // The ingress also prefers an exact domain to a wildcard.
@@ -58,7 +65,7 @@ fn diverts(other: &StarterRoute<'_>, route: &StarterRoute<'_>) -> bool {
             .domain
             .as_ref()
             .is_some_and(|domain| domain.starts_with('*'));
-    competes && other.withheld.is_none() && is_inside && !is_wider
+    outranks && share_hosts(route, other) && other.withheld.is_none() && is_inside && !is_wider
 }
 
 /// Adds a comment to each route whose requests Traefik passes to a router with a shorter path.

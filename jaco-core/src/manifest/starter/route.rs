@@ -23,8 +23,8 @@ pub(super) struct StarterRoute<'a> {
     pub(super) matches_partial_segment: bool,
     /// Traefik selects the matching router with the highest priority, not the longest path.
     pub(super) priority: i64,
-    /// Set if the proxy selects some of these requests, by a condition that routes lack.
-    pub(super) is_conditional: bool,
+    /// Set if the route is withheld, and certainly takes no requests from another in the proxy.
+    pub(super) is_isolated: bool,
     pub(super) strip_path: bool,
     pub(super) keys: RouteKeys,
     pub(super) port: u16,
@@ -59,7 +59,7 @@ impl<'a> StarterRoute<'a> {
             path: String::new(),
             matches_partial_segment: false,
             priority: 0,
-            is_conditional: false,
+            is_isolated: !is_valid && !host.is_empty(),
             strip_path: false,
             keys: RouteKeys::default(),
             port,

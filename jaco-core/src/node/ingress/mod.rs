@@ -117,6 +117,21 @@ impl Route {
         (self.policy.as_ref()).is_some_and(|it| it.rules.on_demand.is_some())
     }
 
+    /// Returns the route's own service and its canary.
+    fn services(&self) -> Vec<(DeploymentName, ServiceName)> {
+        self.policy
+            .iter()
+            .filter_map(|policy| policy.rules.canary.as_ref())
+            .map(|canary| &canary.service)
+            .chain([&self.service])
+            .map(|service| (self.deployment.clone(), service.clone()))
+            .collect()
+    }
+
+    fn forward_auth(&self) -> Option<&ForwardAuth> {
+        self.policy.as_ref()?.rules.forward_auth.as_ref()
+    }
+
     /// Returns the policy if it keeps some clients out.
     fn protection(&self) -> Option<&RoutePolicy> {
         self.policy.as_deref().filter(|it| it.rules.is_protected())
@@ -195,7 +210,14 @@ impl RouteTable {
 
     /// Returns true if the application may take `path`, which matched `route`, for the path of a
     /// route that keeps out more clients. `path` must be as the client sent it.
+    ///
+    /// A login server has its own rules for paths, and may admit `/public/../admin` by its prefix.
+    /// With `forward_auth`, every path with dot segments is therefore ambiguous.
     pub fn is_ambiguous(&self, host: &str, path: &str, route: &Route) -> bool {
+        if route.forward_auth().is_some() && has_dot_segments(path) {
+            return true;
+        }
+
         let routes = self.routes_of(host).map_or(&[][..], Vec::as_slice);
         let prefixes = routes.iter().filter_map(|other| {
             let prefix = other.policy.as_ref()?.guarded_prefix.as_deref()?;
@@ -303,9 +325,9 @@ pub fn table(state: &ClusterState, node: &NodeName) -> RouteTable {
     for routes in table.domains.values_mut() {
         routes.sort_by_key(|route| std::cmp::Reverse(route.path.len()));
         mark_protected_siblings(routes);
-        guard_identity_headers(routes);
         name_sticky_cookies(routes);
     }
+    guard_identity_headers(&mut table);
     resolve_login_servers(&mut table);
     table
 }
@@ -346,28 +368,32 @@ fn resolve_login_servers(table: &mut RouteTable) {
     }
 }
 
-/// Protects the user headers that a service trusts on all routes of the domain to that service.
-fn guard_identity_headers(routes: &mut [Route]) {
-    let mut trusted: BTreeMap<ServiceName, ForwardAuth> = BTreeMap::new();
-    for route in &*routes {
-        if let Some(policy) = &route.policy
-            && let Some(auth) = &policy.rules.forward_auth
-        {
-            trusted
-                .entry(route.service.clone())
-                .and_modify(|all| {
-                    all.headers.retain(|name| !auth.headers.contains(name));
-                    all.headers.extend_from_slice(&auth.headers);
-                })
-                .or_insert_with(|| auth.clone());
+/// Protects the user headers that a service trusts on all routes that can reach it, on any domain.
+fn guard_identity_headers(table: &mut RouteTable) {
+    let mut trusted: BTreeMap<(DeploymentName, ServiceName), Option<ForwardAuth>> = BTreeMap::new();
+    for route in table.domains.values().flatten() {
+        if let Some(auth) = route.forward_auth() {
+            for service in route.services() {
+                add_identity_headers(trusted.entry(service).or_default(), auth);
+            }
         }
     }
 
-    for route in routes {
-        if let Some(auth) = trusted.get(&route.service) {
-            Arc::make_mut(route.policy.get_or_insert_default()).service_auth = Some(auth.clone());
+    for route in table.domains.values_mut().flatten() {
+        for service in route.services() {
+            if let Some(Some(auth)) = trusted.get(&service) {
+                let policy = Arc::make_mut(route.policy.get_or_insert_default());
+                add_identity_headers(&mut policy.service_auth, auth);
+            }
         }
     }
+}
+
+fn add_identity_headers(all: &mut Option<ForwardAuth>, auth: &ForwardAuth) {
+    let headers = &mut all.get_or_insert_with(|| auth.clone()).headers;
+
+    headers.retain(|name| !auth.headers.contains(name));
+    headers.extend_from_slice(&auth.headers);
 }
 
 /// Returns true if any route has a rate limit, so that nodes must report their usage to each other.

@@ -13,12 +13,12 @@ pub const HTTP2_RETRY_AFTER: Duration = Duration::from_secs(10);
 /// The protocol that a replica is known to support.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum KnownProtocol {
-    /// HTTP/2 has not been tried yet.
+    /// Neither protocol is known to fail.
     #[default]
     Unknown,
     /// A recent HTTP/2 attempt failed.
     Http1,
-    /// The first HTTP/2 attempt succeeded.
+    /// The replica supports only HTTP/2.
     H2c,
 }
 

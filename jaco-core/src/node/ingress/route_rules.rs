@@ -116,8 +116,8 @@ pub struct RoutePolicy {
     pub auth_path: String,
     /// True if `authenticators` expect TLS.
     pub auth_tls: bool,
-    /// The authentication of any route of the domain to the same service, whose user headers that
-    /// service trusts on this route too.
+    /// The authentication of any route to the same service, whose user headers that service trusts
+    /// on this route too.
     pub service_auth: Option<ForwardAuth>,
     /// The end of the sticky cookie's name, if the domain has several sticky services.
     cookie_suffix: String,
@@ -286,13 +286,10 @@ impl RoutePolicy {
 /// Returns true if only the authentication server may set the header `name`, which is in lower
 /// case.
 pub fn is_identity_header(auth: &ForwardAuth, name: &str) -> bool {
-    let has_prefix = |prefix: &&str| {
-        let start = name.get(..prefix.len());
-        start.is_some_and(|start| is_same_header(prefix, start))
-    };
-
     auth.headers.iter().any(|it| is_same_header(it, name))
-        || USER_HEADER_PREFIXES.iter().any(has_prefix)
+        || USER_HEADER_PREFIXES
+            .iter()
+            .any(|prefix| has_header_prefix(name, prefix))
 }
 
 /// Returns true if a client could pose as a user with the header `name`. Its own credentials prove
@@ -316,10 +313,35 @@ pub fn is_shown_to_auth(rules: &RouteRules, name: &str) -> bool {
             .any(|known| is_same_header(known, name))
 }
 
-/// Compares header names as many applications do, with `_` equal to `-`.
-fn is_same_header(ours: &str, theirs: &str) -> bool {
-    let dashed = |byte: u8| if byte == b'_' { b'-' } else { byte };
+/// Compares lower-case header names as applications do that turn them into variables. PHP reads
+/// `_` and `.` as `-`, and CGI servers do so with all punctuation.
+#[doc(hidden)]
+pub fn is_same_header(ours: &str, theirs: &str) -> bool {
+    let dashed = |byte: u8| {
+        if byte.is_ascii_alphanumeric() {
+            byte
+        } else {
+            b'-'
+        }
+    };
     ours.bytes().map(dashed).eq(theirs.bytes().map(dashed))
+}
+
+fn has_header_prefix(name: &str, prefix: &str) -> bool {
+    let start = name.get(..prefix.len());
+    start.is_some_and(|start| is_same_header(prefix, start))
+}
+
+/// Returns true for any spelling of a header in which a proxy describes its client.
+#[doc(hidden)]
+#[inline]
+pub fn describes_client(name: &str) -> bool {
+    // The first letter rules out nearly every name.
+    name.starts_with(['x', 'f'])
+        && (name == "forwarded"
+            || has_header_prefix(name, "x-forwarded-")
+            || is_same_header("x-real-ip", name)
+            || is_same_header("x-request-id", name))
 }
 
 /// Returns the `Set-Cookie` value that keeps a client on a replica of the route at `path`.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::access::Caller;
+use crate::cluster::apply::check_bind_kinds;
 use crate::cluster::commit_log::{CommitLog, CommitNews, CommitStage};
 use crate::cluster::files::bind;
 use crate::cluster::sources::{SourceFailure, SourceRecord};
@@ -332,7 +333,16 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
         warnings.extend(losses::of_stored_variables(state, &resolved.bundle, &spec));
 
         let running = state.lasting_deployment(&spec.name);
+        for path in &resolved.committed_data {
+            if running.is_none_or(|running| !running.spec().volumes.contains_key(path)) {
+                warnings.extend(bind_layout::empty_start(state, &spec, path));
+            }
+        }
         if let Some(running) = running {
+            check_bind_kinds(running, &resolved.bundle)?;
+            if self.access.poll.record().applied.is_none() {
+                warnings.extend(losses::of_new_source(running, &resolved.bundle));
+            }
             warnings.extend(losses::of_earlier_commit(running, self.files.id(), &bound));
             warnings.extend(
                 self.builds

@@ -111,7 +111,16 @@ pub(super) fn included_revisions(deployment: &Deployment) -> Vec<u64> {
 
     for revision in kept {
         let cause = revision.cause();
-        if !later.iter().any(|later| overrides(*later, cause)) {
+        // A commit that has waited for `jaco start` follows it at once, and keeps its size.
+        let is_kept = |later: RevisionCause<'_>| match (later, cause) {
+            (RevisionCause::Apply, RevisionCause::Scale { service, replicas }) => {
+                let current = deployment.spec().services.get(service);
+                current.is_some_and(|current| current.replicas == replicas)
+            }
+            _ => !overrides(later, cause),
+        };
+
+        if later.iter().copied().all(is_kept) {
             included.push(revision.number);
         }
         later.push(cause);

@@ -6,8 +6,10 @@ use std::collections::BTreeMap;
 use super::model::{ConditionKind, DataProtection, DeploymentCondition, Severity};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::state::ClusterState;
 use crate::cluster::{lost_volumes, written_binds};
+use crate::manifest::spec::ServiceKind;
 use crate::view::volume_copies::{self, CopyRow};
 
 pub(super) fn conditions(
@@ -41,7 +43,45 @@ pub(super) fn conditions(
         });
     }
 
+    conditions.extend(failing_transfers(state, deployment));
     conditions.extend(split_binds(state, deployment));
+    conditions
+}
+
+/// Returns a condition for each volume whose transfer is being retried. Its services cannot start.
+fn failing_transfers(state: &ClusterState, deployment: &Deployment) -> Vec<DeploymentCondition> {
+    let failing = state
+        .volume_copies
+        .transfers
+        .values()
+        .filter(|transfer| transfer.deployment == deployment.name)
+        .filter_map(|transfer| Some((transfer, &transfer.failure.as_ref()?.reason)));
+    let mut conditions = Vec::new();
+
+    for (transfer, reason) in failing {
+        for key in transfer.volumes.keys() {
+            let name = format!("{}/{key}", deployment.name);
+            let kind = transfer.kind.as_str();
+            let problem = format!("the {kind} of volume {name} is failing: {reason}");
+            let alternative = if transfer.is_in_place() {
+                "restore another snapshot".to_owned()
+            } else {
+                format!("run `jaco volume cancel {name}` to choose other data")
+            };
+            let advice = format!("fix the cause and wait for the next attempt, or {alternative}");
+
+            let topic = Topic::of(ProblemKind::TransferFailing, &name);
+            let user = deployment
+                .spec()
+                .mounting(key)
+                .min_by_key(|(_, service)| service.kind != ServiceKind::Service);
+            conditions.push(DeploymentCondition {
+                severity: Severity::Failure,
+                service: user.map(|(service, _)| service.clone()),
+                ..DeploymentCondition::of_problem(ConditionKind::DataAtRisk, topic, problem, advice)
+            });
+        }
+    }
     conditions
 }
 

@@ -83,11 +83,7 @@ fn of_automation(state: &ClusterState, deployment: &Deployment) -> Vec<Deploymen
         ));
     }
 
-    if variables::differ_from(state, deployment.revision()) {
-        let message = format!(
-            "changed since this release; `jaco env apply {}` applies them",
-            deployment.name
-        );
+    if let Some(message) = variables::pending_advice(state, deployment) {
         conditions.push(DeploymentCondition::new(
             ConditionKind::VariablesPending,
             "variables",

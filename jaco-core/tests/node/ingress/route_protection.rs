@@ -360,6 +360,25 @@ fn user_headers_of_all_logins_are_removed_on_each_route() {
 }
 
 #[test]
+fn user_headers_are_removed_on_every_way_to_the_service() {
+    let is_guarded = |protected: &str, open: &str| {
+        let table = served(&[
+            &format!("domain: a.test, {protected}, forward_auth: 'http://auth:80/'"),
+            &format!("domain: b.test, {open}"),
+        ]);
+        let policy = table.find("b.test", "/").unwrap().policy.as_ref();
+        policy.is_some_and(|policy| policy.service_auth.is_some())
+    };
+    let other = "service: auth, port: 80";
+    let as_canary = format!("{other}, canary: {{service: web, percent: 5}}");
+
+    assert!(is_guarded("WEB", "WEB"));
+    assert!(is_guarded("WEB", &as_canary));
+    assert!(is_guarded(&as_canary, "WEB"));
+    assert!(!is_guarded("WEB", other));
+}
+
+#[test]
 fn redirect_keeps_tls_and_hides_the_port_of_the_service() {
     let table = served(&["domain: a.test, service: web, port: 8443, path: /wiki"]);
     let route = table.find("a.test", "/wiki").unwrap();

@@ -186,6 +186,24 @@ fn other_spellings_cannot_bypass_a_protected_path() {
 }
 
 #[test]
+fn login_server_is_never_asked_about_dot_segments() {
+    let table = served(&[
+        "domain: a.test, WEB, forward_auth: 'http://auth:80/'",
+        "domain: b.test, WEB",
+    ]);
+    let is_stopped =
+        |host: &str, path: &str| table.is_ambiguous(host, path, table.find(host, "/").unwrap());
+
+    proptest!(|(path in "/public(/|%2f|%5C)([.]|%2e|%2E){2}(;x)?(/|%2F)admin")| {
+        prop_assert!(is_stopped("a.test", &path));
+        prop_assert!(!is_stopped("b.test", &path));
+    });
+    for path in ["/", "/.well-known/x", "/a..b/...", "/A%2Fb//c"] {
+        assert!(!is_stopped("a.test", path), "{path}");
+    }
+}
+
+#[test]
 fn auth_domain_must_be_routed_exactly_and_be_open() {
     let server = |keys: &str| {
         let client = "domain: a.test, WEB, forward_auth: 'https://id.b.test/sso/check?x'";

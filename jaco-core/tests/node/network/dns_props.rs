@@ -420,3 +420,24 @@ fn service_can_set_its_own_upstreams() {
         }
     }
 }
+
+proptest! {
+    #[test]
+    fn upstream_is_judged_the_same_in_ipv6_notation(
+        network in proptest::sample::select(vec!["0.0.0", "10.244.7", "127.0.0", "224.0.0"]),
+        host in 0..3_u8,
+    ) {
+        let upstreams = |prefix: &str| {
+            let mut cluster = Cluster::of(1);
+            let mut web = service(1, "a");
+            web.container.dns = vec![format!("{prefix}{network}.{host}")];
+            cluster.deploy(deployment("d", [("web", web)])).unwrap();
+            cluster.settle();
+
+            let client = cluster.state.replicas().next().unwrap().address().unwrap();
+            zones(&cluster.state, &node()).without(&[]).upstreams(client).to_vec()
+        };
+
+        prop_assert_eq!(upstreams("::ffff:"), upstreams(""));
+    }
+}

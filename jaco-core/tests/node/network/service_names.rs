@@ -145,3 +145,18 @@ fn link_alias_resolves_only_for_its_service() {
     assert_eq!(resolve(&cluster, &app, "database"), [address(&db)]);
     assert!(resolve(&cluster, &db, "database").is_empty());
 }
+
+#[test]
+fn service_on_internal_networks_chooses_no_upstream() {
+    for (networks, expected) in [("back", 0), ("back, front", 1)] {
+        let compose = format!(
+            "services: {{app: {{image: a, dns: [198.51.100.7], networks: [{networks}]}}}}\n\
+             networks: {{back: {{internal: true}}, front: {{}}}}"
+        );
+        let cluster = running("", &compose);
+        let app = only(&cluster, "app");
+
+        let zones = zones(&cluster.state, &app.node);
+        assert_eq!(zones.upstreams(address(&app)).len(), expected, "{networks}");
+    }
+}

@@ -8,7 +8,7 @@ use jaco_core::node::health::intervals::LOCK_INTERVAL;
 use jaco_core::ports::volume_copies::{VolumeCheck, WorkerMounts, WorkerStep};
 use jaco_core::ports::volume_worker::WorkerJob;
 use jaco_core::volumes::backups::{self, ExpectedRepository};
-use jaco_core::volumes::snapshots::{Retention, SavedDeployment};
+use jaco_core::volumes::snapshots::{Retention, SavedDeployment, revision_of_data};
 use jaco_core::volumes::store::TestResult;
 use jaco_core::volumes::tasks::{BackupRun, CopyTask};
 use jaco_core::volumes::{OwnedVolume, undo};
@@ -124,7 +124,7 @@ impl Copier {
             let expected = ExpectedRepository::of(&state, &id);
             if !files.has_repository(&id).await? {
                 files.require_mounted(&self.member).await?;
-                if expected == ExpectedRepository::Existing {
+                if expected == ExpectedRepository::Existing && !files.has_snapshots(&id).await? {
                     let loss = "it was stored, but all earlier backups are missing from the store";
                     history = Err(CopyError::Failed(loss.to_owned()));
                 }
@@ -159,12 +159,12 @@ impl Copier {
     /// Returns the deployment with all its files, as JSON.
     async fn describe(&self, name: &DeploymentName) -> Result<String, CopyError> {
         let state = self.member.state();
-        let deployment = state.deployment(name)?;
+        let revision = revision_of_data(state.deployment(name)?);
         let unread = |error| CopyError::Failed(format!("a file of {name}: {error}"));
 
-        let mut contents = deployment.spec().contents.clone();
+        let mut contents = revision.spec.contents.clone();
         self.blobs.fill(&mut contents).await.map_err(unread)?;
-        let mut saved = SavedDeployment::new(deployment, &contents);
+        let mut saved = SavedDeployment::of_revision(revision, &contents);
 
         if let Some(blob) = variables::stored(&state.files, name) {
             saved.variables =

@@ -70,8 +70,16 @@ impl CopySession<'_> {
         Ok(outcome)
     }
 
-    /// Takes a snapshot of each volume.
+    /// Takes a snapshot of each volume. Fails if one is outdated, unless a restore is replacing it.
     pub(super) async fn capture(&mut self, writers: Writers) -> Result<TakenSnapshots, CopyError> {
+        if !self.is_replaced {
+            let presence = &self.copier.volumes.presence;
+            for volume in self.task.names() {
+                let id = (self.task.deployment.clone(), volume.to_owned());
+                presence.compare_mark(&mut *self.worker, &id).await?;
+            }
+        }
+
         let now = self.copier.member.clock.now();
         let is_transfer = matches!(self.task.work, CopyWork::Stage { .. });
 
@@ -100,7 +108,7 @@ impl CopySession<'_> {
         Ok(snapshots)
     }
 
-    /// Takes the snapshots that become the next generation of the volumes, unless one is outdated.
+    /// Takes the snapshots that become the next generation of the volumes.
     pub(super) async fn capture_generation(
         &mut self,
         pause: Option<Duration>,
@@ -108,11 +116,6 @@ impl CopySession<'_> {
         let presence = &self.copier.volumes.presence;
         let task = self.task;
         let id = |volume: &str| (task.deployment.clone(), volume.to_owned());
-        for volume in task.names() {
-            presence
-                .compare_mark(&mut *self.worker, &id(volume))
-                .await?;
-        }
 
         let snapshots = self.capture(Writers::Running { pause }).await?;
         for (volume, snapshot) in &snapshots {

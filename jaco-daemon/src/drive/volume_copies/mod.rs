@@ -166,6 +166,7 @@ impl Reconciler for CopyLoop {
 
         if self.swept_at.elapsed() >= REPOSITORY_SWEEP_INTERVAL {
             self.swept_at = Instant::now();
+            without_deadline(self.copier.repositories.report_missing()).await;
             without_deadline(self.copier.repositories.sweep()).await?;
         }
 

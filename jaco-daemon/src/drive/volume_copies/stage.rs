@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use jaco_core::cluster::copy_findings::CopyFinding;
 use jaco_core::cluster::volume_copies::{
-    CopyEvent, SnapshotIds, Transfer, TransferKind, TransferStage,
+    CopyEvent, CopyKind, SnapshotIds, Transfer, TransferKind, TransferStage,
 };
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::node::containers::labels::VOLUME_LABEL;
@@ -16,7 +16,7 @@ use jaco_core::ports::volume_copies::WorkerMounts;
 use jaco_core::ports::volume_worker::WorkerJob;
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::presence::mark_created;
-use jaco_core::volumes::restores::RestoreOptions;
+use jaco_core::volumes::restores::{RestoreOptions, newer_standby};
 use jaco_core::volumes::tasks::CopyTask;
 
 use super::capture::{CopySession, TakenSnapshots, Writers};
@@ -76,6 +76,9 @@ impl Copier {
         let snapshots = match (transfer.stage, transfer.kind) {
             (TransferStage::Loading | TransferStage::Finishing, _) => {
                 let loaded = self.load(task, id, transfer, inputs).await;
+                if matches!(loaded, Err(CopyError::Damaged(_))) && transfer.is_in_place() {
+                    self.request_test(task, transfer).await;
+                }
                 loaded.map_err(|error| with_advice(error, transfer))?;
                 self.scrub(task, id, transfer, inputs).await?;
                 transfer.snapshots.clone()
@@ -96,6 +99,25 @@ impl Copier {
         };
         self.commit(task, event).await;
         Ok(())
+    }
+
+    /// Withdraws the test of each latest backup that a restore could not read. The next test then
+    /// records its verdict, and repairs the repository.
+    async fn request_test(&self, task: &CopyTask, transfer: &Transfer) {
+        let state = self.member.state();
+
+        for (volume, snapshot) in &transfer.snapshots {
+            let record = state.volume_copies.record(&task.deployment, volume);
+            let latest = record.and_then(|record| record.backup.as_ref());
+            if latest.is_some_and(|backup| backup.id == *snapshot) {
+                let event = CopyEvent::Failed {
+                    volumes: [volume.clone()].into(),
+                    kind: CopyKind::Test,
+                    reason: "a restore has found damaged data".to_owned(),
+                };
+                self.commit(task, event).await;
+            }
+        }
     }
 
     /// Copies the volumes of a move to their new node.
@@ -131,8 +153,19 @@ impl Copier {
             let owned = (task.deployment.clone(), volume.engine_name.clone());
             let has_no_data =
                 presence.is_absent(&owned).await? || presence.was_created(&owned.1, id).await?;
+            let skips_save = RestoreOptions::of(transfer, &volume).skips_save;
 
-            if has_no_data || RestoreOptions::of(transfer, &volume).skips_save {
+            // The loss may have been unknown when the restore was planned.
+            let state = self.member.state();
+            if has_no_data
+                && !skips_save
+                && let Some(deployment) = state.deployments.get(&task.deployment)
+                && let Some(problem) = newer_standby(&state, deployment.spec(), transfer)
+            {
+                return Err(CopyError::Failed(problem));
+            }
+
+            if has_no_data || skips_save {
                 task.volumes.remove(&key);
             }
         }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use jaco_core::cluster::volume_copies::CopyEvent;
 use jaco_core::id::NodeName;
 use jaco_core::node::containers::owned;
-use jaco_core::node::health::intervals::{COPY_INTERVAL, COPY_TIMEOUT};
+use jaco_core::node::health::intervals::{COPY_INTERVAL, COPY_TIMEOUT, RESYNC_INTERVAL};
 use jaco_core::ports::volume_copies::{VolumeWorker, WorkerMounts};
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::granted;
@@ -76,11 +76,28 @@ impl Copier {
                 }
                 Ok(())
             }
+            CopyWork::Report(CopyEvent::StandbyEnded { volume }) => {
+                self.while_wanted(task, self.end_standby(task, volume))
+                    .await
+            }
             CopyWork::Report(event) => {
                 self.commit(task, event.clone()).await;
                 Ok(())
             }
         }
+    }
+
+    /// Ends a standby copy, unless it has data that its volume has lost.
+    async fn end_standby(&self, task: &CopyTask, volume: &str) -> CopyResult {
+        let id = (task.deployment.clone(), volume.to_owned());
+
+        if self.volumes.presence.is_intact(&id).await? {
+            self.commit(task, CopyEvent::StandbyEnded { volume: id.1 })
+                .await;
+        } else {
+            tokio::time::sleep(RESYNC_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Runs `work` until it ends, times out or becomes obsolete.

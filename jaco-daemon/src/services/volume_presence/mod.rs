@@ -116,6 +116,20 @@ impl VolumePresence {
         Ok(None)
     }
 
+    /// Returns true unless a volume that this node holds is gone or outdated. Unlike
+    /// [`Self::first_lost`], this includes a volume that no service needs.
+    pub(crate) async fn is_intact(&self, id: &OwnedVolume) -> Result<bool, RuntimeError> {
+        if !assigned(&self.member.state(), &self.member.name).contains(id) {
+            return Ok(true);
+        }
+        if self.is_lost(id).await? {
+            return Ok(false);
+        }
+
+        let (presence, _) = self.look_inside(id).await?;
+        Ok(self.ledger.read(|ledger| ledger.seen(id)) == Some(presence))
+    }
+
     /// Lists the cluster's volumes, except for those that an unfinished transfer has created. An
     /// apply would take such a volume for existing data.
     pub(crate) async fn list_complete(&self) -> Result<Vec<LocalVolume>, RuntimeError> {

@@ -111,7 +111,7 @@ fn wait_until_ready(witness: &Host, count: usize) -> Result<()> {
     })
 }
 
-/// Lets the cluster settle, and then measures its daemons while nothing changes.
+/// Measures the daemons once the cluster has settled.
 fn rest(bed: &Bed, members: &[&Host]) -> Result<RestingCost> {
     let span = Duration::from_secs(setting("JACO_BENCH_SECONDS", 60) as u64);
     let leader = jaco_leader(bed, members)?;

@@ -43,6 +43,7 @@ pub(super) fn parse(
     let mut config = ParserConfig::default();
     // A proxy must remove such spaces instead of rejecting the response (RFC 9112, 5.1).
     config.allow_spaces_after_header_name_in_responses(true);
+    config.allow_multiple_spaces_in_response_status_delimiters(true);
     config.allow_obsolete_multiline_headers_in_responses(true);
     let mut usual = [const { MaybeUninit::uninit() }; USUAL_HEADERS];
     let mut many;
@@ -151,6 +152,8 @@ struct DeclaredFraming {
     has_bad_length: bool,
     /// True if the last transfer coding is `chunked`, or `None` if there is none.
     is_chunked: Option<bool>,
+    /// True if a transfer coding changes the content, as `gzip` does.
+    is_encoded: bool,
     closes: bool,
     keeps_alive: bool,
     timeout: Option<Duration>,
@@ -168,6 +171,9 @@ impl DeclaredFraming {
             // RFC 2616 defined this coding, which changes nothing.
             TRANSFER_ENCODING if value.eq_ignore_ascii_case(b"identity") => self.closes = true,
             TRANSFER_ENCODING => items.for_each(|coding| {
+                self.is_encoded |= !["", "chunked", "identity"]
+                    .iter()
+                    .any(|plain| coding.eq_ignore_ascii_case(plain.as_bytes()));
                 self.is_chunked = Some(coding.eq_ignore_ascii_case(b"chunked"));
             }),
             CONNECTION => items.for_each(|option| {
@@ -186,6 +192,9 @@ impl DeclaredFraming {
         Ok(match (self.is_chunked, self.length) {
             (Some(_), _) if !is_http11 => {
                 return Err(Http1Error::Invalid("HTTP/1.0 has no Transfer-Encoding"));
+            }
+            _ if self.is_encoded => {
+                return Err(Http1Error::Invalid("the transfer coding is not supported"));
             }
             (Some(true), _) => BodyDecoder::ChunkSize,
             (None, _) if self.has_bad_length => {
@@ -226,13 +235,13 @@ mod tests {
             ("1.1 200", "Content-Length: 5, 5", Length(5), true),
             ("1.1 200", "Content-Length : 5", Length(5), true),
             ("1.1 200", "Transfer-Encoding: Chunked", ChunkSize, true),
-            ("1.1 200", "Transfer-Encoding: gzip", UntilClose, false),
             (
                 "1.1 200",
                 "Transfer-Encoding: identity\r\nContent-Length: 5",
                 Length(5),
                 false,
             ),
+            ("1.1  200 ", "Content-Length: 5", Length(5), true),
             ("1.1 200", "X-Empty:", UntilClose, false),
             ("1.1 204", "Content-Length: 5", Ended, true),
             ("1.1 304", "Transfer-Encoding: chunked", Ended, true),
@@ -265,6 +274,8 @@ mod tests {
             "Content-Length:",
             "Content-Length: 18446744073709551615",
             "Content-Length: 5\r\n 6",
+            "Transfer-Encoding: gzip",
+            "Transfer-Encoding: gzip, chunked",
             "No colon",
         ] {
             let text = format!("HTTP/1.1 200 OK\r\n{headers}\r\n\r\n");

@@ -8,7 +8,8 @@ use imbl::OrdMap;
 use super::events::record;
 use super::records::{prune_revisions, release_unused_subnets};
 use super::{
-    addresses, certs, deleted, releases, replaced_data, retries, rollouts, update_data, updates,
+    addresses, certs, deleted, hooks, releases, replaced_data, retries, rollouts, update_data,
+    updates,
 };
 use crate::access::Rights;
 use crate::access::entry::EntryCaller;
@@ -31,6 +32,7 @@ use crate::manifest::spec::{DeploymentSpec, ServiceKind};
 
 mod rules;
 
+pub(crate) use rules::check_bind_kinds;
 pub(super) use rules::{check, may_exec, may_run, may_use_files};
 
 /// Checks whether the cluster would accept this deployment now, from a caller with these rights.
@@ -61,7 +63,7 @@ pub(super) fn apply(
         && state.enter_format_3()
         && let Ok(running) = live(state, &spec.name)
     {
-        resized = resized.with_sizes_of(running, |own, size| own.replicas == size.declared);
+        resized = resized.with_sizes_of(running, |own, size| own.size() == size.declared);
         if edit != ReleaseEdit::Commit {
             granted = granted.and(running.revision().granted);
         }
@@ -75,7 +77,7 @@ pub(super) fn apply(
 
     let existing = state.deployments.get(&spec.name);
     if let Some(existing) = existing.filter(|deployment| !deployment.deleting) {
-        rules::check_bind_kinds(existing, bundle)?;
+        check_bind_kinds(existing, bundle)?;
     }
 
     let retries_failures = state.has_format_2();
@@ -154,12 +156,13 @@ pub(super) fn scale(
         let message = format!("service \"{service}\" uses placement=global; it cannot be scaled");
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "replicas"));
     }
-    if scaled.is_triggered() {
+    let is_scheduled = scaled.schedule.is_some();
+    if scaled.is_triggered() && !(is_scheduled && replicas <= 1 && state.supports_format_3()) {
         let message =
             format!("service \"{service}\" has a schedule or a trigger; it cannot be scaled");
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "replicas"));
     }
-    if scaled.replicas == replicas {
+    if scaled.size() == replicas {
         return Ok(Outcome::Revision {
             deployment: name.clone(),
             revision: revision.number,
@@ -171,8 +174,11 @@ pub(super) fn scale(
     }
     scaled.set_replicas(replicas);
     check(state, &spec, caller)?;
-    if is_global {
+    if is_global || is_scheduled {
         state.enter_format_3();
+    }
+    if is_scheduled && replicas == 0 {
+        end_runs(Arc::make_mut(&mut state.deployments[name]), service);
     }
 
     let cause = RevisionCause::Scale {
@@ -182,6 +188,21 @@ pub(super) fn scale(
     let (bundle, spec) = (&revision.bundle, Arc::new(spec));
     let granted = inherited_grant(state, caller, revision.granted);
     create_revision(state, caller, cause, bundle, &spec, granted, None)
+}
+
+/// Ends the runs of a scheduled service that wait or run. Finished ones keep their logs.
+fn end_runs(deployment: &mut Deployment, service: &ServiceName) {
+    for mut run in Vec::from_iter(deployment.runs_of(service).cloned()) {
+        let key = service.one_off(run.number);
+        let replica = deployment.replicas.get(&run.replica);
+
+        if !run.is_placed {
+            deployment.one_offs.remove(&key);
+        } else if replica.is_some_and(|replica| !replica.has_ended()) {
+            Arc::make_mut(&mut run).is_over = true;
+            deployment.one_offs.insert(key, run);
+        }
+    }
 }
 
 /// Scales several services, with one revision each. If one is refused, the entry has no effect.
@@ -246,6 +267,10 @@ pub(super) fn restart(
             && deployment.previous_version(service).is_some();
         !(is_updating && state.enter_format_3())
     });
+
+    // So does the rollout that retries a failed step.
+    let retried = hooks::awaiting_retry(deployment);
+    services.retain(|service| !retried.contains(service));
 
     let cause = RevisionCause::Restart(service.map(ServiceName::as_str));
     let bundle = &revision.bundle;

@@ -232,7 +232,7 @@ fn check_shared_networks(state: &ClusterState, spec: &DeploymentSpec) -> Result<
 
 /// Rejects a relative bind whose inferred kind changed between data and config. The containers
 /// would lose sight of their data or their configuration.
-pub(super) fn check_bind_kinds(old: &Deployment, new: &Bundle) -> Result<(), Error> {
+pub(crate) fn check_bind_kinds(old: &Deployment, new: &Bundle) -> Result<(), Error> {
     for (path, bound) in new.binds.iter().filter(|(_, bound)| !bound.is_chosen) {
         let mut revisions = old.revisions.values().rev();
         let before = revisions.find_map(|revision| revision.bundle.binds.get(path));

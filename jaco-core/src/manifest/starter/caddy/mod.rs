@@ -195,19 +195,36 @@ fn redirect<'a>(
         |it: &&Rc<ProxySetting>| !it.is_key("basic_auth") && !it.is_key("forward_auth");
     let route = (site.iter().filter(is_reached)).fold(route, |route, it| route.with(it));
     let reason = || Withheld::Unsupported("a route cannot redirect only plain HTTP".to_owned());
-    route.withhold(address.starts_with("http://").then(reason))
+    let is_plain = address.starts_with("http://");
+    StarterRoute {
+        is_isolated: is_plain,
+        ..route.withhold(is_plain.then(reason))
+    }
 }
 
 /// Returns the route for an address of a site and the arguments of its `reverse_proxy`.
 fn route<'a>(service: &StarterService<'a>, address: &str, proxy: Option<&str>) -> StarterRoute<'a> {
-    let parsed = proxy.and_then(|proxy| {
-        let (matcher, rest) = proxy.split_once("{{")?;
-        Some((matcher, upstreams(rest)?))
-    });
+    let Some(proxy) = proxy else {
+        let reason = "the site has no reverse_proxy to {{upstreams}}".to_owned();
+        return StarterRoute {
+            is_isolated: true,
+            ..site_route(service, address, None).withhold(Withheld::Unsupported(reason))
+        };
+    };
+
+    let path = proxy
+        .split([' ', '*'])
+        .next()
+        .filter(|word| word.starts_with('/'))
+        .unwrap_or_default();
+    let parsed = proxy
+        .split_once("{{")
+        .and_then(|(matcher, rest)| Some((matcher, upstreams(rest)?)));
     let Some((matcher, (uses_tls, port))) = parsed else {
-        let reason = "the site has no reverse_proxy to {{upstreams}}";
+        let reason = format!("`reverse_proxy {proxy:.100}` may lead to a login proxy");
         return site_route(service, address, None)
-            .withhold(Withheld::Unsupported(reason.to_owned()));
+            .below(path)
+            .withhold(Withheld::Protected(reason));
     };
 
     let mut route = site_route(service, address, port);
@@ -217,7 +234,7 @@ fn route<'a>(service: &StarterService<'a>, address: &str, proxy: Option<&str>) -
     match matcher.trim() {
         "" => route,
         prefix if prefix.ends_with('*') => route.below(prefix.trim_end_matches('*')),
-        other => route.withhold(Withheld::Unsupported(format!(
+        other => route.below(path).withhold(Withheld::Unsupported(format!(
             "routes cannot match `{other:.100}`"
         ))),
     }

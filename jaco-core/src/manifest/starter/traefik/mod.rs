@@ -112,7 +112,10 @@ impl<'a> Traefik<'a> {
             redirects.filter(|route| route.domain.is_some() && !served.contains(&route.domain));
         let reason = "its router only redirects to HTTPS, where no router serves it";
         let unserved = (self.instance.is_known()).then(|| Withheld::Unsupported(reason.to_owned()));
-        routes.extend(alone.map(|route| route.withhold(unserved.clone())));
+        routes.extend(alone.map(|route| StarterRoute {
+            is_isolated: unserved.is_some(),
+            ..route.withhold(unserved.clone())
+        }));
         routes
     }
 
@@ -186,7 +189,7 @@ impl<'a> Traefik<'a> {
             let route = StarterRoute::to(backend.container, &alternative.domain(), backend.port);
             let route = StarterRoute {
                 priority: priority.unwrap_or(rule.len().try_into().unwrap_or(i64::MAX)),
-                is_conditional: unsupported.is_some() && withheld.is_none(),
+                is_isolated: route.is_isolated || withheld.is_some(),
                 ..route.below(prefix)
             };
             let mut candidate = Candidate {

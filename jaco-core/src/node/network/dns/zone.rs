@@ -159,7 +159,7 @@ pub fn zones(state: &ClusterState, node: &NodeName) -> Zones {
     for deployment in state.deployments.values() {
         let here = deployment.replicas.values().filter(|it| it.node == *node);
         for replica in here {
-            zones.add_upstreams(deployment, replica);
+            zones.add_upstreams(state, deployment, replica);
             zones.add_own_names(deployment, replica);
         }
     }
@@ -192,10 +192,15 @@ impl Zones {
         }
     }
 
-    fn add_upstreams(&mut self, deployment: &Deployment, replica: &Replica) {
+    fn add_upstreams(&mut self, state: &ClusterState, deployment: &Deployment, replica: &Replica) {
         let service = deployment.service_of(replica);
         let named = service.into_iter().flat_map(|it| &it.container.dns);
-        let named: Vec<IpAddr> = named.filter_map(|text| text.parse().ok()).collect();
+        let named: Vec<IpAddr> = named
+            .filter_map(|text| text.parse::<IpAddr>().ok())
+            // The kernel sends to `::ffff:127.0.0.1` as it does to `127.0.0.1`.
+            .map(|server| server.to_canonical())
+            .filter(|server| may_query(state, deployment, replica, *server))
+            .collect();
         if !named.is_empty() {
             let addresses = replica.addresses.values();
             self.upstreams
@@ -289,7 +294,9 @@ impl Zone {
             for (name, addresses) in plain {
                 let full = zone.names.entry(format!("{name}{}", theirs.suffix));
                 full.or_default().extend(addresses);
-                let is_offered = !own.contains(name) && !private.contains(name);
+                // Some programs, such as nginx with `resolver`, ask DNS even for `localhost`.
+                let is_offered =
+                    name != "localhost" && !own.contains(name) && !private.contains(name);
                 if is_own || (client.is_some() && is_offered) {
                     let short = zone.names.entry(name.clone()).or_default();
                     short.extend(addresses);
@@ -421,6 +428,31 @@ impl Zone {
         let new = address.filter(|address| addresses.last() != Some(address));
         addresses.extend(new);
     }
+}
+
+/// Returns false if the replica is confined so that it could not reach `server` by itself. The
+/// firewall cannot enforce that, since the node sends the queries.
+fn may_query(
+    state: &ClusterState,
+    deployment: &Deployment,
+    replica: &Replica,
+    server: IpAddr,
+) -> bool {
+    let is_internal = |network: &NetworkName| {
+        let declared = deployment.spec().networks.get(network);
+        !network.is_shared() && declared.is_some_and(|declared| declared.internal)
+    };
+    if state.is_drill() || replica.addresses.keys().all(is_internal) {
+        return false;
+    }
+    if !deployment.name.is_preview() {
+        return true;
+    }
+
+    let is_node = state.nodes.values().any(|node| {
+        server == IpAddr::V4(node.mesh_address) || node.addresses().any(|own| own == server)
+    });
+    !is_node && previews::policy(state, &deployment.name).is_some_and(|policy| policy.egress)
 }
 
 /// Returns the names of a service in a network. A one-off container has only its own.

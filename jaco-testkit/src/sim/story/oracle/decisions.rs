@@ -25,6 +25,7 @@ fn stop_stands(story: &Transcript, settled: &StepRecord) -> Objection {
         let stop = story.last(settled.ended, |action| match action {
             UserAction::Start(target) => target.is_none_or(|target| target == role),
             UserAction::Scale(scaled, _) => scaled == role,
+            UserAction::Undelete => true,
             _ => {
                 action.stops(role)
                     || action.is_apply()
@@ -53,16 +54,21 @@ fn stop_stands(story: &Transcript, settled: &StepRecord) -> Objection {
     })
 }
 
-/// Returns the last step that has switched maintenance, which a delete also ends.
+/// Returns the last step that has switched maintenance, which a delete ends and an undelete
+/// brings back.
 fn last_switch(story: &Transcript, at: Duration) -> Option<&StepRecord> {
     story.last(at, |action| {
-        matches!(action, UserAction::Maintenance(_) | UserAction::Delete)
+        matches!(
+            action,
+            UserAction::Maintenance(_) | UserAction::Delete | UserAction::Undelete
+        )
     })
 }
 
 fn maintenance_stands(story: &Transcript, step: &StepRecord) -> Objection {
     let site = &step.after.site;
     let switch = last_switch(story, site.at);
+    given(switch.is_none_or(|switch| switch.action() != UserAction::Undelete))?;
     given(site.is_routed && story.is_calm(step.ended..site.at))?;
     given(
         switch.is_none_or(|switch| switch.has_succeeded() && switch.ended + seconds(1) < site.at),

@@ -7,6 +7,7 @@ use crate::sim::story::transcript::{StepRecord, Transcript};
 
 pub(super) const RULES: &[PromiseRule] = &[
     PromiseRule::Effect(good_release_arrives),
+    PromiseRule::Effect(only_one_input_changes),
     PromiseRule::Effect(scale_sets_count),
     PromiseRule::Effect(restart_replaces_its_target),
     PromiseRule::Effect(start_restores_counts),
@@ -45,6 +46,7 @@ fn good_release_arrives(
                     process.began < change.began && process.release_number() >= Some(release)
                 })
         }
+        UserAction::UpdateImage => true,
         action => action.is_apply(),
     };
     given(is_due)?;
@@ -52,7 +54,13 @@ fn good_release_arrives(
     if !settled.after.site.has_release(release) || settled.after.is_changing() {
         return Some("a good release does not arrive");
     }
-    given(settled.after.is_active() && !matches!(change.action(), UserAction::Edit(_)))?;
+    given(
+        settled.after.is_active()
+            && !matches!(
+                change.action(),
+                UserAction::Edit(_) | UserAction::UpdateImage
+            ),
+    )?;
     story.difference(change, settled.ended)
 }
 
@@ -72,6 +80,34 @@ fn has_news(story: &Transcript, commit: &StepRecord) -> bool {
                 });
             previous.files != commit.files || is_set
         })
+}
+
+/// `image update` and `env apply` keep the rest of the running release, and its scales and stops.
+fn only_one_input_changes(
+    story: &Transcript,
+    change: &StepRecord,
+    settled: &StepRecord,
+) -> Objection {
+    given(story.began_soundly(change) && settled.after.is_sound())?;
+    let old = story.running(AppRole::Web, change.began).last()?;
+    let new = story.running(AppRole::Web, settled.ended).last()?;
+
+    let has_inputs = match change.action() {
+        UserAction::UpdateImage => new.variable == old.variable,
+        UserAction::ApplyVariables if story.has(ProjectFeature::Variables) => {
+            new.release == old.release
+                && story.is_variable(new.variable, change.began..change.ended)
+        }
+        _ => return None,
+    };
+    expect(
+        has_inputs && new.setting == old.setting,
+        "a deploy without files runs another version than it should",
+    )
+    .or(expect(
+        story.counts(settled.ended) == story.counts(change.began),
+        "a deploy without files changes the number of replicas",
+    ))
 }
 
 fn scale_sets_count(story: &Transcript, change: &StepRecord, settled: &StepRecord) -> Objection {

@@ -93,7 +93,8 @@ impl Transcript {
         match action {
             Edit(FileEdit::Release(_)) => self.has(ProjectFeature::AutoUpdate),
             Commit | Host(_) | Promote | Scale(..) | Restart(_) | Stop(_) | Start(_) | Delete
-            | SetSecret(_) | MoveVolume | CancelTransfer | Drain(_) | Undrain(_) => true,
+            | SetSecret(_) | MoveVolume | CancelTransfer | Drain(_) | Undrain(_) | UpdateImage
+            | ApplyVariables | Undelete => true,
             _ => {
                 action.is_apply()
                     || action.goes_back()
@@ -166,6 +167,11 @@ impl Transcript {
         self.running(role, at).count() as u32
     }
 
+    /// Returns the number of replicas of each server.
+    pub(super) fn counts(&self, at: Duration) -> [u32; AppRole::SERVERS.len()] {
+        AppRole::SERVERS.map(|role| self.count(role, at))
+    }
+
     /// Returns the number of replicas that the files give a server.
     pub(super) fn declared(&self, role: AppRole, files: &Checkout) -> u32 {
         match role {
@@ -198,7 +204,7 @@ impl Transcript {
     /// Returns the release that a step deploys, unless it keeps the image that the tag once had.
     pub(super) fn requested_release(&self, step: &StepRecord) -> Option<u32> {
         let names_release = match step.action() {
-            UserAction::ApplyPull => true,
+            UserAction::ApplyPull | UserAction::UpdateImage => true,
             UserAction::Edit(FileEdit::Release(_)) => self.has(ProjectFeature::AutoUpdate),
             UserAction::Apply => {
                 !self.has(ProjectFeature::MovingTag) || step.before.status.is_empty()
@@ -294,7 +300,9 @@ impl Transcript {
             .history
             .iter()
             .filter(|line| line.at > deploy.began && line.is_automatic_update());
-        updates.count() <= usize::from(!deploy.action().is_apply())
+        let is_by_hand = deploy.action().is_apply() || deploy.action() == UserAction::UpdateImage;
+
+        updates.count() <= usize::from(!is_by_hand)
     }
 
     /// Returns the release, the setting and the variable of the newest replica of `web`.

@@ -22,7 +22,9 @@ fn token_stays_inside(story: &Transcript, step: &StepRecord) -> Objection {
         (StoryToken::Reader, Stop(_) | Start(_)) => step.output.revision.is_none(),
         (StoryToken::Reader, action) => action == ShowStatus,
         (StoryToken::PullRequests, action) => matches!(action, PreviewUp | PreviewDown),
-        (_, Apply | ApplyPull) => !story.has(ProjectFeature::HostPath) || !step.has_revised(),
+        (_, Apply | ApplyPull | UpdateImage | ApplyVariables | Undelete) => {
+            !story.has(ProjectFeature::HostPath) || !step.has_revised()
+        }
         (_, action) => !matches!(
             action,
             SetSecret(_)

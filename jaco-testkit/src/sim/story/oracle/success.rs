@@ -132,7 +132,9 @@ fn operation_is_complete(story: &Transcript, step: &StepRecord) -> Objection {
 
 fn hooks_have_passed(story: &Transcript, step: &StepRecord) -> Objection {
     given(
-        has_converged(story, step) && (deploys_files(step) || step.action() == UserAction::Promote),
+        has_converged(story, step)
+            && (deploys_files(step)
+                || matches!(step.action(), UserAction::Promote | UserAction::UpdateImage)),
     )?;
     let at = step.after.site.at;
     let web = story.running(AppRole::Web, at).last()?;
@@ -245,6 +247,8 @@ fn sound_command_succeeds(story: &Transcript, step: &StepRecord) -> Objection {
 
     let must_succeed = match step.action() {
         UserAction::Apply | UserAction::ApplyPull => story.is_deployable(step),
+        UserAction::UpdateImage => story.is_deployable(step) && !step.files.is_service_renamed,
+        UserAction::ApplyVariables => story.has(ProjectFeature::Variables),
         UserAction::Scale(AppRole::Web, _) => !step.files.is_service_renamed,
         UserAction::Stop(None)
         | UserAction::Maintenance(_)

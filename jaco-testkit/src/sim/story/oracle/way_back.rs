@@ -13,7 +13,9 @@ pub(super) const RULES: &[PromiseRule] = &[
     PromiseRule::Effect(bad_release_goes_back),
     PromiseRule::Effect(abort_goes_back),
     PromiseRule::Effect(rollback_steps_back),
+    PromiseRule::Effect(rollback_keeps_variables),
     PromiseRule::Effect(rollback_avoids_bad_releases),
+    PromiseRule::Effect(undelete_brings_all_back),
     PromiseRule::Exit(rollback_is_available),
     PromiseRule::Exit(undo_gives_usable_data),
     PromiseRule::Exit(undo_removes_the_migration),
@@ -130,9 +132,33 @@ fn rollback_steps_back(story: &Transcript, change: &StepRecord, settled: &StepRe
         return Some("a rollback keeps the release");
     }
 
+    let old = story.running(AppRole::Web, deploy.began).last()?;
+    let is_back = story
+        .running(AppRole::Web, settled.ended)
+        .last()
+        .is_some_and(|web| web.release == old.release && web.setting == old.setting);
     expect(
-        story.version(settled.ended) == story.version(deploy.began) && settled.after.site.works(),
+        is_back && settled.after.site.works(),
         "a rollback does not return to what served before",
+    )
+}
+
+fn rollback_keeps_variables(
+    story: &Transcript,
+    change: &StepRecord,
+    settled: &StepRecord,
+) -> Objection {
+    given(matches!(
+        change.action(),
+        UserAction::Rollback | UserAction::RollbackData
+    ))?;
+    given(story.began_soundly(change) && settled.after.is_sound())?;
+    let old = story.running(AppRole::Web, change.began).last()?;
+    let new = story.running(AppRole::Web, settled.ended).last()?;
+
+    expect(
+        new.variable == old.variable,
+        "a rollback brings back an old variable",
     )
 }
 
@@ -179,6 +205,38 @@ fn rollback_avoids_bad_releases(
                 "a rollback goes forward",
             ))
         })
+}
+
+fn undelete_brings_all_back(
+    story: &Transcript,
+    change: &StepRecord,
+    settled: &StepRecord,
+) -> Objection {
+    given(change.action() == UserAction::Undelete)?;
+    let delete = story.last(change.began, |action| story.is_change(action))?;
+    given(
+        delete.action() == UserAction::Delete
+            && story.began_soundly(delete)
+            && story.is_calm(delete.began..settled.ended),
+    )?;
+
+    let site = &settled.after.site;
+    let is_switched = story.happened(
+        delete.began.saturating_sub(seconds(1))..settled.ended,
+        |action| matches!(action, UserAction::Maintenance(_)),
+    );
+    expect(
+        is_switched || site.is_in_maintenance == delete.before.site.is_in_maintenance,
+        "an undelete switches maintenance",
+    )
+    .or(expect(
+        site.works() && story.version(settled.ended) == story.version(delete.began),
+        "an undelete does not return to what served before",
+    ))
+    .or(expect(
+        story.counts(settled.ended) == story.counts(delete.began),
+        "an undelete changes the number of replicas",
+    ))
 }
 
 fn rollback_is_available(story: &Transcript, step: &StepRecord) -> Objection {
@@ -285,7 +343,7 @@ fn served_release_is_not_skipped(story: &Transcript, settled: &StepRecord) -> Ob
         story.is_calm(earlier.began..earlier.ended) && !story.has(ProjectFeature::PauseOnFailure),
     )?;
     given(!story.happened(earlier.ended..settled.ended, |action| {
-        action.goes_back() || action.deploys_branch()
+        action.goes_back() || action.deploys_branch() || action == UserAction::Undelete
     }))?;
 
     expect(

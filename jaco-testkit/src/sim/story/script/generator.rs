@@ -80,7 +80,45 @@ impl StoryWriter {
             steps.extend(self.episode(&[recovery], false));
             steps.extend(self.episode(&self.release(), false));
         }
+
+        // A source deploys images and variables by itself.
+        if !self.has(ProjectFeature::Source) {
+            self.deploy_without_files(&mut steps);
+        }
+        if dice.one_in(6) {
+            self.add_undelete(&mut steps);
+        }
         steps
+    }
+
+    /// Replaces some applies with the command that deploys only the image or the variables.
+    fn deploy_without_files(&self, steps: &mut [StoryStep]) {
+        use UserAction::*;
+
+        let mut previous = Settle;
+        for step in steps {
+            step.action = match previous {
+                _ if !step.action.is_apply() => step.action,
+                Edit(FileEdit::Release(_)) if self.dice.one_in(6) => UpdateImage,
+                SetVariable | RemoveVariable if self.dice.one_in(2) => ApplyVariables,
+                _ => step.action,
+            };
+            previous = step.action;
+        }
+    }
+
+    /// Deletes the deployment after one of the pauses, and brings it back.
+    fn add_undelete(&self, steps: &mut Vec<StoryStep>) {
+        use UserAction::*;
+
+        let pauses: Vec<usize> = (0..steps.len())
+            .filter(|position| matches!(steps[*position].action, Settle | Sleep(_)))
+            .collect();
+        let rest = steps.split_off(self.dice.pick(&pauses) + 1);
+
+        let episode = self.episode(&self.for_a_while(Delete, Undelete), self.dice.one_in(4));
+        steps.extend(episode.into_iter().map(|step| self.vary(step)));
+        steps.extend(rest);
     }
 
     /// Rehearses one release. The programs could not distinguish the copy from a preview.
@@ -108,7 +146,8 @@ impl StoryWriter {
 
         match step.action {
             Promote if self.dice.one_in(6) => step.action = PromoteStale,
-            Rollback | Abort | Scale(..) | Restart(_) | Stop(_) | Start(_) | SetSecret(_) => {
+            Rollback | Abort | Scale(..) | Restart(_) | Stop(_) | Start(_) | SetSecret(_)
+            | Undelete => {
                 step.waits = self.dice.one_in(3);
             }
             _ => {}

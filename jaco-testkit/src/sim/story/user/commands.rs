@@ -35,6 +35,7 @@ impl UserSession<'_> {
                 unreachable!("the player takes this step")
             }
             Apply | ApplyPull | ApplyDryRun | ApplyStale => self.finish(self.apply().await?).await,
+            UpdateImage => self.finish(self.update_image().await?).await,
             PushImage => self.push_image().await,
             PruneImages => self.prune_images().await,
             Promote => self.finish(self.steer(UpdateAction::Promote).await?).await,
@@ -49,12 +50,14 @@ impl UserSession<'_> {
             Maintenance(is_on) => self.set_maintenance(is_on).await,
             RunNow => self.run_now().await,
             Delete => self.delete(DEPLOYMENT).await,
+            Undelete => self.finish(self.undelete().await?).await,
 
             SetSecret(secret) => self.set_secret(secret).await,
             RemoveSecret(secret) => self.remove_secret(secret).await,
             SetVariable => self.set_variable("MODE").await,
             SetOtherVariable => self.set_variable("UNUSED").await,
             RemoveVariable => self.remove_variable("MODE").await,
+            ApplyVariables => self.finish(self.apply_variables().await?).await,
             ShowVariables => self.show_variables().await,
             ShowFiles => self.show_files().await,
             ShowStatus => Ok(status(&*self.read().await?, Some(&shop()), None).map(drop)?),
@@ -92,6 +95,16 @@ impl UserSession<'_> {
             self.follow(&shop(), applied.revision).await?;
         }
         Ok(())
+    }
+
+    async fn update_image(&self) -> StepResult<AppliedRevision> {
+        let image = self.files.image();
+        let web = service(AppRole::Web);
+
+        self.call(|api, caller| async move {
+            releases::update_image(&*api, &caller, &shop(), &web, Some(image.as_str())).await
+        })
+        .await
     }
 
     async fn push_image(&self) -> StepResult {
@@ -160,6 +173,11 @@ impl UserSession<'_> {
         .await
     }
 
+    async fn undelete(&self) -> StepResult<AppliedRevision> {
+        self.call(|api, caller| async move { releases::undelete(&*api, &caller, &shop()).await })
+            .await
+    }
+
     async fn set_secret(&mut self, secret: StorySecret) -> StepResult {
         let name = secret.to_string();
         let value = format!("user:password-{}", self.number).into_bytes();
@@ -201,6 +219,13 @@ impl UserSession<'_> {
             variables::change(&*api, &caller, &shop(), &change)
                 .await
                 .map(drop)
+        })
+        .await
+    }
+
+    async fn apply_variables(&self) -> StepResult<AppliedRevision> {
+        self.call(|api, caller| async move {
+            releases::apply_variables(&*api, &caller, &shop(), &VariableChange::default()).await
         })
         .await
     }
