@@ -2,7 +2,7 @@
 //! followed.
 
 use std::fs;
-use std::io::Read;
+use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::{PermissionsExt, symlink};
 
@@ -11,6 +11,7 @@ use jaco_adapters::backup::s3::ObjectStore;
 use jaco_adapters::backup::store::Directory;
 use jaco_core::cluster::backup::destination::Bucket;
 use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles};
 use jaco_core::ports::{BackupStore, BackupStoreError};
 
 use crate::store;
@@ -149,6 +150,26 @@ async fn s3_store_publishes_only_complete_objects() {
     let nowhere = ObjectStore::new(&nowhere, USER.1, scratch.path()).unwrap();
     let refused = nowhere.names().await.unwrap_err().to_string();
     assert_eq!(refused, "server returned 404 (NoSuchBucket)");
+}
+
+#[tokio::test]
+async fn not_found_from_a_proxy_is_an_outage() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let bucket = bucket(listener.local_addr().unwrap(), "");
+    std::thread::spawn(move || {
+        let (mut client, _) = listener.accept().unwrap();
+        assert_ne!(client.read(&mut [0; 4096]).unwrap(), 0);
+        client
+            .write_all(b"HTTP/1.1 404 Not Found\r\nContent-Length: 8\r\n\r\nno route")
+            .unwrap();
+    });
+
+    let scratch = tempfile::tempdir().unwrap();
+    let store = ObjectStore::new(&bucket, USER.1, scratch.path()).unwrap();
+    let read = FileCall::Read("shop/data/config".to_owned(), None);
+    let error = store.call(&read, Vec::new()).await.unwrap_err();
+    assert_eq!(error.to_string(), "server returned 404");
+    assert!(error.is_transient());
 }
 
 #[tokio::test]

@@ -139,7 +139,10 @@ impl ObjectStore {
         let region = region.filter(|region| region != self.bucket.region());
 
         let text = text(answer).await.unwrap_or_default();
-        if status == StatusCode::NOT_FOUND && element(&text, "Code") != Some("NoSuchBucket") {
+        // A 404 without a code is from a proxy, and proves nothing about the object.
+        if status == StatusCode::NOT_FOUND
+            && element(&text, "Code").is_some_and(|code| code != "NoSuchBucket")
+        {
             return Err(BackupStoreError::NotFound);
         }
         Err(BackupStoreError::Http {

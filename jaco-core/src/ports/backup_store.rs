@@ -61,6 +61,8 @@ impl BackupStoreError {
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Connection(_) => true,
+            // A proxy such as Traefik has no route to a store that is restarting.
+            Self::Http { status: 404, code } => code.is_none(),
             Self::Http { status, .. } => matches!(status, 408 | 429 | 500..),
             Self::Io(error) => matches!(
                 error.kind(),
