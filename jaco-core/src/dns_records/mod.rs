@@ -17,6 +17,7 @@
 //! 3. The driver commits [`ZonePlan::claim`], which a former leader cannot, and makes the changes.
 //! 4. It reads and plans again. [`ZonePlan::outcome`] reports each remaining change as a failure.
 
+mod challenge_check;
 mod damping;
 mod follower;
 mod goal;
@@ -24,6 +25,7 @@ mod lookups;
 mod plan;
 mod record_set;
 
+pub use challenge_check::ChallengeCheck;
 pub use follower::{ZoneFollower, active_zones};
 pub use goal::ZoneGoal;
 pub use lookups::{DomainLookup, DomainSurvey};

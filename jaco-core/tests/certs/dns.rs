@@ -6,6 +6,7 @@ use jaco_core::certs::dns::{self, ChallengeZone, DnsProviderSettings, record_nam
 use jaco_core::certs::{CertAction, awaited_index, plan_with_zones};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::certs::{CertStep, Challenge};
+use jaco_core::dns_records::{ChallengeCheck, RecordSet, RecordSetKind};
 use jaco_core::id::{Domain, NodeName};
 use jaco_core::node::ingress;
 use jaco_core::view::cert;
@@ -125,4 +126,30 @@ fn wildcard_and_parent_take_turns_with_their_record() {
         cluster.now = cluster.now + MINUTE * 2;
     }
     assert!(cluster.state.certs.values().all(|it| it.served.is_some()));
+}
+
+#[test]
+fn challenge_never_hides_an_address_from_a_wildcard() {
+    let cluster = shop();
+    let zones = [zone("b.test", true)];
+    let address = BTreeSet::from(["192.0.2.1".parse().unwrap()]);
+    let is_refused = |domain: &str, below: &BTreeSet<_>, existing: Option<&str>| {
+        let domain = Domain::new(domain);
+        let found =
+            existing.map(|name| [RecordSet::new(name, RecordSetKind::A, 60, ["192.0.2.1"])]);
+
+        ChallengeCheck::new(&cluster.state, &zones, &domain, cluster.now)
+            .filter(|check| check.own_names(&[below.clone(), address.clone()]).is_some())
+            .and_then(|check| check.obstacle(found.as_ref().map(|sets| &sets[..])))
+            .is_some()
+    };
+
+    assert!(is_refused("shop.b.test", &address, Some("*.b.test")));
+    assert!(is_refused("*.shop.b.test", &address, Some("*.b.test")));
+    assert!(is_refused("shop.b.test", &address, None));
+
+    assert!(!is_refused("shop.b.test", &BTreeSet::new(), None));
+    assert!(!is_refused("shop.b.test", &address, Some("*.shop.b.test")));
+    assert!(!is_refused("*.shop.b.test", &address, None));
+    assert!(!is_refused("*.b.test", &address, Some("*.b.test")));
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use jaco_core::certs::dns::{self, ChallengeZone};
 use jaco_core::certs::retries;
+use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::certs::{Challenge, Order, Stage};
+use jaco_core::dns_records::ChallengeCheck;
 use jaco_core::id::Domain;
 use jaco_core::ports::certificate_authority::Refusal;
 use jaco_core::ports::{DnsProviderError, HostLookup};
@@ -25,6 +27,25 @@ enum RecordChange {
 }
 
 impl ChallengeRecords {
+    /// Returns the reason why the record of a challenge would leave its domain without an address.
+    pub(super) async fn obstacle(
+        &self,
+        state: &ClusterState,
+        domain: &Domain,
+        now: Timestamp,
+    ) -> Option<String> {
+        let check = ChallengeCheck::new(state, &self.zones, domain, now)?;
+        let [below, next] = check.unused_names();
+        let answers = [
+            self.lookup.addresses(&below).await.ok()?,
+            self.lookup.addresses(&next).await.ok()?,
+        ];
+
+        let names = check.own_names(&answers)?;
+        let provider = self.providers.lock(check.zone).await?;
+        check.obstacle(provider.record_sets(&names).await.ok().as_deref())
+    }
+
     /// Creates the record of a challenge. If a CNAME delegates its name, replaces that by the
     /// target.
     pub(super) async fn add(&self, domain: &Domain, record: &mut Challenge) -> Result<(), Refusal> {

@@ -280,6 +280,11 @@ impl CertIssuer {
         let key = self.authority.new_key()?;
 
         let state = self.member.state();
+        let now = self.member.clock.now();
+        if let Some(reason) = self.records.obstacle(&state, domain, now).await {
+            return Err(Refusal::new(Stage::Preflight, reason));
+        }
+
         let served = state
             .certs
             .get(domain)
