@@ -638,3 +638,21 @@ fn late_request_of_a_former_leader_is_no_edit() {
     site.run(60);
     assert_eq!([site.values(A), site.problems()], [ALL, ""]);
 }
+
+#[test]
+fn deeper_name_keeps_the_host_that_it_hides() {
+    let mut site = Site::managed();
+    let routes = "routes:\n\
+        - {domain: '*.example.com', service: web, port: 80}\n\
+        - {domain: v1.api.eu.example.com, service: web, port: 80}\n";
+    shop::apply(&mut site.cluster, routes, COMPOSE).unwrap();
+    site.run(1);
+
+    let has_address = |name: &str| {
+        let mut sets = site.records.iter();
+        sets.any(|set| set.name == name && set.kind == A)
+    };
+    assert!(has_address("eu.example.com"));
+    assert!(!has_address("api.eu.example.com"));
+    assert!(!has_address("example.com"));
+}

@@ -184,6 +184,7 @@ impl ManagedZone {
     pub(crate) fn wanted_names(&self, state: &ClusterState, zones: &[Self]) -> BTreeSet<Domain> {
         let mut names = served_domains(state);
         names.extend(self.choices.keys().cloned());
+        names.extend(hidden_from_wildcards(&names));
 
         names.retain(|name| {
             Self::containing(zones, name.as_str()).is_some_and(|zone| zone.name == self.name)
@@ -205,6 +206,20 @@ impl ManagedZone {
             ZoneAddresses::Private => public_addresses::advertised(node).into_iter().collect(),
         }
     }
+}
+
+/// Returns the hosts of wildcard routes that a deeper name hides. A record for `api.eu.example.com`
+/// makes `eu.example.com` exist, so `*.example.com` no longer answers for it (RFC 4592).
+fn hidden_from_wildcards(names: &BTreeSet<Domain>) -> BTreeSet<Domain> {
+    let ancestors = names.iter().flat_map(|name| {
+        let name = name.as_str();
+        name.match_indices('.').map(|(dot, _)| &name[dot + 1..])
+    });
+
+    ancestors
+        .filter(|host| wildcard_of(host).is_some_and(|above| names.contains(&Domain::new(above))))
+        .map(Domain::new)
+        .collect()
 }
 
 impl DomainTargets {
