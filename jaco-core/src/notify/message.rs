@@ -150,7 +150,7 @@ fn body(
     }
 }
 
-fn line(incident: &Incident) -> String {
+pub(super) fn line(incident: &Incident) -> String {
     let headline = headline(incident);
 
     match incident.over_at {

@@ -49,6 +49,9 @@ pub use OPEN_AFTER as BEGINS_AFTER;
 
 /// Maximum number of incidents per message, since chat services truncate long ones.
 const MAX_INCIDENTS_PER_MESSAGE: usize = 20;
+/// Maximum length of a message with several lines. Rocket.Chat refuses more than 5,000 characters,
+/// and every retry would be as long.
+const MAX_MESSAGE_BYTES: usize = 4_000;
 /// Maximum length of a delivery error, in characters.
 const MAX_ERROR_CHARS: usize = 200;
 /// Maximum length of an error code in a receiver's response, in bytes.
@@ -77,7 +80,7 @@ pub fn due(state: &ClusterState, busy: &BTreeSet<ReceiverName>, now: Timestamp) 
     });
     let delivery = |(name, receiver): (&ReceiverName, &Receiver)| {
         let owed = state.notifications.undelivered(name);
-        let owed: Vec<_> = owed.take(MAX_INCIDENTS_PER_MESSAGE).collect();
+        let owed = first_message(owed, |(_, incident, _)| message::line(incident));
         (!owed.is_empty()).then(|| Delivery {
             receiver: name.clone(),
             address_sealed: receiver.address_sealed.clone(),
@@ -100,12 +103,11 @@ pub fn due(state: &ClusterState, busy: &BTreeSet<ReceiverName>, now: Timestamp) 
 fn of_deploys(state: &ClusterState, name: &ReceiverName, now: Timestamp) -> Option<Delivery> {
     let receiver = state.notifications.receivers.get(name)?;
     let known = DeploySubscribers::of(state).0.remove(name)?;
-    let finished: Vec<_> = state
+    let finished = state
         .deployments
         .values()
-        .filter_map(|deployment| deploys::finished(state, deployment, &known, now))
-        .take(MAX_INCIDENTS_PER_MESSAGE)
-        .collect();
+        .filter_map(|deployment| deploys::finished(state, deployment, &known, now));
+    let finished = first_message(finished, ToString::to_string);
 
     (!finished.is_empty()).then(|| Delivery {
         receiver: name.clone(),
@@ -118,6 +120,21 @@ fn of_deploys(state: &ClusterState, name: &ReceiverName, now: Timestamp) -> Opti
             .map(|deploy| (deploy.deployment, deploy.release))
             .collect(),
     })
+}
+
+/// Returns the first item, and as many further ones as fit into one message.
+fn first_message<T>(items: impl Iterator<Item = T>, line: impl Fn(&T) -> String) -> Vec<T> {
+    let mut taken = Vec::new();
+    let mut bytes = 0;
+
+    for item in items.take(MAX_INCIDENTS_PER_MESSAGE) {
+        bytes += line(&item).len();
+        if bytes > MAX_MESSAGE_BYTES && !taken.is_empty() {
+            break;
+        }
+        taken.push(item);
+    }
+    taken
 }
 
 fn has_new_outage(state: &ClusterState, receiver: &ReceiverName) -> bool {
@@ -181,6 +198,13 @@ pub use delivery_result as verdict;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_lines_are_spread_over_messages() {
+        let count = |bytes: usize| first_message(0..30, |_| "x".repeat(bytes)).len();
+
+        assert_eq!([10, 500, 9_000].map(count), [20, 8, 1]);
+    }
 
     #[test]
     fn delivery_error_never_contains_the_address() {
