@@ -44,11 +44,23 @@ pub(super) fn plan<'a>(
         if is_over || !is_kept(plan.state, one_off, replica) {
             plan.forget(replica);
         }
-    } else if replica.phase == Phase::Active
-        && (is_over
-            || expires_at(plan.deployment, one_off, replica).is_some_and(|at| at <= plan.now))
-    {
-        // No drain is needed, since nothing is routed to it.
+        return;
+    }
+
+    // No drain is needed, since nothing is routed to it.
+    let must_stop = match replica.phase {
+        Phase::Active => {
+            is_over
+                || expires_at(plan.deployment, one_off, replica).is_some_and(|at| at <= plan.now)
+        }
+        // A transfer has retired it. An interrupted migration would leave the data half changed.
+        Phase::Draining { .. } => plan
+            .deployment
+            .running_steps()
+            .all(|step| step.id != replica.id),
+        Phase::Stopping => false,
+    };
+    if must_stop {
         plan.stop(replica);
     }
 }

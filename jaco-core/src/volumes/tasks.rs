@@ -265,13 +265,19 @@ fn stages<'a>(
 /// since, and wait for the volumes.
 fn have_stopped(state: &ClusterState, transfer: &Transfer, node: &NodeName) -> bool {
     let is_stopping = |deployment: &Deployment| {
-        let mut replicas = deployment.replicas.values();
-        replicas.any(|replica| {
-            replica.phase != Phase::Active
-                && !replica.is_stopped()
-                && transfer
+        // The release that `jaco rollback --data` undoes may write through the network.
+        let data = deployment.update().data;
+        let is_undo = data.is_some_and(|data| data.is_restore && data.is_running());
+        let may_write = |replica: &Replica| {
+            is_undo && !deployment.is_up_to_date(replica) && !state.is_lost(&replica.node)
+                || transfer
                     .names()
                     .any(|name| mounts_volume(deployment, replica, name))
+        };
+
+        let mut replicas = deployment.replicas.values();
+        replicas.any(|replica| {
+            replica.phase != Phase::Active && !replica.is_stopped() && may_write(replica)
         })
     };
 

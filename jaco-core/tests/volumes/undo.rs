@@ -104,6 +104,27 @@ fn rollback_restores_the_data_between_the_two_versions() {
 }
 
 #[test]
+fn runs_end_before_their_data_is_replaced() {
+    let settings = format!("{SETTINGS}\nservices: [{{name: report, schedule: '0 0 1 1 *'}}]");
+    let compose = COMPOSE.replace("  db: {image", "  report: {image: 'app:TAG'}\n  db: {image");
+    let mut cluster = deployed(&settings, &compose);
+    update(&mut cluster, &settings, &compose, 2);
+    back_up(&mut cluster, "update", u64::MAX);
+    end_hook(&mut cluster, Completed);
+
+    cluster.must(Command::RunNow {
+        deployment: "shop".into(),
+        service: "report".into(),
+    });
+    run(&mut cluster);
+    let [report] = hooks(&cluster).try_into().unwrap();
+
+    act(&mut cluster, undo(1)).unwrap();
+    end_stage(&mut cluster, None);
+    assert!(cluster.state.replica(&report.id).is_err());
+}
+
+#[test]
 fn damaged_snapshot_leaves_the_new_version_running() {
     let mut cluster = migrated();
     let web = shop::only(&cluster, "web").id;

@@ -56,9 +56,13 @@ pub(super) fn after_transfer(state: &mut ClusterState, transfer: &Transfer) {
     };
     let waiting = migrate_again(state, name, &replaced);
     for replica in deployment.replicas.values() {
-        if waiting.contains(&replica.service)
+        let is_run = replica.service.is_one_off() && replica.service.hook_kind().is_none();
+        let is_current_server = deployment.is_up_to_date(replica)
+            && deployment.spec().services[&replica.service].kind == ServiceKind::Service;
+
+        if waiting.contains(&replica.service.base())
             && replica.is_started()
-            && deployment.is_up_to_date(replica)
+            && (is_run || is_current_server)
         {
             retire_replica(state, replica);
         }
@@ -180,7 +184,6 @@ fn migrate_again(
             .filter(|(_, service)| service.depends_on.contains_key(job));
         waiting.extend(dependents.map(|(name, _)| name.clone()));
     }
-    waiting.retain(|service| spec.services[service].kind == ServiceKind::Service);
     waiting
 }
 
