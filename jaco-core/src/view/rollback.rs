@@ -124,6 +124,10 @@ pub fn plan(
         }
     }
 
+    if scope == RollbackScope::Data {
+        let saved = &deployment.revisions[&to].spec;
+        plan.notices.extend(newer_secrets(saved, &spec));
+    }
     plan.notices.extend(losses(deployment.spec(), &spec));
     plan.notices
         .extend(variables::outdated_notice(state, target));
@@ -160,6 +164,24 @@ fn choice_notice(
             "this goes further back than release {skipped}, which served last"
         ))
     }
+}
+
+/// Returns a warning if the restored services keep values that are newer than their data.
+fn newer_secrets(saved: &DeploymentSpec, restored: &DeploymentSpec) -> Option<String> {
+    let changed: Vec<&str> = restored
+        .services
+        .keys()
+        .filter(|name| restored.changes_service(saved, name))
+        .map(ServiceName::as_str)
+        .collect();
+
+    (!changed.is_empty()).then(|| {
+        format!(
+            "secrets or variables of {} have changed since the snapshot; if the data has a copy, \
+             such as a database's password, set the new value there again",
+            changed.join(", ")
+        )
+    })
 }
 
 /// Returns a warning for each secret of the project that goes back, and each backup that ends.

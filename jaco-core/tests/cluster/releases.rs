@@ -8,8 +8,6 @@ use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::one_off::OneOffRequest;
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::{Command, precheck};
-use jaco_core::hash::sha256_hex;
-use jaco_core::manifest::spec::FileKind;
 use jaco_core::view::commits::history;
 use jaco_core::view::promotion::running_images;
 use jaco_core::view::rollback::{RollbackPlan, RollbackScope, plan};
@@ -59,15 +57,6 @@ fn fail_newest(cluster: &mut Cluster, service: &str) {
 
     shop::observe(cluster, &newest.unwrap(), Failed);
     cluster.schedule();
-}
-
-fn set_secret(cluster: &mut Cluster, value: &str) {
-    cluster.must(Command::FileSet {
-        kind: FileKind::Secret,
-        name: "key".to_owned(),
-        hash: sha256_hex(value.as_bytes()),
-        size: value.len() as u64,
-    });
 }
 
 #[test]
@@ -184,7 +173,7 @@ fn secret_runs_no_migration_of_a_restored_release() {
     let compose = SHOP.replace("depends_on", "secrets: [key], depends_on")
         + "secrets: {key: {external: true}}";
     let mut cluster = Cluster::of(3);
-    set_secret(&mut cluster, "leaked");
+    shop::set_secret(&mut cluster, "leaked");
     for tag in [1, 2] {
         update(&mut cluster, "", &compose, tag);
         end_hook(&mut cluster, Completed);
@@ -192,7 +181,7 @@ fn secret_runs_no_migration_of_a_restored_release() {
     go_back(&mut cluster);
     let old = shop::only(&cluster, "web").id;
 
-    set_secret(&mut cluster, "new");
+    shop::set_secret(&mut cluster, "new");
     run(&mut cluster);
     assert_ne!(shop::only(&cluster, "web").id, old);
     assert_eq!(outcome(&cluster), WaitOutcome::Steady);

@@ -7,7 +7,9 @@ use std::time::Duration;
 use jaco_core::cluster::deployment::{Phase, Replica, ReplicaState};
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::{Applied, Command};
+use jaco_core::hash::sha256_hex;
 use jaco_core::id::NodeName;
+use jaco_core::manifest::spec::FileKind;
 use jaco_testkit::builders::{Cluster, seen};
 
 use super::{JACO, Project, lines};
@@ -102,4 +104,14 @@ pub fn scale(service: &str, replicas: u32) -> Command {
         service: service.into(),
         replicas,
     }
+}
+
+/// Sets the cluster's secret `key`.
+pub fn set_secret(cluster: &mut Cluster, value: &str) {
+    cluster.must(Command::FileSet {
+        kind: FileKind::Secret,
+        name: "key".to_owned(),
+        hash: sha256_hex(value.as_bytes()),
+        size: value.len() as u64,
+    });
 }

@@ -125,6 +125,50 @@ fn runs_end_before_their_data_is_replaced() {
 }
 
 #[test]
+fn data_from_before_a_new_secret_is_verified() {
+    let settings = format!("{SETTINGS}\nservices: [{{name: web, verify: login}}]");
+    let compose = COMPOSE.replace("pre_start:", "secrets: [key], pre_start:")
+        + "secrets: {key: {external: true}}";
+    let pass_hooks = |cluster: &mut Cluster| {
+        while !hooks(cluster).is_empty() {
+            end_hook(cluster, Completed);
+        }
+        assert_eq!(outcome(cluster), WaitOutcome::Steady);
+    };
+
+    let mut cluster = Cluster::of(3);
+    shop::set_secret(&mut cluster, "old");
+    update(&mut cluster, &settings, &compose, 1);
+    pass_hooks(&mut cluster);
+    update(&mut cluster, &settings, &compose, 2);
+    back_up(&mut cluster, "update", u64::MAX);
+    pass_hooks(&mut cluster);
+    shop::set_secret(&mut cluster, "new");
+    back_up(&mut cluster, "secret", u64::MAX);
+    pass_hooks(&mut cluster);
+
+    let planned = plan(&cluster.state, &"shop".into(), Some(1), RollbackScope::Data).unwrap();
+    assert!(
+        planned
+            .notices
+            .concat()
+            .contains("variables of web have changed")
+    );
+
+    act(&mut cluster, undo(1)).unwrap();
+    for _ in 0..3 {
+        end_stage(&mut cluster, None);
+    }
+    end_hook(&mut cluster, Failed);
+    assert!(details(&cluster).contains("verify of web failed"));
+    assert_ne!(outcome(&cluster), WaitOutcome::Steady);
+
+    cluster.must(shop::restart("web"));
+    run(&mut cluster);
+    pass_hooks(&mut cluster);
+}
+
+#[test]
 fn damaged_snapshot_leaves_the_new_version_running() {
     let mut cluster = migrated();
     let web = shop::only(&cluster, "web").id;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::update_data::changed_services;
 use crate::cluster::deployment::{Deployment, Replica, ReplicaState, RevisionCause};
 use crate::cluster::one_off::{HookKind, OneOff, OneOffRequest};
 use crate::cluster::state::ClusterState;
@@ -98,7 +99,7 @@ fn known_run(deployment: &Deployment, earlier: &[HookRun], new: &HookRun) -> Opt
         HookKind::PreStart => deployment
             .replicas_of(&new.service)
             .any(|replica| replica.is_serving() && replica.spec_hash == new.spec_hash),
-        HookKind::Verify => is_rollback,
+        HookKind::Verify => is_rollback && !new.is_outstanding,
     };
     if is_unnecessary || same.is_some_and(HookRun::has_passed) {
         return Some(passed);
@@ -125,7 +126,9 @@ fn is_retry(deployment: &Deployment, failed: &HookRun) -> bool {
         _ => false,
     };
 
-    needs_containers && is_retriable(deployment, failed)
+    let is_check_of_restore = failed.kind == HookKind::Verify && failed.is_outstanding;
+
+    needs_containers && (is_retriable(deployment, failed) || is_check_of_restore)
 }
 
 /// Returns true for a failed step of the last healthy release, as after a new secret. That release
@@ -145,6 +148,24 @@ pub(super) fn awaiting_retry(deployment: &Deployment) -> BTreeSet<ServiceName> {
     runs.filter(|run| is_retriable(deployment, run))
         .map(|run| run.service)
         .collect()
+}
+
+/// Runs `verify` after a data rollback to revision `to`, if a secret or variable has changed since.
+/// A database may get its old password back, while its clients keep the new one.
+pub(super) fn verify_restored_data(deployment: &mut Deployment, to: u64) {
+    let restored = &deployment.revisions[&to].spec;
+    if changed_services(deployment.spec(), restored).is_empty() {
+        return;
+    }
+
+    let mut earlier = deployment.update().hooks;
+    earlier
+        .iter_mut()
+        .filter(|run| run.kind == HookKind::Verify)
+        .for_each(HookRun::mark_outstanding);
+
+    let runs = begin(deployment, &earlier);
+    deployment.change_update(deployment.current, |record| record.hooks = runs);
 }
 
 fn add_container(deployment: &mut Deployment, run: &HookRun, hook: &ServiceSpec) {

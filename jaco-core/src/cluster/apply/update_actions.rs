@@ -308,6 +308,9 @@ fn roll_back(
         ..DataStage::default()
     };
     changed.change_update(changed.current, |record| record.data = Some(stage));
+    if state.has_format_3() {
+        hooks::verify_restored_data(&mut changed, to);
+    }
     state.deployments.insert(name.clone(), Arc::new(changed));
 
     restores
