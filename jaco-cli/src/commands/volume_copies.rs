@@ -343,10 +343,11 @@ pub(super) async fn move_volume(
 }
 
 /// Moves all volumes of a node to other nodes, one group at a time. A volume that cannot move does
-/// not hold up the others.
+/// not hold up the others. Fails if a deployment that was well no longer runs afterwards.
 pub(super) async fn move_all(context: &Context, node: &str) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let mut tried = BTreeSet::new();
+    let mut were_well = BTreeSet::new();
     let mut outcome = Ok(());
 
     // Read the volumes again after each move, and try each of them only once.
@@ -354,7 +355,7 @@ pub(super) async fn move_all(context: &Context, node: &str) -> Result<(), Failur
         let mut rows = read(context, "", true).await?.volumes.into_iter();
         let is_here = |row: &CopyRow| row.node.as_ref().is_some_and(|name| name.as_str() == node);
         let Some(row) = rows.find(|row| is_here(row) && tried.insert(row.name())) else {
-            return outcome;
+            break;
         };
         if row.deployment.is_preview() {
             let name = row.deployment;
@@ -370,6 +371,9 @@ pub(super) async fn move_all(context: &Context, node: &str) -> Result<(), Failur
             ..Default::default()
         };
         let moved = async {
+            if waiting::is_complete(&waiting::read(context, &request.deployment).await?) {
+                were_well.insert(row.deployment.clone());
+            }
             let status = with_retries(|| client.move_volume(request.clone())).await?;
             let status = transferred(context, status, false).await?;
 
@@ -396,6 +400,17 @@ pub(super) async fn move_all(context: &Context, node: &str) -> Result<(), Failur
             }
         }
     }
+
+    for name in were_well {
+        if let Err(failure) = for_deployment(context, name.as_str(), WaitArgs::FOR_STEP).await {
+            context.printer.note(&format!(
+                "{name} does not run after its move; to take it back, run `jaco node undrain \
+                 {node}`, and `jaco volume move {name}/<volume> --to {node}`"
+            ));
+            outcome = outcome.and(Err(failure));
+        }
+    }
+    outcome
 }
 
 pub(super) async fn promote(

@@ -79,8 +79,8 @@ pub(super) async fn wait(context: &Context, hostname: &str) -> Result<(), Failur
         };
         let node = &row.node;
         let Some(drain) = &node.drain else {
-            // The drain was cancelled.
-            return Ok(());
+            let reason = format!("the drain of {hostname} was cancelled");
+            return Err(Failure::NotConverged(reason));
         };
 
         if drain.remaining.is_empty() && !row.handing_over {
