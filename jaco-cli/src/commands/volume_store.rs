@@ -26,16 +26,13 @@ pub(super) async fn set(context: &Context, args: VolumeStoreArgs) -> Result<(), 
         min_age_seconds: args.min_age,
     };
 
-    if let Some(path) = args
-        .save_password
-        .as_deref()
-        .filter(|path| args.new && path.exists())
+    // Without --new, an existing file may already have the password.
+    if let Some(path) = &args.save_password
+        && (args.new || !path.exists())
     {
-        return Err(exit::file(
-            "write",
-            path,
-            &io::ErrorKind::AlreadyExists.into(),
-        ));
+        create_private(path)
+            .and_then(|_| fs::remove_file(path))
+            .map_err(|error| exit::file("write", path, &error))?;
     }
 
     let client = client(&context.global)?;
@@ -48,9 +45,9 @@ pub(super) async fn set(context: &Context, args: VolumeStoreArgs) -> Result<(), 
     let set = &receipt.set;
     if let Some(path) = &args.save_password {
         save_password(path, &set.password).map_err(|error| {
-            context
-                .printer
-                .note("The store was set. Run the command again with another file.");
+            context.printer.note(
+                "The store was set. Repeat the command with another file, and without --new.",
+            );
             exit::file("write", path, &error)
         })?;
     }
@@ -65,6 +62,10 @@ pub(super) async fn set(context: &Context, args: VolumeStoreArgs) -> Result<(), 
         )
     };
     context.printer.note(&summary);
+    for notice in &receipt.notices {
+        context.printer.note(&format!("notice: {notice}"));
+    }
+
     context.printer.document(&receipt, |_| {
         match args.save_password.or(args.password_file) {
             Some(path) => format!("The password is in {}\n", path.display()),
@@ -119,12 +120,16 @@ fn save_password(path: &Path, password: &str) -> io::Result<()> {
         return Ok(());
     }
 
-    let mut file = platform::private_file()
-        .write(true)
-        .create_new(true)
-        .open(path)?;
+    let mut file = create_private(path)?;
     writeln!(file, "{password}")?;
     file.sync_all()
+}
+
+fn create_private(path: &Path) -> io::Result<fs::File> {
+    platform::private_file()
+        .write(true)
+        .create_new(true)
+        .open(path)
 }
 
 pub(super) async fn snapshots(context: &Context, deployment: String) -> Result<(), Failure> {

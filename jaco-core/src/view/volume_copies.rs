@@ -106,6 +106,9 @@ pub struct StoreReceipt {
     /// The minimum age of backups, if the command has set it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_age_seconds: Option<u64>,
+    /// The consequences of leaving the former store.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
 }
 
 impl StoreReceipt {
@@ -118,7 +121,32 @@ impl StoreReceipt {
             },
             is_new: request.is_new,
             min_age_seconds: request.min_age.map(|age| age.as_secs()),
+            notices: Vec::new(),
         }
+    }
+
+    /// Adds a notice if the snapshots of updates stay in the store that the cluster had `before`.
+    #[must_use]
+    pub fn after(mut self, before: &ClusterState) -> Self {
+        let names: Vec<&str> = before
+            .deployments
+            .values()
+            .filter(|deployment| deployment.undo_points().next().is_some())
+            .map(|deployment| deployment.name.as_str())
+            .collect();
+
+        if let Some(old) = &before.volume_copies.store
+            && old.destination.to_string() != self.set.destination
+            && !names.is_empty()
+        {
+            self.notices.push(format!(
+                "the snapshots from before the updates of {} stay in {}; for `jaco rollback \
+                 --data`, set that store again with its --password-file",
+                names.join(", "),
+                old.destination
+            ));
+        }
+        self
     }
 }
 

@@ -9,7 +9,7 @@ use super::store::{StoreContents, StoreRequest, StoreSettings};
 use super::tasks::CopyTask;
 use crate::cluster::ClusterState;
 use crate::cluster::lost_volumes::display_key;
-use crate::cluster::volume_copies::{CopyStep, TransferKind, VolumeSnapshot};
+use crate::cluster::volume_copies::{CopyKind, CopyStep, TransferKind, VolumeSnapshot};
 use crate::error::Error;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::volume_policy::COMMAND_TIMEOUT;
@@ -75,7 +75,8 @@ pub fn relied_on(state: &ClusterState) -> BTreeSet<OwnedVolume> {
 ///
 /// # Errors
 ///
-/// `validation_failed` while a restore reads from the current store.
+/// `validation_failed` while a restore reads from the current store, or while requested backups
+/// write to a store that is to get a new password.
 pub fn plan_refill(
     state: &ClusterState,
     request: &StoreRequest,
@@ -93,6 +94,17 @@ pub fn plan_refill(
         .any(|transfer| transfer.kind == TransferKind::Restore)
     {
         let message = "a restore needs the current store; wait for it, or run `jaco volume cancel`";
+        return Err(Error::invalid("destination", message));
+    }
+
+    // Such a backup would create its repository with the old password.
+    let mut records = copies.records.values().flatten();
+    if request.is_current(state)
+        && records.any(|(_, record)| {
+            record.requested.is_some() && !record.failures.contains_key(&CopyKind::Backup)
+        })
+    {
+        let message = "backups to this store are running; to save its password, leave out --new";
         return Err(Error::invalid("destination", message));
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
+use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::{RollbackRisks, UpdateAction};
 use jaco_core::cluster::volume_copies::{
@@ -12,9 +13,11 @@ use jaco_core::time::Timestamp;
 use jaco_core::view::rollback::{RollbackScope, plan};
 use jaco_core::view::rollout;
 use jaco_core::view::status::WaitOutcome;
+use jaco_core::view::volume_copies::StoreReceipt;
+use jaco_core::volumes::backups::plan_refill;
 use jaco_core::volumes::restores::RestoreOptions;
 use jaco_core::volumes::snapshots::{Retention, revision_of_data};
-use jaco_core::volumes::store::StoreSettings;
+use jaco_core::volumes::store::{StoreContents, StoreRequest, StoreSettings};
 use jaco_core::volumes::tasks::{self, CopyWork};
 use jaco_core::volumes::undo::expired;
 use jaco_testkit::builders::Cluster;
@@ -545,4 +548,27 @@ fn undo_leaves_a_stopped_site_stopped() {
     }
     run(&mut cluster);
     assert_eq!(serving(&cluster, "web"), ["app:1"]);
+}
+
+#[test]
+fn change_of_the_store_protects_the_snapshots_of_updates() {
+    let mut cluster = migrated();
+    set_store(&mut cluster);
+    let store = cluster.state.volume_copies.store.clone().unwrap();
+    let mut same = StoreRequest::new(store.destination, String::new().into());
+    let mut other = same.clone();
+    other.destination = Destination::Directory("/other".into());
+
+    let notices = |request| {
+        StoreReceipt::new(request, String::new())
+            .after(&cluster.state)
+            .notices
+    };
+    assert!(notices(&same).is_empty());
+    assert!(notices(&other)[0].contains("updates of shop stay in"));
+
+    same.is_new = true;
+    assert!(plan_refill(&cluster.state, &same, StoreContents::Empty).is_ok());
+    update(&mut cluster, SETTINGS, COMPOSE, 3);
+    assert!(plan_refill(&cluster.state, &same, StoreContents::Empty).is_err());
 }

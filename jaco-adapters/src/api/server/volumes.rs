@@ -223,10 +223,11 @@ impl Volume for Api {
     ) -> JsonReply<StoreReceipt> {
         let (caller, request) = self.authenticated(request)?;
         let wanted = store_request(request);
+        let before = self.control_plane.state(false).await.map_err(refuse)?;
 
         let set = self.control_plane.set_store(&caller, wanted.clone());
         let password = set.await.map_err(refuse)?.to_string();
-        answer(&StoreReceipt::new(&wanted, password))
+        answer(&StoreReceipt::new(&wanted, password).after(&before))
     }
 
     async fn snapshots(

@@ -423,7 +423,8 @@ fn with_advice(error: CopyError, transfer: &Transfer) -> CopyError {
             "pass --overwrite to delete the current data first, or free some space on a full disk"
         }
         (CopyError::Damaged(_), TransferKind::Restore) => {
-            "choose another snapshot from `jaco backup list <deployment>`"
+            "choose another snapshot from `jaco backup list <deployment>`, or, if the store has \
+             been replaced since, set the old one again"
         }
         (CopyError::Damaged(_) | CopyError::WrongPassword(_), TransferKind::Promotion) => {
             "the standby copy is damaged: cancel the promotion, and restore a backup"
