@@ -45,7 +45,8 @@ main() {
     (cd / && prints '"converged": true' jaco env set shop LEVEL=debug --apply -o json)
     prints 'db://a .b "c"@db/.x debug set.second' \
         inside 'echo $URL $LEVEL $LATER; cat /run/secrets/token'
-    prints 'secret /run/secrets/token of web goes back' jaco rollback --previous --dry-run
+    fails 'differs only in its variables' jaco rollback --previous --dry-run
+    prints 'secret /run/secrets/token of web goes back' jaco rollback --to 1 --dry-run
     omits variables jaco status shop
     prints unchanged jaco apply jaco.yaml
 
