@@ -116,8 +116,22 @@ pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result
         } => adopt(context, &volume, yes, waiting).await,
         VolumeCommand::Forget { name } => forget(context, &VolumeName { name, node: None }).await,
         VolumeCommand::Import { volume, directory } => {
+            let upcoming = import::upcoming_key(context, &volume).await?;
             let archive = import::archive(context, &volume, &directory).await?;
-            fill(context, &volume, archive).await
+            let Some(key) = upcoming else {
+                return fill(context, &volume, archive).await;
+            };
+
+            let request = messages::VolumeRequest {
+                volume: key,
+                ..request(&volume)
+            };
+            let client = client(&context.global)?;
+            print_filled(
+                context,
+                &volume,
+                &client.prepare_volume(request, archive).await?,
+            )
         }
         VolumeCommand::Remove { volume, yes } => {
             let consequence = format!("This deletes {} and its data.", full_name(&volume));
@@ -285,7 +299,11 @@ async fn fill(
 ) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let filled: VolumeRow = client.restore_volume(request(volume), archive).await?;
-    context.printer.document(&filled, |row| {
+    print_filled(context, volume, &filled)
+}
+
+fn print_filled(context: &Context, volume: &VolumeName, filled: &VolumeRow) -> Result<(), Failure> {
+    context.printer.document(filled, |row| {
         format!(
             "Copied the data into {} on {}\n",
             full_name(volume),

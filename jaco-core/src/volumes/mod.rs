@@ -297,7 +297,8 @@ pub fn destination(
 ///
 /// # Errors
 ///
-/// `unknown_host`, or `validation_failed` without a node, and if the cluster has the volume.
+/// `unknown_host`, or `validation_failed` without a choice among several nodes, and if the cluster
+/// has the volume.
 pub fn upcoming_destination(
     state: &ClusterState,
     wanted: &Wanted,
@@ -307,9 +308,12 @@ pub fn upcoming_destination(
         key,
         node,
     } = wanted;
-    let node = node
-        .as_ref()
-        .ok_or_else(|| Error::invalid("node", "name the node for the volume"))?;
+    let mut nodes = state.nodes.keys();
+    let only = nodes.next().filter(|_| state.nodes.len() == 1);
+    let node = node.as_ref().or(only).ok_or_else(|| {
+        let message = format!("{deployment} does not use {key} yet; choose its node with --node");
+        Error::invalid("node", message)
+    })?;
     state.node(node)?;
 
     let volume = VolumeSpec::of(deployment.as_str(), key);

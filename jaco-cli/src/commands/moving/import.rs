@@ -5,13 +5,15 @@ use std::path::Path;
 use jaco_client::messages::ReadRequest;
 use jaco_client::project::{self, JACO};
 use jaco_core::error::Error;
-use jaco_core::manifest::Builds;
+use jaco_core::manifest::spec::DeploymentSpec;
+use jaco_core::manifest::{Builds, is_same_path};
 use jaco_core::moving::inbound::{check_import, supports_streams};
 use jaco_core::ports::container_runtime::Archive;
 
 use super::{compose, sender};
 use crate::args::VolumeName;
 use crate::commands::target::find_deployment;
+use crate::commands::waiting;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure, archive, exit};
 
@@ -29,9 +31,7 @@ pub(in crate::commands) async fn archive(
 
     // The cluster checks the volumes of a deployment that it has.
     let (deployment, key) = &volume.name;
-    if let Ok(manifests) = project::read(Path::new(JACO), &[])
-        && let Some(spec) = manifests.resolve(&[], false, Builds::Assumed).spec
-        && spec.name.as_str() == deployment
+    if let Some(spec) = local_spec(deployment)
         && find_deployment(context, deployment).await?.is_none()
     {
         check_import(&spec, key)?;
@@ -57,4 +57,35 @@ pub(in crate::commands) async fn archive(
          Linux on this machine, and version 0.3 on all nodes",
     );
     archive::from_directory(folder)
+}
+
+/// Returns the key of a volume that the project in this folder adds to its running deployment.
+pub(in crate::commands) async fn upcoming_key(
+    context: &Context,
+    volume: &VolumeName,
+) -> Result<Option<String>, Failure> {
+    let (deployment, wanted) = &volume.name;
+    let Some(spec) = local_spec(deployment) else {
+        return Ok(None);
+    };
+    let key = spec.volumes.keys().find(|key| is_same_path(key, wanted));
+
+    if let Some(key) = key
+        && find_deployment(context, deployment).await?.is_some()
+        && let Some(parts) = waiting::read(context, deployment).await?.parts
+        && !parts.volumes.iter().any(|other| is_same_path(other, key))
+    {
+        check_import(&spec, key)?;
+        return Ok(Some(key.clone()));
+    }
+    Ok(None)
+}
+
+fn local_spec(deployment: &str) -> Option<DeploymentSpec> {
+    let manifests = project::read(Path::new(JACO), &[]).ok()?;
+
+    manifests
+        .resolve(&[], false, Builds::Assumed)
+        .spec
+        .filter(|spec| spec.name.as_str() == deployment)
 }
