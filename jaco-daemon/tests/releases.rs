@@ -370,10 +370,11 @@ async fn rollback_of_code_keeps_a_rotated_variable() {
     assert_eq!(incident.images(), ["web:1"]);
     assert_eq!(incident.variable("URL"), "v1/7");
 
-    for revision in [1, 2, 1, 1] {
-        incident.roll_back_to(revision).await;
-        assert_eq!(incident.images(), [format!("web:{revision}")]);
-        assert_eq!(incident.variable("URL"), format!("v{revision}/7"));
+    // Revision 1 is that of `Shop::running`.
+    for version in [1, 2, 1, 1] {
+        incident.roll_back_to(version + 1).await;
+        assert_eq!(incident.images(), [format!("web:{version}")]);
+        assert_eq!(incident.variable("URL"), format!("v{version}/7"));
     }
 
     incident.set_key(8).await.unwrap();
@@ -402,7 +403,7 @@ async fn rollback_that_cannot_keep_a_variable_is_refused() {
     incident.set_key(7).await.unwrap();
 
     let api = incident.daemon.control_plane();
-    let refused = api.rollback(&incident.root, &incident.name, Some(1)).await;
+    let refused = api.rollback(&incident.root, &incident.name, Some(2)).await;
     assert!(
         refused
             .unwrap_err()

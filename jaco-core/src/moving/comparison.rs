@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::stack::{ComposeContainer, ComposeMount, ComposeStack, PlannedImport};
+use crate::id::NetworkName;
 use crate::manifest::bind_mounts::{self, BindMount};
 use crate::manifest::bundle::Bundle;
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec};
@@ -145,11 +146,7 @@ impl<'a> Comparison<'a> {
     /// a common database. A network that the files have dropped is no longer needed.
     fn check_neighbours(&mut self, container: &ComposeContainer, service: &ServiceSpec) {
         for network in &container.networks {
-            let is_joined = service
-                .networks
-                .keys()
-                .filter_map(|name| self.spec.networks.get(name))
-                .any(|joined| joined.shared.as_ref() == Some(network));
+            let is_joined = service.networks.contains_key(&NetworkName::shared(network));
             let remedy = if is_joined {
                 "stop them until they move in too, or use published ports and drop that network \
                  from the services' `networks`"
