@@ -118,6 +118,7 @@ pub(crate) fn of_service<'a>(
 pub(crate) fn advice(path: &str) -> String {
     format!(
         "`binds: {{{path}: data}}` in jaco.yaml makes a folder a volume that can be backed up and \
-         moved, and `config` drops its writes; a single file must first move into a folder"
+         moved, and `config` drops its writes; a single file must first move into a folder, with \
+         its current contents from `jaco cp`"
     )
 }

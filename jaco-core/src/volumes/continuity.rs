@@ -15,7 +15,8 @@ use crate::manifest::bundle::Bundle;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::storage::is_inside;
 
-/// Checks new files, whose binds are `mounts`, against the current revision.
+/// Checks new files, whose binds are `mounts`, against the current revision, or the last one of a
+/// deleted deployment.
 pub(super) fn check(
     state: &ClusterState,
     bundle: &Bundle,
@@ -23,7 +24,9 @@ pub(super) fn check(
     mounts: &[BindMount],
 ) -> Result<(), Error> {
     let Some(running) = state.lasting_deployment(&spec.name) else {
-        return Ok(());
+        return state.deleted(&spec.name).map_or(Ok(()), |deleted| {
+            check_successors(state, &deleted, bundle, spec, mounts)
+        });
     };
     let origin = bundle.compose_origin().unwrap_or_default();
     check_originals(state, running, spec, &origin.originals)?;
@@ -43,16 +46,32 @@ pub(super) fn check(
         return Err(Error::invalid("profiles", message));
     }
 
-    let before = bind_mounts::list(&running.revision().bundle, running.spec());
-    for old in &before {
-        if bundle.binds.contains_key(&old.path) || !has_data(state, running.spec(), &old.path) {
+    check_successors(state, running, bundle, spec, mounts)
+}
+
+/// Checks that no new bind takes the place of one that has data.
+fn check_successors(
+    state: &ClusterState,
+    earlier: &Deployment,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+    mounts: &[BindMount],
+) -> Result<(), Error> {
+    let before = &earlier.revision().bundle;
+    let origins = [before, bundle].map(|bundle| bundle.compose_origin().unwrap_or_default());
+
+    for old in &bind_mounts::list(before, earlier.spec()) {
+        if bundle.binds.contains_key(&old.path) || !has_data(state, earlier.spec(), &old.path) {
             continue;
         }
 
-        let was_moved_in = origin.originals.contains_key(&old.path);
+        // The project still has such a bind's files as they were at the move, under any name.
+        let was_moved_in = origins
+            .iter()
+            .any(|origin| origin.originals.contains_key(&old.path));
         let successor = mounts.iter().find(|new| {
-            (is_inside(&new.path, &old.path) || was_moved_in && is_renamed(old, new))
-                && !running.revision().bundle.binds.contains_key(&new.path)
+            (is_inside(&new.path, &old.path) || was_moved_in && may_replace(spec, old, new))
+                && !before.binds.contains_key(&new.path)
                 && !has_data(state, spec, &new.path)
         });
         if let Some(new) = successor {
@@ -185,9 +204,11 @@ fn host_paths(spec: &DeploymentSpec) -> BTreeSet<String> {
         .collect()
 }
 
-/// Returns true if another bind takes the place of one. A parent folder still shows its data.
-fn is_renamed(old: &BindMount, new: &BindMount) -> bool {
-    new.service == old.service && new.target == old.target && !is_inside(&old.path, &new.path)
+/// Returns true if a new bind may have the old files of another. A parent folder shows its data.
+fn may_replace(spec: &DeploymentSpec, old: &BindMount, new: &BindMount) -> bool {
+    (new.service == old.service || !spec.services.contains_key(&old.service))
+        && (new.target == old.target || !new.read_only)
+        && !is_inside(&old.path, &new.path)
 }
 
 /// Returns true if a node has the volume with this key, or writes to the copy with this path.

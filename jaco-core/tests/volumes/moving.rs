@@ -302,6 +302,28 @@ fn original_never_takes_the_place_of_its_copy() {
 }
 
 #[test]
+fn moved_bind_is_not_replaced_under_any_name() {
+    let mounting = |service: &str, mount: &str| {
+        format!("services: {{{service}: {{image: app, volumes: ['{mount}']}}}}")
+    };
+    let mut cluster = moved(&mounting("app", "./data:/d"), "/srv/shop/data");
+
+    for _ in 0..2 {
+        for service in ["app", "renamed"] {
+            let error = check_edit(&cluster, &mounting(service, "./new:/new")).unwrap_err();
+            assert!(error.message.contains("the writes to ./data,"), "{error}");
+        }
+        check_edit(&cluster, &mounting("app", "./config:/new:ro")).unwrap();
+
+        if cluster.state.deployments.contains_key("shop") {
+            cluster.must(Command::Delete {
+                deployment: "shop".into(),
+            });
+        }
+    }
+}
+
+#[test]
 fn forgotten_profile_does_not_remove_a_moved_service() {
     let active = "services: {web: {image: web}, app: {image: app, volumes: [/d]}}";
     let inactive = active.replace("image: app", "image: app, profiles: [extra]");
