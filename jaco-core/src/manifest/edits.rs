@@ -8,7 +8,7 @@ use super::bundle::Bundle;
 use super::findings::Findings;
 use super::placeholders::is_opaque;
 use super::variable_uses::{EnvStandIn, StoredValues, ValueTemplate, VariableUses, needs_files};
-use super::yaml::{self, Value, YamlNode};
+use super::yaml::{self, Value, YamlNode, parse_bool};
 use crate::error::Error;
 use crate::hash::sha256_hex;
 use crate::id::ServiceName;
@@ -23,6 +23,17 @@ impl Bundle {
             *node = YamlNode::text(image, node.at);
             self.set_document(&document);
         }
+    }
+
+    /// Returns true if `jaco.yaml` has a `backup` for all volumes.
+    pub(crate) fn has_general_backup(&self) -> bool {
+        let findings = Findings::default();
+
+        yaml::parse(&self.jaco, findings.open(""), &findings).is_some_and(|settings| {
+            settings
+                .get("backup")
+                .is_some_and(|backup| backup.as_text().and_then(parse_bool) != Some(false))
+        })
     }
 
     /// Replaces an image in all services and steps of `pre_start`.

@@ -82,7 +82,7 @@ impl UnprotectedData {
 /// Returns the data that the backups of a deployment omit, unless its files choose that. A volume
 /// that only an image declares is known once a container has had it.
 pub fn unprotected(state: &ClusterState, spec: &DeploymentSpec) -> Vec<UnprotectedData> {
-    if spec.policies.values().all(|policy| policy.backup.is_none()) {
+    if !asks_for_backups(state, spec) {
         return Vec::new();
     }
 
@@ -125,7 +125,7 @@ pub fn unprotected(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Unprotect
             }
         });
 
-    let unstored = store_obstacle(state).map(|(reason, advice)| UnprotectedData {
+    let unstored = store_obstacle(state, spec).map(|(reason, advice)| UnprotectedData {
         name: deployment.to_string(),
         problem: format!("no volume of {deployment} is backed up, because {reason}"),
         advice: advice.to_owned(),
@@ -134,9 +134,36 @@ pub fn unprotected(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Unprotect
     unstored.into_iter().chain(named).chain(local).collect()
 }
 
+/// Returns true if the files have a `backup`. That of the deployment leaves no policy in the spec
+/// if no volume can be copied.
+fn asks_for_backups(state: &ClusterState, spec: &DeploymentSpec) -> bool {
+    if !spec.policies.is_empty() {
+        return spec.policies.values().any(|policy| policy.backup.is_some());
+    }
+
+    // Most deployments have no such data, and are spared the parser.
+    spec.services
+        .iter()
+        .any(|service| !local_data(state, spec, service).is_empty())
+        && state
+            .deployments
+            .get(&spec.name)
+            .is_some_and(|running| running.revision().bundle.has_general_backup())
+}
+
 /// Returns the reason why no backup can be stored, and the advice.
-fn store_obstacle(state: &ClusterState) -> Option<(&'static str, &'static str)> {
-    if state.volume_copies.store.is_none() {
+fn store_obstacle(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+) -> Option<(&'static str, &'static str)> {
+    // The state that a limited token sees has no store, but a backup shows that there is one.
+    let mut records = state
+        .volume_copies
+        .records
+        .get(&spec.name)
+        .into_iter()
+        .flatten();
+    if state.volume_copies.store.is_none() && records.all(|(_, record)| record.backup.is_none()) {
         return Some(("there is no store", "set one with `jaco backup store`"));
     }
 

@@ -394,3 +394,13 @@ fn import_keeps_the_standby_copy_of_a_lost_volume() {
     find(&mut cluster, &node, &CopyFinding::VolumeMissing);
     assert!(check_import(&cluster.state, &volume()).is_err());
 }
+
+#[test]
+fn backup_without_any_volume_is_reported() {
+    let compose = "services: {db: {image: db, volumes: ['/srv/db:/db']}}";
+
+    for (settings, is_reported) in [(YEARLY, true), ("", false)] {
+        let (cluster, _) = with_store(settings, compose);
+        assert_eq!(notices(&cluster).contains("is in no backup"), is_reported);
+    }
+}
