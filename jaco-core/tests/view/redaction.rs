@@ -98,6 +98,28 @@ fn request_headers_are_redacted_in_details_and_diffs() {
 }
 
 #[test]
+fn commands_and_anchors_repeat_no_secret() {
+    let compose = "x-env: &env {PIN: '48151623', KEY: hush-known}\n\
+                   services: {web: {image: web, environment: *env}}";
+
+    for command in [
+        "login hush-known",
+        "mysqldump -uroot -phush shop",
+        "redis-cli -a hush save",
+        "curl -u admin:hush http://web/",
+    ] {
+        let mut cluster = Cluster::of(1);
+        let settings = format!("services: [{{name: web, verify: '{command}'}}]");
+        shop::apply(&mut cluster, &settings, compose).unwrap();
+
+        let shown = detail(&cluster.state, &"shop".into(), false, &BTreeMap::new()).unwrap();
+        let shown = json!(shown).to_string();
+        assert!(!shown.contains("hush"), "{shown}");
+        assert!(!shown.contains("48151623"), "{shown}");
+    }
+}
+
+#[test]
 fn error_of_the_engine_keeps_all_but_the_secrets() {
     let keys = r#"environment: {A: 'hush"one', B: 'one-hush'}"#;
     let cluster = shop::running("", &service(keys));

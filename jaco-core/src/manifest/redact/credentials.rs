@@ -17,6 +17,36 @@ const NAMES: [&str; 10] = [
     "masterauth",
 ];
 
+/// A program that takes its password in an option of one letter.
+#[derive(Clone, Copy)]
+enum KnownClient {
+    MySql,
+    Redis,
+    Curl,
+}
+
+impl KnownClient {
+    fn of(word: &str) -> Option<Self> {
+        match word.rsplit('/').next()? {
+            "mysql" | "mysqldump" | "mysqladmin" | "mariadb" | "mariadb-dump" | "mariadb-admin" => {
+                Some(Self::MySql)
+            }
+            "redis-cli" | "valkey-cli" => Some(Self::Redis),
+            "curl" => Some(Self::Curl),
+            _ => None,
+        }
+    }
+
+    fn password<'a>(self, previous: &str, word: &'a str) -> Option<&'a str> {
+        match (self, previous) {
+            (Self::MySql, _) => word.strip_prefix("-p").map(unquote),
+            (Self::Redis, "-a") => Some(word),
+            (Self::Curl, "-u" | "--user") => Some(word.split_once(':')?.1),
+            _ => None,
+        }
+    }
+}
+
 /// Returns true for a name such as `--requirepass` or `NPM_TOKEN`.
 pub(super) fn is_credential_name(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
@@ -35,12 +65,16 @@ pub(super) fn is_introduced(previous: &str, word: &str) -> bool {
 pub(super) fn credentials_in(text: &str) -> Vec<&str> {
     let mut found = Vec::new();
     let mut previous = "";
+    let mut client = None;
 
     for word in text.split_whitespace().map(unquote) {
         if is_introduced(previous, word) {
             found.push(word);
         }
         found.extend(password_of_url(word));
+
+        client = KnownClient::of(word).or(client);
+        found.extend(client.and_then(|client| client.password(previous, word)));
 
         for (name, value) in word
             .split([',', ';', '&', '?'])

@@ -25,6 +25,9 @@ pub(crate) use values::{REDACTED, is_distinctive};
 /// Service keys whose entries have their own `environment`.
 const HOOKS: [&str; 3] = ["pre_start", "post_start", "pre_stop"];
 
+/// The keys of `jaco.yaml` that hold a command.
+const COMMANDS: [&str; 6] = ["before", "after", "check", "verify", "scrub", "command"];
+
 /// Returns the resolved compose document unredacted, for callers that are allowed to see secrets.
 pub fn unredacted(bundle: &Bundle) -> Value {
     let mut document = carried(bundle);
@@ -44,8 +47,23 @@ pub(crate) fn redacted_together<const N: usize>(
     bundles: [&Bundle; N],
     kept: &BTreeMap<String, Vec<u8>>,
 ) -> [Value; N] {
+    let (mut documents, secrets) = collect_secrets(bundles, kept);
+
+    let index = secrets.index();
+    for document in &mut documents {
+        hide(document, &index);
+        escape(document);
+    }
+    documents
+}
+
+/// Returns the compose documents [`without_definitions`], and the secrets of all these revisions.
+fn collect_secrets<const N: usize>(
+    bundles: [&Bundle; N],
+    kept: &BTreeMap<String, Vec<u8>>,
+) -> ([Value; N], SecretValues) {
     let mut secrets = SecretValues::default();
-    let mut documents = bundles.map(|bundle| without_definitions(bundle, &mut secrets));
+    let documents = bundles.map(|bundle| without_definitions(bundle, &mut secrets));
 
     let contents = bundles
         .iter()
@@ -54,13 +72,7 @@ pub(crate) fn redacted_together<const N: usize>(
     for text in contents.filter_map(|bytes| std::str::from_utf8(bytes).ok()) {
         secrets.add(text.trim());
     }
-
-    let index = secrets.index();
-    for document in &mut documents {
-        hide(document, &index);
-        escape(document);
-    }
-    documents
+    (documents, secrets)
 }
 
 /// Returns a message of the engine or of a hook without the secret values of a revision.
@@ -99,14 +111,30 @@ pub fn redact_message(bundle: &Bundle, spec: &DeploymentSpec, message: &str) -> 
 }
 
 /// The `jaco.yaml` of a revision, with and without its secrets. It is not interpolated, so these
-/// are the values of `request_headers` and the credentials in its commands and URLs.
+/// are the values of `request_headers`, the credentials in its commands and URLs, and the commands
+/// that repeat a secret of the compose document.
 pub(crate) struct RedactedSettings {
     pub(crate) plain: Value,
     pub(crate) shown: Value,
 }
 
 impl RedactedSettings {
-    pub(crate) fn of(bundle: &Bundle) -> Self {
+    /// Redacts the settings of several revisions. `kept` is that of [`redacted`].
+    pub(crate) fn of<const N: usize>(
+        bundles: [&Bundle; N],
+        kept: &BTreeMap<String, Vec<u8>>,
+    ) -> [Self; N] {
+        let (_, secrets) = collect_secrets(bundles, kept);
+        let index = secrets.index();
+
+        bundles.map(|bundle| {
+            let mut settings = Self::without_credentials(bundle);
+            hide_in_commands(&mut settings.shown, &index);
+            settings
+        })
+    }
+
+    fn without_credentials(bundle: &Bundle) -> Self {
         let plain = parsed(&bundle.jaco);
         let mut shown = plain.clone();
         let mut secrets = SecretValues::default();
@@ -190,8 +218,41 @@ fn without_definitions(bundle: &Bundle, secrets: &mut SecretValues) -> Value {
         }
     }
 
+    for (key, block) in document.as_object_mut().into_iter().flatten() {
+        if key.starts_with("x-") {
+            hide_variables(block, secrets);
+        }
+    }
+
     hide_credentials(&mut document, secrets, is_credential_name);
     document
+}
+
+/// Redacts what looks like an environment in an extension, which services may use as an anchor.
+fn hide_variables(block: &mut Value, secrets: &mut SecretValues) {
+    hide_environment(block, secrets);
+
+    for (key, value) in block.as_object_mut().into_iter().flatten() {
+        if !key.contains(char::is_lowercase) {
+            hide_value(value, secrets);
+        }
+        hide_variables(value, secrets);
+    }
+}
+
+/// Redacts the commands that contain a secret. A domain may equal a variable, and stays visible.
+fn hide_in_commands(settings: &mut Value, secrets: &SecretIndex<'_>) {
+    for item in settings.as_array_mut().into_iter().flatten() {
+        hide_in_commands(item, secrets);
+    }
+
+    for (key, value) in settings.as_object_mut().into_iter().flatten() {
+        if COMMANDS.contains(&key.as_str()) {
+            hide(value, secrets);
+        } else {
+            hide_in_commands(value, secrets);
+        }
+    }
 }
 
 fn members<'a>(document: &'a mut Value, section: &str) -> impl Iterator<Item = &'a mut Value> {
