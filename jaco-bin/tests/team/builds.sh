@@ -54,6 +54,22 @@ END
     sed -i 's/private/much-longer/' .env
     apply
     prints 11 jaco exec shop/web -- cat /length
+
+    sed -i 's/^environment: .env/environment: [.env, cluster]/' jaco.yaml
+    refused_after 'variables have changed' jaco env set shop TOKEN=rotated
+    refused_after 'web was stopped' jaco stop shop/web
+}
+
+# Runs a command in the middle of a build: refused_after <pattern> <command>...
+refused_after() {
+    local hooks docker
+    hooks=$(mktemp -d)
+    docker=$(command -v docker)
+    printf '#!/bin/sh\ncase " $* " in *" build "*) %s >&2 ;; esac\nexec %s "$@"\n' \
+        "${*:2}" "$docker" >"$hooks/docker"
+    chmod +x "$hooks/docker"
+
+    PATH=$hooks:$PATH fails "$1" jaco apply jaco.yaml --build --no-cache
 }
 
 compare_with_compose() { python3 "$tests/team/build_shapes.py" ~/docker-compose; }

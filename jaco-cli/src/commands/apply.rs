@@ -14,6 +14,7 @@ use jaco_core::view::status::Status;
 use jaco_core::view::verdict::ConditionKind;
 
 use super::build::{self, BuildSettings, ImageReuse};
+use super::build_guard::BuildGuard;
 use super::change_line::describe;
 use super::confirm::confirm;
 use super::inputs::{BundlePurpose, LoadedProject, print_notices};
@@ -75,7 +76,12 @@ pub(super) async fn apply(
                 no_cache: args.flags.no_cache,
                 ..BuildSettings::local(&args.flags.files, args.flags.strict)
             };
-            build::images(context, manifests, settings).await?
+            let guard = BuildGuard::new(context, &project, profiles).await?;
+            let images = build::images(context, manifests, settings).await?;
+            if let Some(guard) = guard {
+                guard.check(context).await?;
+            }
+            images
         }
         None => {
             let reuse = ImageReuse::Apply {

@@ -6,7 +6,6 @@ use std::time::SystemTime;
 use jaco_client::messages;
 use jaco_client::project::{Manifests, expand_home};
 use jaco_core::cluster::expected_revision;
-use jaco_core::error::ErrorCode;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, NodeName, ServiceName};
 use jaco_core::images::build_inputs::FinishedBuild;
@@ -201,18 +200,9 @@ async fn current_revision(
     context: &Context,
     deployment: &DeploymentName,
 ) -> Result<Option<RevisionRow>, Failure> {
-    let client = client(&context.global)?;
-    let request = messages::NameRequest {
-        name: deployment.to_string(),
-        // A stale answer would bring back an older image.
-        consistent: true,
-    };
+    let found = super::build_guard::history(context, deployment.as_str()).await?;
 
-    match with_retries(|| client.history(request.clone())).await {
-        Ok(answer) => Ok(answer.history.revisions.into_iter().find(|row| row.current)),
-        Err(Failure::Error(error)) if error.code == ErrorCode::DeploymentNotFound => Ok(None),
-        Err(failure) => Err(failure),
-    }
+    Ok(found.and_then(|found| found.history.revisions.into_iter().find(|row| row.current)))
 }
 
 /// Returns the architectures to build for, best first: that of the node `on`, or those of all.

@@ -36,6 +36,8 @@ pub(super) struct LoadedProject<'a> {
     /// The commit that `jaco history` shows.
     pub(super) commit: Option<SourceCommit>,
     promoted: Option<RunningImages>,
+    /// The deployment whose stored variables were read, and their values.
+    pub(super) stored: Option<(String, BTreeMap<String, String>)>,
 }
 
 impl<'a> LoadedProject<'a> {
@@ -59,6 +61,10 @@ impl<'a> LoadedProject<'a> {
         if let Some(deployment) = &required.variables_of {
             fetch_variables(context, deployment, purpose, manifests.inputs_mut()).await?;
         }
+        let stored = required
+            .variables_of
+            .zip(manifests.inputs_mut().cluster.clone());
+
         let permitted = match purpose {
             BundlePurpose::PlanWithoutSecrets => PermittedCommands::None,
             _ if args.allow_commands => PermittedCommands::All,
@@ -83,6 +89,7 @@ impl<'a> LoadedProject<'a> {
             expected_revision: args.if_revision,
             commit,
             promoted,
+            stored,
         })
     }
 

@@ -5,6 +5,7 @@ pub(crate) mod apply;
 pub(crate) mod audit;
 pub(crate) mod backup;
 mod build;
+mod build_guard;
 pub(crate) mod cert;
 mod change_line;
 pub(crate) mod cluster;

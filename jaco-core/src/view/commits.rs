@@ -11,7 +11,7 @@ use crate::cluster::apply::previous_release;
 use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::update::HookRun;
 use crate::error::Error;
-use crate::id::{DeploymentName, ReplicaId, ServiceName};
+use crate::id::{DeploymentName, Identity, ReplicaId, ServiceName};
 use crate::manifest::annotations::{ReleaseEdit, SourceCommit};
 use crate::manifest::output::host_access;
 
@@ -51,6 +51,39 @@ pub struct CommitHistory {
     /// start services together.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<BTreeMap<ServiceName, u32>>,
+}
+
+impl CommitHistory {
+    /// Checks that no operator has rolled back or stopped anything since `earlier` was read.
+    ///
+    /// # Errors
+    ///
+    /// `validation_failed`, because a deploy that began before that decision would undo it.
+    pub fn require_no_decision_since(&self, earlier: &Self) -> Result<(), Error> {
+        let known = earlier.releases.keys().next_back().copied().unwrap_or(0);
+        let rollback = self.history.revisions.iter().find(|row| {
+            let [old, new] = [row.revision - 1, row.revision].map(|of| self.releases.get(&of));
+            let goes_back = new.is_some_and(|new| *new < row.revision) && old != new;
+
+            row.revision > known && goes_back && row.identity != Identity::system()
+        });
+        let were_stopped = earlier.stopped.clone().unwrap_or_default();
+        let mut stopped = self.stopped.iter().flat_map(BTreeMap::keys);
+
+        let decision = if let Some(row) = rollback {
+            format!(
+                "{} has rolled {} back",
+                row.identity, self.history.deployment
+            )
+        } else if let Some(service) = stopped.find(|name| !were_stopped.contains_key(*name)) {
+            format!("{service} was stopped")
+        } else {
+            return Ok(());
+        };
+
+        let message = format!("{decision} during the build; deploy again to override that");
+        Err(Error::invalid("deployment", message))
+    }
 }
 
 /// A step of `pre_start`, or a `verify`.

@@ -60,6 +60,32 @@ fn fail_newest(cluster: &mut Cluster, service: &str) {
 }
 
 #[test]
+fn slow_deploy_undoes_no_rollback_and_no_stop() {
+    let mut cluster = deployed("", WEB);
+    let read = |cluster: &Cluster| history(&cluster.state, &"shop".into()).unwrap();
+    let began = read(&cluster);
+
+    update(&mut cluster, "", WEB, 2);
+    cluster.must(shop::scale("web", 2));
+    run(&mut cluster);
+    read(&cluster).require_no_decision_since(&began).unwrap();
+
+    let rollback = Command::Rollback {
+        deployment: "shop".into(),
+        to: Some(1),
+    };
+    for decision in [rollback, shop::scale("web", 0)] {
+        let began = read(&cluster);
+        cluster.must(decision);
+        run(&mut cluster);
+
+        let now = read(&cluster);
+        assert!(now.require_no_decision_since(&began).is_err());
+        now.require_no_decision_since(&now).unwrap();
+    }
+}
+
+#[test]
 fn previous_steps_back_through_the_releases_that_served() {
     let mut cluster = deployed("", WEB);
     update(&mut cluster, "", WEB, 2);
