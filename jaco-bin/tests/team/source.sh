@@ -38,6 +38,7 @@ main() {
     rollback_stays
     failures_change_nothing
     notices_hide_the_variables
+    hotfix_outlasts_a_new_variable
     abort_pauses_the_source
     repeated_add_keeps_the_branch
     deletion_pauses_the_source
@@ -107,6 +108,21 @@ notices_hide_the_variables() {
     publish fourth
     prints 'compose.yaml:[0-9:]+ variable "UNSET" is not set' jaco source sync shop
     omits 18443 jaco source list -o json
+}
+
+hotfix_outlasts_a_new_variable() {
+    echo hotfix >page.html
+    jaco apply jaco.yaml --wait
+    git checkout --quiet page.html
+    commit_notes
+
+    jaco env set shop PORT=18444
+    commit_notes
+    prints 'differs from git' jaco status shop
+    serves hotfix
+
+    jaco source sync shop
+    serves fourth
 }
 
 abort_pauses_the_source() {

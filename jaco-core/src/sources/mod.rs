@@ -273,12 +273,16 @@ impl SourcePoll {
     /// Completes the bundle of a commit, or returns `None` if these files were applied last.
     pub(crate) fn bundle_to_apply(
         &self,
+        state: &ClusterState,
         resolved: &ResolvedCommit,
         commit: &dyn CommitFiles,
     ) -> Option<Bundle> {
         let applied = self.record.applied.as_ref();
         if !self.record.is_forced
-            && applied.is_some_and(|(known, _)| *known == resolved.fingerprint)
+            && applied.is_some_and(|(known, revision)| {
+                *known == resolved.fingerprint
+                    || self.repeats_replaced_files(state, *revision, &resolved.bundle)
+            })
         {
             return None;
         }
@@ -296,6 +300,26 @@ impl SourcePoll {
         origin.author = Some(commit.author()).filter(|author| !author.is_empty());
         bundle.set_commit(&origin);
         Some(bundle)
+    }
+
+    /// Returns true if an operator has replaced the files of revision `applied`, and `bundle` has
+    /// them again. Its fingerprint differs once a stored variable has changed.
+    fn repeats_replaced_files(&self, state: &ClusterState, applied: u64, bundle: &Bundle) -> bool {
+        let Some(running) = state.lasting_deployment(&self.deployment) else {
+            return false;
+        };
+        let Some(old) = running.revisions.get(&applied) else {
+            return false;
+        };
+        // A new variable may be the cure for files that have failed.
+        if running.release().files == running.release_of(applied).files
+            || running.has_failed(applied)
+        {
+            return false;
+        }
+
+        let mut renewed = Bundle::clone(&old.bundle);
+        renewed.keep_variables_of(bundle).is_ok() && renewed.has_same_files(bundle)
     }
 
     /// Returns the command that records an outcome, unless the record has it already.

@@ -171,7 +171,8 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
     /// Returns `None` if the commit has the files that were applied last.
     pub(super) async fn pending(&self) -> Result<Option<PendingCommit>, Error> {
         let resolved = self.resolve().await?;
-        let Some(bundle) = self.access.poll.bundle_to_apply(&resolved, &*self.files) else {
+        let poll = self.access.poll;
+        let Some(bundle) = poll.bundle_to_apply(&self.state, &resolved, &*self.files) else {
             return Ok(None);
         };
 
