@@ -91,7 +91,8 @@ impl Printer {
     /// Prints a message to standard error, unless `--quiet` is set.
     pub(crate) fn note(self, text: &str) {
         if !self.quiet {
-            eprintln!("{}", plain(text));
+            // The reader of a pipe may be gone, which is no reason to abandon the command.
+            let _ = writeln!(std::io::stderr(), "{}", plain(text));
         }
     }
 
