@@ -378,12 +378,12 @@ secrets: {key: {external: true}}
         None,
     ] {
         let mut cluster = Cluster::of(3);
-        set_secret(&mut cluster, "old");
+        shop::set_secret(&mut cluster, "old");
         update(&mut cluster, "", compose, 1);
         end_hook(&mut cluster, Completed);
         let old = shop::only(&cluster, "web").id;
 
-        set_secret(&mut cluster, "new");
+        shop::set_secret(&mut cluster, "new");
         run(&mut cluster);
         end_hook(&mut cluster, Failed);
         assert!(details(&cluster).contains("the same one to retry"));
@@ -391,7 +391,7 @@ secrets: {key: {external: true}}
         if let Some(command) = retry {
             cluster.must(command);
         } else {
-            set_secret(&mut cluster, "new");
+            shop::set_secret(&mut cluster, "new");
         }
         run(&mut cluster);
         end_hook(&mut cluster, Completed);
