@@ -91,7 +91,7 @@ impl Printer {
     /// Prints a message to standard error, unless `--quiet` is set.
     pub(crate) fn note(self, text: &str) {
         if !self.quiet {
-            // The reader of a pipe may be gone, which is no reason to abandon the command.
+            // The command continues even if the reader of a pipe is gone.
             let _ = writeln!(std::io::stderr(), "{}", plain(text));
         }
     }

@@ -101,7 +101,7 @@ pub fn plan_refill(
     let mut records = copies.records.values().flatten();
     if request.is_current(state)
         && records.any(|(_, record)| {
-            record.requested.is_some() && !record.failures.contains_key(&CopyKind::Backup)
+            record.requested > record.answered && !record.failures.contains_key(&CopyKind::Backup)
         })
     {
         let message = "backups to this store are running; to save its password, leave out --new";

@@ -49,7 +49,7 @@ pub(super) fn check(
     check_successors(state, running, bundle, spec, mounts)
 }
 
-/// Checks that no new bind takes the place of one that has data.
+/// Checks that no new bind takes the place of a bind with data.
 fn check_successors(
     state: &ClusterState,
     earlier: &Deployment,

@@ -306,20 +306,18 @@ fn moved_bind_is_not_replaced_under_any_name() {
     let mounting = |service: &str, mount: &str| {
         format!("services: {{{service}: {{image: app, volumes: ['{mount}']}}}}")
     };
-    let mut cluster = moved(&mounting("app", "./data:/d"), "/srv/shop/data");
+    let running = moved(&mounting("app", "./data:/d"), "/srv/shop/data");
+    let mut deleted = running.clone();
+    deleted.must(Command::Delete {
+        deployment: "shop".into(),
+    });
 
-    for _ in 0..2 {
+    for cluster in [running, deleted] {
         for service in ["app", "renamed"] {
             let error = check_edit(&cluster, &mounting(service, "./new:/new")).unwrap_err();
             assert!(error.message.contains("the writes to ./data,"), "{error}");
         }
         check_edit(&cluster, &mounting("app", "./config:/new:ro")).unwrap();
-
-        if cluster.state.deployments.contains_key("shop") {
-            cluster.must(Command::Delete {
-                deployment: "shop".into(),
-            });
-        }
     }
 }
 
