@@ -31,7 +31,7 @@ pub(in crate::commands) async fn archive(
 
     // The cluster checks the volumes of a deployment that it has.
     let (deployment, key) = &volume.name;
-    if let Some(spec) = local_spec(deployment)
+    if let Some(spec) = local_spec(deployment, false)
         && find_deployment(context, deployment).await?.is_none()
     {
         check_import(&spec, key)?;
@@ -65,7 +65,7 @@ pub(in crate::commands) async fn upcoming_key(
     volume: &VolumeName,
 ) -> Result<Option<String>, Failure> {
     let (deployment, wanted) = &volume.name;
-    let Some(spec) = local_spec(deployment) else {
+    let Some(spec) = local_spec(deployment, true) else {
         return Ok(None);
     };
     let key = spec.volumes.keys().find(|key| is_same_path(key, wanted));
@@ -81,8 +81,11 @@ pub(in crate::commands) async fn upcoming_key(
     Ok(None)
 }
 
-fn local_spec(deployment: &str) -> Option<DeploymentSpec> {
-    let manifests = project::read(Path::new(JACO), &[]).ok()?;
+/// Resolves the project in this folder. If it needs stored variables, that takes `is_offline`, and
+/// the result may lack the files that they select.
+fn local_spec(deployment: &str, is_offline: bool) -> Option<DeploymentSpec> {
+    let mut manifests = project::read(Path::new(JACO), &[]).ok()?;
+    manifests.inputs_mut().is_offline = is_offline;
 
     manifests
         .resolve(&[], false, Builds::Assumed)
