@@ -367,14 +367,15 @@ pub(super) fn problems(
     state: &ClusterState,
     deployment: &Deployment,
 ) -> Vec<(Topic, String, String)> {
-    let has_records = state.volume_copies.records.contains_key(&deployment.name);
-    if !has_records && deployment.spec().policies.is_empty() {
-        return Vec::new();
-    }
     let mut problems = Vec::new();
     for data in unprotected(state, deployment.spec()) {
         let topic = Topic::of(ProblemKind::BackupOld, &data.name);
         problems.push((topic, data.problem, data.advice));
+    }
+
+    let has_records = state.volume_copies.records.contains_key(&deployment.name);
+    if !has_records && deployment.spec().policies.is_empty() {
+        return problems;
     }
 
     for row in rows(state, deployment) {
