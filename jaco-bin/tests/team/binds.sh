@@ -76,4 +76,38 @@ END
     eventually prints late/./late jaco volume list
     jaco stop shop/app --wait
     eventually omits volume-worker docker ps --no-trunc
+
+    folders_modes_and_owners_last
+}
+
+folders_modes_and_owners_last() {
+    local name
+    for name in folder mode owner unchanged; do
+        mkdir "$name"
+        echo default >"$name/file"
+    done
+    echo 'deployment: access' >jaco.yaml
+    cat >compose.yaml <<END
+services:
+  app:
+    image: $REGISTRY/sleep:1
+    entrypoint: [sh, -c, 'chown -R 1883 /unchanged && exec sleep 1d']
+    command: []
+    stop_signal: SIGKILL
+    healthcheck: {test: pidof sleep, interval: 1s}
+    deploy: {update_config: {monitor: 1s}}
+    volumes: ['./folder:/folder', './mode:/mode', './owner:/owner', './unchanged:/unchanged']
+    tmpfs: [/unchanged/deep/cache]
+END
+    apply
+    jaco exec access/app -- sh -c 'mkdir /folder/new && chmod 600 /mode/file'
+
+    # Owners count once the container has started.
+    sleep 16
+    jaco exec access/app -- chown 33 /owner/file
+
+    jaco restart access --wait
+    prints '^600.33$' jaco exec access/app -- \
+        sh -c 'test -d /folder/new && stat -c %a /mode/file && stat -c %u /owner/file'
+    omits unchanged jaco volume list access
 }

@@ -119,7 +119,7 @@ impl NodeBinds {
             }
         };
 
-        copy.add_user(&wanted.replica.id, seed);
+        copy.add_user(&wanted.replica.id, seed, self.member.clock.now());
         self.update(|record| record.put(&copy))?;
         Ok(copy.volume)
     }
@@ -352,10 +352,12 @@ impl NodeBinds {
         let found = files
             .read_entries(volume, &[String::new()], MAX_COPY_BYTES)
             .await?;
-        let has_writes = copy.has_writes(&found);
+        let has_writes = copy.has_writes(&found, self.member.clock.now());
         if has_writes {
             tracing::info!(subsystem = "runtime", volume, "found writes to a bind");
             self.update(|record| record.mark_written(copy))?;
+        } else {
+            self.update(|record| record.note_owners(volume, &found))?;
         }
         Ok(has_writes)
     }

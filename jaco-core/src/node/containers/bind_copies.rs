@@ -14,7 +14,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::DesiredReplica;
-use super::bind_seed::{BindSeed, hashes};
+use super::bind_seed::{BindSeed, access, hashes};
 use crate::cluster::state::ClusterState;
 use crate::cluster::written_binds::{self, volume_name};
 use crate::engine::{ContainerRequest, LocalVolume, RuntimeError, VolumeEntry};
@@ -24,6 +24,7 @@ use crate::manifest::bind_facts::FileAccess;
 use crate::manifest::spec::VolumeSpec;
 use crate::time::Timestamp;
 use crate::volumes::OwnedVolume;
+use crate::volumes::bind_layout::below;
 
 /// Maximum size of the archive of a copy without writes, such as a single file of 16 MiB.
 pub const MAX_COPY_BYTES: usize = 24 << 20;
@@ -35,6 +36,10 @@ pub const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 /// never, so the interval grows with the copy's age.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The time in which a new container may change owners without writing. Many images do that at each
+/// start, so a new copy gets the same owners again.
+const START_PERIOD: Duration = Duration::from_secs(15);
 
 /// The record of a node's copies, stored on its disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,9 +59,15 @@ pub struct BindCopy {
     pub users: BTreeSet<ReplicaId>,
     /// The hash of each file that the project had when it was last copied or merged.
     base: BTreeMap<String, String>,
-    /// The paths at which Docker may have created an empty file for another mount.
+    /// The mode of each of the project's files and folders, and its owner after the last start.
+    #[serde(default)]
+    access: BTreeMap<String, FileAccess>,
+    /// The paths at which Docker may have created a folder or an empty file for another mount.
     mount_points: BTreeSet<String>,
     created_at: Timestamp,
+    /// The time at which the newest container got it.
+    #[serde(default)]
+    mounted_at: Timestamp,
 }
 
 /// The role of a [`BindCopy`].
@@ -144,6 +155,14 @@ impl BindCopies {
         });
     }
 
+    /// Records the owners that a check without writes has found in a volume.
+    pub fn note_owners(&mut self, volume: &str, found: &[VolumeEntry]) {
+        let mut copies = self.copies.iter_mut();
+        if let Some(copy) = copies.find(|copy| copy.volume.engine_name == volume) {
+            copy.access = copy.access_in(found);
+        }
+    }
+
     /// Drops the users whose containers are gone.
     pub fn retain_users(&mut self, exists: impl Fn(&ReplicaId) -> bool) {
         for copy in &mut self.copies {
@@ -222,8 +241,10 @@ impl BindCopy {
             phase: BindPhase::Filling,
             users: BTreeSet::new(),
             base: hashes(seed.entries()),
+            access: access(seed.entries()),
             mount_points: BTreeSet::new(),
             created_at: now,
+            mounted_at: now,
         }
     }
 
@@ -245,24 +266,47 @@ impl BindCopy {
     }
 
     /// Records that a replica is about to mount the copy, which has the edits of `seed`.
-    pub fn add_user(&mut self, replica: &ReplicaId, seed: &BindSeed) {
+    pub fn add_user(&mut self, replica: &ReplicaId, seed: &BindSeed, now: Timestamp) {
         self.users.insert(replica.clone());
+        self.mounted_at = now;
         self.mount_points.extend(seed.mount_points.keys().cloned());
         self.base = hashes(seed.entries());
     }
 
-    /// Returns true if the volume's files differ from the project's. Owners do not count, because
-    /// many images change them at each start, and neither does Python's cache.
-    pub fn has_writes(&self, found: &[VolumeEntry]) -> bool {
+    /// Returns true if the volume's files, folders, modes or owners differ from the project's.
+    /// Python's cache does not count, and neither do the owners that a container sets as it starts.
+    pub fn has_writes(&self, found: &[VolumeEntry], now: Timestamp) -> bool {
         let empty = sha256_hex(b"");
-        let mut found = hashes(found);
-
-        found.retain(|path, hash| {
+        let mut files = hashes(found);
+        files.retain(|path, hash| {
             let is_mount_point = self.mount_points.contains(path) && *hash == empty;
-            let is_cache = path.split('/').any(|name| name == "__pycache__");
-            self.base.contains_key(path) || !is_mount_point && !is_cache
+            self.base.contains_key(path) || !is_mount_point && !is_cache(path)
         });
-        found != self.base
+
+        let is_starting = now.since(self.mounted_at) < START_PERIOD;
+        let is_same = |(new, old): (&FileAccess, &FileAccess)| {
+            new.mode == old.mode && (is_starting || new.owner() == old.owner())
+        };
+        let access = self.access_in(found);
+
+        files != self.base
+            || !access.keys().eq(self.access.keys())
+            || !access.values().zip(self.access.values()).all(is_same)
+    }
+
+    /// Returns the access of the entries, without those that Docker or Python has added.
+    fn access_in(&self, found: &[VolumeEntry]) -> BTreeMap<String, FileAccess> {
+        let leads_to_mount = |path: &str| {
+            self.mount_points
+                .iter()
+                .any(|point| point == path || below(point, path).is_some())
+        };
+
+        let mut found = access(found);
+        found.retain(|path, _| {
+            self.access.contains_key(path) || !leads_to_mount(path) && !is_cache(path)
+        });
+        found
     }
 
     /// Returns the circumstances of a check at this time.
@@ -458,6 +502,10 @@ impl BindCopy {
             seed.mount.target
         ))
     }
+}
+
+fn is_cache(path: &str) -> bool {
+    path.split('/').any(|name| name == "__pycache__")
 }
 
 fn is_recorded(state: &ClusterState, node: &NodeName, (deployment, volume): &OwnedVolume) -> bool {

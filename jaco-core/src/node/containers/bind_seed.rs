@@ -174,6 +174,19 @@ pub(super) fn hashes(entries: &[VolumeEntry]) -> BTreeMap<String, String> {
         .collect()
 }
 
+/// Returns the owner and the permission bits of each file and folder by its path. The other bits of
+/// a mode are left out, because a change of the owner clears them.
+pub(super) fn access(entries: &[VolumeEntry]) -> BTreeMap<String, FileAccess> {
+    entries
+        .iter()
+        .filter(|entry| !matches!(entry.body, EntryBody::Link(_)))
+        .map(|entry| {
+            let access = FileAccess::new(entry.access.owner(), entry.access.mode & 0o777);
+            (entry.path.clone(), access)
+        })
+        .collect()
+}
+
 fn entries(
     owners: &BindOwners,
     tree: Option<&FileTree>,
