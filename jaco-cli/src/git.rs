@@ -41,6 +41,16 @@ pub(crate) async fn describe(project: &Path, id: String) -> SourceCommit {
     SourceCommit::new(id, is_dirty, remote.ok().as_deref())
 }
 
+/// Returns true if the history of the commit `id` has the commit `ancestor`.
+pub(crate) async fn contains(project: &Path, id: &str, ancestor: &str) -> bool {
+    let arguments = ["merge-base", "--end-of-options", id, ancestor];
+
+    id == ancestor
+        || git(project, &arguments)
+            .await
+            .is_ok_and(|base| base.starts_with(ancestor))
+}
+
 async fn git(project: &Path, arguments: &[&str]) -> Result<String, ProgramFailure> {
     let mut command = Command::new("git");
 

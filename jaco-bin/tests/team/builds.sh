@@ -58,6 +58,11 @@ END
     sed -i 's/^environment: .env/environment: [.env, cluster]/' jaco.yaml
     refused_after 'variables have changed' jaco env set shop TOKEN=rotated
     refused_after 'web was stopped' jaco stop shop/web
+
+    mkdir ../colleague
+    echo 'deployment: shop' >../colleague/jaco.yaml
+    echo "services: {web: {image: '$REGISTRY/sleep:1'}}" >../colleague/compose.yaml
+    refused_after 'has deployed revision' jaco apply ~/colleague/jaco.yaml
 }
 
 # Runs a command in the middle of a build: refused_after <pattern> <command>...

@@ -200,7 +200,7 @@ async fn current_revision(
     context: &Context,
     deployment: &DeploymentName,
 ) -> Result<Option<RevisionRow>, Failure> {
-    let found = super::build_guard::history(context, deployment.as_str()).await?;
+    let found = super::history::find(context, deployment.as_str()).await?;
 
     Ok(found.and_then(|found| found.history.revisions.into_iter().find(|row| row.current)))
 }

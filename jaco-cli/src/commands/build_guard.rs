@@ -1,27 +1,25 @@
 //! Keeps a deploy from undoing what operators have done while its images were being built.
 
-use std::collections::BTreeMap;
-
-use jaco_client::messages;
-use jaco_core::error::{Error, ErrorCode};
+use jaco_core::error::Error;
 use jaco_core::manifest::Builds;
+use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::view::commits::CommitHistory;
 
+use super::history;
 use super::inputs::{LoadedProject, stored_variables};
-use crate::connection::{client, with_retries};
-use crate::{Context, Failure};
+use crate::{Context, Failure, git};
 
-/// The deployment and the stored variables from before a build.
+/// The deployment and the project from before a build.
 pub(super) struct BuildGuard<'a> {
     history: Option<CommitHistory>,
-    variables: Option<&'a (String, BTreeMap<String, String>)>,
+    project: &'a LoadedProject<'a>,
 }
 
 impl<'a> BuildGuard<'a> {
     /// Returns `None` if the project has nothing to build, or is invalid.
     pub(super) async fn new(
         context: &Context,
-        project: &'a LoadedProject<'_>,
+        project: &'a LoadedProject<'a>,
         profiles: &[String],
     ) -> Result<Option<Self>, Failure> {
         let manifests = &project.manifests;
@@ -33,14 +31,14 @@ impl<'a> BuildGuard<'a> {
         };
 
         Ok(Some(Self {
-            history: history(context, spec.name.as_str()).await?,
-            variables: project.stored.as_ref(),
+            history: history::find(context, spec.name.as_str()).await?,
+            project,
         }))
     }
 
-    /// Fails after a rollback, a stop, a delete or a change of the stored variables.
+    /// Fails after a rollback, a stop, a delete, another deploy or a change of the stored variables.
     pub(super) async fn check(&self, context: &Context) -> Result<(), Failure> {
-        if let Some((owner, values)) = self.variables
+        if let Some((owner, values)) = &self.project.stored
             && stored_variables(context, owner, true).await?.into_values() != *values
         {
             let message = "the stored variables have changed during the build; deploy again";
@@ -51,29 +49,33 @@ impl<'a> BuildGuard<'a> {
             return Ok(());
         };
         let name = earlier.history.deployment.as_str();
-        let current = history(context, name).await?.ok_or_else(|| {
+        let current = history::find(context, name).await?.ok_or_else(|| {
             let message = format!("{name} was deleted during the build; deploy again to create it");
             Error::invalid("deployment", message)
         })?;
-        Ok(current.require_no_decision_since(earlier)?)
+        current.require_no_decision_since(earlier)?;
+
+        match current.release_since(earlier) {
+            Some(row) if !self.includes(current.commits.get(&row.revision)).await => {
+                let message = format!(
+                    "{} has deployed revision {} during the build; merge its changes, or deploy \
+                     again to replace it",
+                    row.identity, row.revision
+                );
+                Err(Error::invalid("deployment", message).into())
+            }
+            _ => Ok(()),
+        }
     }
-}
 
-/// Returns the history of a deployment, or `None` if it does not exist.
-pub(super) async fn history(
-    context: &Context,
-    deployment: &str,
-) -> Result<Option<CommitHistory>, Failure> {
-    let client = client(&context.global)?;
-    let request = messages::NameRequest {
-        name: deployment.to_owned(),
-        // A stale answer would hide the latest revision.
-        consistent: true,
-    };
+    /// Returns true if the project has all changes of a release, as when two pipelines overlap and
+    /// the earlier one ends first.
+    async fn includes(&self, release: Option<&SourceCommit>) -> bool {
+        let Some((own, other)) = self.project.commit.as_ref().zip(release) else {
+            return false;
+        };
+        let directory = self.project.manifests.directory();
 
-    match with_retries(|| client.history(request.clone())).await {
-        Ok(history) => Ok(Some(history)),
-        Err(Failure::Error(error)) if error.code == ErrorCode::DeploymentNotFound => Ok(None),
-        Err(failure) => Err(failure),
+        !other.dirty && git::contains(&directory, &own.id, &other.id).await
     }
 }

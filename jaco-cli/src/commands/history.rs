@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use jaco_client::{Client, messages};
+use jaco_core::error::ErrorCode;
 use jaco_core::view::changes::ChangeAction;
 use jaco_core::view::commits::CommitHistory;
 use jaco_core::view::revision_diff::{FileDiff, RevisionDiff};
@@ -37,6 +38,28 @@ pub(crate) async fn run(context: &Context, args: HistoryArgs) -> Result<(), Fail
     context
         .printer
         .document(&diff, |diff| render(diff, args.show_secrets))
+}
+
+/// Returns the history of a deployment, including its latest revision.
+pub(super) async fn read(context: &Context, deployment: &str) -> Result<CommitHistory, Failure> {
+    let client = client(&context.global)?;
+    let request = messages::NameRequest {
+        name: deployment.to_owned(),
+        consistent: true,
+    };
+
+    with_retries(|| client.history(request.clone())).await
+}
+
+/// Works like [`read`], but returns `None` if the deployment does not exist.
+pub(super) async fn find(
+    context: &Context,
+    deployment: &str,
+) -> Result<Option<CommitHistory>, Failure> {
+    match read(context, deployment).await {
+        Err(Failure::Error(error)) if error.code == ErrorCode::DeploymentNotFound => Ok(None),
+        outcome => outcome.map(Some),
+    }
 }
 
 async fn list(context: &Context, deployment: String) -> Result<(), Failure> {

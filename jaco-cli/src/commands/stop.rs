@@ -4,13 +4,13 @@ use jaco_client::{GetQuery, messages};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::ServiceName;
 use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::commits::CommitHistory;
 use jaco_core::view::deployment::{DeploymentDetail, History};
 use jaco_core::view::status::Status;
 use jaco_core::view::stopping;
 use serde::Serialize;
 
 use super::confirm::confirm_loss;
+use super::history;
 use super::preview::named;
 use super::target::CommandTarget;
 use super::waiting::{for_deployment, for_revision, for_stop, known_revision};
@@ -64,7 +64,7 @@ pub(crate) async fn start(
     let target = CommandTarget::resolve_exactly(context, target).await?;
     let (deployment, status) = read(context, &target).await?;
 
-    let history = history(context, &target.deployment).await?;
+    let history = history::read(context, &target.deployment).await?;
 
     let mut changes = Vec::new();
     for service in stopping::services_to_start(&deployment, &status, service_of(&target).as_ref()) {
@@ -124,7 +124,7 @@ async fn services_to_stop(
     // Version 0.2 cannot stop a schedule. It refuses a named service, with the reason.
     if only.is_none()
         && !status.schedules.is_empty()
-        && history(context, &target.deployment)
+        && history::read(context, &target.deployment)
             .await?
             .stopped
             .is_none()
@@ -230,23 +230,13 @@ fn declared_replicas(
     replicas
 }
 
-async fn history(context: &Context, name: &str) -> Result<CommitHistory, Failure> {
-    let client = client(&context.global)?;
-    let request = messages::NameRequest {
-        name: name.to_owned(),
-        consistent: true,
-    };
-
-    with_retries(|| client.history(request.clone())).await
-}
-
 /// Scales services in one step, or singly if a node runs version 0.2. Returns the last revision.
 async fn scale_all(
     context: &Context,
     name: &str,
     sizes: &[(ServiceName, u32)],
 ) -> Result<u64, Failure> {
-    if history(context, name).await?.stopped.is_none() {
+    if history::read(context, name).await?.stopped.is_none() {
         let mut revision = 0;
         for (service, replicas) in sizes {
             revision = scale_service(context, name, service, *replicas)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::deployment::{self, History};
+use super::deployment::{self, History, RevisionRow};
 use crate::cluster::ClusterState;
 use crate::cluster::apply::previous_release;
 use crate::cluster::deployment::{Deployment, RevisionCause};
@@ -60,12 +60,9 @@ impl CommitHistory {
     ///
     /// `validation_failed`, because a deploy that began before that decision would undo it.
     pub fn require_no_decision_since(&self, earlier: &Self) -> Result<(), Error> {
-        let known = earlier.releases.keys().next_back().copied().unwrap_or(0);
-        let rollback = self.history.revisions.iter().find(|row| {
+        let rollback = self.revisions_since(earlier).find(|row| {
             let [old, new] = [row.revision - 1, row.revision].map(|of| self.releases.get(&of));
-            let goes_back = new.is_some_and(|new| *new < row.revision) && old != new;
-
-            row.revision > known && goes_back && row.identity != Identity::system()
+            new.is_some_and(|new| *new < row.revision) && old != new
         });
         let were_stopped = earlier.stopped.clone().unwrap_or_default();
         let mut stopped = self.stopped.iter().flat_map(BTreeMap::keys);
@@ -83,6 +80,29 @@ impl CommitHistory {
 
         let message = format!("{decision} during the build; deploy again to override that");
         Err(Error::invalid("deployment", message))
+    }
+
+    /// Returns the revision with the newest files that an operator has deployed since `earlier` was
+    /// read, unless they have failed.
+    pub fn release_since(&self, earlier: &Self) -> Option<&RevisionRow> {
+        self.revisions_since(earlier)
+            .filter(|row| self.releases.get(&row.revision) == Some(&row.revision))
+            .filter(|row| !self.inputs.contains_key(&row.revision))
+            .filter(|row| !self.failed.contains(&row.revision))
+            .max_by_key(|row| row.revision)
+    }
+
+    /// Returns the revisions that operators have created since `earlier` was read.
+    fn revisions_since<'a>(
+        &'a self,
+        earlier: &Self,
+    ) -> impl Iterator<Item = &'a RevisionRow> + use<'a> {
+        let known = earlier.releases.keys().next_back().copied().unwrap_or(0);
+
+        self.history
+            .revisions
+            .iter()
+            .filter(move |row| row.revision > known && row.identity != Identity::system())
     }
 }
 

@@ -86,6 +86,22 @@ fn slow_deploy_undoes_no_rollback_and_no_stop() {
 }
 
 #[test]
+fn slow_deploy_sees_the_release_that_overtook_it() {
+    let mut cluster = deployed("", WEB);
+    let read = |cluster: &Cluster| history(&cluster.state, &"shop".into()).unwrap();
+    let began = read(&cluster);
+
+    cluster.must(shop::scale("web", 2));
+    run(&mut cluster);
+    assert_eq!(read(&cluster).release_since(&began), None);
+
+    update(&mut cluster, "", WEB, 2);
+    let now = read(&cluster);
+    assert_eq!(now.release_since(&began).unwrap().revision, 3);
+    assert_eq!(now.release_since(&now), None);
+}
+
+#[test]
 fn previous_steps_back_through_the_releases_that_served() {
     let mut cluster = deployed("", WEB);
     update(&mut cluster, "", WEB, 2);
