@@ -243,7 +243,7 @@ fn report(
 }
 
 /// Waits for the transfers in `status`, showing their progress.
-async fn transferred(
+pub(super) async fn transferred(
     context: &Context,
     status: CopyStatus,
     no_wait: bool,
@@ -291,7 +291,7 @@ pub(super) async fn await_transfers(context: &Context, deployment: &str) -> Resu
     transferred(context, status, false).await.map(drop)
 }
 
-fn arrival(row: &CopyRow) -> String {
+pub(super) fn arrival(row: &CopyRow) -> String {
     match (&row.transfer, &row.arrival) {
         (None, Some(arrival))
             if arrival.kind == TransferKind::Restore && arrival.data_at.is_none() =>
@@ -340,77 +340,6 @@ pub(super) async fn move_volume(
     let client = client(&context.global)?;
     let status = with_retries(|| client.move_volume(request.clone())).await?;
     finish(context, status, waiting).await
-}
-
-/// Moves all volumes of a node to other nodes, one group at a time. A volume that cannot move does
-/// not hold up the others. Fails if a deployment that was well no longer runs afterwards.
-pub(super) async fn move_all(context: &Context, node: &str) -> Result<(), Failure> {
-    let client = client(&context.global)?;
-    let mut tried = BTreeSet::new();
-    let mut were_well = BTreeSet::new();
-    let mut outcome = Ok(());
-
-    // Read the volumes again after each move, and try each of them only once.
-    loop {
-        let mut rows = read(context, "", true).await?.volumes.into_iter();
-        let is_here = |row: &CopyRow| row.node.as_ref().is_some_and(|name| name.as_str() == node);
-        let Some(row) = rows.find(|row| is_here(row) && tried.insert(row.name())) else {
-            break;
-        };
-        if row.deployment.is_preview() {
-            let name = row.deployment;
-            context.printer.note(&format!(
-                "{name} stays on {node}; `jaco preview down {name}` removes it"
-            ));
-            continue;
-        }
-
-        let request = messages::VolumeRequest {
-            deployment: row.deployment.to_string(),
-            volume: row.volume.clone(),
-            ..Default::default()
-        };
-        let moved = async {
-            if waiting::is_complete(&waiting::read(context, &request.deployment).await?) {
-                were_well.insert(row.deployment.clone());
-            }
-            let status = with_retries(|| client.move_volume(request.clone())).await?;
-            let status = transferred(context, status, false).await?;
-
-            // Another of its volumes may have to move before the deployment can run.
-            if let Err(failure) = await_services(context, &status, WaitArgs::FOR_STEP).await {
-                context
-                    .printer
-                    .note(&format!("notice: {failure}; see `jaco status`"));
-            }
-            Ok::<_, Failure>(status)
-        };
-
-        match moved.await {
-            Ok(status) => {
-                for volume in &status.volumes {
-                    context.printer.note(&arrival(volume));
-                }
-            }
-            Err(failure) => {
-                context
-                    .printer
-                    .note(&format!("{} stays on {node}", row.name()));
-                outcome = outcome.and(Err(failure));
-            }
-        }
-    }
-
-    for name in were_well {
-        if let Err(failure) = for_deployment(context, name.as_str(), WaitArgs::FOR_STEP).await {
-            context.printer.note(&format!(
-                "{name} does not run after its move; to take it back, run `jaco node undrain \
-                 {node}`, and `jaco volume move {name}/<volume> --to {node}`"
-            ));
-            outcome = outcome.and(Err(failure));
-        }
-    }
-    outcome
 }
 
 pub(super) async fn promote(

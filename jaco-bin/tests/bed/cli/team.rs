@@ -1,5 +1,7 @@
 //! Previews, rehearsals, git sources and the exposed API. The steps are in `tests/team/`.
 
+use std::net::TcpListener;
+
 use crate::support::team::Team;
 use crate::support::{bed, builder};
 
@@ -65,6 +67,15 @@ fn data_and_host_names_are_never_replaced_silently() {
 #[test]
 fn writes_to_binds_last_and_edits_arrive() {
     Team::form(bed("bindwrites", 2)).run("binds", "main");
+}
+
+#[test]
+fn drain_leaves_no_site_down() {
+    let team = Team::form(bed("drains", 2));
+    let listen = || [8098, 8099].map(|port| TcpListener::bind(("0.0.0.0", port)).unwrap());
+    let _other_program = team.bed.host(2).enter(listen).unwrap();
+
+    team.run("drains", "main");
 }
 
 #[test]

@@ -7,7 +7,8 @@ use jaco_core::cluster::node::NodeStatus;
 use jaco_core::view::cluster::{InventoryRow, NodeInventory};
 use jaco_core::view::receipt::NodeDraining;
 
-use crate::commands::{dns, volume_copies};
+use super::evacuate;
+use crate::commands::dns;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
 
@@ -22,7 +23,7 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let answer = set(context, &hostname, true).await?;
     if moves_volumes {
-        volume_copies::move_all(context, &hostname).await?;
+        move_volumes(context, &hostname).await?;
     }
     if waits {
         wait(context, &hostname).await?;
@@ -35,6 +36,20 @@ pub(super) async fn run(
         format!("{hostname} is draining\n")
     };
     context.printer.document(&answer, |_| message)
+}
+
+/// Moves a node's volumes. If that takes a deployment down, cancels the drain and moves it back.
+async fn move_volumes(context: &Context, hostname: &str) -> Result<(), Failure> {
+    let evacuation = evacuate::move_away(context, hostname).await?;
+
+    if !evacuation.stranded.is_empty() {
+        context.printer.note(&format!(
+            "A deployment does not work elsewhere, so the drain of {hostname} is cancelled."
+        ));
+        set(context, hostname, false).await?;
+        evacuate::move_back(context, hostname, &evacuation.stranded).await;
+    }
+    evacuation.outcome
 }
 
 /// Starts or cancels the drain of a node.

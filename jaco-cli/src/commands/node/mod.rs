@@ -1,6 +1,7 @@
 //! `jaco node`: adds, lists, drains, labels and removes nodes.
 
 mod drain;
+mod evacuate;
 mod remove;
 
 use std::time::{Duration, Instant};

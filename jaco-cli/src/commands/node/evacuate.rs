@@ -1,0 +1,142 @@
+//! `jaco node drain --move-volumes`: moves the volumes off a node, and back if their deployment
+//! does not work elsewhere.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jaco_client::messages;
+use jaco_core::id::DeploymentName;
+use jaco_core::view::status::StatusReport;
+use jaco_core::view::verdict::{ConditionKind, DeploymentCondition};
+use jaco_core::view::volume_copies::CopyRow;
+
+use crate::args::WaitArgs;
+use crate::commands::{volume_copies, waiting};
+use crate::connection::{client, with_retries};
+use crate::{Context, Failure};
+
+/// The outcome of moving a node's volumes.
+pub(super) struct Evacuation {
+    /// The first failure, if there is one.
+    pub(super) outcome: Result<(), Failure>,
+    /// The volumes of the deployments that worked before their move, and no longer do.
+    pub(super) stranded: Vec<CopyRow>,
+}
+
+/// Moves all volumes of a node to other nodes, one group at a time. A volume that cannot move does
+/// not hold up the others.
+pub(super) async fn move_away(context: &Context, node: &str) -> Result<Evacuation, Failure> {
+    let mut tried = BTreeSet::new();
+    let mut were_well = BTreeSet::new();
+    let mut moved: BTreeMap<DeploymentName, Vec<CopyRow>> = BTreeMap::new();
+    let mut outcome = Ok(());
+
+    // Read the volumes again after each move, and try each of them only once.
+    loop {
+        let rows = volume_copies::read(context, "", true).await?.volumes;
+        let is_here = |row: &CopyRow| row.node.as_ref().is_some_and(|name| name.as_str() == node);
+        let mut rows = rows.into_iter();
+        let Some(row) = rows.find(|row| is_here(row) && tried.insert(row.name())) else {
+            break;
+        };
+
+        let name = row.deployment.clone();
+        if name.is_preview() {
+            context.printer.note(&format!(
+                "{name} stays on {node}; `jaco preview down {name}` removes it"
+            ));
+            continue;
+        }
+
+        let report = waiting::read(context, name.as_str()).await?;
+        if waiting::is_complete(&report) && closed_port(&report).is_none() {
+            were_well.insert(name.clone());
+        }
+
+        if let Err(failure) = move_group(context, &row, None).await {
+            let note = format!("{} stays on {node}", row.name());
+            context.printer.note(&note);
+            outcome = outcome.and(Err(failure));
+            continue;
+        }
+
+        // Another of its volumes may have to move before the deployment can run.
+        if let Err(failure) = await_deployment(context, &name).await {
+            context.printer.note(&format!("notice: {failure}"));
+        }
+        moved.entry(name).or_default().push(row);
+    }
+
+    let mut stranded = Vec::new();
+    moved.retain(|name, _| were_well.contains(name));
+    for (name, rows) in moved {
+        if let Err(failure) = require_well(context, &name).await {
+            if matches!(failure, Failure::NotConverged(_)) {
+                stranded.extend(rows);
+            }
+            outcome = outcome.and(Err(failure));
+        }
+    }
+    Ok(Evacuation { outcome, stranded })
+}
+
+/// Returns volumes to a node that no longer drains, and waits for their deployments.
+pub(super) async fn move_back(context: &Context, node: &str, volumes: &[CopyRow]) {
+    for row in volumes {
+        if let Err(failure) = move_group(context, row, Some(node)).await {
+            context.printer.note(&format!(
+                "notice: {failure}; to try again, run `jaco volume move {} --to {node}`",
+                row.name()
+            ));
+        }
+    }
+
+    for name in BTreeSet::from_iter(volumes.iter().map(|row| &row.deployment)) {
+        let note = match await_deployment(context, name).await {
+            Ok(()) => format!("{name} runs again"),
+            Err(failure) => format!("notice: {failure}; see `jaco status {name}`"),
+        };
+        context.printer.note(&note);
+    }
+}
+
+/// Moves a volume with its group to a node, or else to any suitable one.
+async fn move_group(context: &Context, row: &CopyRow, to: Option<&str>) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let request = messages::VolumeRequest {
+        deployment: row.deployment.to_string(),
+        volume: row.volume.clone(),
+        node: to.unwrap_or_default().to_owned(),
+        ..Default::default()
+    };
+
+    let begun = with_retries(|| client.move_volume(request.clone())).await?;
+    let ended = volume_copies::transferred(context, begun, false).await?;
+    for volume in &ended.volumes {
+        context.printer.note(&volume_copies::arrival(volume));
+    }
+    Ok(())
+}
+
+async fn await_deployment(context: &Context, name: &DeploymentName) -> Result<(), Failure> {
+    waiting::for_deployment(context, name.as_str(), WaitArgs::FOR_STEP).await
+}
+
+/// Waits for a deployment, and checks that its published ports are open.
+async fn require_well(context: &Context, name: &DeploymentName) -> Result<(), Failure> {
+    await_deployment(context, name).await?;
+
+    let report = waiting::read(context, name.as_str()).await?;
+    closed_port(&report).map_or(Ok(()), |condition| {
+        Err(Failure::NotConverged(condition.message.clone()))
+    })
+}
+
+fn closed_port(report: &StatusReport) -> Option<&DeploymentCondition> {
+    let kinds = [ConditionKind::PortTaken, ConditionKind::PortPartlyTaken];
+
+    report
+        .verdicts
+        .iter()
+        .flat_map(|verdict| &verdict.conditions)
+        .find(|condition| kinds.contains(&condition.kind))
+}
