@@ -31,7 +31,8 @@ MDBOOK := $(shell command -v mdbook || echo target/mdbook/bin/mdbook)
 # Test clusters mostly wait, so run more tests at once than there are processors.
 THREADS := $(shell echo $$((2 * $$(nproc))))
 NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
-PROFILE ?= default
+# The selection of tests in .config/nextest.toml: quick, default or all.
+PROFILE ?= quick
 TESTS := $(if $(NEXTEST),nextest run --no-fail-fast --test-threads $(THREADS) --profile $(PROFILE),test --no-fail-fast)
 
 MAIN_TARGETS := demo demo-stop lab build dist docs test test-all
@@ -112,7 +113,7 @@ lab: deps build ## Bring up an interactive three-host lab; `jaco-lab down` remov
 # Packages are downloaded and installed during that build.
 .PHONY: test
 test: export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/packaging/checked-rustc.sh
-test: ## Run every check, and all but the long tests
+test: ## Run every check, the tests without a cluster, and the main tests with one
 	$(CARGO) fmt --all --check
 	(packaging/install-deps.sh bed && packaging/lint.sh) & \
 		trap wait EXIT; \
@@ -120,6 +121,10 @@ test: ## Run every check, and all but the long tests
 		wait $$!
 	$(CARGO) $(TESTS) --workspace
 	$(CARGO) test --doc --workspace --quiet
+
+.PHONY: test-clusters
+test-clusters: ## Run `make test` with all test clusters but the long ones
+	@$(MAKE) test PROFILE=default
 
 .PHONY: test-all
 test-all: ## Also run the long tests, and all other test-* targets

@@ -33,7 +33,7 @@ jobs:
           test "v$(make -s version)" = "$GITHUB_REF_NAME"
           test -n "$JACO_RELEASE_KEY"
       - run: rustup component add clippy rustfmt && cargo install --locked cargo-nextest
-      - run: env -u JACO_RELEASE_KEY -u JACO_RELEASE_URL .ci/run
+      - run: env -u JACO_RELEASE_KEY -u JACO_RELEASE_URL CARGO_INCREMENTAL=0 make test-clusters
       - run: env -u JACO_RELEASE_KEY -u JACO_RELEASE_URL make test-compat
 
   build:
