@@ -50,8 +50,10 @@ const FINISH_UPLOAD: &str = r#"action=$1 staging=$2 code=0
         [ -z "$locked" ] || chmod -- u-w "$folder"
     done
     exit $code"#;
-/// A script that overwrites its second argument with the content of its first.
-const OVERWRITE: &str = r#"[ -f "$1" ] && cat <"$1" >"$2""#;
+/// A script that overwrites its second argument with the content of its first. If that fails, as
+/// on a full disk, it puts the old content back.
+const OVERWRITE: &str = r#"[ -f "$1" ] && cat <"$2" >"$1.old" || exit
+    cat <"$1" >"$2" || { cat <"$1.old" >"$2"; exit 1; }"#;
 /// Number of paths that one command gets.
 const PATHS_PER_COMMAND: usize = 200;
 
