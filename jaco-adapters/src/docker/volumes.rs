@@ -7,12 +7,10 @@ use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::manifest::bounds::is_volume_name;
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::node::containers::labels::{
-    BIND_LABEL, DEPLOYMENT_LABEL, REPLICA_LABEL, VOLUMES_LABEL,
-};
+use jaco_core::node::containers::labels::{BIND_LABEL, REPLICA_LABEL, VOLUMES_LABEL};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::{ContainerRequest, EngineVolume};
-use jaco_core::volumes::ownership::{check_options, is_own};
+use jaco_core::volumes::ownership::{check_external, check_options, is_own};
 
 use super::convert::map;
 use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
@@ -126,7 +124,7 @@ async fn create(engine: &DockerEngine, spec: &VolumeSpec) -> Result<(), RuntimeE
 
 fn check_existing(spec: &VolumeSpec, volume: Volume, granted: Granted) -> Result<(), RuntimeError> {
     if spec.external {
-        check_external(spec, &volume.labels, granted)?;
+        check_external(spec, &BTreeMap::from_iter(volume.labels.clone()), granted)?;
     } else {
         check_owner(spec, volume.labels.clone(), granted)?;
     }
@@ -138,28 +136,6 @@ fn check_existing(spec: &VolumeSpec, volume: Volume, granted: Granted) -> Result
         ..spec.clone()
     };
     check_options(spec, &existing, granted)
-}
-
-/// Checks that an external volume does not belong to another deployment, unless host access was
-/// granted.
-fn check_external(
-    spec: &VolumeSpec,
-    labels: &HashMap<String, String>,
-    granted: Granted,
-) -> Result<(), RuntimeError> {
-    if labels.contains_key(BIND_LABEL) {
-        return Err(RuntimeError::VolumeNotOwned(spec.engine_name.clone()));
-    }
-
-    let owner = labels.get(DEPLOYMENT_LABEL);
-    if granted.host || owner.is_none() || owner == spec.labels.get(DEPLOYMENT_LABEL) {
-        return Ok(());
-    }
-    let owner = owner.map_or("", String::as_str);
-    Err(RuntimeError::Denied(format!(
-        "volume \"{}\" belongs to deployment \"{owner}\"; using it requires the right \"host\"",
-        spec.engine_name
-    )))
 }
 
 fn check_owner(

@@ -34,6 +34,33 @@ pub fn is_own(volume: &VolumeSpec, labels: &BTreeMap<String, String>, granted: G
         && is_same_path(&key(labels), &key(&volume.labels))
 }
 
+/// Checks that an external volume does not belong to another deployment, unless host access was
+/// granted.
+///
+/// # Errors
+///
+/// [`RuntimeError::Denied`] with its owner, or [`RuntimeError::VolumeNotOwned`] for the copy of a
+/// bind.
+pub fn check_external(
+    spec: &VolumeSpec,
+    labels: &BTreeMap<String, String>,
+    granted: Granted,
+) -> Result<(), RuntimeError> {
+    if labels.contains_key(BIND_LABEL) {
+        return Err(RuntimeError::VolumeNotOwned(spec.engine_name.clone()));
+    }
+
+    let owner = labels.get(DEPLOYMENT_LABEL);
+    if granted.host || owner.is_none() || owner == spec.labels.get(DEPLOYMENT_LABEL) {
+        return Ok(());
+    }
+    let owner = owner.map_or("", String::as_str);
+    Err(RuntimeError::Denied(format!(
+        "volume \"{}\" belongs to deployment \"{owner}\"; using it requires the right \"host\"",
+        spec.engine_name
+    )))
+}
+
 /// Checks the driver and options of the `existing` volume, which Docker keeps when they leave the
 /// compose file. A volume that an operator has prepared for the deployment needs no right.
 ///
