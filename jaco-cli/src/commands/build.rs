@@ -312,6 +312,12 @@ async fn build_on_node(
     node: &str,
     files: BuildContext,
 ) -> Result<String, Failure> {
+    if options.exports_cache() {
+        context
+            .printer
+            .note("notice: `cache_to` has no effect on a node, which keeps its own cache");
+    }
+
     let request = NodeBuild {
         node: NodeName::new(node),
         deployment: deployment.clone(),
