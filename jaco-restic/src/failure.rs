@@ -33,7 +33,7 @@ pub(crate) fn shown(path: &Path) -> String {
     format!("{:.200}", format!("{path:?}"))
 }
 
-/// The result of a system call.
+/// Adds context to an IO error.
 pub(crate) trait IoContext<T> {
     /// Describes a failure as `cannot <action> <path>`.
     fn or_cannot(self, action: &str, path: &Path) -> JobResult<T>;

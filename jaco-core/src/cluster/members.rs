@@ -152,9 +152,10 @@ fn has_recent_answer(status: &ConsensusStatus, id: MemberId) -> bool {
     })
 }
 
-/// Returns the members, in which a voter counts as reachable only if it has the whole log. It has
-/// then answered after the command that shrinks the set of voters, while any timeout would miss a
-/// voter that failed just before.
+/// Returns the members, and marks each voter that lacks part of the log as unreachable.
+///
+/// The log ends with the command that shrinks the set of voters, so a voter that has all of it was
+/// alive after that command. A timeout would miss a voter that failed just before it.
 fn with_confirmed_voters(
     status: &ConsensusStatus,
     members: &[MemberStanding],

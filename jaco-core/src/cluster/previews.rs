@@ -82,7 +82,8 @@ pub(crate) fn terms(parent: &DeploymentSpec) -> Option<String> {
     Some(sha256_hex(serde_json::json!(rules).to_string().as_bytes()))
 }
 
-/// Returns true if a route is not public. A pull request could drop its protection.
+/// Returns true if the parent protects any route. Its previews then need a login, because a pull
+/// request could remove that protection.
 pub(crate) fn needs_login(parent: &DeploymentSpec) -> bool {
     let mut rules = parent.routes.iter().map(|route| &route.rules);
 

@@ -104,8 +104,8 @@ pub(crate) struct SourceDrift {
     pub(crate) at: Timestamp,
 }
 
-/// The part of an apply that updates the record. With two log entries, a new leader could apply
-/// files again that were rolled back in between.
+/// The update of a source's record, which is in the same log entry as its apply. If the leader
+/// failed between two entries, the next one would apply the files again, even after a rollback.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct SourceApply {
     pub(crate) step: u64,

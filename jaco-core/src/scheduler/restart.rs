@@ -14,7 +14,8 @@ pub const RESTART_BUDGET: u32 = 3;
 /// The delays between restarts, after an immediate first one.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
-/// The additional time for a container that has never been healthy, which may only start slowly.
+/// The additional time before the restart of a container that has never been healthy. It may still
+/// be starting.
 const STARTUP_GRACE: Backoff = Backoff::new(Duration::from_secs(60), Duration::from_secs(600));
 
 /// Returns the new generation if a restart is due.

@@ -134,8 +134,8 @@ fn follows_tag(image: &str, service: &StarterService<'_>) -> bool {
         && !matches!(pull_policy, Some("never" | "build"))
 }
 
-/// Returns true for a service with a health check, and without volumes or labels for hooks,
-/// scopes or the like.
+/// Returns true if a service has a health check, has no volumes, and turns on no Watchtower label
+/// other than `enable`.
 fn is_plain(service: &StarterService<'_>) -> bool {
     service.node.get("healthcheck").is_some()
         && service.node.items("volumes").is_empty()

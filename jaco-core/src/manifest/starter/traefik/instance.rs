@@ -262,7 +262,7 @@ fn is_known(key: &str) -> bool {
     let [group, name, option] = [(); 3].map(|()| parts.next().unwrap_or_default());
     let is_in = |known: &[&str]| {
         known.iter().any(|known| match option.strip_prefix(known) {
-            // The options below this one are listed one by one.
+            // `http.tls` does not cover its nested options, which have their own entries.
             Some(rest) if *known == "http.tls" => rest.is_empty(),
             Some(rest) => rest.is_empty() || rest.starts_with('.'),
             None => false,
