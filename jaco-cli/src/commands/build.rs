@@ -312,10 +312,8 @@ async fn build_on_node(
     node: &str,
     files: BuildContext,
 ) -> Result<String, Failure> {
-    if options.exports_cache() {
-        context
-            .printer
-            .note("notice: `cache_to` has no effect on a node, which keeps its own cache");
+    if let Some(notice) = options.notice_for_node() {
+        context.printer.note(&format!("notice: {notice}"));
     }
 
     let request = NodeBuild {

@@ -124,6 +124,12 @@ impl BuildOptions {
         options.flags()
     }
 
+    /// Returns a notice about the options that [`Self::for_node`] drops.
+    pub fn notice_for_node(&self) -> Option<&'static str> {
+        self.exports_cache()
+            .then_some("`cache_to` has no effect on a node, which keeps its own cache")
+    }
+
     /// Drops the exports of the cache, which the builder of a node cannot make.
     #[must_use]
     pub fn for_node(mut self) -> Self {

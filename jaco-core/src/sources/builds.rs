@@ -27,6 +27,8 @@ pub(crate) struct CommitBuild {
     pub(crate) unchanged: Option<BuiltImage>,
     dockerfile: Vec<u8>,
     pulls: bool,
+    /// The notice about options that have no effect on a node.
+    pub(crate) notice: Option<&'static str>,
 }
 
 /// The facts that all builds of a commit share.
@@ -124,6 +126,7 @@ impl BuildSite {
             unchanged: None,
             dockerfile,
             pulls: build.pull,
+            notice: BuildOptions::of(service, self.architecture.as_slice()).notice_for_node(),
         };
         if let Some(last) = self.built.get(&build.service)
             && planned.request.options.allows_reuse()

@@ -264,6 +264,8 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
             return Err(Error::invalid("source", message));
         }
 
+        let ignored = self.builds.iter().find_map(|build| build.notice);
+        resolved.notices.extend(ignored.map(str::to_owned));
         if !self.values.is_empty() {
             resolved
                 .notices
