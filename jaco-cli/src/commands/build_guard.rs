@@ -36,7 +36,7 @@ impl<'a> BuildGuard<'a> {
         }))
     }
 
-    /// Fails after a rollback, a stop, a delete, another deploy or a change of the stored variables.
+    /// Fails after a rollback, a stop, a delete, another deploy or a change of a stored variable.
     pub(super) async fn check(&self, context: &Context) -> Result<(), Failure> {
         if let Some((owner, values)) = &self.project.stored
             && stored_variables(context, owner, true).await?.into_values() != *values

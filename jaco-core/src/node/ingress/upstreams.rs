@@ -86,8 +86,8 @@ impl<'a> DeploymentUpstreams<'a> {
         Arc::new(upstreams)
     }
 
-    /// Returns the replicas that served when their nodes became unreachable. They may still work, since
-    /// a slow disk can silence a daemon, so the ingress tries them if a service has no others.
+    /// Returns the replicas that served when their nodes became unreachable. A slow disk can also
+    /// silence a daemon, so the ingress tries them if a service has no others.
     pub(super) fn on_silent_nodes(
         &self,
         frontend: Frontend<'_>,
