@@ -26,7 +26,7 @@ use super::node::{Node, NodeStatus};
 use super::outcome::Outcome;
 use super::replica::Replica;
 use super::token::{JoinToken, OperatorToken};
-use super::volume_copies::VolumeCopies;
+use super::volume_copies::{SnapshotStore, VolumeCopies};
 use super::volumes::VolumeNodes;
 use crate::access::rights::Rights;
 use crate::codec::file_keys::FileKey;
@@ -401,7 +401,7 @@ impl ClusterState {
         seen.volumes = filter_keys(&seen.volumes, |name| rights.covers(name));
         let copies = &self.volume_copies;
         seen.volume_copies = VolumeCopies {
-            store: None,
+            store: copies.store.as_ref().map(|_| SnapshotStore::concealed()),
             records: filter_keys(&copies.records, |name| rights.covers(name)),
             transfers: filter_keys(&copies.transfers, |id| {
                 rights.covers(&copies.transfers[id].deployment)

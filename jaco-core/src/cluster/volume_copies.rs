@@ -291,6 +291,19 @@ impl CopyRecord {
 }
 
 impl SnapshotStore {
+    /// Returns the store that a limited token sees, which shows only that the cluster has one.
+    pub(super) fn concealed() -> Self {
+        Self {
+            destination: Destination::Directory(String::new()),
+            password_sealed: String::new(),
+        }
+    }
+
+    /// Returns the destination as text, unless the reader may not see it.
+    pub(crate) fn location(&self) -> Option<String> {
+        (*self != Self::concealed()).then(|| self.destination.to_string())
+    }
+
     /// Validates a destination, and the password of an existing store if one is given.
     ///
     /// # Errors

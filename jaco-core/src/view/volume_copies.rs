@@ -14,7 +14,8 @@ use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::lost_volumes;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{
-    Arrival, CopyKind, CopyRecord, FormerCopy, TransferKind, TransferStage, VolumeSnapshot,
+    Arrival, CopyKind, CopyRecord, FormerCopy, SnapshotStore, TransferKind, TransferStage,
+    VolumeSnapshot,
 };
 use crate::id::{DeploymentName, NodeName};
 use crate::time::{Timestamp, format_duration};
@@ -172,7 +173,7 @@ pub fn status(state: &ClusterState, only: Option<&DeploymentName>) -> CopyStatus
     let shown: Vec<_> = shown.collect();
     let store = state.volume_copies.store.as_ref();
     CopyStatus {
-        store: store.map(|it| it.destination.to_string()),
+        store: store.and_then(SnapshotStore::location),
         volumes: shown.iter().flat_map(|it| rows(state, it)).collect(),
         notices: shown
             .iter()

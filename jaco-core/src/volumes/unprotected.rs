@@ -125,7 +125,7 @@ pub fn unprotected(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Unprotect
             }
         });
 
-    let unstored = store_obstacle(state, spec).map(|(reason, advice)| UnprotectedData {
+    let unstored = store_obstacle(state).map(|(reason, advice)| UnprotectedData {
         name: deployment.to_string(),
         problem: format!("no volume of {deployment} is backed up, because {reason}"),
         advice: advice.to_owned(),
@@ -152,18 +152,8 @@ fn asks_for_backups(state: &ClusterState, spec: &DeploymentSpec) -> bool {
 }
 
 /// Returns the reason why no backup can be stored, and the advice.
-fn store_obstacle(
-    state: &ClusterState,
-    spec: &DeploymentSpec,
-) -> Option<(&'static str, &'static str)> {
-    // The state that a limited token sees has no store, but a backup shows that there is one.
-    let mut records = state
-        .volume_copies
-        .records
-        .get(&spec.name)
-        .into_iter()
-        .flatten();
-    if state.volume_copies.store.is_none() && records.all(|(_, record)| record.backup.is_none()) {
+fn store_obstacle(state: &ClusterState) -> Option<(&'static str, &'static str)> {
+    if state.volume_copies.store.is_none() {
         return Some(("there is no store", "set one with `jaco backup store`"));
     }
 

@@ -1,7 +1,9 @@
 //! The verdict on a deployment, and its agreement with doctor, notifications and waiting clients.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use jaco_core::access::{Rights, Role};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::restored;
 use jaco_core::cluster::deployment::Cause;
@@ -15,13 +17,13 @@ use jaco_core::view::verdict::{
     ChangeState, ConditionKind, DataProtection, Headline, Severity, Verdict,
 };
 use jaco_core::view::waiting::{RevisionOutcome, RevisionWait};
-use jaco_core::view::{deployment, rollout, stopping};
+use jaco_core::view::{deployment, rollout, stopping, volume_copies};
 use jaco_core::volumes::presence::{Presence, VolumeLedger};
 use jaco_testkit::builders::{Cluster, new_node, seen};
 use proptest::prelude::*;
 
-use crate::support::shop;
 use crate::support::updates::{act, deployed, end_hook, hooks, run, run_nodes, serving, update};
+use crate::support::{copies, shop};
 
 const WEB: &str = "services: {web: {image: 'app:TAG'}}";
 const MIGRATING: &str = "services: {web: {image: 'app:TAG', pre_start: [{command: migrate}]}}";
@@ -323,6 +325,23 @@ fn backup_without_a_store_is_no_protection() {
 
     assert_eq!(verdict(&cluster).data, DataProtection::AtRisk);
     assert!(first_finding(&cluster).1.ends_with("there is no store"));
+}
+
+#[test]
+fn limited_token_learns_only_that_there_is_a_store() {
+    let mut cluster = deployed("backup: '30 3 * * *'", WITH_DATA);
+    let rights = Rights {
+        deployments: Some(["shop".into()].into()),
+        ..Rights::of(Role::Read)
+    };
+    let seen = |cluster: &Cluster| {
+        volume_copies::status(&Arc::new(cluster.state.clone()).visible_to(&rights), None)
+    };
+    assert!(seen(&cluster).notices[0].contains("there is no store"));
+
+    copies::set_store(&mut cluster);
+    assert!(seen(&cluster).notices.is_empty());
+    assert_eq!(seen(&cluster).store, None);
 }
 
 #[test]
