@@ -57,6 +57,12 @@ for path in /mnt/* /tmp; do
     echo $line >>$path
 done
 """
+# The first write turns the copy of a bind into data, so each kind of write must come first at times.
+FIRST_WRITES = {
+    "file": WRITE,
+    "folder": "\nfor path in /mnt/*; do [ -f $path ] || mkdir $path/$line; done\n",
+    "mode": "\nchmod g+w /mnt/*\n",
+}
 
 
 @dataclass
@@ -74,6 +80,7 @@ class Plan:
     services: list[Service]
     # Each step has the name of the service that it applies to.
     steps: list[tuple[str, str]]
+    first_write: str
 
 
 def generate(seed: int) -> Plan:
@@ -94,7 +101,8 @@ def generate(seed: int) -> Plan:
     steps = dice.sample(["crash", "restart", "replace", "update", "stop", "reboot"], 2)
     if dice.random() < 0.25:
         steps.insert(0, "move in")
-    return Plan(user, services, [(step, dice.choice(services).name) for step in steps])
+    targeted = [(step, dice.choice(services).name) for step in steps]
+    return Plan(user, services, targeted, dice.choice(list(FIRST_WRITES)))
 
 
 def create_files(project: Project, plan: Plan) -> None:
@@ -187,7 +195,7 @@ class Trial:
             if "--move-in" not in str(refusal):
                 raise
             self.subject.move_in()
-        self.write_and_compare()
+        self.write_and_compare(FIRST_WRITES[self.plan.first_write])
 
         while self.remaining and self.remaining[0][0] != "reboot":
             self.take_step()
@@ -222,11 +230,11 @@ class Trial:
                     project.stop(name)
                     project.start(name)
 
-        self.write_and_compare()
+        self.write_and_compare(WRITE)
 
-    def write_and_compare(self) -> None:
+    def write_and_compare(self, write: str) -> None:
         for service in self.plan.services:
-            script = f"line=line-{service.name}-{len(self.remaining)}{WRITE}{LIST}"
+            script = f"line=line-{service.name}-{len(self.remaining)}{write}{LIST}"
             expected, found = (
                 set(poll(partial(project.container, service.name)).shell(script).splitlines())
                 for project in self.projects
