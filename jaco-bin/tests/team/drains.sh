@@ -63,7 +63,7 @@ store_stays_if_its_password_cannot_be_saved() {
     stores=$(dirname "$DOCKER_CONFIG")
     jaco backup store "$stores/old" >/dev/null
 
-    fails 'cannot write' jaco backup store "$stores/new" --new --save-password /missing/password
+    fails 'write /missing' jaco backup store "$stores/new" --new --save-password /missing/password
     prints "$stores/old" jaco backup status
 }
 
