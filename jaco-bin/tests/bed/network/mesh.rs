@@ -172,7 +172,7 @@ fn is_clean(host: &Host) -> bool {
 fn forwarded_addresses(host: &Host) -> Vec<String> {
     table(host)
         .lines()
-        .filter(|rule| rule.contains(" dnat ip to "))
+        .filter(|rule| rule.contains("former address ") && rule.contains(" dnat ip to "))
         .filter_map(|rule| rule.split_once("ip daddr ")?.1.split(' ').next())
         .map(str::to_owned)
         .collect()
