@@ -73,13 +73,7 @@ impl JsonCall {
             return Err(serde::de::Error::duplicate_field("name"));
         }
 
-        for value in fields.values_mut().filter(|value| value.is_f64()) {
-            // JSON Schema counts 7.0 as an integer, and serde does not.
-            if let Some(Ok(integer)) = value.as_f64().map(|float| float.to_string().parse::<u64>())
-            {
-                *value = integer.into();
-            }
-        }
+        fields.values_mut().for_each(convert_whole_numbers);
         (self.encode)(Value::Object(fields))
     }
 
@@ -114,6 +108,21 @@ impl JsonCall {
 
     pub(crate) fn summary(&self) -> &'static str {
         self.attributes.split('"').nth(1).unwrap_or_default().trim()
+    }
+}
+
+/// Turns 7.0 into 7 at any depth. JSON Schema counts both as integers, and serde does not.
+fn convert_whole_numbers(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(convert_whole_numbers),
+        Value::Object(fields) => fields.values_mut().for_each(convert_whole_numbers),
+        Value::Number(number) if number.is_f64() => {
+            let text = number.as_f64().unwrap_or_default().to_string();
+            if let Ok(integer) = text.parse::<u64>() {
+                *number = integer.into();
+            }
+        }
+        _ => {}
     }
 }
 
