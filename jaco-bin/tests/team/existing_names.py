@@ -1,5 +1,6 @@
 """Turns half of the generated names into existing ones, so that real responses are checked too."""
 
+import os
 from typing import Any
 
 import schemathesis  # type: ignore[import-not-found]
@@ -30,6 +31,10 @@ def before_call(context: Any, case: Any, kwargs: Any) -> None:
     for field, name in EXISTING.items():
         if isinstance(case.body.get(field), str) and len(case.body[field]) % 2 == 0:
             case.body[field] = name
+
+    # The engine would look for any other image on Docker Hub.
+    if isinstance(case.body.get("image"), str):
+        case.body["image"] = f"{os.environ['REGISTRY']}/sleep:1"
 
     kind = case.body.get("kind")
     if isinstance(kind, str) and isinstance(case.body.get("name", ""), str):
