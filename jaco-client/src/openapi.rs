@@ -16,7 +16,7 @@ const FAILURES: [(u16, &str); 10] = [
     (403, "The token lacks a right, or is an admin's."),
     (404, "The request names something that does not exist."),
     (409, "The state of the cluster does not allow this now."),
-    (422, "A value of the request is invalid."),
+    (422, "A value is invalid, or an image cannot be pulled."),
     (429, "A limit has been reached."),
     (500, "The daemon or an engine has failed."),
     (503, "The cluster has no leader, or the outcome is unknown."),
@@ -25,6 +25,11 @@ const FAILURES: [(u16, &str); 10] = [
 
 /// Returns the HTTP status of an error.
 pub fn http_status(code: ErrorCode) -> u16 {
+    // Its gRPC status is `Internal`, but the daemon has not failed.
+    if code == ErrorCode::ImagePullFailed {
+        return 422;
+    }
+
     match code.rpc_status() {
         RpcStatus::Unauthenticated => 401,
         RpcStatus::PermissionDenied => 403,
@@ -124,4 +129,15 @@ fn request(call: &JsonCall) -> Schema {
         }
     }
     schema
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn image_that_cannot_be_pulled_is_no_server_error() {
+        assert_eq!(http_status(ErrorCode::ImagePullFailed), 422);
+        assert_eq!(http_status(ErrorCode::DockerError), 500);
+    }
 }
