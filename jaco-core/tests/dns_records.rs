@@ -10,7 +10,7 @@ use jaco_core::cluster::floating::{FloatingOffer, FloatingStep};
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::node_findings::NodeFinding;
 use jaco_core::cluster::{Command, precheck};
-use jaco_core::dns_records::RecordSetKind::{self, A, Aaaa, Alias, Mx};
+use jaco_core::dns_records::RecordSetKind::{self, A, Aaaa, Alias, Mx, Ns};
 use jaco_core::dns_records::{
     DnsAction, DnsNameState, DomainSurvey, RecordSet, ZoneAddresses, ZoneFollower, ZoneGoal,
     ZonePlan,
@@ -309,6 +309,35 @@ fn foreign_addresses_stay_until_adopted_and_aliases_always() {
 
         site.steer(DnsAction::Adopt(NAME.into(), None));
         assert_eq!(site.values(A), adopted);
+    }
+}
+
+#[test]
+fn name_at_or_below_a_delegation_is_not_managed() {
+    let route = ROUTE.replace(NAME, "shop.eu.example.com");
+
+    for (delegated, expected) in [
+        ("shop.eu.example.com", DnsNameState::Alias),
+        ("eu.example.com", DnsNameState::Alias),
+        ("u.example.com", DnsNameState::Managed),
+        ("example.com", DnsNameState::Managed),
+    ] {
+        let mut site = Site::unmanaged();
+        shop::apply(&mut site.cluster, &route, COMPOSE).unwrap();
+        shop::converge(&mut site.cluster, |_| {});
+        site.records
+            .push(RecordSet::new(delegated, Ns, 3_600, ["ns.other.test."]));
+        site.manage();
+
+        let rows = site.list().zones.remove(0).names;
+        let row = rows
+            .iter()
+            .find(|row| row.name.as_str() == "shop.eu.example.com");
+        assert_eq!(row.unwrap().state, expected, "{delegated}");
+
+        let state = &site.cluster.state;
+        let goals = ZoneFollower::default().due(state, &BTreeSet::new(), site.cluster.now);
+        assert!(goals[0].names_to_read().contains("eu.example.com"));
     }
 }
 

@@ -32,10 +32,13 @@ impl ZoneGoal {
 
     /// Returns the names whose records a plan needs.
     pub fn names_to_read(&self) -> BTreeSet<String> {
-        self.kept
-            .union(&self.expired)
+        let names = self.kept.union(&self.expired);
+        let delegations = names.clone().flat_map(|name| self.delegation_points(name));
+
+        names
             .flat_map(|name| self.wildcards_above(name).into_iter().chain([name.clone()]))
             .flat_map(|name| [name.to_string(), self.mark_name(&name)])
+            .chain(delegations)
             .collect()
     }
 
@@ -74,6 +77,19 @@ impl ZoneGoal {
             .map(|(position, _)| &name[position..])
             .filter(|suffix| suffix.len() > self.zone.as_str().len())
             .map(|suffix| Domain::new(format!("*{suffix}")))
+            .collect()
+    }
+
+    /// Returns the names at which NS records would delegate `name`: itself and its parents. The NS
+    /// records at the top of the zone name the zone's own servers.
+    pub(super) fn delegation_points(&self, name: &Domain) -> Vec<String> {
+        let name = name.as_str();
+
+        name.match_indices('.')
+            .map(|(position, _)| &name[position + 1..])
+            .chain([name])
+            .filter(|point| point.len() > self.zone.as_str().len())
+            .map(str::to_owned)
             .collect()
     }
 

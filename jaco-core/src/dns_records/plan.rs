@@ -261,13 +261,18 @@ impl NameRecords {
             RecordSet::new(name, kind, ttl, parts.flat_map(|set| &set.values))
         };
 
+        let points = goal.delegation_points(name);
+        let is_alias = found.iter().any(|set| match set.kind {
+            RecordSetKind::Alias => set.name == name.as_str(),
+            RecordSetKind::Ns => points.contains(&set.name),
+            _ => false,
+        });
+
         Self {
             mark: merged(&goal.mark_name(name), RecordSetKind::Txt),
             ipv4: merged(name.as_str(), RecordSetKind::A),
             ipv6: merged(name.as_str(), RecordSetKind::Aaaa),
-            is_alias: found
-                .iter()
-                .any(|set| set.kind == RecordSetKind::Alias && set.name == name.as_str()),
+            is_alias,
         }
     }
 

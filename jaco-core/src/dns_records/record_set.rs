@@ -13,14 +13,23 @@ pub enum RecordSetKind {
     Alias,
     /// It is never changed, and only its presence matters.
     Mx,
+    /// Below the top of a zone, it delegates its name and all names below. It is never changed.
+    Ns,
 }
 
 impl RecordSetKind {
     /// Parses the name of a type, such as `AAAA`. Returns `None` for an unrelated one.
     pub fn parse(name: &str) -> Option<Self> {
-        [Self::A, Self::Aaaa, Self::Txt, Self::Alias, Self::Mx]
-            .into_iter()
-            .find(|kind| kind.as_str().eq_ignore_ascii_case(name))
+        [
+            Self::A,
+            Self::Aaaa,
+            Self::Txt,
+            Self::Alias,
+            Self::Mx,
+            Self::Ns,
+        ]
+        .into_iter()
+        .find(|kind| kind.as_str().eq_ignore_ascii_case(name))
     }
 
     /// Returns the name of the type.
@@ -31,6 +40,7 @@ impl RecordSetKind {
             Self::Txt => "TXT",
             Self::Alias => "CNAME",
             Self::Mx => "MX",
+            Self::Ns => "NS",
         }
     }
 }

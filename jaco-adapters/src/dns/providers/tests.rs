@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use jaco_core::dns_records::RecordSetKind::{A, Aaaa, Alias, Mx, Txt};
+use jaco_core::dns_records::RecordSetKind::{A, Aaaa, Alias, Mx, Ns, Txt};
 use jaco_core::dns_records::{RecordSet, RecordSetChange};
 use jaco_core::ports::DnsProvider;
 use jaco_core::time::Timestamp;
@@ -431,10 +431,14 @@ async fn route53_replaces_a_set_in_one_batch() {
 async fn hook_lists_and_sets_records() {
     let hook = |script| DnsHook(["/bin/sh", "-c", script, "hook"].map(str::to_owned).into());
 
-    let lists = hook(r#"[ "$*" = "list example.com." ] && printf 'NS a\n\nAAAA 2001:db8::1\n'"#);
+    let lists =
+        hook(r#"[ "$*" = "list example.com." ] && printf 'SRV a\nNS b\n\nAAAA 2001:db8::1\n'"#);
     assert_eq!(
         listing(&lists).await.unwrap(),
-        [RecordSet::new(APEX, Aaaa, 0, ["2001:db8::1"])]
+        [
+            RecordSet::new(APEX, Ns, 0, ["b"]),
+            RecordSet::new(APEX, Aaaa, 0, ["2001:db8::1"])
+        ]
     );
     assert_eq!(listing(&hook("echo 192.0.2.1")).await, None);
     assert_eq!(
