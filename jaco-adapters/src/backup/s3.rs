@@ -25,6 +25,7 @@ use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 
 use crate::transport::web;
+use crate::transport::xml::XmlElement;
 
 /// Timeout for connecting, and for a request without a body.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,6 +46,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// signed.
 const CONTENT_MD5: &str = "content-md5";
 
+const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 const RANGE: &str = "range";
 const BUCKET_REGION: &str = "x-amz-bucket-region";
 /// Maximum length of a server's explanation, in characters.
@@ -139,10 +141,7 @@ impl ObjectStore {
         let region = region.filter(|region| region != self.bucket.region());
 
         let text = text(answer).await.unwrap_or_default();
-        // A 404 without a code is from a proxy, and proves nothing about the object.
-        if status == StatusCode::NOT_FOUND
-            && element(&text, "Code").is_some_and(|code| code != "NoSuchBucket")
-        {
+        if status == StatusCode::NOT_FOUND && is_missing_object(&text) {
             return Err(BackupStoreError::NotFound);
         }
         Err(BackupStoreError::Http {
@@ -327,18 +326,25 @@ impl RepositoryFiles for ObjectStore {
     }
 }
 
-/// Returns the text of the first XML element with this name.
-fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
-    Some(rest.split_once(&format!("</{name}>"))?.0)
+/// Returns true if the body of a 404 is about the object. One without a code is from a proxy, and
+/// proves nothing.
+fn is_missing_object(xml: &str) -> bool {
+    let root = XmlElement::parse(xml);
+    let code = root.as_ref().and_then(|root| root.text_of("Code"));
+
+    code.is_some_and(|code| code != "NoSuchBucket")
 }
 
 /// Returns the code of an error with its message, which distinguishes a wrong clock from a wrong
 /// key. `region` is that of the bucket, if it is not the configured one.
 fn explanation(xml: &str, region: Option<&str>) -> Option<String> {
+    let root = XmlElement::parse(xml);
+    let code = root.as_ref().and_then(|root| root.text_of("Code"));
+    let message = root.as_ref().and_then(|root| root.text_of("Message"));
+
     // Some servers quote the request, whose signature is a credential.
-    let message = element(xml, "Message").filter(|message| !message.contains("X-Amz-Signature="));
-    let parts: Vec<&str> = element(xml, "Code").into_iter().chain(message).collect();
+    let message = message.filter(|message| !message.contains("X-Amz-Signature="));
+    let parts: Vec<&str> = code.into_iter().chain(message).collect();
 
     let text = parts.join(": ");
     let text = text.chars().filter(|letter| !letter.is_control());
@@ -351,11 +357,12 @@ fn explanation(xml: &str, region: Option<&str>) -> Option<String> {
 
 /// Parses one page of an object listing.
 fn parse_list(text: &str) -> Result<ListObjectsV2Response, BackupStoreError> {
-    // Google Cloud Storage uses a different XML namespace.
-    let text = text.replace(
-        "http://doc.s3.amazonaws.com/2006-03-01",
-        "http://s3.amazonaws.com/doc/2006-03-01/",
-    );
+    // The parser requires Amazon's namespace. Google Cloud Storage has another, some servers none.
+    let root = format!("<ListBucketResult xmlns=\"{NAMESPACE}\">");
+    let text = text
+        .replace("http://doc.s3.amazonaws.com/2006-03-01", NAMESPACE)
+        .replacen("<ListBucketResult>", &root, 1);
+
     ListObjectsV2::parse_response(&text)
         .map_err(|error| BackupStoreError::InvalidList(error.to_string()))
 }
@@ -400,6 +407,23 @@ mod tests {
 
         let quoted = xml.replace("expired", "X-Amz-Signature=1");
         assert_eq!(explanation(&quoted, None).unwrap(), "AccessDenied");
+    }
+
+    #[test]
+    fn only_an_error_of_the_store_proves_a_missing_object() {
+        let xml = "<?xml version='1.0'?>\n<Error xmlns='urn:a'><Code>NoSuchKey</Code></Error>";
+
+        assert!(is_missing_object(xml));
+        assert!(!is_missing_object(&xml.replace("Key", "Bucket")));
+        assert!(!is_missing_object("<html><h1>Not Found</h1></html>"));
+    }
+
+    #[test]
+    fn parses_a_listing_without_a_namespace() {
+        let text = "<ListBucketResult><IsTruncated>false</IsTruncated>\
+                    <Contents><Key>state-1</Key></Contents></ListBucketResult>";
+
+        assert_eq!(parse_list(text).unwrap().contents[0].key, "state-1");
     }
 
     #[test]

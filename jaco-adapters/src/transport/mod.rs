@@ -1,5 +1,5 @@
 //! Code shared by several adapters: certificates, TLS, generated messages, listeners, histograms,
-//! netlink and an HTTP client.
+//! netlink, XML and an HTTP client.
 
 #[doc(hidden)]
 pub mod any_issuer;
@@ -17,6 +17,8 @@ pub(crate) mod links;
 pub(crate) mod listeners;
 pub mod otlp;
 pub(crate) mod web;
+#[cfg(target_os = "linux")]
+pub(crate) mod xml;
 
 pub(crate) use jaco_client::transport::{CHUNK_BYTES, Reply};
 pub use jaco_client::transport::{MAX_MESSAGE, connect, json, pki, proto, spans, tls};

@@ -16,6 +16,7 @@ use jaco_core::time::Timestamp;
 use super::failure::{refused, unreadable_listing};
 use super::rest;
 use crate::system::SystemClock;
+use crate::transport::xml::XmlElement;
 
 pub(super) const API: &str = "https://route53.amazonaws.com";
 
@@ -67,7 +68,9 @@ impl Route53 {
         if status.is_success() {
             return Ok(text);
         }
-        let message = elements(&text, "Message").next();
+
+        let root = XmlElement::parse(&text);
+        let message = root.as_ref().and_then(|root| root.text_of("Message"));
         Err(refused(status, message.unwrap_or_default()))
     }
 
@@ -119,15 +122,16 @@ impl DnsProvider for Route53 {
         let mut query = String::new();
 
         loop {
-            let page = self
+            let text = self
                 .send(Method::GET, &format!("rrset{query}"), String::new())
                 .await?;
-            for xml in elements(&page, "ResourceRecordSet") {
+            let page = XmlElement::parse(&text).ok_or_else(unreadable_listing)?;
+            for xml in page.all("ResourceRecordSet") {
                 sets.extend(record_set(xml)?);
             }
 
             let next = next_query(&page);
-            match elements(&page, "IsTruncated").next() {
+            match page.text_of("IsTruncated") {
                 Some("false") => return Ok(sets),
                 Some("true") if next != query => query = next,
                 _ => return Err(unreadable_listing()),
@@ -165,8 +169,8 @@ fn change_element(action: &str, set: &RecordSet) -> String {
 }
 
 /// Reads a `ResourceRecordSet`. Returns `None` for an unrelated type.
-fn record_set(xml: &str) -> Result<Option<RecordSet>, DnsProviderError> {
-    let field = |tag| elements(xml, tag).next().ok_or_else(unreadable_listing);
+fn record_set(xml: &XmlElement) -> Result<Option<RecordSet>, DnsProviderError> {
+    let field = |tag: &'static str| xml.text_of(tag).ok_or_else(unreadable_listing);
     let name = field("Name")?.replace("\\052", "*");
     let has_policy = ["AliasTarget", "SetIdentifier", "TrafficPolicyInstanceId"]
         .into_iter()
@@ -185,12 +189,12 @@ fn record_set(xml: &str) -> Result<Option<RecordSet>, DnsProviderError> {
         &name,
         kind,
         ttl,
-        elements(xml, "Value").map(unescaped),
+        xml.all("Value").into_iter().map(|value| &value.text),
     )))
 }
 
 /// Returns the query for the page after this one.
-fn next_query(page: &str) -> String {
+fn next_query(page: &XmlElement) -> String {
     let parameters = [
         ("identifier", "NextRecordIdentifier"),
         ("name", "NextRecordName"),
@@ -205,41 +209,10 @@ fn next_query(page: &str) -> String {
     };
 
     let pairs = parameters.into_iter().filter_map(|(key, tag)| {
-        let value: String = unescaped(elements(page, tag).next()?)
-            .bytes()
-            .map(encode)
-            .collect();
+        let value: String = page.text_of(tag)?.bytes().map(encode).collect();
         Some(format!("{key}={value}"))
     });
     format!("?{}", Vec::from_iter(pairs).join("&"))
-}
-
-/// Returns the content of each element with this tag. Below the root, the API uses no attributes.
-fn elements<'a>(mut xml: &'a str, tag: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    let start = format!("<{tag}>");
-    let end = format!("</{tag}>");
-
-    std::iter::from_fn(move || {
-        let (content, rest) = xml.split_once(&start)?.1.split_once(&end)?;
-        xml = rest;
-        Some(content)
-    })
-}
-
-fn unescaped(text: &str) -> String {
-    let entities = [
-        ("&quot;", "\""),
-        ("&#34;", "\""),
-        ("&apos;", "'"),
-        ("&lt;", "<"),
-        ("&gt;", ">"),
-        ("&amp;", "&"),
-    ];
-    entities
-        .into_iter()
-        .fold(text.to_owned(), |text, (entity, plain)| {
-            text.replace(entity, plain)
-        })
 }
 
 /// Formats a time like `20150830T123600Z`.

@@ -385,14 +385,18 @@ async fn hetzner_lists_creates_replaces_and_deletes_sets() {
 
 #[tokio::test]
 async fn route53_lists_pages_wildcards_and_aliases() {
-    let first = r"<ResourceRecordSets><ResourceRecordSet><Name>example.com.</Name><Type>A</Type>
+    let first = r"<?xml version='1.0'?>
+        <ListResourceRecordSetsResponse xmlns='https://route53.amazonaws.com/doc/2013-04-01/'>
+        <ResourceRecordSets><ResourceRecordSet><Name>example.com.</Name><Type>A</Type>
         <AliasTarget><DNSName>lb.test.</DNSName></AliasTarget></ResourceRecordSet>
         </ResourceRecordSets><IsTruncated>true</IsTruncated>
-        <NextRecordName>\052.example.com.</NextRecordName><NextRecordType>A</NextRecordType>";
-    let second = r"<ResourceRecordSets><ResourceRecordSet><Name>\052.example.com.</Name>
+        <NextRecordName>\052.example.com.</NextRecordName><NextRecordType>A</NextRecordType>
+        </ListResourceRecordSetsResponse>";
+    let second = r"<ListResourceRecordSetsResponse>
+        <ResourceRecordSets><ResourceRecordSet><Name>\052.example.com.</Name>
         <Type>TXT</Type><TTL>300</TTL><ResourceRecords><ResourceRecord><Value>&quot;v&quot;</Value>
         </ResourceRecord></ResourceRecords></ResourceRecordSet></ResourceRecordSets>
-        <IsTruncated>false</IsTruncated>";
+        <IsTruncated>false</IsTruncated></ListResourceRecordSetsResponse>";
     let start = "GET /2013-04-01/hostedzone/Z1/rrset";
     let next = "/2013-04-01/hostedzone/Z1/rrset?name=%5C052.example.com.&type=A";
     let mock = MockApi::start(&[
