@@ -5,11 +5,17 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::ports::Mailer;
 use jaco_core::ports::mailer::Mail;
+use lettre::address::Envelope;
 use lettre::message::header::ContentType;
 use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
+use tokio::time::{Instant, timeout_at};
 
 /// Timeout of each step of the SMTP exchange.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout of one email, including the separate copies after a rejection.
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(30);
+
+type SmtpTransport = AsyncSmtpTransport<Tokio1Executor>;
 
 /// An SMTP client that opens a new connection for each message, since messages are rare.
 pub struct SmtpMailer;
@@ -17,6 +23,15 @@ pub struct SmtpMailer;
 #[async_trait]
 impl Mailer for SmtpMailer {
     async fn send(&self, mail: Mail) -> Result<(), String> {
+        let rejections = self.send_to_accepted(mail).await?;
+        if rejections.is_empty() {
+            Ok(())
+        } else {
+            Err(rejections.join("; "))
+        }
+    }
+
+    async fn send_to_accepted(&self, mail: Mail) -> Result<Vec<String>, String> {
         deliver(mail).await.map_err(|error| error.to_string())
     }
 }
@@ -36,7 +51,60 @@ enum MailError {
     Smtp(#[from] lettre::transport::smtp::Error),
 }
 
-async fn deliver(mail: Mail) -> Result<(), MailError> {
+impl MailError {
+    /// Returns true for a reply of the server, unless it ends the session (421) or concerns the
+    /// login (53x). Repeated logins with a wrong password can lock the account.
+    fn may_concern_a_recipient(&self) -> bool {
+        let Self::Smtp(error) = self else {
+            return false;
+        };
+        error
+            .status()
+            .is_some_and(|code| !matches!(u16::from(code), 421 | 530..=539))
+    }
+}
+
+/// Sends an email, and returns the reason for each recipient that did not get it.
+async fn deliver(mail: Mail) -> Result<Vec<String>, MailError> {
+    let transport = transport_for(&mail)?;
+    let message = compose(mail)?;
+    let envelope = message.envelope();
+    let bytes = message.formatted();
+    let deadline = Instant::now() + TOTAL_TIMEOUT;
+
+    let failure = match submit(&transport, envelope, &bytes, deadline).await {
+        Ok(()) => return Ok(Vec::new()),
+        Err(error) if envelope.to().len() > 1 && error.may_concern_a_recipient() => error,
+        Err(error) => return Err(error),
+    };
+
+    // lettre aborts at the first rejected recipient, and its error does not identify that one.
+    let mut rejections = Vec::new();
+    for recipient in envelope.to() {
+        let single = Envelope::new(envelope.from().cloned(), vec![recipient.clone()])?;
+        if let Err(error) = submit(&transport, &single, &bytes, deadline).await {
+            rejections.push(format!("{recipient}: {error}"));
+        }
+    }
+
+    if rejections.len() == envelope.to().len() {
+        return Err(failure);
+    }
+    Ok(rejections)
+}
+
+async fn submit(
+    transport: &SmtpTransport,
+    envelope: &Envelope,
+    bytes: &[u8],
+    deadline: Instant,
+) -> Result<(), MailError> {
+    let sent = timeout_at(deadline, transport.send_raw(envelope, bytes)).await;
+    sent.map_err(|_| MailError::Timeout)??;
+    Ok(())
+}
+
+fn transport_for(mail: &Mail) -> Result<SmtpTransport, MailError> {
     let tls = if mail.needs_tls {
         "required"
     } else {
@@ -48,8 +116,12 @@ async fn deliver(mail: Mail) -> Result<(), MailError> {
     } else {
         format!("{}?tls={tls}", &*mail.server)
     };
-    let transport = AsyncSmtpTransport::<Tokio1Executor>::from_url(&server);
-    let transport = transport.map_err(|_| MailError::InvalidServer)?;
+
+    let builder = SmtpTransport::from_url(&server).map_err(|_| MailError::InvalidServer)?;
+    Ok(builder.timeout(Some(TIMEOUT)).build())
+}
+
+fn compose(mail: Mail) -> Result<Message, MailError> {
     let mailbox = |address: &String| {
         let parsed = address.parse();
         parsed.map_err(|_| MailError::InvalidAddress(address.clone()))
@@ -62,9 +134,5 @@ async fn deliver(mail: Mail) -> Result<(), MailError> {
     for address in &mail.to {
         message = message.to(mailbox(address)?);
     }
-    let message = message.body(mail.text)?;
-    let transport = transport.timeout(Some(TIMEOUT)).build();
-    let sent = tokio::time::timeout(TIMEOUT * 3, transport.send(message)).await;
-    sent.map_err(|_| MailError::Timeout)??;
-    Ok(())
+    Ok(message.body(mail.text)?)
 }

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::sync::mpsc::channel;
+use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
 use jaco_adapters::mail::SmtpMailer;
@@ -95,4 +95,70 @@ async fn password_is_not_leaked_or_sent_unencrypted() {
         let reason = SmtpMailer.send(mail(server.to_owned())).await.unwrap_err();
         assert!(!reason.is_empty());
     }
+}
+
+/// Starts a server that rejects recipients that contain `unknown`. Returns its URL, and the `RCPT`
+/// line of each delivery.
+fn rejecting_server(unknown: &'static str) -> (String, Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let (sender, delivered) = channel();
+
+    thread::spawn(move || {
+        for stream in listener.incoming() {
+            let stream = stream.unwrap();
+            let mut writer = &stream;
+            let mut recipients = Vec::new();
+            let mut is_text = false;
+            writer.write_all(b"220 hello\r\n").unwrap();
+
+            for line in BufReader::new(&stream).lines().map_while(Result::ok) {
+                let answer = if line == "." {
+                    is_text = false;
+                    for recipient in std::mem::take(&mut recipients) {
+                        sender.send(recipient).unwrap();
+                    }
+                    "250 taken\r\n"
+                } else if is_text {
+                    continue;
+                } else if line == "DATA" {
+                    is_text = true;
+                    "354 send the text\r\n"
+                } else if !line.starts_with("RCPT") {
+                    "250 well\r\n"
+                } else if line.contains(unknown) {
+                    "550 no such user\r\n"
+                } else {
+                    recipients.push(line);
+                    "250 well\r\n"
+                };
+                // The client may close the connection before the reply to QUIT.
+                let _ = writer.write_all(answer.as_bytes());
+            }
+        }
+    });
+    (format!("smtp://{address}/"), delivered)
+}
+
+#[tokio::test]
+async fn rejected_recipient_does_not_stop_the_others() {
+    for (unknown, other) in [("ops@", "boss@"), ("boss@", "ops@")] {
+        let (server, delivered) = rejecting_server(unknown);
+
+        let rejections = SmtpMailer.send_to_accepted(mail(server)).await.unwrap();
+
+        assert_eq!(rejections.len(), 1, "{rejections:?}");
+        assert!(rejections[0].starts_with(unknown), "{rejections:?}");
+        let delivered: Vec<String> = delivered.try_iter().collect();
+        assert_eq!(delivered, [format!("RCPT TO:<{other}a.example>")]);
+    }
+}
+
+#[tokio::test]
+async fn email_fails_if_every_recipient_is_rejected() {
+    let (server, _delivered) = rejecting_server("@");
+
+    let reason = SmtpMailer.send_to_accepted(mail(server)).await.unwrap_err();
+
+    assert!(reason.contains("no such user"), "{reason}");
 }

@@ -39,6 +39,8 @@ struct World {
 enum DeliveryFate {
     Taken,
     Refused,
+    /// The message reaches only some of its recipients.
+    Partial,
     /// The message arrives, but the leader fails before recording the delivery.
     Unrecorded,
 }
@@ -101,6 +103,11 @@ impl World {
                 DeliveryFate::Refused => {
                     let outcome = delivery.outcome(Err("timed out".to_owned()));
                     self.cluster.must(outcome);
+                }
+                DeliveryFate::Partial => {
+                    for command in delivery.partial_outcome("no such user") {
+                        self.cluster.must(command);
+                    }
                 }
                 DeliveryFate::Unrecorded => self.watch = Watch::default(),
             }
@@ -238,6 +245,23 @@ proptest! {
             prop_assert_eq!((incidents, known.any(|it| it.over_at.is_none())), (begun, is_open));
         }
     }
+}
+
+#[test]
+fn partial_delivery_is_visible_and_not_repeated() {
+    let mut world = World::new();
+
+    world.turn(2, false);
+    for _ in 0..300 {
+        world.check(DeliveryFate::Partial);
+    }
+
+    assert_eq!(
+        world.notified("chat"),
+        ["begun node_lost n2", "begun receiver_failing pager"]
+    );
+    let receiver = &world.cluster.state.notifications.receivers[&ReceiverName::new("chat")];
+    assert_eq!(receiver.failure.as_ref().unwrap().reason, "no such user");
 }
 
 #[test]

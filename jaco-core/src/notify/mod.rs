@@ -162,6 +162,19 @@ impl Delivery {
             refusal: sent.err().map(|reason| first_line(&reason)),
         }
     }
+
+    /// Returns the commands, in order, for an email that reached only some of its recipients. It
+    /// counts as delivered, since a retry would repeat it for those. The receiver shows the failure
+    /// until a message reaches all.
+    pub fn partial_outcome(self, reason: &str) -> [Command; 2] {
+        let failure = Command::Notified {
+            receiver: self.receiver.clone(),
+            of: self.of,
+            told: BTreeMap::new(),
+            refusal: Some(first_line(reason)),
+        };
+        [self.outcome(Ok(())), failure]
+    }
 }
 
 /// Truncates an error to its first line, since a server may respond with an entire page.

@@ -13,4 +13,14 @@ pub trait Mailer: Send + Sync + 'static {
     ///
     /// Returns a reason that never contains the password.
     async fn send(&self, mail: Mail) -> Result<(), String>;
+
+    /// Sends an email to the recipients that the server accepts. Returns a reason for each of the
+    /// others, with its address.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`Self::send`] does, if no recipient has been accepted.
+    async fn send_to_accepted(&self, mail: Mail) -> Result<Vec<String>, String> {
+        self.send(mail).await.map(|()| Vec::new())
+    }
 }

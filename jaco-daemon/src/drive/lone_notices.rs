@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::member::LocalMember;
 use crate::services::durable_file::DurableFile;
-use crate::services::notifier::Notifier;
+use crate::services::notifier::{DeliveryError, Notifier};
 use crate::supervisor::{LoopSpec, Reconciler, Wake, report_progress};
 
 /// The file in the data directory that holds the incident.
@@ -61,6 +61,11 @@ impl Reconciler for LoneNoticeLoop {
                 .await
             {
                 Ok(()) => file.update(|incident| incident.record_delivery(name))?,
+                // A retry would repeat the message for the recipients that have it.
+                Err(error @ DeliveryError::Partial(_)) => {
+                    tracing::warn!(subsystem = "cluster", %name, %error, "failed to notify");
+                    file.update(|incident| incident.record_delivery(name))?;
+                }
                 Err(error) => {
                     tracing::warn!(subsystem = "cluster", %name, %error, "failed to notify");
                     interval = RESYNC_INTERVAL;

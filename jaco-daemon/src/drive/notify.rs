@@ -11,7 +11,7 @@ use jaco_core::node::health::intervals::NOTIFY_INTERVAL;
 use jaco_core::notify::{Delivery, Watch, due};
 
 use crate::member::LocalMember;
-use crate::services::notifier::Notifier;
+use crate::services::notifier::{DeliveryError, Notifier};
 use crate::supervisor::{LoopSpec, Reconciler, TaskSet, Wake};
 
 pub(super) struct NotifyLoop {
@@ -73,13 +73,19 @@ async fn send(member: LocalMember, notifier: Arc<Notifier>, delivery: Delivery) 
     let receiver = &delivery.receiver;
     let address = &delivery.address_sealed;
     let body = delivery.body.clone();
-    let sent = notifier
-        .send(receiver, address, body)
-        .await
-        .map_err(|error| error.to_string());
-    if let Err(reason) = &sent {
-        tracing::warn!(subsystem = "cluster", %receiver, reason, "notification delivery failed");
-    }
+    let Err(error) = notifier.send(receiver, address, body).await else {
+        member.write_with_retry(delivery.outcome(Ok(()))).await;
+        return;
+    };
 
-    member.write_with_retry(delivery.outcome(sent)).await;
+    let reason = error.to_string();
+    tracing::warn!(subsystem = "cluster", %receiver, reason, "notification delivery failed");
+
+    if matches!(error, DeliveryError::Partial(_)) {
+        for command in delivery.partial_outcome(&reason) {
+            member.write_with_retry(command).await;
+        }
+    } else {
+        member.write_with_retry(delivery.outcome(Err(reason))).await;
+    }
 }

@@ -16,6 +16,9 @@ pub(crate) enum DeliveryError {
     InvalidAddress,
     #[error("{0}")]
     Rejected(String),
+    /// An email reached only some of its recipients.
+    #[error("not sent to {0}")]
+    Partial(String),
 }
 
 /// The transports for notifications.
@@ -37,12 +40,18 @@ impl Notifier {
             .sealer
             .open_text(&incidents::record(receiver), address_sealed)?;
 
-        let sent = if mail::is_mail(&address) {
-            let mail = mail::mail(&address, &message).ok_or(DeliveryError::InvalidAddress)?;
-            self.mailer.send(mail).await
+        if !mail::is_mail(&address) {
+            let reply = self.webhook.post(&address, message).await;
+            return notify::delivery_result(reply).map_err(DeliveryError::Rejected);
+        }
+
+        let mail = mail::mail(&address, &message).ok_or(DeliveryError::InvalidAddress)?;
+        let sent = self.mailer.send_to_accepted(mail).await;
+        let rejections = sent.map_err(DeliveryError::Rejected)?;
+        if rejections.is_empty() {
+            Ok(())
         } else {
-            notify::delivery_result(self.webhook.post(&address, message).await)
-        };
-        sent.map_err(DeliveryError::Rejected)
+            Err(DeliveryError::Partial(rejections.join("; ")))
+        }
     }
 }
