@@ -9,6 +9,7 @@
 //! | `check` | the check of an issued chain |
 //! | `renewal`, `expiry` | when to renew, and when to warn |
 //! | `retries` | brief failures |
+//! | `staging` | outages of the staging CA |
 //! | `dns` | DNS-01 challenges |
 //! | `import` | certificates that an operator provides |
 //! | `on_demand` | certificates for the hosts of a pattern |
@@ -25,6 +26,7 @@ mod preflight;
 pub(crate) mod refusal;
 mod renewal;
 pub mod retries;
+mod staging;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,6 +51,7 @@ pub use preflight::{
     probe_answer, probe_token, prober, retry_after, verdict,
 };
 pub use renewal::{RenewalAdvice, renew_at, renewal};
+pub use staging::StagingOutage;
 
 /// The former name of [`no_dns_record`].
 pub use no_dns_record as nowhere;
@@ -283,7 +286,9 @@ fn next(
         {
             None
         }
-        None if is_due(state, certificate, now) => Some(order(state, settings, zones, certificate)),
+        None if is_due(state, settings, certificate, now) => {
+            Some(order(state, settings, zones, certificate))
+        }
         None => renewal_info_action(certificate, now),
     }
 }
@@ -316,8 +321,18 @@ fn next_on_demand(
 }
 
 /// Returns true if a new certificate should be ordered.
-fn is_due(state: &ClusterState, certificate: &Certificate, now: Timestamp) -> bool {
-    let held = next_attempt_at(state, certificate).is_some_and(|at| at > now);
+fn is_due(
+    state: &ClusterState,
+    settings: &CertSettings,
+    certificate: &Certificate,
+    now: Timestamp,
+) -> bool {
+    // The back-off of the staging CA does not delay an order that skips staging.
+    let failure = certificate.failure.as_ref();
+    let is_lifted = settings.staging.is_none()
+        && failure.is_some_and(|failure| failure.environment == Environment::Staging);
+
+    let held = !is_lifted && next_attempt_at(state, certificate).is_some_and(|at| at > now);
     let renewal = &certificate.renewal;
     let served = certificate.served.as_ref();
     let wanted = served.is_none_or(|served| renew_at(served, renewal) <= now);

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::certs::{
-    CertAction, CertSettings, Leaf, PRODUCTION, Probed, STAGING, after_redirect, check, expiring,
-    is_conclusive, is_redirect_to_https, plan, probe_answer, renew_at, retries, retry_after,
-    verdict, wake,
+    CertAction, CertSettings, Leaf, PRODUCTION, Probed, STAGING, StagingOutage, after_redirect,
+    check, expiring, is_conclusive, is_redirect_to_https, plan, probe_answer, renew_at, retries,
+    retry_after, verdict, wake,
 };
 use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
@@ -170,6 +170,55 @@ fn staging_is_used_only_for_lets_encrypt() {
         assert_eq!(environment == Environment::Staging, staged);
         assert_eq!(account.contact, None);
     }
+}
+
+fn unavailable(now: Timestamp) -> Refusal {
+    Refusal {
+        retry_at: Some(now),
+        ..Refusal::new(Stage::Order, "cannot connect to the CA")
+    }
+}
+
+#[test]
+fn staging_is_skipped_only_while_it_is_down() {
+    let mut cluster = shop();
+    let now = cluster.now;
+    let mut outage = StagingOutage::default();
+
+    let invalid = Refusal::new(Stage::Validation, "wrong answer");
+    let limited = Refusal {
+        rate_limited: true,
+        ..unavailable(now)
+    };
+    assert!(!outage.record(Environment::Staging, &invalid, now));
+    assert!(!outage.record(Environment::Staging, &limited, now));
+    assert!(!outage.record(Environment::Prod, &unavailable(now), now));
+    assert_eq!(outage.settings(&settings(), now), settings());
+
+    assert!(outage.record(Environment::Staging, &unavailable(now), now));
+    issue(&mut cluster, &outage.settings(&settings(), now));
+    assert_eq!(events(&cluster, EventType::CertificateIssued), ["prod"]);
+    assert_eq!(outage.settings(&settings(), now + MINUTE * 10), settings());
+}
+
+#[test]
+fn staging_order_outlasts_only_a_brief_outage() {
+    let mut cluster = shop();
+    let action = planned(&cluster, &settings()).remove(0);
+    let command = answer(&cluster, &action).unwrap();
+    cluster.must(command);
+    let order = certificate(&cluster).order.clone().unwrap();
+    let refusal = unavailable(order.at);
+    let mut outage = StagingOutage::default();
+
+    assert!(!outage.record_poll(&order, &refusal, order.at + MINUTE));
+    cluster.now = order.at + MINUTE * 2;
+    assert!(outage.record_poll(&order, &refusal, cluster.now));
+
+    step(&mut cluster, 1, failed(Environment::Staging, None));
+    let skipping = outage.settings(&settings(), cluster.now);
+    issue(&mut cluster, &skipping);
+    assert_eq!(events(&cluster, EventType::CertificateIssued), ["prod"]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::certs::{
-    self, CertAction, Expiring, PROBE_PATH, dns, plan_with_zones, retries, wake,
+    self, CertAction, Expiring, PROBE_PATH, StagingOutage, dns, plan_with_zones, retries, wake,
 };
 use jaco_core::cluster::certs::{
     AccountKey, CertStep, Environment, Issued, Order, Stage, account_name, key_name,
@@ -20,6 +20,7 @@ use jaco_core::node::ingress::approval;
 use jaco_core::ports::certificate_authority::{Progress, Refusal};
 use jaco_core::ports::{CertificateAuthority, HostLookup, Measured, Meter, Sealer, WebProbe};
 use jaco_core::time::Timestamp;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::cert_demand;
@@ -55,7 +56,8 @@ impl Reconciler for CertLoop {
         warn_of_expiry(state, now, &mut self.warned);
 
         let zones = &self.issuer.records.zones;
-        for action in plan_with_zones(state, &self.settings, zones, self.tasks.busy(), now) {
+        let settings = self.issuer.outage.lock().settings(&self.settings, now);
+        for action in plan_with_zones(state, &settings, zones, self.tasks.busy(), now) {
             report_progress();
             let issuer = Arc::clone(&self.issuer);
             match action.domain().cloned() {
@@ -101,6 +103,7 @@ pub(super) struct CertIssuer {
     pub(super) web: Arc<dyn WebProbe>,
     pub(super) sealer: Arc<dyn Sealer>,
     pub(super) meter: Arc<dyn Meter>,
+    pub(super) outage: Mutex<StagingOutage>,
 }
 
 impl CertIssuer {
@@ -112,7 +115,9 @@ impl CertIssuer {
                 environment,
                 account,
             } => {
-                if let Err(refusal) = self.register(&account).await {
+                if let Err(refusal) = self.register(&account).await
+                    && !self.skips_staging(&domain, environment, &refusal)
+                {
                     self.fail(&domain, after, environment, refusal).await;
                 }
             }
@@ -128,6 +133,7 @@ impl CertIssuer {
                 }
                 match self.order(&domain, environment, &account).await {
                     Ok(step) => self.report(&domain, after, step).await,
+                    Err(refusal) if self.skips_staging(&domain, environment, &refusal) => {}
                     Err(refusal) => {
                         self.drop_unknown_account(&account, &refusal).await;
                         self.fail(&domain, after, environment, refusal).await;
@@ -146,6 +152,22 @@ impl CertIssuer {
             } => self.fetch_renewal_info(&domain, after, &issued).await,
             CertAction::Commit(command) => self.member.write(command).await,
         }
+    }
+
+    /// Returns true if the staging CA is down. The next plan then orders from production.
+    fn skips_staging(&self, domain: &Domain, environment: Environment, refusal: &Refusal) -> bool {
+        let now = self.member.clock.now();
+        let is_down = self.outage.lock().record(environment, refusal, now);
+        if is_down {
+            tracing::warn!(subsystem = "acme", %domain, %refusal, "skipped unavailable staging CA");
+        }
+        is_down
+    }
+
+    /// Returns true if a placed order should be replaced because the staging CA is down.
+    fn abandons_staging(&self, order: &Order, refusal: &Refusal) -> bool {
+        let now = self.member.clock.now();
+        self.outage.lock().record_poll(order, refusal, now)
     }
 
     /// Completes an order if the CA is ready, and then removes its challenge record.
@@ -171,6 +193,9 @@ impl CertIssuer {
                 }
             }
             Ok(None) => return tokio::time::sleep(certs::ORDER_RETRY_AFTER).await,
+            Err(refusal) if self.abandons_staging(order, &refusal) => {
+                self.fail(domain, after, order.environment, refusal).await;
+            }
             Err(refusal) => {
                 // The order remains valid, and the plan ends it if the CA stays down.
                 if let Some(pause) = retries::poll_pause(&refusal, clock.now()) {

@@ -242,6 +242,7 @@ fn start_leader_loops(
             web: Arc::clone(&node.ports.ingress.web),
             sealer: Arc::clone(&node.sealer),
             meter: Arc::clone(&node.ports.health.meter),
+            outage: Default::default(),
         }),
         settings: node.config.acme.settings.clone(),
         tasks: TaskSet::new(supervisor, "cert_order"),
