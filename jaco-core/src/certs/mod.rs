@@ -41,6 +41,7 @@ use crate::time::Timestamp;
 
 use dns::ChallengeZone;
 use on_demand::DemandRoutes;
+use refusal::Refusal;
 
 pub use check::{Leaf, check};
 pub(crate) use expiry::import_warning;
@@ -451,6 +452,30 @@ fn with_account(
             }),
         action => Some(action),
     }
+}
+
+/// Returns the account to use after a CA with external account binding has refused to register
+/// `wanted`: one of another contact at that CA. Google's key registers only one account.
+pub fn substitute_account(
+    state: &ClusterState,
+    wanted: &AccountKey,
+    refusal: &Refusal,
+) -> Option<AccountKey> {
+    if refusal.retry_at.is_some() || refusal.rate_limited {
+        return None;
+    }
+
+    // The keys are the `Display` form of `AccountKey`.
+    let prefix = format!("{} ", wanted.directory);
+    let accounts = state.acme_accounts.iter();
+    let (contact, _) = accounts
+        .filter_map(|(key, known)| Some((key.strip_prefix(prefix.as_str())?, known.created_at)))
+        .max_by_key(|(_, created_at)| *created_at)?;
+
+    Some(AccountKey {
+        directory: wanted.directory.clone(),
+        contact: (!contact.is_empty()).then(|| contact.to_owned()),
+    })
 }
 
 /// Returns the live nodes that have not yet confirmed that they serve the order's challenge.

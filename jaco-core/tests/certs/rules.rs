@@ -8,7 +8,7 @@ use std::time::Duration;
 use jaco_core::certs::{
     CertAction, CertSettings, Leaf, PRODUCTION, Probed, STAGING, StagingOutage, after_redirect,
     check, expiring, is_conclusive, is_redirect_to_https, plan, probe_answer, renew_at, retries,
-    retry_after, verdict, wake,
+    retry_after, substitute_account, verdict, wake,
 };
 use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
@@ -23,8 +23,8 @@ use jaco_core::view::status::status;
 use jaco_testkit::builders::Cluster;
 
 use super::support::{
-    DAY, MINUTE, answer, certificate, domain, events, failed, issue, planned, settings, shop, spec,
-    step,
+    DAY, MINUTE, answer, certificate, domain, events, failed, issue, planned, register, settings,
+    shop, spec, step,
 };
 
 #[test]
@@ -253,6 +253,30 @@ fn one_account_per_directory_and_contact() {
         .iter()
         .filter(|a| matches!(a, CertAction::Order { .. }));
     assert_eq!(orders.count(), 3);
+}
+
+#[test]
+fn refused_contact_gets_another_account_of_its_ca() {
+    let directory = "https://ca.test/dir";
+    let key = |contact: Option<&str>| AccountKey {
+        directory: directory.to_owned(),
+        contact: contact.map(str::to_owned),
+    };
+    let wanted = key(Some("new@example.com"));
+    let used = Refusal::new(Stage::Order, "the key has been used");
+
+    for contact in [None, Some("old@example.com")] {
+        let mut cluster = Cluster::of(1);
+        register(&mut cluster, "https://ca.test/dir2", contact);
+        assert_eq!(substitute_account(&cluster.state, &wanted, &used), None);
+
+        register(&mut cluster, directory, contact);
+        let found = substitute_account(&cluster.state, &wanted, &used);
+        assert_eq!(found, Some(key(contact)));
+
+        let down = unavailable(cluster.now);
+        assert_eq!(substitute_account(&cluster.state, &wanted, &down), None);
+    }
 }
 
 #[test]

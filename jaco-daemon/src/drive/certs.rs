@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use super::cert_demand;
 use super::cert_records::ChallengeRecords;
 use crate::member::LocalMember;
-use crate::supervisor::{LoopSpec, Reconciler, TaskSet, report_progress};
+use crate::supervisor::{LoopSpec, Reconciler, TaskSet, report_progress, without_deadline};
 
 pub(super) struct CertLoop {
     pub(super) issuer: Arc<CertIssuer>,
@@ -104,6 +104,8 @@ pub(super) struct CertIssuer {
     pub(super) sealer: Arc<dyn Sealer>,
     pub(super) meter: Arc<dyn Meter>,
     pub(super) outage: Mutex<StagingOutage>,
+    /// Present with external account binding, and locked during each registration.
+    pub(super) binding: Option<tokio::sync::Mutex<()>>,
 }
 
 impl CertIssuer {
@@ -234,9 +236,16 @@ impl CertIssuer {
 
     /// Registers an ACME account and stores its credentials.
     async fn register(&self, account: &AccountKey) -> Result<(), Refusal> {
+        // The key may register only one account, which the next contact must find in the state.
+        let _turn = match &self.binding {
+            Some(binding) => Some(without_deadline(binding.lock()).await),
+            None => None,
+        };
+
         let credentials = self
             .with_retries(|| self.authority.register(account))
-            .await?;
+            .await
+            .or_else(|refusal| self.substitute_credentials(account, refusal))?;
         let sealed = self.sealer.seal(&account_name(account), &credentials);
 
         let account = account.clone();
@@ -247,6 +256,27 @@ impl CertIssuer {
         };
         self.member.write_with_retry(command).await;
         Ok(())
+    }
+
+    /// Returns the credentials of another account at a CA that refuses to bind a further one.
+    fn substitute_credentials(
+        &self,
+        account: &AccountKey,
+        refusal: Refusal,
+    ) -> Result<Vec<u8>, Refusal> {
+        let substitute = certs::substitute_account(&self.member.state(), account, &refusal);
+        let Some(substitute) = substitute.filter(|_| self.binding.is_some()) else {
+            return Err(refusal);
+        };
+
+        tracing::warn!(
+            subsystem = "acme",
+            %account,
+            %substitute,
+            %refusal,
+            "failed to register account; using an existing one"
+        );
+        self.credentials(&substitute)
     }
 
     /// Checks that the domain resolves to this cluster before the CA tries to validate it, and that

@@ -243,6 +243,7 @@ fn start_leader_loops(
             sealer: Arc::clone(&node.sealer),
             meter: Arc::clone(&node.ports.health.meter),
             outage: Default::default(),
+            binding: node.config.acme.bound_to.is_some().then(Default::default),
         }),
         settings: node.config.acme.settings.clone(),
         tasks: TaskSet::new(supervisor, "cert_order"),
