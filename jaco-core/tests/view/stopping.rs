@@ -153,3 +153,19 @@ fn global_service_stops_and_returns_to_every_node() {
         assert_eq!(cluster.state.deployments["shop"].spec(), &declared);
     }
 }
+
+#[test]
+fn drain_keeps_the_last_global_replica_that_has_clients() {
+    for (ports, left) in [("['8080:80']", 1), ("[]", 0)] {
+        let compose =
+            format!("services: {{app: {{image: a, ports: {ports}, deploy: {{mode: global}}}}}}");
+        let mut cluster = shop::running("", &compose);
+
+        for node in shop::nodes(&cluster, &["app"]) {
+            cluster.must(Command::NodeDrain { node, drain: true });
+            shop::converge(&mut cluster, |_| {});
+        }
+
+        assert_eq!(shop::replicas(&cluster, "app").len(), left, "{ports}");
+    }
+}

@@ -340,7 +340,8 @@ pub(in crate::scheduler) fn place_at(
 /// Returns true if a replica is on an ineligible node while another node is eligible.
 ///
 /// Replicas stay on a node that is rejoining, since it will be ready soon, and on a node that lost
-/// its isolation, since stopping them would protect nothing.
+/// its isolation, since stopping them would protect nothing. A global replica leaves even if no
+/// node is eligible, unless a drain would take the last one from its clients.
 pub(in crate::scheduler) fn is_misplaced(
     demand: &PlacementRequest<'_>,
     node: &NodeName,
@@ -353,13 +354,21 @@ pub(in crate::scheduler) fn is_misplaced(
             && filter::static_rejection(&occupancy.nodes[i].node, demand.service).is_none()
     };
     let is_eligible = occupancy.position(node).is_some_and(suits);
-    let global = demand.service.placement == Placement::Global;
-    let kept = occupancy.position(node).is_some_and(|i| {
-        use NodeStatus::{DrainTimeout, IsolationUnavailable, Joining};
-        let status = occupancy.nodes[i].node.status();
-        matches!(status, Joining | IsolationUnavailable | DrainTimeout)
-    });
-    !is_eligible && !kept && (global || (0..occupancy.nodes.len()).any(suits))
+
+    let status = occupancy
+        .position(node)
+        .map(|i| occupancy.nodes[i].node.status());
+    let is_kept = matches!(
+        status,
+        Some(NodeStatus::Joining | NodeStatus::IsolationUnavailable | NodeStatus::DrainTimeout)
+    );
+
+    let has_clients =
+        || demand.deployment.is_routed(demand.name) || !demand.service.ports.is_empty();
+    let may_just_stop = demand.service.placement == Placement::Global
+        && !(status == Some(NodeStatus::Draining) && has_clients());
+
+    !is_eligible && !is_kept && (may_just_stop || (0..occupancy.nodes.len()).any(suits))
 }
 
 /// Returns each node with the reason, if any, why it would reject another replica of the service.
