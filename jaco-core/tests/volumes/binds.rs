@@ -9,6 +9,7 @@ use jaco_core::cluster::{Command, precheck};
 use jaco_core::error::Error;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::NodeName;
+use jaco_core::view::verdict::verdict;
 use jaco_core::volumes::bind_layout::arrange;
 use jaco_testkit::builders::Cluster;
 
@@ -54,6 +55,11 @@ fn write(cluster: &mut Cluster, node: &NodeName) {
 }
 
 fn write_to(cluster: &mut Cluster, node: &NodeName, path: &str) {
+    let report = write_report(cluster, node, path);
+    run(cluster, report);
+}
+
+fn write_report(cluster: &Cluster, node: &NodeName, path: &str) -> Command {
     let name = path[2..].replace('/', "_");
     let volume = format!("jaco_shop_{name}-{:.8}", sha256_hex(path.as_bytes()));
     let report = CopyStep::Report {
@@ -64,7 +70,7 @@ fn write_to(cluster: &mut Cluster, node: &NodeName, path: &str) {
             .unwrap(),
     };
 
-    run(cluster, Command::VolumeCopies(report));
+    Command::VolumeCopies(report)
 }
 
 fn drain(cluster: &mut Cluster, node: &NodeName, drain: bool) {
@@ -167,6 +173,29 @@ fn further_replicas_join_a_written_bind() {
     .unwrap();
     assert_eq!(shop::replicas(&cluster, "a").len(), 3);
     assert_eq!(nodes(&cluster, &["a"]), [home].into());
+}
+
+#[test]
+fn simultaneous_first_writes_are_kept_and_reported() {
+    let mut cluster = Cluster::of(3);
+    deploy(
+        &mut cluster,
+        &[&WRITER.replace("image: a", "image: a, scale: 3")],
+    )
+    .unwrap();
+
+    let writers = nodes(&cluster, &["a"]);
+    for node in &writers {
+        cluster.must(write_report(&cluster, node, "./config"));
+    }
+    converge(&mut cluster, |_| {});
+
+    assert_eq!(nodes(&cluster, &["a"]), writers);
+    let conditions = verdict(&cluster.state, &cluster.state.deployments["shop"]).conditions;
+    assert_eq!(
+        conditions[0].message,
+        "the replicas of a write to separate copies of shop/./config"
+    );
 }
 
 #[test]

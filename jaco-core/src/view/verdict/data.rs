@@ -1,15 +1,17 @@
 //! Decides whether a deployment's data is protected as its files ask.
 
-use crate::scheduler::placement::bind_home;
 use std::collections::BTreeMap;
 
 use super::model::{ConditionKind, DataProtection, DeploymentCondition, Severity};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{ProblemKind, Topic};
+use crate::cluster::lost_volumes;
 use crate::cluster::state::ClusterState;
-use crate::cluster::{lost_volumes, written_binds};
-use crate::manifest::spec::ServiceKind;
+use crate::cluster::written_binds::{self, WrittenBind};
+use crate::id::ServiceName;
+use crate::manifest::spec::{ServiceKind, ServiceSpec};
+use crate::scheduler::placement::bind_home;
 use crate::view::volume_copies::{self, CopyRow};
 
 pub(super) fn conditions(
@@ -92,29 +94,9 @@ fn split_binds(state: &ClusterState, deployment: &Deployment) -> Vec<DeploymentC
 
     for (name, service) in &deployment.spec().services {
         for bind in written_binds::of_service(volumes, deployment, (name, service)) {
-            let Some(home) = bind.home(service).filter(|_| bind.is_copy) else {
-                continue;
-            };
             let target = format!("{}/{}", deployment.name, bind.path);
-            let is_stuck = bind_home::destination(state, deployment, (name, service)) != Some(home)
-                && deployment
-                    .replicas_of(name)
-                    .any(|replica| replica.is_serving() && replica.node != *home);
-
-            let (problem, advice) = if is_stuck {
-                (
-                    format!("{name} does not see the writes to {target}, which are on {home}"),
-                    format!("let it run on {home}, and move its volumes there"),
-                )
-            } else if let Some(other) = bind.holders.keys().find(|node| *node != home) {
-                (
-                    format!("{target} is in use on {home}, and {other} has other writes to it"),
-                    format!(
-                        "after `jaco backup export`, run `jaco volume remove {target} \
-                         --node {other}`"
-                    ),
-                )
-            } else {
+            let Some((problem, advice)) = split(state, deployment, (name, service), &bind, &target)
+            else {
                 continue;
             };
 
@@ -126,6 +108,52 @@ fn split_binds(state: &ClusterState, deployment: &Deployment) -> Vec<DeploymentC
         }
     }
     conditions.into_values().collect()
+}
+
+/// Returns the problem and the advice if a service misses some writes to the copy of a bind.
+fn split(
+    state: &ClusterState,
+    deployment: &Deployment,
+    (name, service): (&ServiceName, &ServiceSpec),
+    bind: &WrittenBind<'_>,
+    target: &str,
+) -> Option<(String, String)> {
+    if !bind.is_copy {
+        return None;
+    }
+
+    // Replicas on several nodes have made their first write at the same time.
+    let Some(home) = bind.home(service) else {
+        let is_chosen = service.spans_nodes() || service.max_replicas_per_node.is_some();
+        let path = &bind.path;
+
+        return (!is_chosen && bind.holders.len() > 1).then(|| {
+            (
+                format!("the replicas of {name} write to separate copies of {target}"),
+                format!(
+                    "in jaco.yaml, set `volumes: shared` to use one of them, `binds: {{{path}: \
+                     data}}` to keep one on each node, or `config` to drop the writes"
+                ),
+            )
+        });
+    };
+
+    let is_stuck = bind_home::destination(state, deployment, (name, service)) != Some(home)
+        && deployment
+            .replicas_of(name)
+            .any(|replica| replica.is_serving() && replica.node != *home);
+    if is_stuck {
+        return Some((
+            format!("{name} does not see the writes to {target}, which are on {home}"),
+            format!("let it run on {home}, and move its volumes there"),
+        ));
+    }
+
+    let other = bind.holders.keys().find(|node| *node != home)?;
+    Some((
+        format!("{target} is in use on {home}, and {other} has other writes to it"),
+        format!("after `jaco backup export`, run `jaco volume remove {target} --node {other}`"),
+    ))
 }
 
 pub(super) fn summarize(
