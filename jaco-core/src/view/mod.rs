@@ -29,6 +29,7 @@ pub mod dns_records;
 pub mod doctor;
 pub(crate) mod domain_reach;
 pub mod engine_features;
+pub mod evacuation;
 pub mod exposure;
 pub(crate) mod failing_routes;
 pub mod file;

@@ -1,6 +1,7 @@
 //! Integration tests of the module `jaco_core::view`.
 
 mod doctor;
+mod evacuation;
 mod exposure;
 mod failing_routes;
 mod failure_reasons;

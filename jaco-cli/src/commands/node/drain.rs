@@ -40,16 +40,16 @@ pub(super) async fn run(
 
 /// Moves a node's volumes. If that takes a deployment down, cancels the drain and moves it back.
 async fn move_volumes(context: &Context, hostname: &str) -> Result<(), Failure> {
-    let evacuation = evacuate::move_away(context, hostname).await?;
+    let moved = evacuate::move_away(context, hostname).await?;
 
-    if !evacuation.stranded.is_empty() {
+    if !moved.stranded.is_empty() {
         context.printer.note(&format!(
             "A deployment does not work elsewhere, so the drain of {hostname} is cancelled."
         ));
         set(context, hostname, false).await?;
-        evacuate::move_back(context, hostname, &evacuation.stranded).await;
+        evacuate::move_back(context, hostname, &moved.stranded).await;
     }
-    evacuation.outcome
+    moved.outcome
 }
 
 /// Starts or cancels the drain of a node.

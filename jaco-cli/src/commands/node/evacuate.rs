@@ -1,12 +1,11 @@
 //! `jaco node drain --move-volumes`: moves the volumes off a node, and back if their deployment
 //! does not work elsewhere.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use jaco_client::messages;
 use jaco_core::id::DeploymentName;
-use jaco_core::view::status::StatusReport;
-use jaco_core::view::verdict::{ConditionKind, DeploymentCondition};
+use jaco_core::view::evacuation::{Evacuation, closed_port};
 use jaco_core::view::volume_copies::CopyRow;
 
 use crate::args::WaitArgs;
@@ -15,31 +14,27 @@ use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
 
 /// The outcome of moving a node's volumes.
-pub(super) struct Evacuation {
+pub(super) struct MovedVolumes {
     /// The first failure, if there is one.
     pub(super) outcome: Result<(), Failure>,
     /// The volumes of the deployments that worked before their move, and no longer do.
     pub(super) stranded: Vec<CopyRow>,
 }
 
-/// Moves all volumes of a node to other nodes, one group at a time. A volume that cannot move does
-/// not hold up the others.
-pub(super) async fn move_away(context: &Context, node: &str) -> Result<Evacuation, Failure> {
-    let mut tried = BTreeSet::new();
-    let mut were_well = BTreeSet::new();
-    let mut moved: BTreeMap<DeploymentName, Vec<CopyRow>> = BTreeMap::new();
+/// Moves all volumes of a node to other nodes. A volume that cannot move does not hold up the
+/// others.
+pub(super) async fn move_away(context: &Context, node: &str) -> Result<MovedVolumes, Failure> {
+    let mut evacuation = Evacuation::new(node);
     let mut outcome = Ok(());
+    report_unused(context, &evacuation).await?;
 
-    // Read the volumes again after each move, and try each of them only once.
     loop {
         let rows = volume_copies::read(context, "", true).await?.volumes;
-        let is_here = |row: &CopyRow| row.node.as_ref().is_some_and(|name| name.as_str() == node);
-        let mut rows = rows.into_iter();
-        let Some(row) = rows.find(|row| is_here(row) && tried.insert(row.name())) else {
+        let Some(row) = evacuation.next_volume(&rows) else {
             break;
         };
 
-        let name = row.deployment.clone();
+        let name = &row.deployment;
         if name.is_preview() {
             context.printer.note(&format!(
                 "{name} stays on {node}; `jaco preview down {name}` removes it"
@@ -47,36 +42,48 @@ pub(super) async fn move_away(context: &Context, node: &str) -> Result<Evacuatio
             continue;
         }
 
-        let report = waiting::read(context, name.as_str()).await?;
-        if waiting::is_complete(&report) && closed_port(&report).is_none() {
-            were_well.insert(name.clone());
-        }
-
-        if let Err(failure) = move_group(context, &row, None).await {
+        let before = waiting::read(context, name.as_str()).await?;
+        if let Err(failure) = move_group(context, row, None).await {
             let note = format!("{} stays on {node}", row.name());
             context.printer.note(&note);
             outcome = outcome.and(Err(failure));
             continue;
         }
+        evacuation.record_move(row, &before);
 
         // Another of its volumes may have to move before the deployment can run.
-        if let Err(failure) = await_deployment(context, &name).await {
+        if let Err(failure) = await_deployment(context, name).await {
             context.printer.note(&format!("notice: {failure}"));
         }
-        moved.entry(name).or_default().push(row);
     }
 
     let mut stranded = Vec::new();
-    moved.retain(|name, _| were_well.contains(name));
-    for (name, rows) in moved {
-        if let Err(failure) = require_well(context, &name).await {
+    for (name, rows) in evacuation.to_verify() {
+        if let Err(failure) = require_well(context, name).await {
             if matches!(failure, Failure::NotConverged(_)) {
-                stranded.extend(rows);
+                stranded.extend_from_slice(rows);
             }
             outcome = outcome.and(Err(failure));
         }
     }
-    Ok(Evacuation { outcome, stranded })
+    Ok(MovedVolumes { outcome, stranded })
+}
+
+/// Prints the volumes that stay because no service mounts them.
+async fn report_unused(context: &Context, evacuation: &Evacuation) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let list = with_retries(|| client.volumes(messages::ReadRequest { consistent: true })).await?;
+    let rows = volume_copies::read(context, "", true).await?.volumes;
+
+    for row in evacuation.unused(&list, &rows) {
+        let name = format!("{}/{}", row.deployment, row.volume);
+        context.printer.note(&format!(
+            "{name} stays on {}, because no service mounts it; `jaco backup export {name} <file>` \
+             saves it",
+            row.node
+        ));
+    }
+    Ok(())
 }
 
 /// Returns volumes to a node that no longer drains, and waits for their deployments.
@@ -129,14 +136,4 @@ async fn require_well(context: &Context, name: &DeploymentName) -> Result<(), Fa
     closed_port(&report).map_or(Ok(()), |condition| {
         Err(Failure::NotConverged(condition.message.clone()))
     })
-}
-
-fn closed_port(report: &StatusReport) -> Option<&DeploymentCondition> {
-    let kinds = [ConditionKind::PortTaken, ConditionKind::PortPartlyTaken];
-
-    report
-        .verdicts
-        .iter()
-        .flat_map(|verdict| &verdict.conditions)
-        .find(|condition| kinds.contains(&condition.kind))
 }

@@ -1,0 +1,92 @@
+//! Decides which volumes `jaco node drain --move-volumes` moves, and which of them return.
+//!
+//! The volumes leave one group at a time, and each is tried once. A deployment that worked before
+//! its move must work after all moves, or its volumes return. One that was already broken cannot
+//! show that the new node is at fault, so it stays there.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::status::StatusReport;
+use super::verdict::{ChangeState, ConditionKind, DeploymentCondition};
+use super::volume::{VolumeList, VolumeRow};
+use super::volume_copies::CopyRow;
+use crate::id::DeploymentName;
+
+/// The progress of moving all volumes off a node.
+#[derive(Clone, Debug)]
+pub struct Evacuation {
+    node: String,
+    tried: BTreeSet<String>,
+    were_well: BTreeSet<DeploymentName>,
+    moved: BTreeMap<DeploymentName, Vec<CopyRow>>,
+}
+
+impl Evacuation {
+    /// Begins the evacuation of a node.
+    pub fn new(node: &str) -> Self {
+        Self {
+            node: node.to_owned(),
+            tried: BTreeSet::new(),
+            were_well: BTreeSet::new(),
+            moved: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the next volume to move. `rows` must be current, since a move takes a group along.
+    pub fn next_volume<'a>(&mut self, rows: &'a [CopyRow]) -> Option<&'a CopyRow> {
+        rows.iter().find(|row| {
+            let is_here = row
+                .node
+                .as_ref()
+                .is_some_and(|node| node.as_str() == self.node);
+            is_here && self.tried.insert(row.name())
+        })
+    }
+
+    /// Records a completed move, with the report on its deployment from before.
+    pub fn record_move(&mut self, row: &CopyRow, before: &StatusReport) {
+        let is_complete = before
+            .verdicts
+            .iter()
+            .all(|verdict| verdict.change == ChangeState::Complete);
+        if is_complete && closed_port(before).is_none() {
+            self.were_well.insert(row.deployment.clone());
+        }
+
+        let moved = self.moved.entry(row.deployment.clone()).or_default();
+        moved.push(row.clone());
+    }
+
+    /// Returns the deployments that must work now, each with the volumes that return otherwise.
+    pub fn to_verify(&self) -> impl Iterator<Item = (&DeploymentName, &Vec<CopyRow>)> {
+        self.moved
+            .iter()
+            .filter(|(name, _)| self.were_well.contains(*name))
+    }
+
+    /// Returns the node's volumes that cannot move because no service has them any more, such as
+    /// those of a deleted deployment.
+    pub fn unused<'a>(&self, list: &'a VolumeList, rows: &[CopyRow]) -> Vec<&'a VolumeRow> {
+        let has_row = |volume: &VolumeRow| {
+            rows.iter()
+                .any(|row| row.deployment == volume.deployment && row.volume == volume.volume)
+        };
+
+        list.volumes
+            .iter()
+            .filter(|volume| volume.node.as_str() == self.node)
+            .filter(|volume| volume.used_by.is_empty() && !has_row(volume))
+            .collect()
+    }
+}
+
+/// Returns the condition of a published port that a deployment cannot open.
+pub fn closed_port(report: &StatusReport) -> Option<&DeploymentCondition> {
+    let kinds = [ConditionKind::PortTaken, ConditionKind::PortPartlyTaken];
+
+    report
+        .verdicts
+        .iter()
+        .flat_map(|verdict| &verdict.conditions)
+        .find(|condition| kinds.contains(&condition.kind))
+}
