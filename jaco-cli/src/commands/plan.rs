@@ -285,6 +285,9 @@ fn reasons(detail: &ReplicaDetail) -> String {
     let code = row.code.map(|code| format!("{code}: ")).unwrap_or_default();
     let message = row.message.iter();
     lines.extend(message.map(|message| format!("  because: {code}{message}")));
+    if let Some(output) = row.details.get("health_check") {
+        lines.push(format!("  last failed health check: {output}"));
+    }
     if let Some(services) = row.details.get("services_down") {
         lines.push(format!("  services down: {services}"));
     }

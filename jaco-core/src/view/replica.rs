@@ -18,6 +18,7 @@ use crate::cluster::stranded::{is_stranded, without_stranded};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName, SpecHash};
 use crate::images::PinnedImage;
+use crate::manifest::redact_message;
 use crate::manifest::spec::Placement;
 use crate::node::containers::gates;
 use crate::scheduler::placement::Rejection;
@@ -32,6 +33,9 @@ const MAX_PULL_ATTEMPTS: u64 = 3;
 
 /// Number of restarts in a row, about a minute of them, after which a replica counts as stuck.
 const MAX_RESTARTS: u64 = 7;
+
+/// Maximum number of characters that are shown of a health check's output.
+const MAX_CHECK_OUTPUT: usize = 500;
 
 /// The detail that names the kind of a hook.
 const HOOK: &str = "hook";
@@ -398,6 +402,9 @@ pub fn detail(state: &ClusterState, id: &ReplicaId) -> Result<ReplicaDetail, Err
         row.details
             .insert("advice".to_owned(), node_loss::advice(state, node));
     }
+    if let Some(output) = check_output(deployment, replica) {
+        row.details.insert("health_check".to_owned(), output);
+    }
 
     Ok(ReplicaDetail {
         row,
@@ -409,6 +416,30 @@ pub fn detail(state: &ClusterState, id: &ReplicaId) -> Result<ReplicaDetail, Err
         fled_from: replica.fled_from.clone(),
         depends_on: gates.collect(),
         placement: placement.collect(),
+    })
+}
+
+/// Returns the end of the output of an unhealthy replica's last failed check, without secrets.
+fn check_output(deployment: &Deployment, replica: &Replica) -> Option<String> {
+    if replica.is_healthy() {
+        return None;
+    }
+
+    let run = deployment
+        .failed_runs
+        .iter()
+        .rfind(|run| run.replica == replica.id && run.at >= replica.placed_at)?;
+    let revision = deployment.revisions.get(&run.revision)?;
+
+    // Redact first, since the rest of a secret that is cut would not be recognized.
+    let output = redact_message(&revision.bundle, &revision.spec, run.check_output()?);
+    let excess = output.chars().count().saturating_sub(MAX_CHECK_OUTPUT);
+    let end: String = output.chars().skip(excess).collect();
+
+    Some(if excess == 0 {
+        end
+    } else {
+        format!("…{end}")
     })
 }
 

@@ -4,8 +4,11 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Deployment, ReplicaState};
 use jaco_core::cluster::failed_run::LastLine;
 use jaco_core::view::logs::select;
+use jaco_core::view::replica::detail;
 use jaco_core::view::status::status;
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
+
+use crate::support::shop::{observe, only, running};
 
 fn shop(cluster: &Cluster) -> &Deployment {
     &cluster.state.deployments["shop"]
@@ -114,4 +117,37 @@ fn log_target_is_deployment_service_or_replica() {
     assert_eq!(read("shop-web-1", ""), web);
     assert_eq!(read("shop", "worker"), None);
     assert_eq!(read("blog", ""), None);
+}
+
+#[test]
+fn why_shows_the_output_of_a_failing_check() {
+    let compose = "services: {web: {image: app, environment: {PASSWORD: correct-horse-battery}}}";
+    let mut cluster = running("", compose);
+    let replica = only(&cluster, "web");
+    let shown = |cluster: &Cluster| {
+        let mut row = detail(&cluster.state, &replica.id).unwrap().row;
+        row.details.remove("health_check")
+    };
+
+    let mut unhealthy = seen(&replica, ReplicaState::Degraded);
+    unhealthy.last_lines = vec![LastLine {
+        at: None,
+        stderr: true,
+        text: format!(
+            "health check: {} correct-horse-battery curl: not found",
+            "é".repeat(1000)
+        ),
+    }];
+    cluster.must(Command::Observe {
+        node: replica.node.clone(),
+        observations: vec![unhealthy],
+    });
+
+    let output = shown(&cluster).unwrap();
+    assert!(output.ends_with("curl: not found"), "{output}");
+    assert!(!output.contains("horse"), "{output}");
+    assert_eq!(output.chars().count(), 501);
+
+    observe(&mut cluster, &replica, ReplicaState::Running);
+    assert_eq!(shown(&cluster), None);
 }

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 
 use crate::cluster::backup::schedule::BackupFailure;
 use crate::cluster::deployment::{Cause, Deployment, Observation, SILENT_PORTS};
+use crate::cluster::failed_run::FailedRun;
 use crate::error::ErrorCode;
 use crate::id::ServiceName;
 
@@ -21,6 +22,9 @@ pub(crate) const NEVER_HEALTHY: &str =
 pub(crate) const HOST_RESTARTED: &str = "the container stopped because its host restarted";
 /// The reason of a standby copy's failure while it is sent again in full.
 pub(crate) const STANDBY_DAMAGED: &str = "it was damaged on its node, and is being sent again";
+
+/// The beginning of the line that a node adds to the log of a failed run, if its check has failed.
+const CHECK_OUTPUT: &str = "health check: ";
 
 /// The beginning of the status detail of a service whose update was reverted.
 pub(crate) const ROLLED_BACK: &str = "rolled back: ";
@@ -39,6 +43,14 @@ pub(crate) fn host_problem(text: &str) -> (&str, &str) {
 impl BackupFailure {
     pub(crate) fn is_damaged_standby(&self) -> bool {
         self.reason == STANDBY_DAMAGED
+    }
+}
+
+impl FailedRun {
+    /// Returns the output of the container's last health check, if that check has failed.
+    pub(crate) fn check_output(&self) -> Option<&str> {
+        let last = self.lines.last().filter(|line| line.stderr)?;
+        last.text.strip_prefix(CHECK_OUTPUT)
     }
 }
 
