@@ -243,10 +243,10 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Why { replica } => commands::plan::why(context, replica).await,
         CliCommand::Maintenance(command) => commands::maintenance::run(context, command).await,
         CliCommand::Restart {
-            target,
+            targets,
             in_place,
             waiting,
-        } => commands::revisions::restart(context, target.as_deref(), in_place, waiting).await,
+        } => commands::revisions::restart(context, &targets, in_place, waiting).await,
         CliCommand::Stop {
             target,
             yes,

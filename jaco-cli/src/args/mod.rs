@@ -212,8 +212,10 @@ pub(crate) enum CliCommand {
     },
     /// Restart a deployment or service with a rolling update
     Restart {
-        /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml)
-        target: Option<String>,
+        /// <deployment>, or one or more <deployment>/<service> (default: the deployment of
+        /// ./jaco.yaml)
+        #[arg(value_name = "TARGET")]
+        targets: Vec<String>,
         /// Keep the containers and their files, and restart all at once, like docker compose
         #[arg(long)]
         in_place: bool,

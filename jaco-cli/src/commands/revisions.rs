@@ -1,7 +1,7 @@
 //! Commands that manage existing deployments: `delete`, `undelete`, `scale` and `restart`.
 
 use jaco_client::{GetQuery, messages};
-use jaco_core::error::Error;
+use jaco_core::error::{Error, ErrorCode};
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::deployment::DeploymentDetail;
 use jaco_core::view::volume::VolumeList;
@@ -9,7 +9,7 @@ use jaco_core::view::volume::VolumeList;
 use super::apply::print_changes;
 use super::confirm::{confirm, confirm_loss};
 use super::preview::named;
-use super::target::{CommandTarget, deployment_or_local};
+use super::target::{CommandTarget, container, deployment_or_local};
 use super::waiting::{conclude, for_deletion};
 use crate::args::{DeleteArgs, Scaling, WaitArgs};
 use crate::connection::{client, with_retries};
@@ -164,35 +164,129 @@ async fn confirm_shared_data(
 
 pub(crate) async fn restart(
     context: &Context,
-    target: Option<&str>,
+    arguments: &[String],
     in_place: bool,
     waiting: WaitArgs,
 ) -> Result<(), Failure> {
-    let target = CommandTarget::resolve(context, target).await?;
-    if let Some(service) = &target.shadowed_service {
-        let name = &target.deployment;
+    let mut targets = restart_targets(context, arguments).await?;
+    let last = targets.pop().expect("a restart has at least one target");
+
+    // Each service gets a revision. The last one continues the rollouts of the others.
+    for target in &targets {
+        let applied = restart_target(context, target, in_place).await?;
+        print_changes(context, &applied);
         context.printer.note(&format!(
-            "notice: restarting the deployment {name}, not the service {service}"
+            "Restarting {target} in revision {}",
+            applied.revision
         ));
     }
-
-    let client = client(&context.global)?;
-    let request = messages::RestartRequest {
-        deployment: target.deployment,
-        service: target.service,
-    };
-    let applied = if in_place {
-        with_retries(|| client.restart_in_place(request.clone())).await?
-    } else {
-        let applied = with_retries(|| client.restart(request.clone())).await?;
+    let applied = restart_target(context, &last, in_place).await?;
+    if !in_place {
         context
             .printer
             .note("New containers drop the files outside their mounts; --in-place keeps them.");
-        applied
-    };
+    }
 
     let line = revision(&applied);
     finish(context, applied, waiting, line).await
+}
+
+/// Resolves the arguments of `restart` into one target, or into existing services of a deployment.
+async fn restart_targets(
+    context: &Context,
+    arguments: &[String],
+) -> Result<Vec<CommandTarget>, Failure> {
+    if arguments.len() <= 1 {
+        let target = CommandTarget::resolve(context, arguments.first().map(String::as_str)).await?;
+        if let Some(service) = &target.shadowed_service {
+            let name = &target.deployment;
+            context.printer.note(&format!(
+                "notice: restarting the deployment {name}, not the service {service}"
+            ));
+        }
+        return Ok(vec![target]);
+    }
+
+    let mut names = Vec::new();
+    for argument in arguments {
+        names.push(container(context, argument).await?);
+    }
+    let targets = services_of_one_deployment(&names)?;
+
+    let client = client(&context.global)?;
+    let query = GetQuery::named(&targets[0].deployment);
+    let deployment: DeploymentDetail =
+        with_retries(|| client.get_deployment(query.clone())).await?;
+    let declared: Vec<&str> = deployment
+        .services
+        .iter()
+        .map(|row| row.service.as_str())
+        .collect();
+
+    require_declared(&targets, &declared)?;
+    Ok(targets)
+}
+
+/// Splits names of the form `<deployment>/<service>`, and drops those that are repeated.
+fn services_of_one_deployment(names: &[String]) -> Result<Vec<CommandTarget>, Error> {
+    let mut targets: Vec<CommandTarget> = Vec::new();
+
+    for name in names {
+        let target = CommandTarget::split(name);
+        if target.service.is_empty() {
+            let message = format!(
+                "\"{name}\" is not a service; name one deployment, or several \
+                 <deployment>/<service>"
+            );
+            return Err(Error::invalid("target", message));
+        }
+        if let Some(first) = targets.first()
+            && first.deployment != target.deployment
+        {
+            let message = format!(
+                "{first} and {target} belong to different deployments; restart them separately"
+            );
+            return Err(Error::invalid("target", message));
+        }
+
+        if targets.iter().all(|other| other.service != target.service) {
+            targets.push(target);
+        }
+    }
+    Ok(targets)
+}
+
+fn require_declared(targets: &[CommandTarget], declared: &[&str]) -> Result<(), Error> {
+    let Some(unknown) = targets
+        .iter()
+        .find(|target| !declared.contains(&target.service.as_str()))
+    else {
+        return Ok(());
+    };
+
+    let message = format!(
+        "deployment \"{}\" has no service \"{}\"",
+        unknown.deployment, unknown.service
+    );
+    Err(Error::new(ErrorCode::ServiceNotFound, message).with("services", declared.join(", ")))
+}
+
+async fn restart_target(
+    context: &Context,
+    target: &CommandTarget,
+    in_place: bool,
+) -> Result<AppliedRevision, Failure> {
+    let client = client(&context.global)?;
+    let request = messages::RestartRequest {
+        deployment: target.deployment.clone(),
+        service: target.service.clone(),
+    };
+
+    if in_place {
+        with_retries(|| client.restart_in_place(request.clone())).await
+    } else {
+        with_retries(|| client.restart(request.clone())).await
+    }
 }
 
 /// Prints what a revision changes, and waits for it if the flags ask for that.
@@ -211,4 +305,34 @@ pub(super) async fn finish(
 
 pub(super) fn revision(applied: &AppliedRevision) -> String {
     format!("Applied revision: {}\n", applied.revision)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(line: &str) -> Result<Vec<CommandTarget>, Error> {
+        let names: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        services_of_one_deployment(&names)
+    }
+
+    #[test]
+    fn restart_takes_several_services_of_one_deployment() {
+        let targets = parse("shop/web shop/db shop/web").unwrap();
+        let names: Vec<String> = targets.iter().map(ToString::to_string).collect();
+        assert_eq!(names, ["shop/web", "shop/db"]);
+
+        for line in ["shop/web blog/web", "shop/web shop", "typo shop/web"] {
+            assert!(parse(line).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn restart_refuses_all_services_if_one_is_unknown() {
+        let targets = parse("shop/web shop/db").unwrap();
+        require_declared(&targets, &["db", "web", "worker"]).unwrap();
+
+        let error = require_declared(&targets, &["web"]).unwrap_err();
+        assert_eq!(error.code, ErrorCode::ServiceNotFound);
+    }
 }

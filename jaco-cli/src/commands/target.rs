@@ -67,7 +67,7 @@ impl CommandTarget {
         Err(invalid("target", message))
     }
 
-    fn split(text: &str) -> Self {
+    pub(super) fn split(text: &str) -> Self {
         let (deployment, service) = text.split_once('/').unwrap_or((text, ""));
 
         Self {
