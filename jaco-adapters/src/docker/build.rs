@@ -35,6 +35,10 @@ const LIMITS_SINCE: ApiVersion = ApiVersion(1, 42);
 const CANCEL_DELAY: Duration = Duration::from_secs(2);
 /// The words of both builders for a step that the kernel has killed.
 const KILLED: [&str; 2] = ["code: 137", "cannot allocate memory"];
+/// The cause and the remedy for a node without buildx.
+const NO_BUILDX: &str = "this node has no buildx, which BuildKit needs; run `apt-get install \
+                         docker-buildx` there, or `apt-get install docker-buildx-plugin` if Docker \
+                         is from docker.com";
 
 /// The `docker` of this node, with a private folder for its settings.
 struct DockerProgram<'a> {
@@ -70,11 +74,21 @@ pub(super) async fn build(
         socket: engine.socket()?,
         home: home.path(),
     };
+    let has_buildx = program.output(&["buildx", "version"]).await.is_some();
+    if !has_buildx {
+        let warning = format!("warning: {NO_BUILDX}");
+        events.send(ImageEvent::Output(warning)).await;
+    }
+
     let built = match build.options.limits() {
-        Some(limits) => program.run_limited(build, &limits, context, events).await,
+        Some(limits) => {
+            program
+                .run_limited(build, &limits, has_buildx, context, events)
+                .await
+        }
         None => run(program.build_command(build), context, events).await,
     };
-    built.map_err(failed)?;
+    built.map_err(|error| RuntimeError::Refused(failure_reason(&error, has_buildx)))?;
 
     let image = layers::inspect(engine, &temporary).await?;
     let name = build.image_name(&image.id);
@@ -90,6 +104,17 @@ pub(super) async fn build(
     images::remove(engine, &temporary).await?;
 
     Ok(ImageOffer::new(&name, image))
+}
+
+/// Returns the text of a failure, with the remedy if the Dockerfile needs the missing plugin.
+fn failure_reason(error: &io::Error, has_buildx: bool) -> String {
+    let reason = error.to_string();
+
+    if !has_buildx && reason.to_lowercase().contains("buildkit") {
+        format!("{}; {NO_BUILDX}", reason.trim_end_matches('.'))
+    } else {
+        reason
+    }
 }
 
 /// Returns the `config.json` of the command.
@@ -148,6 +173,7 @@ impl DockerProgram<'_> {
         &self,
         build: &NodeBuild,
         limits: &BuildLimits,
+        has_buildx: bool,
         context: Box<dyn Archive>,
         events: &dyn ImageEvents,
     ) -> io::Result<()> {
@@ -158,7 +184,7 @@ impl DockerProgram<'_> {
 
         if let Some(launcher) = self.launcher
             && client.is_ok_and(|client| client.version >= LIMITS_SINCE)
-            && self.output(&["buildx", "version"]).await.is_some()
+            && has_buildx
         {
             let group = build_limits::ensure_group(launcher, memory).await?;
             command
@@ -296,4 +322,19 @@ async fn forward(output: impl AsyncRead + Unpin, events: &dyn ImageEvents) -> io
         line.clear();
     }
     Ok(last)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failure_without_buildx_names_the_package() {
+        let needs_plugin = io::Error::other("the --chmod option requires BuildKit");
+        let unrelated = io::Error::other("returned a non-zero code: 1");
+
+        assert!(failure_reason(&needs_plugin, false).contains("apt-get install docker-buildx"));
+        assert!(!failure_reason(&needs_plugin, true).contains("apt-get"));
+        assert!(!failure_reason(&unrelated, false).contains("apt-get"));
+    }
 }

@@ -129,7 +129,9 @@ impl GitSession {
 
         match status.code() {
             Some(0) => Ok(output),
-            Some(NOT_INSTALLED) => Err(failure("install git on every node")),
+            Some(NOT_INSTALLED) => Err(failure(
+                "git is not installed; run `apt-get install git` on every node",
+            )),
             _ if errors.is_empty() => Err(failure(format!("git ended with {status}"))),
             _ => Err(failure(explain(&errors))),
         }
