@@ -120,7 +120,8 @@ pub(crate) fn publish(name: &str) -> Result<(), Failure> {
     run(docker, None).map_err(|_| {
         failed(format!(
             "cannot push {name}: see above; to send the build straight to the nodes, remove the \
-             registry from `image`; to run the registry's own image, pass --no-build"
+             registry from `image`; to run the registry's own image, pass --no-build, and to \
+             `jaco deploy` also --pull"
         ))
     })
 }

@@ -87,7 +87,7 @@ pub(crate) enum CliCommand {
     MoveOut(MoveOutArgs),
     /// Create a jaco.yaml for a compose file
     Init(Init),
-    /// Same as `jaco deploy --no-build --start-empty`, but waits only on a terminal
+    /// Like `jaco deploy --no-build --start-empty`, but waits only on a terminal
     #[command(hide = true)]
     Apply(Apply),
     /// Run a branch next to production for a limited time

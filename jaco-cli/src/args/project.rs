@@ -101,6 +101,9 @@ pub(crate) struct Apply {
     /// nothing and assumes the current images
     #[arg(long, conflicts_with = "images_from")]
     pub(crate) build: bool,
+    // Only `jaco deploy` prefers an earlier build to an `image:` with a tag.
+    #[arg(skip)]
+    pub(crate) keeps_builds: bool,
     #[arg(skip)]
     pub(crate) project_data: ProjectData,
     #[command(flatten)]

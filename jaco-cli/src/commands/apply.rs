@@ -84,8 +84,11 @@ pub(super) async fn apply(
             images
         }
         None => {
-            let reuse = ImageReuse::Apply {
-                pull: args.flags.pull,
+            let pull = args.flags.pull;
+            let reuse = if args.keeps_builds {
+                ImageReuse::Deploy { pull }
+            } else {
+                ImageReuse::Apply { pull }
             };
             build::current_images(context, manifests, profiles, reuse).await?
         }

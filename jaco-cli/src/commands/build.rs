@@ -31,6 +31,8 @@ const UNBUILT: &str = "unbuilt";
 pub(super) enum ImageReuse {
     /// `jaco apply` without `--build`.
     Apply { pull: bool },
+    /// `jaco deploy --no-build`, which also keeps a build if `image:` has a tag.
+    Deploy { pull: bool },
     /// `jaco plan`, which also accepts a service that has no image yet.
     Plan { pull: bool },
     /// `jaco apply --build --dry-run`.
@@ -44,6 +46,7 @@ impl ImageReuse {
             Self::Apply { pull } | Self::Plan { pull } => {
                 build.selects_image() || pull && build.image.is_some()
             }
+            Self::Deploy { pull } => build.pins_image() || pull && build.image.is_some(),
             Self::AsIfBuilt => false,
         }
     }
@@ -51,7 +54,7 @@ impl ImageReuse {
     /// Returns true if a service that has never been built gets a placeholder.
     fn assumes_build(self, build: &Build) -> bool {
         match self {
-            Self::Apply { .. } => false,
+            Self::Apply { .. } | Self::Deploy { .. } => false,
             Self::Plan { .. } => build.image.is_none(),
             Self::AsIfBuilt => true,
         }
@@ -177,12 +180,14 @@ pub(super) async fn current_images(
         // A source names its images as if the service had no `image`.
         let is_built =
             |image: &str| build.produces(image) || has_builder && Build::default().produces(image);
-        let current = revision
+        let running = revision
             .as_ref()
-            .and_then(|revision| revision.images.get(&service))
-            .filter(|current| is_built(&current.image));
+            .and_then(|revision| revision.images.get(&service));
+        if running.is_none() && matches!(reuse, ImageReuse::Deploy { .. }) {
+            build.require_registry()?;
+        }
 
-        if let Some(current) = current {
+        if let Some(current) = running.filter(|current| is_built(&current.image)) {
             let image = &current.image;
             context.printer.note(&format!(
                 "notice: {service} keeps its image {image}; `jaco deploy` builds a new one"
@@ -341,4 +346,21 @@ async fn build_on_node(
 
     push::push(context, &offer, Some(&request.node)).await?;
     Ok(offer.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_build_keeps_a_build_whose_image_has_a_tag() {
+        let build = Build {
+            image: Some("app:1".to_owned()),
+            ..Build::default()
+        };
+
+        assert!(!ImageReuse::Deploy { pull: false }.uses_named_image(&build));
+        assert!(ImageReuse::Deploy { pull: true }.uses_named_image(&build));
+        assert!(ImageReuse::Apply { pull: false }.uses_named_image(&build));
+    }
 }

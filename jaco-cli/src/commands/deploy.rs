@@ -39,6 +39,7 @@ pub(crate) async fn run(context: &Context, mut args: DeployArgs) -> Result<(), F
     let apply = Apply {
         jaco: args.jaco,
         build: !args.no_build,
+        keeps_builds: args.no_build,
         project_data,
         flags: args.flags,
     };

@@ -336,3 +336,22 @@ fn builder_gets_no_path_with_a_tilde() {
         ["--build-context=lib=/ada/lib", "--ssh=git=/ada/key"]
     );
 }
+
+#[test]
+fn no_build_pulls_only_an_image_of_known_origin() {
+    for (image, is_pinned, is_accepted) in [
+        ("app", false, false),
+        ("team/app:1", false, false),
+        ("app@sha256:0123", true, true),
+        ("registry.test/app:1", false, true),
+        ("registry.test/app:0123456789ab", true, true),
+    ] {
+        let build = Build {
+            image: Some(image.to_owned()),
+            ..Build::default()
+        };
+
+        assert_eq!(build.pins_image(), is_pinned, "{image}");
+        assert_eq!(build.require_registry().is_ok(), is_accepted, "{image}");
+    }
+}

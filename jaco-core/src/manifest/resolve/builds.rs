@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::error::Error;
 use crate::images::reference::{Reference, repository_with_registry};
 use crate::manifest::position::At;
 use crate::manifest::read::Path;
@@ -89,6 +90,36 @@ impl Build {
             .and_then(|image| image.rsplit('/').next());
 
         name.is_some_and(|name| name.contains([':', '@']))
+    }
+
+    /// Returns true if `image:` names one exact image, which therefore replaces an earlier build.
+    /// It does so with a digest, or with a tag of the form that builds use.
+    #[doc(hidden)]
+    pub fn pins_image(&self) -> bool {
+        self.image
+            .as_deref()
+            .is_some_and(|image| image.contains('@') || self.produces(image))
+    }
+
+    /// Checks that `image:` can take the place of a build that has never run.
+    ///
+    /// # Errors
+    ///
+    /// `validation_failed` if it names no registry. Such a name is usually a local one, and anyone
+    /// may own it on Docker Hub.
+    #[doc(hidden)]
+    pub fn require_registry(&self) -> Result<(), Error> {
+        match &self.image {
+            Some(image) if self.repository().is_none() && !self.pins_image() => {
+                let message = format!(
+                    "service \"{}\" has no built image to keep; deploy without --no-build, or pass \
+                     --pull to run \"{image}\" from Docker Hub",
+                    self.service
+                );
+                Err(Error::invalid("--no-build", message))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns true if an earlier build of this service can have produced the name `image`. A
