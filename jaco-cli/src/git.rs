@@ -51,6 +51,22 @@ pub(crate) async fn contains(project: &Path, id: &str, ancestor: &str) -> bool {
             .is_ok_and(|base| base.starts_with(ancestor))
 }
 
+/// Returns true if the repository has the commit `id` and a complete history, but not the commit
+/// `other`. A shallow clone lacks older commits too, so it proves nothing.
+pub(crate) async fn lacks(project: &Path, id: &str, other: &str) -> bool {
+    let shallow = git(project, &["rev-parse", "--is-shallow-repository"]).await;
+
+    shallow.is_ok_and(|answer| answer == "false")
+        && exists(project, id).await
+        && !exists(project, other).await
+}
+
+async fn exists(project: &Path, id: &str) -> bool {
+    let arguments = ["merge-base", "--end-of-options", id, id];
+
+    git(project, &arguments).await.is_ok()
+}
+
 async fn git(project: &Path, arguments: &[&str]) -> Result<String, ProgramFailure> {
     let mut command = Command::new("git");
 

@@ -41,7 +41,9 @@ pub(crate) use help::overview;
 pub(crate) use inputs::{ComposeFiles, InputArgs};
 pub(crate) use past::{Audit, HistoryArgs, Logs};
 pub(crate) use preview::{PreviewCommand, PreviewUp};
-pub(crate) use project::{Apply, DeployArgs, Init, MoveOutArgs, PlanArgs, ProjectData, Validate};
+pub(crate) use project::{
+    Apply, ApplyFlags, DeployArgs, Init, MoveOutArgs, PlanArgs, ProjectData, Validate,
+};
 pub(crate) use rollout::{RollbackArgs, RolloutCommand};
 pub(crate) use source::{AddSource, FollowedSource, SourceCommand};
 pub(crate) use store::{BucketArgs, StoreAccessArgs, VolumeStoreArgs};

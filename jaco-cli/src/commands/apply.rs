@@ -14,7 +14,7 @@ use jaco_core::view::status::Status;
 use jaco_core::view::verdict::ConditionKind;
 
 use super::build::{self, BuildSettings, ImageReuse};
-use super::build_guard::BuildGuard;
+use super::build_guard::{BuildGuard, confirm_stale_checkout};
 use super::change_line::describe;
 use super::confirm::confirm;
 use super::inputs::{BundlePurpose, LoadedProject, print_notices};
@@ -62,6 +62,8 @@ pub(super) async fn apply(
         BundlePurpose::Apply,
     )
     .await?;
+    confirm_stale_checkout(context, &project, &args.flags).await?;
+
     let manifests = &project.manifests;
     let profiles = &args.flags.files.profiles;
     let images = match project.promoted_builds()? {

@@ -1,12 +1,17 @@
-//! Keeps a deploy from undoing what operators have done while its images were being built.
+//! Keeps a deploy from undoing what operators have done since its commit, or while its images were
+//! being built.
+
+use std::path::Path;
 
 use jaco_core::error::Error;
 use jaco_core::manifest::Builds;
 use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::view::commits::CommitHistory;
 
+use super::confirm::confirm;
 use super::history;
 use super::inputs::{LoadedProject, stored_variables};
+use crate::args::ApplyFlags;
 use crate::{Context, Failure, git};
 
 /// The deployment and the project from before a build.
@@ -55,8 +60,10 @@ impl<'a> BuildGuard<'a> {
         })?;
         current.require_no_decision_since(earlier)?;
 
+        let directory = self.project.manifests.directory();
+        let own = self.project.commit.as_ref();
         match current.release_since(earlier) {
-            Some(row) if !self.includes(current.commits.get(&row.revision)).await => {
+            Some(row) if !includes(&directory, own, current.commits.get(&row.revision)).await => {
                 let message = format!(
                     "{} has deployed revision {} during the build; merge its changes, or deploy \
                      again to replace it",
@@ -67,15 +74,133 @@ impl<'a> BuildGuard<'a> {
             _ => Ok(()),
         }
     }
+}
 
-    /// Returns true if the project has all changes of a release, as when two pipelines overlap and
-    /// the earlier one ends first.
-    async fn includes(&self, release: Option<&SourceCommit>) -> bool {
-        let Some((own, other)) = self.project.commit.as_ref().zip(release) else {
-            return false;
-        };
-        let directory = self.project.manifests.directory();
+/// Warns if the project's commit is older than the running commit, and asks on a terminal.
+pub(super) async fn confirm_stale_checkout(
+    context: &Context,
+    project: &LoadedProject<'_>,
+    flags: &ApplyFlags,
+) -> Result<(), Failure> {
+    let Some(own) = &project.commit else {
+        return Ok(());
+    };
+    let manifests = &project.manifests;
+    let resolved = manifests.resolve(&flags.files.profiles, flags.strict, Builds::Assumed);
+    let Some(spec) = resolved.spec else {
+        return Ok(());
+    };
 
-        !other.dirty && git::contains(&directory, &own.id, &other.id).await
+    let name = spec.name.as_str();
+    let found = match history::find(context, name).await {
+        // The deploy itself reports a refusal that also applies to it.
+        Err(Failure::Error(_)) => None,
+        found => found?,
+    };
+    let Some(running) = found.as_ref().and_then(|all| all.commit_replaced_by(own)) else {
+        return Ok(());
+    };
+    let Some(reason) = staleness(&manifests.directory(), own, running).await else {
+        return Ok(());
+    };
+
+    context.printer.note(&format!(
+        "warning: {name} runs commit {running}, {reason}; run `git pull` to keep its changes"
+    ));
+    // With --if-revision, the caller has already chosen the revision to replace.
+    let is_settled = flags.dry_run || flags.inputs.if_revision.is_some();
+    let consequence = format!("This replaces commit {running} with {own}.");
+    confirm(context, &consequence, is_settled)
+}
+
+/// Returns the evidence that a checkout at `own` is behind the different commit `running`.
+async fn staleness(
+    directory: &Path,
+    own: &SourceCommit,
+    running: &SourceCommit,
+) -> Option<&'static str> {
+    if git::contains(directory, &running.id, &own.id).await {
+        Some("which is newer than this checkout")
+    } else if git::lacks(directory, &own.id, &running.id).await {
+        Some("which this checkout has not fetched")
+    } else {
+        None
+    }
+}
+
+/// Returns true if the project has all changes of a release, as when two pipelines overlap and the
+/// earlier one ends first.
+async fn includes(
+    directory: &Path,
+    own: Option<&SourceCommit>,
+    release: Option<&SourceCommit>,
+) -> bool {
+    let Some((own, other)) = own.zip(release) else {
+        return false;
+    };
+
+    !other.dirty && git::contains(directory, &own.id, &other.id).await
+}
+
+#[cfg(test)]
+#[cfg(unix)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    fn run_git(directory: &Path, line: &str) -> String {
+        let output = Command::new("git")
+            .env_clear()
+            .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
+            .args(["-c", "user.name=Ada", "-c", "user.email=ada@example.com"])
+            .args(line.split(' '))
+            .current_dir(directory)
+            .output()
+            .unwrap();
+
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stdout).trim().to_owned()
+    }
+
+    /// Creates a repository, and returns its two commits, oldest first.
+    fn repository(directory: &Path) -> [SourceCommit; 2] {
+        run_git(directory, "init");
+
+        ["old", "new"].map(|subject| {
+            run_git(directory, &format!("commit --allow-empty -m {subject}"));
+            SourceCommit::new(run_git(directory, "rev-parse HEAD"), false, None)
+        })
+    }
+
+    #[tokio::test]
+    async fn checkout_behind_the_running_commit_is_stale() {
+        let folder = tempfile::tempdir().unwrap();
+        let directory = folder.path();
+        let [old, new] = repository(directory);
+        let unfetched = SourceCommit::new("1".repeat(40), false, None);
+
+        assert!(staleness(directory, &old, &new).await.is_some());
+        assert!(staleness(directory, &new, &unfetched).await.is_some());
+        assert_eq!(staleness(directory, &new, &old).await, None);
+
+        // A shallow clone lacks the commits before its own.
+        run_git(directory, "clone --no-local --depth=1 . shallow");
+        let shallow = directory.join("shallow");
+        assert_eq!(staleness(&shallow, &new, &old).await, None);
+    }
+
+    #[tokio::test]
+    async fn build_may_replace_a_release_in_its_history() {
+        let folder = tempfile::tempdir().unwrap();
+        let directory = folder.path();
+        let [old, new] = repository(directory);
+        let dirty = SourceCommit::new(old.id.clone(), true, None);
+
+        assert!(includes(directory, Some(&new), Some(&old)).await);
+        assert!(includes(directory, Some(&new), Some(&new)).await);
+        assert!(!includes(directory, Some(&old), Some(&new)).await);
+        assert!(!includes(directory, Some(&new), Some(&dirty)).await);
+        assert!(!includes(directory, Some(&new), None).await);
     }
 }

@@ -92,6 +92,15 @@ impl CommitHistory {
             .max_by_key(|row| row.revision)
     }
 
+    /// Returns the commit of the current revision, unless a deploy of `own` would keep it.
+    pub fn commit_replaced_by(&self, own: &SourceCommit) -> Option<&SourceCommit> {
+        let current = self.history.revisions.iter().find(|row| row.current)?;
+
+        self.commits
+            .get(&current.revision)
+            .filter(|running| !running.has_same_id(own))
+    }
+
     /// Returns the revisions that operators have created since `earlier` was read.
     fn revisions_since<'a>(
         &'a self,

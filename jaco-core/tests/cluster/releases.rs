@@ -8,6 +8,7 @@ use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::one_off::OneOffRequest;
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::{Command, precheck};
+use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::view::commits::history;
 use jaco_core::view::promotion::running_images;
 use jaco_core::view::rollback::{RollbackPlan, RollbackScope, plan};
@@ -419,4 +420,20 @@ secrets: {key: {external: true}}
         );
         assert_eq!(outcome(&cluster), WaitOutcome::Steady);
     }
+}
+
+#[test]
+fn deploy_replaces_only_the_commit_of_the_current_revision() {
+    let commit = |id: &str| SourceCommit::new(id.to_owned(), false, None);
+    let mut cluster = deployed("", WEB);
+    update(&mut cluster, "", WEB, 2);
+    let mut read = history(&cluster.state, &"shop".into()).unwrap();
+
+    read.commits.insert(1, commit("1111111"));
+    assert_eq!(read.commit_replaced_by(&commit("3333333")), None);
+
+    let running = commit("2222222abc");
+    read.commits.insert(2, running.clone());
+    assert_eq!(read.commit_replaced_by(&commit("1111111")), Some(&running));
+    assert_eq!(read.commit_replaced_by(&commit("2222222")), None);
 }
