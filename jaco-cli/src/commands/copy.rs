@@ -605,4 +605,31 @@ mod tests {
             assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
         }
     }
+
+    #[cfg(unix)]
+    #[test]
+    fn failed_overwrite_restores_the_mounted_file() {
+        // This `cat` writes only a part of the new content, as on a full disk.
+        let full_disk = r#"cat() {
+            read -r line
+            [ "$line" != new ] || { printf n; return 1; }
+            echo "$line"
+        }"#;
+        let folder = tempfile::tempdir().unwrap();
+        let staged = folder.path().join("staged");
+        let mounted = folder.path().join("mounted");
+        fs::write(&staged, "new\n").unwrap();
+        fs::write(&mounted, "old\n").unwrap();
+
+        for (prelude, succeeds, expected) in [(full_disk, false, "old\n"), ("", true, "new\n")] {
+            let script = format!("{prelude}\n{OVERWRITE}");
+            let status = std::process::Command::new("sh")
+                .args(["-c", script.as_str(), "sh"])
+                .args([&staged, &mounted])
+                .status();
+
+            assert_eq!(status.unwrap().success(), succeeds);
+            assert_eq!(fs::read_to_string(&mounted).unwrap(), expected);
+        }
+    }
 }

@@ -355,3 +355,17 @@ fn no_build_pulls_only_an_image_of_known_origin() {
         assert_eq!(build.require_registry().is_ok(), is_accepted, "{image}");
     }
 }
+
+#[test]
+fn node_drops_cache_to_with_a_notice() {
+    let sources = sources("services: {web: {build: {cache_to: [type=inline]}}}");
+    let all = service_builds(&request(&sources, Builds::Assumed), &Project::default()).unwrap();
+
+    let options = BuildOptions::of(&all[0], &[]);
+    assert_eq!(options.flags(), ["--cache-to=type=inline"]);
+    assert!(options.notice_for_node().unwrap().contains("`cache_to`"));
+
+    let on_node = options.for_node();
+    assert!(on_node.flags().is_empty());
+    assert_eq!(on_node.notice_for_node(), None);
+}
