@@ -226,6 +226,14 @@ impl Node {
         }
     }
 
+    /// Returns true if only a drain keeps the node from being ready.
+    pub(crate) fn is_draining(&self) -> bool {
+        matches!(
+            self.status(),
+            NodeStatus::Draining | NodeStatus::DrainTimeout
+        )
+    }
+
     /// Returns true if the node is reachable and has sent a report.
     pub fn is_live(&self) -> bool {
         self.condition == NodeCondition::Reachable && self.report.is_some()

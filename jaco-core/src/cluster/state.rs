@@ -303,6 +303,11 @@ impl ClusterState {
         matches!(status, None | Some(Unreachable | DockerUnreachable))
     }
 
+    /// Returns true for a member that only a drain keeps from being ready.
+    pub(crate) fn is_draining(&self, node: &NodeName) -> bool {
+        self.nodes.get(node).is_some_and(|node| node.is_draining())
+    }
+
     /// Looks up a node by member id.
     pub fn member(&self, id: MemberId) -> Option<&Arc<Node>> {
         self.nodes.values().find(|node| node.member == id)

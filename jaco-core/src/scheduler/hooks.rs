@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::deployment_plan::DeploymentPlan;
-use super::placement::{place, place_at};
+use super::placement::{place, place_despite_drain};
 use super::waiting::{Dependencies, moving_dependency};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::one_off::{HookKind, OneOff};
@@ -146,7 +146,7 @@ fn reserve_node<'a>(
         .replicas_of(&service)
         .filter(|replica| replica.phase == Phase::Active)
         .filter(|replica| !runs_alone || deployment.is_up_to_date(replica))
-        .find(|replica| place_at(&demand, &replica.node, plan.occupancy))?;
+        .find(|replica| place_despite_drain(&demand, &replica.node, plan.occupancy))?;
 
     Some(replica.node.clone())
 }

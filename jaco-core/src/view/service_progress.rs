@@ -65,6 +65,15 @@ pub fn progress(state: &ClusterState, deployment: &Deployment) -> Vec<ServicePro
                 }
                 continue;
             }
+
+            // One that is still active there stays for its data, or as the last one.
+            if service.placement == Placement::Global
+                && replica.phase == Phase::Active
+                && state.is_draining(&replica.node)
+            {
+                progress.wanted += 1;
+            }
+
             if replica.phase != Phase::Active || replica.spec_hash != service.spec_hash {
                 progress.leaving += 1;
                 continue;

@@ -111,6 +111,24 @@ fn service_is_free_to_move_until_its_first_write() {
 }
 
 #[test]
+fn replica_that_writes_as_a_drain_stops_it_starts_again() {
+    let mut cluster = Cluster::of(3);
+    deploy(&mut cluster, &[WRITER]).unwrap();
+    let old = only(&cluster, "a");
+    cluster.must(Command::NodeDrain {
+        node: old.node.clone(),
+        drain: true,
+    });
+    cluster.schedule();
+
+    write(&mut cluster, &old.node);
+
+    let new = only(&cluster, "a");
+    assert!(new.is_serving() && new.id != old.id);
+    assert_eq!(new.node, old.node);
+}
+
+#[test]
 fn all_users_of_a_bind_move_to_its_first_write() {
     let mut cluster = Cluster::of(3);
     deploy(&mut cluster, &[WRITER, READER]).unwrap();

@@ -4,6 +4,7 @@ use jaco_core::access::Caller;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::{Command, precheck};
 use jaco_core::id::NodeName;
+use jaco_core::view::verdict::{ChangeState, verdict};
 use jaco_core::volumes::destination;
 use jaco_testkit::builders::{Cluster, seen};
 
@@ -224,4 +225,34 @@ fn lost_volumes_of_a_service_return_to_one_node() {
         destination(&cluster.state, &wanted("wal")).unwrap().0,
         members[1]
     );
+}
+
+#[test]
+fn replica_that_cannot_leave_a_drained_node_is_replaced_there() {
+    for (mount, deploy) in [
+        ("/srv/db:/db", ""),
+        ("/db", ""),
+        ("/srv/db:/db", "mode: global"),
+        (
+            "/etc/localtime:/etc/localtime:ro",
+            "update_config: {order: stop-first}, placement: {constraints: [node.hostname == n1]}",
+        ),
+    ] {
+        let compose =
+            format!("services: {{app: {{image: a, volumes: ['{mount}'], deploy: {{{deploy}}}}}}}");
+        let mut cluster = running("", &compose);
+        let before = nodes(&cluster, &["app"]);
+        run(&mut cluster, drain(before.first().unwrap(), true));
+
+        for change in [
+            shop::restart("app"),
+            shop::command("", &compose.replace("image: a", "image: b")),
+        ] {
+            run(&mut cluster, change);
+
+            let verdict = verdict(&cluster.state, &cluster.state.deployments["shop"]);
+            assert_eq!(verdict.change, ChangeState::Complete, "{compose}");
+            assert_eq!(nodes(&cluster, &["app"]), before, "{compose}");
+        }
+    }
 }

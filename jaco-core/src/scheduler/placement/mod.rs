@@ -22,6 +22,6 @@ pub use place::place;
 
 /// The former name of [`PlacementRequest`].
 pub use PlacementRequest as Demand;
-pub(super) use place::{is_misplaced, place_at, verdicts};
+pub(super) use place::{is_misplaced, place_at, place_despite_drain, verdicts};
 
 pub(crate) use filter::excluded;

@@ -323,18 +323,33 @@ pub(in crate::scheduler) fn place_at(
     node: &NodeName,
     occupancy: &mut Occupancy,
 ) -> bool {
+    let is_ready = |i: usize| occupancy.nodes[i].node.status() == NodeStatus::Ready;
+
+    occupancy.position(node).is_some_and(is_ready) && place_despite_drain(demand, node, occupancy)
+}
+
+/// Works like [`place_at`], but accepts a draining node. A replica that cannot leave such a node
+/// keeps running there, and so must its replacement.
+pub(in crate::scheduler) fn place_despite_drain(
+    demand: &PlacementRequest<'_>,
+    node: &NodeName,
+    occupancy: &mut Occupancy,
+) -> bool {
     let Some(i) = occupancy.position(node) else {
         return false;
     };
     let peer_hosts = network_peer_hosts(demand, occupancy);
     let here = occupancy.counts(demand.name)[i];
-    let slot = &occupancy.nodes[i];
-    let co_located = peer_hosts.is_none_or(|hosts| hosts.contains(&i));
-    let accepts = reject(&slot.node, demand.service, here, slot.reserved).is_none();
-    if co_located && accepts {
+    let Slot { node, reserved, .. } = &occupancy.nodes[i];
+
+    let accepts = (node.status() == NodeStatus::Ready || node.is_draining())
+        && peer_hosts.is_none_or(|hosts| hosts.contains(&i))
+        && filter::excluded(node, demand.service).is_none()
+        && filter::load_rejection(node, demand.service, here, *reserved).is_none();
+    if accepts {
         occupancy.reserve(demand, i);
     }
-    co_located && accepts
+    accepts
 }
 
 /// Returns true if a replica is on an ineligible node while another node is eligible.

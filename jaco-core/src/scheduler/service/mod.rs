@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::blocker::Blocker;
 use super::deployment_plan::{DeploymentPlan, MAX_STEPS, is_gone};
-use super::placement::{place, place_at};
+use super::placement::{place, place_despite_drain};
 use super::waiting::moving_dependency;
 use super::{barrier, canary, relocate, restart};
 use crate::cluster::command::Step;
@@ -187,16 +187,26 @@ fn place_next_to_outdated<'a>(
 
     let mut placed = 0;
     for replica in view.without_substitute().into_iter().take(count) {
-        let demand = plan.demand(view.name, view.spec, 1);
-        if view.passes_node_on(plan.deployment, replica)
-            && plan.addressable(view.spec) > 0
-            && place_at(&demand, &replica.node, plan.occupancy)
-        {
+        if view.passes_node_on(plan.deployment, replica) && reserve_in_place(view, replica, plan) {
             plan.place(view.name, view.spec, replica.node.clone());
             placed += 1;
         }
     }
     placed
+}
+
+/// Reserves room for a replacement on a replica's node. Returns false if it cannot run there.
+fn reserve_in_place<'a>(
+    view: &ServiceView<'a>,
+    replica: &Replica,
+    plan: &mut DeploymentPlan<'a, '_>,
+) -> bool {
+    let demand = plan.demand(view.name, view.spec, 1);
+    let must_leave = plan.state.is_draining(&replica.node) && !view.outlasts_drain(plan, replica);
+
+    !must_leave
+        && plan.addressable(view.spec) > 0
+        && place_despite_drain(&demand, &replica.node, plan.occupancy)
 }
 
 /// Falls back to stop-first by retiring one outdated replica, since no node has room for both it
@@ -290,9 +300,7 @@ fn drop_removed_replicas<'a>(
             plan.forget(replica);
             continue;
         }
-        let demand = plan.demand(view.name, view.spec, 1);
-        let addressable = plan.addressable(view.spec) > 0;
-        let is_placed = addressable && place_at(&demand, &replica.node, plan.occupancy);
+        let is_placed = reserve_in_place(view, replica, plan);
         if is_placed || !is_tied {
             plan.forget(replica);
         }

@@ -116,6 +116,7 @@ impl<'a> ServiceView<'a> {
             let is_away = view.is_away(plan.deployment, replica);
             let unsuited =
                 || is_away || !is_tied && is_misplaced(&demand, &replica.node, plan.occupancy);
+            let keeps_slot = global && view.outlasts_drain(plan, replica);
             let done =
                 view.is_final(replica) && !has_lost_output(plan.state, plan.deployment, replica);
             let ends = (view.update.replaces(replica)
@@ -138,6 +139,7 @@ impl<'a> ServiceView<'a> {
                 Phase::Active => &mut view.current,
             };
             list.push(replica);
+            view.wanted += usize::from(keeps_slot);
         }
         view.has_sidecars =
             !view.misplaced.is_empty() && has_network_followers(plan.deployment.spec(), name);
@@ -149,6 +151,16 @@ impl<'a> ServiceView<'a> {
         self.keeps_data
             && !self.is_away(deployment, replica)
             && !ties::may_leave(self.state, deployment, self.spec, replica)
+    }
+
+    /// Returns true for a replica on a draining node that stays: for its data, or because no other
+    /// node is eligible.
+    pub(super) fn outlasts_drain(&self, plan: &DeploymentPlan<'a, '_>, replica: &Replica) -> bool {
+        let demand = plan.demand(self.name, self.spec, 1);
+
+        self.state.is_draining(&replica.node)
+            && (self.is_tied(plan.deployment, replica)
+                || !is_misplaced(&demand, &replica.node, plan.occupancy))
     }
 
     /// Returns true if a replica's bind has been written on another node, or the volumes of its
