@@ -78,6 +78,24 @@ END
     eventually omits volume-worker docker ps --no-trunc
 
     folders_modes_and_owners_last
+    rollback_keeps_the_data_volume
+}
+
+rollback_keeps_the_data_volume() {
+    mkdir notes
+    echo default | tee notes/{changed,untouched}
+    echo 'deployment: notes' >jaco.yaml
+    sed -i -e '/entrypoint:\|command:\|tmpfs:/d' -e "s|volumes: .*|volumes: ['./notes:/notes']|" \
+        -e "s|pidof sleep|'true'|" compose.yaml
+    apply
+
+    echo 'services: [{name: app, binds: {./notes: data}}]' >>jaco.yaml
+    apply
+    jaco exec notes/app -- sh -c 'echo mine >/notes/changed'
+
+    jaco rollback notes --wait
+    prints '^mine.default$' jaco exec notes/app -- cat /notes/changed /notes/untouched
+    fails 'in use by' jaco volume remove notes/./notes
 }
 
 folders_modes_and_owners_last() {

@@ -63,7 +63,9 @@ pub(crate) fn is_mounted(
             of_service(deployment.spec(), service).any(|mounted| mounted == volume)
                 || written_binds::lasting(&deployment.revision().bundle, name, service)
                     .values()
-                    .any(|path| written_binds::volume_name(&deployment.name, path) == volume)
+                    .any(|path| {
+                        written_binds::is_volume_of(deployment, deployment.current, path, volume)
+                    })
         }
     }
 }

@@ -61,7 +61,7 @@ pub(crate) fn mounts_volume(deployment: &Deployment, replica: &Replica, volume: 
             || unnamed_keys(replica).any(|key| key == volume)
             || written_binds::of_replica(deployment, replica)
                 .values()
-                .any(|path| written_binds::volume_name(&deployment.name, path) == volume)
+                .any(|path| written_binds::is_volume_of(deployment, replica.revision, path, volume))
     })
 }
 

@@ -2,6 +2,9 @@
 //!
 //! The node reports the first write, and the state then lists it as a holder of the volume with
 //! [`volume_name`]. `node::containers::bind_copies` describes the node's side.
+//!
+//! A bind that `jaco.yaml` has once set to `data` keeps that volume. If a rollback makes it a copy
+//! again, the volume takes the place of a written copy, so the service finds its writes.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +14,7 @@ use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::bundle::Bundle;
 use crate::manifest::paths::as_name;
-use crate::manifest::spec::{FileKind, Mount, MountSource, ServiceSpec};
+use crate::manifest::spec::{FileKind, Mount, MountSource, ServiceSpec, VolumeSpec};
 
 /// Returns the name under which the state records a written bind. The hash keeps `./db` apart from
 /// a volume `db`.
@@ -19,6 +22,31 @@ pub(crate) fn volume_name(deployment: &DeploymentName, path: &str) -> String {
     let hash = sha256_hex(path.as_bytes());
 
     format!("jaco_{deployment}_{:.100}-{hash:.8}", as_name(path))
+}
+
+/// Returns the name of a bind's volume of the kind `data`.
+pub(crate) fn data_volume_name(deployment: &DeploymentName, path: &str) -> String {
+    VolumeSpec::of(deployment.as_str(), path).engine_name
+}
+
+/// Returns true if a bind was of the kind `data` before a revision.
+pub(crate) fn was_data(deployment: &Deployment, revision: u64, path: &str) -> bool {
+    deployment
+        .revisions
+        .iter()
+        .any(|(number, earlier)| *number < revision && earlier.spec.volumes.contains_key(path))
+}
+
+/// Returns true if a volume has the writes to the copy of a bind in a revision.
+pub(crate) fn is_volume_of(
+    deployment: &Deployment,
+    revision: u64,
+    path: &str,
+    volume: &str,
+) -> bool {
+    volume == volume_name(&deployment.name, path)
+        || volume == data_volume_name(&deployment.name, path)
+            && was_data(deployment, revision, path)
 }
 
 /// Returns true for the copy of a relative bind.
@@ -56,26 +84,35 @@ pub(crate) fn of_replica(deployment: &Deployment, replica: &Replica) -> BTreeMap
 pub(crate) struct WrittenBind<'a> {
     pub(crate) path: String,
     pub(crate) volume: &'a str,
-    /// The log index of the first write on each node.
+    /// The log index of the first write on each node or, if `was_data`, of the last use.
     pub(crate) holders: &'a BTreeMap<NodeName, u64>,
     /// True if another service mounts it too.
     pub(crate) is_shared: bool,
     /// True until `jaco.yaml` sets it to `data`.
     pub(crate) is_copy: bool,
+    /// True for a copy whose writes are in the volume that it had as `data`.
+    was_data: bool,
 }
 
 impl<'a> WrittenBind<'a> {
     /// Returns the node of the first write, unless the service has its own data on each node. A
     /// later write elsewhere began with the project's files, so it is not newer data.
     pub(crate) fn home(&self, service: &ServiceSpec) -> Option<&'a NodeName> {
-        let has_one_history = self.holders.len() == 1 && service.max_replicas_per_node.is_none();
+        // Only `data` can be meant for each node. The replicas of a copy expect one folder.
+        let has_one_history = (self.holders.len() == 1 || self.is_copy && !self.was_data)
+            && service.max_replicas_per_node.is_none();
         let has_one_home = !service.spans_nodes()
             && (service.replicas <= 1
                 || has_one_history
                 || self.is_shared
                 || service.extras().shares_volumes);
-        let (node, _) = self.holders.iter().min_by_key(|(_, index)| **index)?;
 
+        let holders = self.holders.iter();
+        let (node, _) = if self.was_data {
+            holders.max_by_key(|(_, index)| **index)?
+        } else {
+            holders.min_by_key(|(_, index)| **index)?
+        };
         has_one_home.then_some(node)
     }
 }
@@ -91,8 +128,20 @@ pub(crate) fn of_service<'a>(
         return Vec::new();
     };
 
-    let describe = |path: &str, is_copy| {
-        let (volume, holders) = volumes.get_key_value(&volume_name(&deployment.name, path))?;
+    let describe = |path: &str, is_copy: bool| {
+        let written = volumes.get_key_value(&volume_name(&deployment.name, path));
+        let former = volumes
+            .get_key_value(&data_volume_name(&deployment.name, path))
+            .filter(|_| is_copy)
+            .filter(|(_, holders)| {
+                // The node's report of a write outlives the revision with `data`.
+                was_data(deployment, deployment.current, path)
+                    || written.is_some_and(|(_, writers)| {
+                        writers.keys().any(|node| holders.contains_key(node))
+                    })
+            });
+        let (volume, holders) = former.or(written)?;
+
         let users = bundle
             .lasting_binds()
             .into_values()
@@ -104,6 +153,7 @@ pub(crate) fn of_service<'a>(
             holders,
             is_shared: users.count() + deployment.spec().mounting(path).count() > 1,
             is_copy,
+            was_data: former.is_some(),
         })
     };
 

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use jaco_core::access::Caller;
+use jaco_core::cluster::apply::volume_users;
 use jaco_core::cluster::copy_findings::CopyFinding;
 use jaco_core::cluster::volume_copies::CopyStep;
+use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::cluster::{Command, precheck};
 use jaco_core::error::Error;
 use jaco_core::hash::sha256_hex;
@@ -26,10 +28,14 @@ fn compose(services: &[&str]) -> String {
 }
 
 fn deploy(cluster: &mut Cluster, services: &[&str]) -> Result<Vec<String>, Error> {
+    deploy_with(cluster, JACO, services)
+}
+
+fn deploy_with(cluster: &mut Cluster, jaco: &str, services: &[&str]) -> Result<Vec<String>, Error> {
     let resolved = Project::default()
         .file("config/users", "admin")
         .file("etc/app/users", "admin")
-        .resolve(JACO, &compose(services));
+        .resolve(jaco, &compose(services));
     let mut bundle = resolved.bundle.unwrap();
     let mut spec = resolved.spec.unwrap();
     let notices = arrange(&cluster.state, &mut bundle, &mut spec)?;
@@ -194,7 +200,7 @@ fn further_replicas_join_a_written_bind() {
 }
 
 #[test]
-fn simultaneous_first_writes_are_kept_and_reported() {
+fn replicas_meet_at_the_first_of_several_writes() {
     let mut cluster = Cluster::of(3);
     deploy(
         &mut cluster,
@@ -208,12 +214,36 @@ fn simultaneous_first_writes_are_kept_and_reported() {
     }
     converge(&mut cluster, |_| {});
 
-    assert_eq!(nodes(&cluster, &["a"]), writers);
+    assert_eq!(nodes(&cluster, &["a"]), ["n1".into()].into());
     let conditions = verdict(&cluster.state, &cluster.state.deployments["shop"]).conditions;
     assert_eq!(
         conditions[0].message,
-        "the replicas of a write to separate copies of shop/./config"
+        "shop/./config is in use on n1, and has other writes on n2 and n3"
     );
+}
+
+#[test]
+fn bind_keeps_its_data_volume_after_a_rollback() {
+    let mut cluster = Cluster::of(3);
+    deploy(&mut cluster, &[WRITER]).unwrap();
+    let jaco = format!("{JACO}services: [{{name: a, binds: {{./config: data}}}}]");
+    deploy_with(&mut cluster, &jaco, &[WRITER]).unwrap();
+    let id = VolumeId {
+        deployment: "shop".into(),
+        volume: cluster.state.deployments["shop"].spec().volumes["./config"]
+            .engine_name
+            .clone(),
+        node: only(&cluster, "a").node,
+    };
+
+    let rollback = Command::Rollback {
+        deployment: "shop".into(),
+        to: None,
+    };
+    run(&mut cluster, rollback);
+    drain(&mut cluster, &id.node, true);
+
+    assert_eq!(volume_users(&cluster.state, &id), [&only(&cluster, "a").id]);
 }
 
 #[test]

@@ -111,10 +111,20 @@ impl NodeBinds {
         seed: &BindSeed,
         fresh: BindCopy,
     ) -> Result<VolumeSpec, RuntimeError> {
+        let state = self.member.state();
+        let former = self
+            .record
+            .read(|record| record.former_data(&state, wanted, &fresh));
+        if let Some(former) = former
+            && self.has_files(&former.volume).await?
+        {
+            self.update(|record| record.replace_data(&former))?;
+        }
+
         let mut copy = match self.data(&fresh) {
             Some(data) => self.merge(files, wanted, seed, data).await?,
             None => {
-                fresh.require_no_data(&self.member.state(), wanted)?;
+                fresh.require_no_data(&state, wanted)?;
                 self.fill(files, seed, fresh).await?
             }
         };
@@ -384,6 +394,11 @@ impl NodeBinds {
 
     async fn exists(&self, volume: &VolumeSpec) -> Result<bool, RuntimeError> {
         Ok(self.store.labels(&volume.engine_name).await?.is_some())
+    }
+
+    async fn has_files(&self, volume: &VolumeSpec) -> Result<bool, RuntimeError> {
+        Ok(self.exists(volume).await?
+            && self.store.empty_since(&volume.engine_name).await?.is_none())
     }
 
     fn data(&self, of: &BindCopy) -> Option<BindCopy> {

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::DesiredReplica;
 use super::bind_seed::{BindSeed, access, hashes};
 use crate::cluster::state::ClusterState;
-use crate::cluster::written_binds::{self, volume_name};
+use crate::cluster::written_binds::{self, data_volume_name, volume_name};
 use crate::engine::{ContainerRequest, LocalVolume, RuntimeError, VolumeEntry};
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, NodeName, ReplicaId};
@@ -155,6 +155,53 @@ impl BindCopies {
         });
     }
 
+    /// Returns the copy that a replica must get in place of `fresh`, if its volume has files: the
+    /// volume that the bind had as `data` before a rollback.
+    pub fn former_data(
+        &self,
+        state: &ClusterState,
+        wanted: &DesiredReplica,
+        fresh: &BindCopy,
+    ) -> Option<BindCopy> {
+        let replica = &wanted.replica;
+        let name = data_volume_name(&fresh.deployment, &fresh.path);
+
+        // A conversion that was interrupted has left that volume incomplete.
+        let is_settled = self
+            .data(&fresh.id())
+            .is_some_and(|data| data.is_converted() || data.phase == BindPhase::Converting);
+        if is_settled
+            || fresh.is_file
+            || !written_binds::was_data(&wanted.deployment, replica.revision, &fresh.path)
+            || !is_recorded(
+                state,
+                &replica.node,
+                &(fresh.deployment.clone(), name.clone()),
+            )
+        {
+            return None;
+        }
+
+        // Without a base, the merge adds the project's files that the volume lacks. The release
+        // needs them, and the volume may have started empty.
+        let mut former = fresh.clone();
+        former.volume.engine_name = name;
+        former.phase = BindPhase::Written;
+        former.base.clear();
+        Some(former)
+    }
+
+    /// Makes a copy the data of its bind, and sets the one aside that was.
+    pub fn replace_data(&mut self, copy: &BindCopy) {
+        let id = copy.id();
+        for other in &mut self.copies {
+            if other.is_data() && other.id() == id {
+                other.phase = BindPhase::SetAside;
+            }
+        }
+        self.put(copy);
+    }
+
     /// Records the owners that a check without writes has found in a volume.
     pub fn note_owners(&mut self, volume: &str, found: &[VolumeEntry]) {
         let mut copies = self.copies.iter_mut();
@@ -258,7 +305,7 @@ impl BindCopy {
 
     /// Returns true if the data has moved to the volume of the kind `data`.
     pub fn is_converted(&self) -> bool {
-        self.volume.engine_name == VolumeSpec::of(self.deployment.as_str(), &self.path).engine_name
+        self.volume.engine_name == data_volume_name(&self.deployment, &self.path)
     }
 
     fn is_data(&self) -> bool {
@@ -345,7 +392,7 @@ impl BindCopy {
     /// Returns true if the copy is data that the state lacks. A preview is tied to no node.
     pub fn is_unreported(&self, state: &ClusterState, node: &NodeName) -> bool {
         self.is_data()
-            && !self.is_converted()
+            && (!self.is_converted() || !self.users.is_empty())
             && self.deployment.parent().is_none()
             && state.supports_format_3()
             && !is_recorded(state, node, &self.id())

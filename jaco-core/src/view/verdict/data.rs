@@ -118,25 +118,7 @@ fn split(
     bind: &WrittenBind<'_>,
     target: &str,
 ) -> Option<(String, String)> {
-    if !bind.is_copy {
-        return None;
-    }
-
-    // Replicas on several nodes have made their first write at the same time.
-    let Some(home) = bind.home(service) else {
-        let is_chosen = service.spans_nodes() || service.max_replicas_per_node.is_some();
-        let path = &bind.path;
-
-        return (!is_chosen && bind.holders.len() > 1).then(|| {
-            (
-                format!("the replicas of {name} write to separate copies of {target}"),
-                format!(
-                    "in jaco.yaml, set `volumes: shared` to use one of them, `binds: {{{path}: \
-                     data}}` to keep one on each node, or `config` to drop the writes"
-                ),
-            )
-        });
-    };
+    let home = bind.home(service).filter(|_| bind.is_copy)?;
 
     let is_stuck = bind_home::destination(state, deployment, (name, service)) != Some(home)
         && deployment
@@ -149,10 +131,15 @@ fn split(
         ));
     }
 
-    let other = bind.holders.keys().find(|node| *node != home)?;
+    let others = bind.holders.keys().filter(|node| *node != home);
+    let others: Vec<&str> = others.map(|node| node.as_str()).collect();
+    let first = others.first()?;
     Some((
-        format!("{target} is in use on {home}, and {other} has other writes to it"),
-        format!("after `jaco backup export`, run `jaco volume remove {target} --node {other}`"),
+        format!(
+            "{target} is in use on {home}, and has other writes on {}",
+            others.join(" and ")
+        ),
+        format!("after `jaco backup export`, run `jaco volume remove {target} --node {first}`"),
     ))
 }
 
