@@ -74,7 +74,8 @@ pub struct Stack<'a> {
 impl<'a> Stack<'a> {
     /// Copies the stack's folder and pushes its images to the cluster's registry.
     pub fn new(bed: &'a Bed, name: &'a str) -> Self {
-        let project = Project::new(name).unwrap();
+        // Two tests in one process can have the same stack, but not the same cluster.
+        let project = Project::new(bed.name()).unwrap();
         let mut copy = Command::new("cp");
         copy.arg("-r").arg(format!("{APPS}/stacks/{name}/."));
         checked(&copy.arg(project.dir()).output().unwrap()).unwrap();
