@@ -224,6 +224,16 @@ async fn restart_targets(
         .collect();
 
     require_declared(&targets, &declared)?;
+
+    // Each service restarts in its own call, so a refusal must be found before the first one. An
+    // older daemon lacks this call.
+    if let Ok(update) = client.rollout(named(&deployment.row.name)).await
+        && let Some(refusal) = targets
+            .iter()
+            .find_map(|target| update.restart_refusals.get(target.service.as_str()))
+    {
+        return Err(refusal.clone().into());
+    }
     Ok(targets)
 }
 

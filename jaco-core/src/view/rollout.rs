@@ -12,6 +12,7 @@ use crate::cluster::one_off::HookKind;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::DataStage;
+use crate::cluster::{apply, precheck};
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::ServiceKind;
@@ -36,6 +37,9 @@ pub struct RolloutReport {
     /// The jobs that have not completed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unfinished_jobs: Vec<ServiceName>,
+    /// The services that cannot restart now, each with the error that a restart would get.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub restart_refusals: BTreeMap<ServiceName, Error>,
 }
 
 /// A step of `pre_start` that has ended.
@@ -123,7 +127,23 @@ pub fn report(state: &ClusterState, name: &DeploymentName) -> Result<RolloutRepo
         partial_restore: deployment.partial_restore().map(|data| data.refusal(name)),
         steps: steps(deployment),
         unfinished_jobs: unfinished_jobs(deployment),
+        restart_refusals: restart_refusals(state, deployment),
     })
+}
+
+fn restart_refusals(state: &ClusterState, deployment: &Deployment) -> BTreeMap<ServiceName, Error> {
+    let mut refusals = BTreeMap::new();
+
+    for (name, service) in &deployment.spec().services {
+        let mut checked = precheck::check_restart(state, &deployment.name, name);
+        if service.kind == ServiceKind::Service {
+            checked = checked.and_then(|()| apply::require_restartable(deployment, name));
+        }
+        if let Err(error) = checked {
+            refusals.insert(name.clone(), error);
+        }
+    }
+    refusals
 }
 
 /// Returns a warning for each step of `pre_start` that an abort cannot stop.

@@ -278,6 +278,29 @@ fn stop_during_a_canary_is_refused_before_any_scale() {
 }
 
 #[test]
+fn report_lists_the_restarts_that_the_cluster_refuses() {
+    let with_hook = "services: {web: {image: 'app:TAG', pre_start: [{command: migrate}]}, \
+                     api: {image: api}}";
+    let plain = "services: {web: {image: 'app:TAG'}, api: {image: api}}";
+
+    for (settings, compose) in [(CANARY, plain), ("", with_hook)] {
+        let mut cluster = deployed(settings, compose);
+        let refused = |cluster: &Cluster| -> Vec<String> {
+            let report = rollout::report(&cluster.state, &"shop".into()).unwrap();
+            let services = report.restart_refusals.keys();
+            services.map(ToString::to_string).collect()
+        };
+        assert!(refused(&cluster).is_empty());
+
+        update(&mut cluster, settings, compose, 2);
+
+        assert_eq!(refused(&cluster), ["web"]);
+        cluster.apply(shop::restart("web")).unwrap_err();
+        cluster.apply(shop::restart("api")).unwrap();
+    }
+}
+
+#[test]
 fn status_without_a_leader_is_stale_and_ends_no_wait() {
     let cluster = deployed("", WEB);
     let stale = report(&cluster.state, &ConsensusStatus::default(), None, None).unwrap();

@@ -132,6 +132,7 @@ pub(crate) use rollbacks::{earlier_revision, previous_release};
 pub(crate) use sources::pause_all as pause_sources;
 pub use tokens::check_join;
 pub(crate) use tokens::revoke_all as revoke_all_tokens;
+pub(crate) use updates::require_restartable;
 pub use volumes::is_granted;
 
 /// Applies a committed entry. A rejected entry changes only `index` and `clock`.

@@ -266,6 +266,15 @@ pub(super) fn require_no_canary(deployment: &Deployment, name: &ServiceName) -> 
     Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "service"))
 }
 
+/// Rejects the restart of a long-running service whose update is undecided.
+pub(crate) fn require_restartable(
+    deployment: &Deployment,
+    name: &ServiceName,
+) -> Result<(), Error> {
+    require_no_canary(deployment, name)?;
+    require_no_stage(deployment, name)
+}
+
 /// Rejects a restart that would take the place of a rollout whose stage may still fail.
 pub(super) fn require_no_stage(deployment: &Deployment, name: &ServiceName) -> Result<(), Error> {
     let record = deployment.recorded_update();

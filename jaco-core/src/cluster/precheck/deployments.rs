@@ -132,7 +132,7 @@ fn check_store(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error>
 }
 
 /// Rejects the restart of a scheduled service, which has no replicas.
-fn check_unscheduled(spec: &DeploymentSpec, name: &ServiceName) -> Result<(), Error> {
+pub(super) fn check_unscheduled(spec: &DeploymentSpec, name: &ServiceName) -> Result<(), Error> {
     let service = spec.services.get(name);
     if service.is_none_or(|service| !service.is_triggered()) {
         return Ok(());

@@ -33,7 +33,7 @@ use crate::access::entry::EntryRequirement;
 use crate::access::{Author, Caller, Role};
 use crate::cluster::volume_users::volume_users;
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, Identity, IdentityKind, NodeName};
+use crate::id::{DeploymentName, Identity, IdentityKind, NodeName, ServiceName};
 
 pub use deployments::{MAX_CLUSTER_PORTS, check_inputs, check_revision, may_publish_ports};
 pub(crate) use env_files::displaced_variables;
@@ -75,6 +75,20 @@ pub fn check(state: &ClusterState, caller: &Caller, command: &Command) -> Result
         }
         _ => Ok(()),
     }
+}
+
+/// Checks the rules for a restart that can reject one service of a deployment, and accept another.
+pub(crate) fn check_restart(
+    state: &ClusterState,
+    name: &DeploymentName,
+    service: &ServiceName,
+) -> Result<(), Error> {
+    let restart = Command::restart(name, Some(service.clone()))?;
+    let operation = Operation::Basic(&restart);
+
+    version_skew::check_members(state, &operation)?;
+    deployments::check_unscheduled(state.deployment(name)?.spec(), service)?;
+    migrations::check(state, name, &operation)
 }
 
 /// Checks the rules that both the caller's node and the leader enforce.

@@ -256,8 +256,7 @@ pub(super) fn restart(
     let mut services: Vec<ServiceName> = long_running.map(|(name, _)| name.clone()).collect();
     let deployment = &Arc::clone(live(state, name)?);
     for service in &services {
-        updates::require_no_canary(deployment, service)?;
-        updates::require_no_stage(deployment, service)?;
+        updates::require_restartable(deployment, service)?;
     }
 
     // An update replaces the old replicas too, and unlike a restart it is judged.
