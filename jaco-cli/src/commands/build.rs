@@ -33,7 +33,7 @@ pub(super) enum ImageReuse {
     Apply { pull: bool },
     /// `jaco deploy --no-build`, which also keeps a build if `image:` has a tag.
     Deploy { pull: bool },
-    /// `jaco plan`, which also accepts a service that has no image yet.
+    /// `jaco plan`, which keeps the same builds, and also accepts a service that has no image yet.
     Plan { pull: bool },
     /// `jaco apply --build --dry-run`.
     AsIfBuilt,
@@ -43,10 +43,10 @@ impl ImageReuse {
     /// Returns true if the service's own `image:` is to be used instead of an earlier build.
     fn uses_named_image(self, build: &Build) -> bool {
         match self {
-            Self::Apply { pull } | Self::Plan { pull } => {
-                build.selects_image() || pull && build.image.is_some()
+            Self::Apply { pull } => build.selects_image() || pull && build.image.is_some(),
+            Self::Deploy { pull } | Self::Plan { pull } => {
+                build.pins_image() || pull && build.image.is_some()
             }
-            Self::Deploy { pull } => build.pins_image() || pull && build.image.is_some(),
             Self::AsIfBuilt => false,
         }
     }
@@ -362,5 +362,21 @@ mod tests {
         assert!(!ImageReuse::Deploy { pull: false }.uses_named_image(&build));
         assert!(ImageReuse::Deploy { pull: true }.uses_named_image(&build));
         assert!(ImageReuse::Apply { pull: false }.uses_named_image(&build));
+    }
+
+    #[test]
+    fn plan_assumes_the_build_that_deploy_keeps() {
+        let build = |image: &str| Build {
+            image: Some(image.to_owned()),
+            ..Build::default()
+        };
+        let plan = ImageReuse::Plan { pull: false };
+
+        assert!(!plan.uses_named_image(&build("app:1")));
+        assert!(plan.uses_named_image(&build("app@sha256:0123")));
+        assert!(ImageReuse::Plan { pull: true }.uses_named_image(&build("app:1")));
+
+        // Unless a built image runs, the plan has the named image and no placeholder.
+        assert!(!plan.assumes_build(&build("app:1")));
     }
 }
