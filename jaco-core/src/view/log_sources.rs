@@ -34,7 +34,7 @@ pub struct HeldSegment {
 pub struct LogSource {
     pub replica: ReplicaId,
     pub node: NodeName,
-    /// The last lines of a failed container whose end no archive has.
+    /// The last lines of a failed container whose end no archive has, or only its failed check.
     pub failed_run: Option<Arc<FailedRun>>,
     /// The segments of removed containers, oldest first.
     pub segments: Vec<HeldSegment>,
@@ -116,7 +116,8 @@ pub fn sources(
         let mut segments = archived.iter().map(|held| &held.segment);
         segments.any(|it| container == Some(&it.origin.container) && Some(it.end.at) >= end)
     };
-    let runs = selection.lost_runs(deployment).into_iter();
+    let checks = selection.failed_checks(deployment);
+    let runs = selection.lost_runs(deployment).into_iter().chain(checks);
     let runs = runs.filter(|run| !is_archived(run)).map(|run| LogSource {
         failed_run: Some(Arc::clone(&run)),
         ..LogSource::empty(&run.replica, &run.node)

@@ -124,4 +124,26 @@ impl Selection {
         });
         runs.cloned().collect()
     }
+
+    /// Returns the output of the failed health checks of a failed revision, as runs of one line.
+    /// It covers the containers that still exist, whose own logs lack that line.
+    pub(super) fn failed_checks(&self, deployment: &Deployment) -> Vec<Arc<FailedRun>> {
+        let is_selected = |run: &FailedRun| {
+            let replica = deployment.replicas.get(&run.replica);
+            self.failed_revision == Some(run.revision)
+                && replica.is_some_and(|replica| self.has(deployment, replica))
+                && !deployment.lost_runs().any(|lost| **lost == *run)
+        };
+
+        let mut checks = Vec::new();
+        for run in &deployment.failed_runs {
+            if run.check_output().is_some() && is_selected(run) {
+                checks.push(Arc::new(FailedRun {
+                    lines: run.lines.last().cloned().into_iter().collect(),
+                    ..FailedRun::clone(run)
+                }));
+            }
+        }
+        checks
+    }
 }

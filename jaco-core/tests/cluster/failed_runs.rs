@@ -3,6 +3,7 @@
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Deployment, ReplicaState};
 use jaco_core::cluster::failed_run::LastLine;
+use jaco_core::view::log_sources::{LogScope, sources};
 use jaco_core::view::logs::select;
 use jaco_core::view::replica::detail;
 use jaco_core::view::status::status;
@@ -150,4 +151,36 @@ fn why_shows_the_output_of_a_failing_check() {
 
     observe(&mut cluster, &replica, ReplicaState::Running);
     assert_eq!(shown(&cluster), None);
+}
+
+#[test]
+fn failed_revision_shows_the_check_of_a_live_container() {
+    let mut cluster = running("", "services: {web: {image: app}}");
+    let replica = only(&cluster, "web");
+    let check = "health check: curl: not found";
+
+    let mut unhealthy = seen(&replica, ReplicaState::Degraded);
+    unhealthy.observation.container_id = Some("3f2a9c1be07d".to_owned());
+    unhealthy.last_lines = Vec::from(["listening", check].map(|text| LastLine {
+        at: None,
+        stderr: true,
+        text: text.to_owned(),
+    }));
+    cluster.must(Command::Observe {
+        node: replica.node.clone(),
+        observations: vec![unhealthy],
+    });
+
+    let stored_lines = |failed_revision: Option<u64>| -> Vec<String> {
+        let selection = select(&cluster.state, "shop", "", failed_revision).unwrap();
+        sources(shop(&cluster), &selection, LogScope::Current, &[])
+            .iter()
+            .filter_map(|source| source.failed_run.as_ref())
+            .flat_map(|run| &run.lines)
+            .map(|line| line.text.clone())
+            .collect()
+    };
+
+    assert_eq!(stored_lines(Some(replica.revision)), [check]);
+    assert!(stored_lines(None).is_empty());
 }
