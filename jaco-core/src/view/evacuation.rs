@@ -19,6 +19,7 @@ pub struct Evacuation {
     tried: BTreeSet<String>,
     were_well: BTreeSet<DeploymentName>,
     moved: BTreeMap<DeploymentName, Vec<CopyRow>>,
+    failed: Vec<String>,
 }
 
 impl Evacuation {
@@ -29,6 +30,7 @@ impl Evacuation {
             tried: BTreeSet::new(),
             were_well: BTreeSet::new(),
             moved: BTreeMap::new(),
+            failed: Vec::new(),
         }
     }
 
@@ -55,6 +57,26 @@ impl Evacuation {
 
         let moved = self.moved.entry(row.deployment.clone()).or_default();
         moved.push(row.clone());
+    }
+
+    /// Records a volume whose move was refused or has failed.
+    pub fn record_failure(&mut self, row: &CopyRow) {
+        self.failed.push(row.name());
+    }
+
+    /// Describes the state in which a failure leaves a node that continues to drain.
+    pub fn describe_unfinished(&self) -> String {
+        let node = &self.node;
+        let mut parts = vec![format!("{node} is still draining")];
+
+        if !self.failed.is_empty() {
+            parts.push(format!("it keeps {}", self.failed.join(", ")));
+        }
+        if !self.moved.is_empty() {
+            parts.push("the volumes that have moved stay on their new nodes".to_owned());
+        }
+        parts.push(format!("`jaco node undrain {node}` ends the drain"));
+        parts.join("; ")
     }
 
     /// Returns the deployments that must work now, each with the volumes that return otherwise.

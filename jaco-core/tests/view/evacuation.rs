@@ -62,3 +62,22 @@ fn volume_of_a_deleted_deployment_is_listed_as_unused() {
 
     assert_eq!(unused, [&volume("blog")]);
 }
+
+#[test]
+fn unfinished_drain_names_what_stays_and_how_to_end_it() {
+    let cluster = shop::running("", COMPOSE);
+    let node = shop::only(&cluster, "app").node;
+    let rows = volume_copies::status(&cluster.state, None).volumes;
+
+    let mut evacuation = Evacuation::new(node.as_str());
+    let row = evacuation.next_volume(&rows).unwrap();
+    evacuation.record_failure(row);
+
+    assert_eq!(
+        evacuation.describe_unfinished(),
+        format!(
+            "{node} is still draining; it keeps shop/files; `jaco node undrain {node}` ends the \
+             drain"
+        )
+    );
+}

@@ -48,8 +48,17 @@ async fn move_volumes(context: &Context, hostname: &str) -> Result<(), Failure> 
         ));
         set(context, hostname, false).await?;
         evacuate::move_back(context, hostname, &moved.stranded).await;
+        return moved.outcome;
     }
-    moved.outcome
+
+    let unfinished = moved.unfinished;
+    moved.outcome.map_err(|failure| match failure {
+        Failure::NotConverged(reason) => Failure::NotConverged(format!("{reason}; {unfinished}")),
+        other => {
+            context.printer.note(&format!("notice: {unfinished}"));
+            other
+        }
+    })
 }
 
 /// Starts or cancels the drain of a node.

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use jaco_client::messages;
+use jaco_core::error::ErrorCode;
 use jaco_core::id::DeploymentName;
 use jaco_core::view::evacuation::{Evacuation, closed_port};
 use jaco_core::view::volume_copies::CopyRow;
@@ -19,6 +20,8 @@ pub(super) struct MovedVolumes {
     pub(super) outcome: Result<(), Failure>,
     /// The volumes of the deployments that worked before their move, and no longer do.
     pub(super) stranded: Vec<CopyRow>,
+    /// The state of the node after a failure, unless its drain is cancelled.
+    pub(super) unfinished: String,
 }
 
 /// Moves all volumes of a node to other nodes. A volume that cannot move does not hold up the
@@ -46,7 +49,8 @@ pub(super) async fn move_away(context: &Context, node: &str) -> Result<MovedVolu
         if let Err(failure) = move_group(context, row, None).await {
             let note = format!("{} stays on {node}", row.name());
             context.printer.note(&note);
-            outcome = outcome.and(Err(failure));
+            evacuation.record_failure(row);
+            outcome = outcome.and(Err(as_unfinished(&row.name(), failure)));
             continue;
         }
         evacuation.record_move(row, &before);
@@ -66,7 +70,22 @@ pub(super) async fn move_away(context: &Context, node: &str) -> Result<MovedVolu
             outcome = outcome.and(Err(failure));
         }
     }
-    Ok(MovedVolumes { outcome, stranded })
+    Ok(MovedVolumes {
+        outcome,
+        stranded,
+        unfinished: evacuation.describe_unfinished(),
+    })
+}
+
+/// Turns the refusal of one move into an unfinished drain. A refusal would mean that the command
+/// has changed nothing.
+fn as_unfinished(volume: &str, failure: Failure) -> Failure {
+    match failure {
+        Failure::Error(error) if error.code == ErrorCode::ValidationFailed => {
+            Failure::NotConverged(format!("{volume} cannot move: {}", error.message))
+        }
+        other => other,
+    }
 }
 
 /// Prints the volumes that stay because no service mounts them.
@@ -136,4 +155,24 @@ async fn require_well(context: &Context, name: &DeploymentName) -> Result<(), Fa
     closed_port(&report).map_or(Ok(()), |condition| {
         Err(Failure::NotConverged(condition.message.clone()))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use jaco_core::error::Error;
+
+    use super::*;
+
+    #[test]
+    fn refused_move_exits_as_an_unfinished_drain() {
+        let refusal = Error::invalid("node", "no other node fits");
+
+        let failure = as_unfinished("shop/db", refusal.into());
+
+        assert_eq!(failure.exit_code(), 4);
+        assert_eq!(
+            failure.to_string(),
+            "shop/db cannot move: no other node fits"
+        );
+    }
 }
