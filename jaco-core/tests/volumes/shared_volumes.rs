@@ -2,6 +2,7 @@
 
 use jaco_core::access::Caller;
 use jaco_core::cluster::deployment::ReplicaState;
+use jaco_core::cluster::volume_copies::CopyEvent;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::cluster::{Command, precheck};
 use jaco_core::id::NodeName;
@@ -11,12 +12,13 @@ use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::scheduler::update_notices;
 use jaco_core::view::doctor::examine;
 use jaco_core::view::status::{WaitOutcome, status, wait_outcome};
+use jaco_core::volumes::transfers::plan_move;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop::{
     self, apply, converge, lose, nodes, observe, only, replicas, running, scale,
 };
-use crate::support::{JACO, Project};
+use crate::support::{JACO, Project, copies};
 
 const SHARED: &str = "services: [{name: web, volumes: shared}]\n";
 const START_FIRST: &str = "deploy: {update_config: {order: start-first}}";
@@ -152,6 +154,38 @@ fn ingress_holds_requests_only_during_a_rollout() {
     let web = only(&cluster, "web");
     observe(&mut cluster, &web, ReplicaState::Failed);
     assert_eq!(holds(&cluster), (true, false));
+}
+
+#[test]
+fn ingress_holds_requests_throughout_a_volume_move() {
+    let route = "routes: [{domain: a.test, service: db, port: 80}]";
+    let fails = |cluster: &Cluster| {
+        let table = table(&cluster.state, &"n1".into());
+        let route = table.find("a.test", "/").unwrap();
+        let hold = route.policy.as_ref().and_then(|policy| policy.hold());
+        route.upstreams.is_empty() && hold.is_none()
+    };
+    let (mut cluster, _) = copies::with_store(route, copies::COMPOSE);
+    let step = plan_move(&cluster.state, &copies::wanted("db")).unwrap();
+    cluster.must(Command::VolumeCopies(step));
+
+    while let Some((id, transfer)) = copies::transfer(&cluster) {
+        let event = CopyEvent::StageEnded {
+            transfer: id,
+            stage: transfer.stage,
+            outcome: Ok(transfer.snapshots.clone()),
+        };
+        copies::report(&mut cluster, transfer.actor().unwrap(), event).unwrap();
+        assert!(!fails(&cluster), "after {:?}", transfer.stage);
+    }
+
+    cluster.schedule();
+    let db = only(&cluster, "db");
+    observe(&mut cluster, &db, ReplicaState::Pulling);
+    assert!(!fails(&cluster));
+
+    observe(&mut cluster, &db, ReplicaState::Failed);
+    assert!(fails(&cluster));
 }
 
 #[test]

@@ -91,7 +91,7 @@ impl RequestCheck {
 }
 
 /// Maximum time for which a request waits for the replacement of a replica that stopped first.
-const ROLLOUT_HOLD: Duration = Duration::from_secs(60);
+pub(super) const ROLLOUT_HOLD: Duration = Duration::from_secs(60);
 
 /// Everything that sets a route apart from a plain one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
