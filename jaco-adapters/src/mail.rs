@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::ports::Mailer;
-use jaco_core::ports::mailer::Mail;
+use jaco_core::ports::mailer::{Mail, RecipientRejection};
 use lettre::address::Envelope;
 use lettre::message::header::ContentType;
 use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
@@ -27,11 +27,11 @@ impl Mailer for SmtpMailer {
         if rejections.is_empty() {
             Ok(())
         } else {
-            Err(rejections.join("; "))
+            Err(RecipientRejection::describe_all(&rejections))
         }
     }
 
-    async fn send_to_accepted(&self, mail: Mail) -> Result<Vec<String>, String> {
+    async fn send_to_accepted(&self, mail: Mail) -> Result<Vec<RecipientRejection>, String> {
         deliver(mail).await.map_err(|error| error.to_string())
     }
 }
@@ -62,11 +62,17 @@ impl MailError {
             .status()
             .is_some_and(|code| !matches!(u16::from(code), 421 | 530..=539))
     }
+
+    /// Returns true for a 5xx reply.
+    fn is_permanent(&self) -> bool {
+        matches!(self, Self::Smtp(error) if error.is_permanent())
+    }
 }
 
 /// Sends an email, and returns the reason for each recipient that did not get it.
-async fn deliver(mail: Mail) -> Result<Vec<String>, MailError> {
+async fn deliver(mail: Mail) -> Result<Vec<RecipientRejection>, MailError> {
     let transport = transport_for(&mail)?;
+    let addresses = mail.to.clone();
     let message = compose(mail)?;
     let envelope = message.envelope();
     let bytes = message.formatted();
@@ -80,10 +86,15 @@ async fn deliver(mail: Mail) -> Result<Vec<String>, MailError> {
 
     // lettre aborts at the first rejected recipient, and its error does not identify that one.
     let mut rejections = Vec::new();
-    for recipient in envelope.to() {
+    for (recipient, address) in envelope.to().iter().zip(addresses) {
         let single = Envelope::new(envelope.from().cloned(), vec![recipient.clone()])?;
         if let Err(error) = submit(&transport, &single, &bytes, deadline).await {
-            rejections.push(format!("{recipient}: {error}"));
+            let is_temporary = !error.is_permanent();
+            rejections.push(RecipientRejection::new(
+                address,
+                error.to_string(),
+                is_temporary,
+            ));
         }
     }
 

@@ -97,9 +97,9 @@ async fn password_is_not_leaked_or_sent_unencrypted() {
     }
 }
 
-/// Starts a server that rejects recipients that contain `unknown`. Returns its URL, and the `RCPT`
-/// line of each delivery.
-fn rejecting_server(unknown: &'static str) -> (String, Receiver<String>) {
+/// Starts a server that rejects recipients that contain `unknown` with `reply`. Returns its URL,
+/// and the `RCPT` line of each delivery.
+fn rejecting_server(unknown: &'static str, reply: &'static str) -> (String, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let (sender, delivered) = channel();
@@ -127,7 +127,7 @@ fn rejecting_server(unknown: &'static str) -> (String, Receiver<String>) {
                 } else if !line.starts_with("RCPT") {
                     "250 well\r\n"
                 } else if line.contains(unknown) {
-                    "550 no such user\r\n"
+                    reply
                 } else {
                     recipients.push(line);
                     "250 well\r\n"
@@ -142,13 +142,17 @@ fn rejecting_server(unknown: &'static str) -> (String, Receiver<String>) {
 
 #[tokio::test]
 async fn rejected_recipient_does_not_stop_the_others() {
-    for (unknown, other) in [("ops@", "boss@"), ("boss@", "ops@")] {
-        let (server, delivered) = rejecting_server(unknown);
+    for (unknown, other, reply, is_temporary) in [
+        ("ops@", "boss@", "550 no such user\r\n", false),
+        ("boss@", "ops@", "451 greylisted\r\n", true),
+    ] {
+        let (server, delivered) = rejecting_server(unknown, reply);
 
         let rejections = SmtpMailer.send_to_accepted(mail(server)).await.unwrap();
 
         assert_eq!(rejections.len(), 1, "{rejections:?}");
-        assert!(rejections[0].starts_with(unknown), "{rejections:?}");
+        assert_eq!(rejections[0].recipient, format!("{unknown}a.example"));
+        assert_eq!(rejections[0].is_temporary, is_temporary);
         let delivered: Vec<String> = delivered.try_iter().collect();
         assert_eq!(delivered, [format!("RCPT TO:<{other}a.example>")]);
     }
@@ -156,7 +160,7 @@ async fn rejected_recipient_does_not_stop_the_others() {
 
 #[tokio::test]
 async fn email_fails_if_every_recipient_is_rejected() {
-    let (server, _delivered) = rejecting_server("@");
+    let (server, _delivered) = rejecting_server("@", "550 no such user\r\n");
 
     let reason = SmtpMailer.send_to_accepted(mail(server)).await.unwrap_err();
 

@@ -8,11 +8,12 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::copy_findings::CopyFinding;
 use jaco_core::cluster::deployment::{Cause, ReplicaState};
 use jaco_core::cluster::incidents::{MAX_RECEIVERS, ReceiverKind, Topic};
+use jaco_core::cluster::mail::RecipientRejection;
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::rollout::{Rollout, RolloutStatus};
 use jaco_core::cluster::volume_copies::CopyStep;
 use jaco_core::id::{DeploymentName, NodeName, ReceiverName, ReplicaId, ServiceName};
-use jaco_core::notify::{OPEN_AFTER, RESOLVE_AFTER, Watch, due};
+use jaco_core::notify::{DeferredMail, OPEN_AFTER, RESOLVE_AFTER, Watch, due};
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, capacity, deployment, node_report, service};
@@ -262,6 +263,35 @@ fn partial_delivery_is_visible_and_not_repeated() {
     );
     let receiver = &world.cluster.state.notifications.receivers[&ReceiverName::new("chat")];
     assert_eq!(receiver.failure.as_ref().unwrap().reason, "no such user");
+}
+
+#[test]
+fn successful_retry_clears_a_temporary_rejection() {
+    let mut world = World::new();
+    world.turn(2, false);
+    for _ in 0..300 {
+        world.check(DeliveryFate::Partial);
+    }
+
+    let chat = ReceiverName::new("chat");
+    let now = world.cluster.now;
+    let rejections = [RecipientRejection::new("a@b".into(), "451".into(), true)];
+    let mut deferred = DeferredMail::new(
+        chat.clone(),
+        String::new(),
+        &rejections,
+        "no such user",
+        now,
+    )
+    .unwrap();
+    assert!(deferred.resolution(&world.cluster.state).is_none());
+
+    assert!(!deferred.record_attempt(Some(&[]), now));
+    let command = deferred.resolution(&world.cluster.state).unwrap();
+    world.cluster.must(command);
+
+    let receiver = &world.cluster.state.notifications.receivers[&chat];
+    assert!(receiver.failure.is_none());
 }
 
 #[test]

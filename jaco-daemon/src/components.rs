@@ -140,6 +140,7 @@ impl NodeComponents {
                 sealer: Arc::clone(&link.sealer),
                 webhook: Arc::clone(&ports.health.webhook),
                 mailer: Arc::clone(&ports.health.mailer),
+                deferred: Default::default(),
             }),
             archiver: Arc::new(LogArchiver::new(
                 member.clone(),

@@ -18,6 +18,37 @@ pub struct Mail {
     pub text: String,
 }
 
+/// A recipient that did not get an email.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecipientRejection {
+    /// The entry of [`Mail::to`].
+    pub recipient: String,
+    pub reason: String,
+    /// True if a later attempt may succeed, as after greylisting.
+    pub is_temporary: bool,
+}
+
+impl RecipientRejection {
+    /// Creates the rejection of one recipient.
+    pub fn new(recipient: String, reason: String, is_temporary: bool) -> Self {
+        Self {
+            recipient,
+            reason,
+            is_temporary,
+        }
+    }
+
+    /// Lists the recipients with their reasons.
+    pub fn describe_all(rejections: &[Self]) -> String {
+        let parts: Vec<String> = rejections
+            .iter()
+            .map(|rejection| format!("{}: {}", rejection.recipient, rejection.reason))
+            .collect();
+        parts.join("; ")
+    }
+}
+
 /// Returns true if `address` is an SMTP URL.
 pub fn is_mail(address: &str) -> bool {
     address.starts_with("smtps://") || address.starts_with("smtp://")

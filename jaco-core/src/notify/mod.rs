@@ -7,12 +7,14 @@
 //! |---|---|
 //! | `watch` | when a problem becomes an incident |
 //! | `message` | the content of a notification |
+//! | `deferred` | the retries of an email that reached only some recipients |
 //!
 //! Invariant (`tests/notify_props.rs`): each receiver is notified when each incident is opened and
 //! resolved, despite leader changes and failed deliveries. A message is duplicated only if a leader
 //! is lost between sending and recording it.
 
 pub mod alone;
+mod deferred;
 mod deploys;
 mod message;
 mod watch;
@@ -28,6 +30,7 @@ use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, ReceiverName};
 use crate::time::Timestamp;
 
+pub use deferred::DeferredMail;
 pub use deploys::subscribe_to_deploys;
 pub use message::test;
 pub use watch::{OPEN_AFTER, RESOLVE_AFTER, Watch};
@@ -165,7 +168,7 @@ impl Delivery {
 
     /// Returns the commands, in order, for an email that reached only some of its recipients. It
     /// counts as delivered, since a retry would repeat it for those. The receiver shows the failure
-    /// until a message reaches all.
+    /// until a message reaches all, which the retries of a [`DeferredMail`] may achieve.
     pub fn partial_outcome(self, reason: &str) -> [Command; 2] {
         let failure = Command::Notified {
             receiver: self.receiver.clone(),

@@ -57,11 +57,11 @@ impl Reconciler for LoneNoticeLoop {
             report_progress();
             match self
                 .notifier
-                .send(name, &receiver.address_sealed, message)
+                .send_or_defer(name, &receiver.address_sealed, message, now)
                 .await
             {
                 Ok(()) => file.update(|incident| incident.record_delivery(name))?,
-                // A retry would repeat the message for the recipients that have it.
+                // The notifier retries only the recipients that lack the message.
                 Err(error @ DeliveryError::Partial(_)) => {
                     tracing::warn!(subsystem = "cluster", %name, %error, "failed to notify");
                     file.update(|incident| incident.record_delivery(name))?;

@@ -1,4 +1,5 @@
-//! Notification driver: on the leader, detects incidents and notifies the receivers.
+//! Notification driver: on the leader, detects incidents and notifies the receivers. On every
+//! node, retries the emails that this node could not deliver to all recipients.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
 use jaco_core::id::ReceiverName;
 use jaco_core::node::health::intervals::NOTIFY_INTERVAL;
-use jaco_core::notify::{Delivery, Watch, due};
+use jaco_core::notify::{DeferredMail, Delivery, Watch, due};
 
 use crate::member::LocalMember;
 use crate::services::notifier::{DeliveryError, Notifier};
@@ -40,6 +41,7 @@ impl Reconciler for NotifyLoop {
         let consensus = member.consensus.status();
         if !consensus.is_leader() {
             self.watch = None;
+            self.spawn_retries();
             return Ok(NOTIFY_INTERVAL);
         }
 
@@ -64,7 +66,36 @@ impl Reconciler for NotifyLoop {
                 send(member.clone(), Arc::clone(&self.notifier), delivery),
             );
         }
+        self.spawn_retries();
         Ok(NOTIFY_INTERVAL)
+    }
+}
+
+impl NotifyLoop {
+    fn spawn_retries(&mut self) {
+        let now = self.member.clock.now();
+
+        while let Some((receiver, deferred)) = self.notifier.take_due(self.tasks.busy(), now) {
+            let notifier = Arc::clone(&self.notifier);
+            let work = retry(self.member.clone(), notifier, receiver.clone(), deferred);
+            self.tasks.spawn(receiver, work);
+        }
+    }
+}
+
+/// Sends an email again, and clears the receiver's failure once all recipients have it.
+async fn retry(
+    member: LocalMember,
+    notifier: Arc<Notifier>,
+    receiver: ReceiverName,
+    deferred: DeferredMail,
+) {
+    let state = member.state();
+    let now = member.clock.now();
+    let ended = notifier.retry(&state, &receiver, deferred, now).await;
+
+    if let Some(command) = ended.and_then(|deferred| deferred.resolution(&member.state())) {
+        member.write(command).await;
     }
 }
 
@@ -73,7 +104,8 @@ async fn send(member: LocalMember, notifier: Arc<Notifier>, delivery: Delivery) 
     let receiver = &delivery.receiver;
     let address = &delivery.address_sealed;
     let body = delivery.body.clone();
-    let Err(error) = notifier.send(receiver, address, body).await else {
+    let now = member.clock.now();
+    let Err(error) = notifier.send_or_defer(receiver, address, body, now).await else {
         member.write_with_retry(delivery.outcome(Ok(()))).await;
         return;
     };

@@ -1,11 +1,15 @@
 //! Sends a notification by email or to a webhook.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use jaco_core::cluster::{incidents, mail};
+use jaco_core::cluster::mail::RecipientRejection;
+use jaco_core::cluster::{ClusterState, incidents, mail};
 use jaco_core::id::ReceiverName;
-use jaco_core::notify;
+use jaco_core::notify::{self, DeferredMail};
 use jaco_core::ports::{Mailer, SealError, Sealer, Webhook};
+use jaco_core::time::Timestamp;
+use parking_lot::Mutex;
 
 /// The reason why a notification was not delivered.
 #[derive(Debug, thiserror::Error)]
@@ -17,8 +21,8 @@ pub(crate) enum DeliveryError {
     #[error("{0}")]
     Rejected(String),
     /// An email reached only some of its recipients.
-    #[error("not sent to {0}")]
-    Partial(String),
+    #[error("not sent to {}", RecipientRejection::describe_all(.0))]
+    Partial(Vec<RecipientRejection>),
 }
 
 /// The transports for notifications.
@@ -26,6 +30,8 @@ pub(crate) struct Notifier {
     pub(crate) sealer: Arc<dyn Sealer>,
     pub(crate) webhook: Arc<dyn Webhook>,
     pub(crate) mailer: Arc<dyn Mailer>,
+    /// The emails that wait for a retry.
+    pub(crate) deferred: Mutex<Vec<DeferredMail>>,
 }
 
 impl Notifier {
@@ -51,7 +57,71 @@ impl Notifier {
         if rejections.is_empty() {
             Ok(())
         } else {
-            Err(DeliveryError::Partial(rejections.join("; ")))
+            Err(DeliveryError::Partial(rejections))
         }
+    }
+
+    /// Sends a message like [`Self::send`], and schedules a retry for the recipients of an email
+    /// that were rejected temporarily.
+    pub(crate) async fn send_or_defer(
+        &self,
+        receiver: &ReceiverName,
+        address_sealed: &str,
+        message: String,
+        now: Timestamp,
+    ) -> Result<(), DeliveryError> {
+        let Err(error) = self.send(receiver, address_sealed, message.clone()).await else {
+            return Ok(());
+        };
+
+        if let DeliveryError::Partial(rejections) = &error {
+            let reason = error.to_string();
+            let deferred = DeferredMail::new(receiver.clone(), message, rejections, &reason, now);
+            self.deferred.lock().extend(deferred);
+        }
+        Err(error)
+    }
+
+    /// Removes the next email whose retry is due from the queue, unless its receiver is `busy`.
+    pub(crate) fn take_due(
+        &self,
+        busy: &BTreeSet<ReceiverName>,
+        now: Timestamp,
+    ) -> Option<(ReceiverName, DeferredMail)> {
+        let mut queue = self.deferred.lock();
+        let (index, receiver) = queue.iter().enumerate().find_map(|(index, deferred)| {
+            let receiver = deferred.due_receiver(now)?;
+            (!busy.contains(receiver)).then(|| (index, receiver.clone()))
+        })?;
+
+        Some((receiver, queue.remove(index)))
+    }
+
+    /// Sends an email again. Returns it if this was its last attempt, and queues it otherwise.
+    /// Drops it if its receiver no longer has the remaining recipients.
+    pub(crate) async fn retry(
+        &self,
+        state: &ClusterState,
+        receiver: &ReceiverName,
+        mut deferred: DeferredMail,
+        now: Timestamp,
+    ) -> Option<DeferredMail> {
+        let sealed = &state.notifications.receivers.get(receiver)?.address_sealed;
+        let address = self
+            .sealer
+            .open_text(&incidents::record(receiver), sealed)
+            .ok()?;
+        let mail = deferred.mail(&address)?;
+
+        let sent = self.mailer.send_to_accepted(mail).await;
+        if let Err(reason) = &sent {
+            tracing::warn!(subsystem = "cluster", %receiver, reason, "failed to send email again");
+        }
+
+        if deferred.record_attempt(sent.as_deref().ok(), now) {
+            self.deferred.lock().push(deferred);
+            return None;
+        }
+        Some(deferred)
     }
 }
