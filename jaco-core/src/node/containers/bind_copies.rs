@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::DesiredReplica;
 use super::bind_seed::{BindSeed, access, hashes};
+use super::labels::{BIND_LABEL, VOLUME_LABEL};
 use crate::cluster::state::ClusterState;
 use crate::cluster::written_binds::{self, data_volume_name, volume_name};
 use crate::engine::{ContainerRequest, LocalVolume, RuntimeError, VolumeEntry};
@@ -182,10 +183,14 @@ impl BindCopies {
             return None;
         }
 
-        // Without a base, the merge adds the project's files that the volume lacks. The release
-        // needs them, and the volume may have started empty.
         let mut former = fresh.clone();
         former.volume.engine_name = name;
+        let labels = &mut former.volume.labels;
+        labels.remove(BIND_LABEL);
+        labels.insert(VOLUME_LABEL.to_owned(), fresh.path.clone());
+
+        // Without a base, the merge adds the project's files that the volume lacks. The release
+        // needs them, and the volume may have started empty.
         former.phase = BindPhase::Written;
         former.base.clear();
         Some(former)
