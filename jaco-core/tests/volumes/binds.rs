@@ -11,6 +11,7 @@ use jaco_core::cluster::{Command, precheck};
 use jaco_core::error::Error;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::NodeName;
+use jaco_core::node::ingress::table;
 use jaco_core::view::verdict::verdict;
 use jaco_core::volumes::bind_layout::arrange;
 use jaco_testkit::builders::Cluster;
@@ -220,6 +221,29 @@ fn replicas_meet_at_the_first_of_several_writes() {
         conditions[0].message,
         "shop/./config is in use on n1, and has other writes on n2 and n3"
     );
+}
+
+#[test]
+fn requests_go_only_to_the_node_of_the_first_write() {
+    let mut cluster = Cluster::of(3);
+    let jaco = format!("{JACO}routes: [{{domain: a.test, service: a, port: 80}}]");
+    deploy_with(
+        &mut cluster,
+        &jaco,
+        &[&WRITER.replace("image: a", "image: a, scale: 3")],
+    )
+    .unwrap();
+    let upstreams = |cluster: &Cluster| {
+        let table = table(&cluster.state, &"n1".into());
+        table.find("a.test", "/").unwrap().upstreams.len()
+    };
+    assert_eq!(upstreams(&cluster), 3);
+
+    cluster.must(write_report(&cluster, &"n2".into(), "./config"));
+    assert_eq!(upstreams(&cluster), 1);
+
+    converge(&mut cluster, |_| {});
+    assert_eq!(upstreams(&cluster), 3);
 }
 
 #[test]
