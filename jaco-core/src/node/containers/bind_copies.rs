@@ -196,7 +196,7 @@ impl BindCopies {
         Some(former)
     }
 
-    /// Makes a copy the data of its bind, and sets the one aside that was.
+    /// Records a copy as the data of its bind, and sets the former data aside.
     pub fn replace_data(&mut self, copy: &BindCopy) {
         let id = copy.id();
         for other in &mut self.copies {
