@@ -12,6 +12,7 @@ use crate::cluster::written_binds::volume_name;
 use crate::error::Error;
 use crate::manifest::bind_mounts::{self, BindMount};
 use crate::manifest::bundle::Bundle;
+use crate::manifest::paths::file_name;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::storage::is_inside;
 
@@ -70,7 +71,9 @@ fn check_successors(
             .iter()
             .any(|origin| origin.originals.contains_key(&old.path));
         let successor = mounts.iter().find(|new| {
-            (is_inside(&new.path, &old.path) || was_moved_in && may_replace(spec, old, new))
+            (is_inside(&new.path, &old.path)
+                || has_other_parent(old, new)
+                || was_moved_in && may_replace(spec, old, new))
                 && !before.binds.contains_key(&new.path)
                 && !has_data(state, spec, &new.path)
         });
@@ -202,6 +205,14 @@ fn host_paths(spec: &DeploymentSpec) -> BTreeSet<String> {
         .flat_map(|service| spec.host_mounts(service))
         .map(|(path, _)| path)
         .collect()
+}
+
+/// Returns true if only the folders above a bind have changed, as when the folder of an included
+/// file is renamed. Under docker compose, the data moves with that folder.
+fn has_other_parent(old: &BindMount, new: &BindMount) -> bool {
+    new.service == old.service
+        && new.target == old.target
+        && file_name(&new.path) == file_name(&old.path)
 }
 
 /// Returns true if a new bind may have the old files of another. A parent folder shows its data.

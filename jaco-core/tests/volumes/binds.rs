@@ -300,6 +300,18 @@ fn part_of_a_bind_never_takes_the_place_of_its_data() {
 }
 
 #[test]
+fn renamed_parent_folder_never_empties_a_bind() {
+    let service = |path: &str| format!("a: {{image: a, volumes: ['{path}:/data']}}");
+    let mut cluster = running("", &compose(&[&service("./db/data")]));
+
+    for path in ["./database/data", "./services/db/data", "./data"] {
+        let error = deploy(&mut cluster, &[&service(path)]).unwrap_err();
+        assert!(error.message.contains("writes to ./db/data,"), "{error}");
+    }
+    deploy(&mut cluster, &[&service("./db/data-17")]).unwrap();
+}
+
+#[test]
 fn overlapping_bind_has_the_writes_or_is_refused() {
     let paths = ["./etc", "./etc/app", "./etc/app/users"];
     let service = |name: &str, path: &str, access: &str| {
