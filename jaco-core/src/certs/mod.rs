@@ -465,17 +465,13 @@ pub fn substitute_account(
         return None;
     }
 
-    // The keys are the `Display` form of `AccountKey`.
-    let prefix = format!("{} ", wanted.directory);
-    let accounts = state.acme_accounts.iter();
-    let (contact, _) = accounts
-        .filter_map(|(key, known)| Some((key.strip_prefix(prefix.as_str())?, known.created_at)))
-        .max_by_key(|(_, created_at)| *created_at)?;
-
-    Some(AccountKey {
-        directory: wanted.directory.clone(),
-        contact: (!contact.is_empty()).then(|| contact.to_owned()),
-    })
+    state
+        .acme_accounts
+        .iter()
+        .filter_map(|(key, known)| Some((AccountKey::from_stored(key)?, known.created_at)))
+        .filter(|(account, _)| account.directory == wanted.directory)
+        .max_by_key(|(_, created_at)| *created_at)
+        .map(|(account, _)| account)
 }
 
 /// Returns the live nodes that have not yet confirmed that they serve the order's challenge.

@@ -101,6 +101,18 @@ pub struct AccountKey {
     pub contact: Option<String>,
 }
 
+impl AccountKey {
+    /// Reads a key of the state's accounts, which is the `Display` form. A URL has no spaces.
+    pub(crate) fn from_stored(key: &str) -> Option<Self> {
+        let (directory, contact) = key.split_once(' ')?;
+
+        Some(Self {
+            directory: directory.to_owned(),
+            contact: (!contact.is_empty()).then(|| contact.to_owned()),
+        })
+    }
+}
+
 impl fmt::Display for AccountKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let contact = self.contact.as_deref().unwrap_or_default();
