@@ -11,7 +11,8 @@ use std::collections::BTreeSet;
 
 use crate::cluster::backup::schedule::BackupFailure;
 use crate::cluster::deployment::{Cause, Deployment, Observation, SILENT_PORTS};
-use crate::cluster::failed_run::FailedRun;
+use crate::cluster::failed_run::{FailedRun, LastLine};
+use crate::engine::LogLine;
 use crate::error::ErrorCode;
 use crate::id::ServiceName;
 
@@ -43,6 +44,17 @@ pub(crate) fn host_problem(text: &str) -> (&str, &str) {
 impl BackupFailure {
     pub(crate) fn is_damaged_standby(&self) -> bool {
         self.reason == STANDBY_DAMAGED
+    }
+}
+
+impl LastLine {
+    /// Returns the line that records the output of a failed health check. It must be the last one.
+    pub fn of_check(output: &LogLine) -> Self {
+        Self {
+            at: output.at,
+            stderr: true,
+            text: format!("{CHECK_OUTPUT}{}", output.text),
+        }
     }
 }
 

@@ -50,6 +50,7 @@ use crate::cluster::addresses::{self, Scope};
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::without_stranded;
+use crate::cluster::written_binds;
 use crate::engine::{
     ContainerNetwork, ContainerRequest, ContainerStatus, Endpoint, ObservedContainer, RuntimeError,
 };
@@ -77,6 +78,16 @@ impl DesiredReplica {
     /// prevents.
     pub fn service(&self) -> Option<&ServiceSpec> {
         self.deployment.service_of(&self.replica)
+    }
+
+    /// Returns the volumes that its copied binds had as `data`. They take the place of the copies,
+    /// although the spec does not name them.
+    pub fn former_volumes(&self) -> Vec<String> {
+        written_binds::of_replica(&self.deployment, &self.replica)
+            .values()
+            .filter(|path| written_binds::was_data(&self.deployment, self.replica.revision, path))
+            .map(|path| written_binds::data_volume_name(&self.deployment.name, path))
+            .collect()
     }
 
     /// Removes the secrets of the replica's revision from the error of its start.

@@ -58,11 +58,8 @@ async fn read(logs: &dyn ContainerLogs, replica: &ReplicaId) -> Vec<LastLine> {
             });
         }
 
-        lines.extend(logs.failed_check(replica).await?.map(|output| LastLine {
-            at: output.at,
-            stderr: output.stderr,
-            text: format!("health check: {}", output.text),
-        }));
+        let output = logs.failed_check(replica).await?;
+        lines.extend(output.as_ref().map(LastLine::of_check));
         Ok::<_, jaco_core::ports::RuntimeError>(())
     };
 

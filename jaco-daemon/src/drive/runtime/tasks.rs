@@ -215,7 +215,7 @@ impl ReplicaTasks {
             .filter(|volume| volume.is_plain())
             .map(|volume| (owner.clone(), volume.engine_name.clone()))
             .collect();
-        self.await_volumes(replica, &request, &named).await?;
+        self.await_volumes(wanted, &request, &named).await?;
         if !without_deadline(self.announce(&wanted.replica, existing.is_none())).await {
             return Ok(());
         }
@@ -308,14 +308,16 @@ impl ReplicaTasks {
     /// Waits until the container's volumes may be used, or the replica is no longer active.
     async fn await_volumes(
         &self,
-        replica: &ReplicaId,
+        wanted: &DesiredReplica,
         request: &ContainerRequest,
         named: &[OwnedVolume],
     ) -> Result<(), RuntimeError> {
+        let replica = &wanted.replica.id;
         let names: BTreeSet<String> = request
             .volumes
             .values()
             .map(|volume| volume.engine_name.clone())
+            .chain(wanted.former_volumes())
             .collect();
         let show = |work| {
             self.shared.local.lock().work.insert(replica.clone(), work);
