@@ -48,6 +48,16 @@ pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<DependencyGate> 
         }
     }
 
+    // A database that is about to stop would leave the migration half done.
+    if deployment
+        .spec_of(replica)
+        .is_migration_job(&replica.service)
+    {
+        for gate in &mut gates {
+            gate.satisfied &= !is_stopping(deployment, &gate.service);
+        }
+    }
+
     if let NetworkMode::Service(with) = &service.network_mode {
         let here = |peer: &&Arc<Replica>| peer.node == replica.node;
         let peers = deployment.replicas_of(with).filter(here);
@@ -64,6 +74,13 @@ pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<DependencyGate> 
 
     gates.extend(update_gate(deployment, replica));
     gates
+}
+
+fn is_stopping(deployment: &Deployment, name: &ServiceName) -> bool {
+    deployment.is_stopped(name)
+        && deployment
+            .replicas_of(name)
+            .any(|replica| !replica.is_stopped())
 }
 
 /// Returns true if a start that began for `placed` may continue. A rollback changes the version of

@@ -75,7 +75,7 @@ impl Reconciler for RuntimeLoop {
 
         // Record busy replicas first: a task that finishes during the listing makes its result
         // stale.
-        let busy: BTreeSet<ReplicaId> = shared.local.lock().work.keys().cloned().collect();
+        let mut busy: BTreeSet<ReplicaId> = shared.local.lock().work.keys().cloned().collect();
         let paused = tasks.volumes.paused();
         let restarted = tasks.restarted.read(Clone::clone);
         let mut observed = tasks.runtime.observe(&cluster).await?;
@@ -93,6 +93,7 @@ impl Reconciler for RuntimeLoop {
         probes::run(tasks, state, &desired, &observed, is_recheck).await;
         let detached = detached_sidecars(tasks, &desired, &observed).await;
         dispatch(tasks, state, &desired, &observed, &busy, detached);
+        busy.extend(shared.local.lock().work.keys().cloned());
         sweep_binds(tasks, &observed);
         early_checks::dispatch(tasks, &desired, &observed);
         tasks.prefetch(&desired);
@@ -115,8 +116,12 @@ impl Reconciler for RuntimeLoop {
             local
                 .refused
                 .retain(|replica, _| desired.contains_key(replica));
+
+            // The listing may lack a container that has just started. Its task has woken this loop.
+            busy.retain(|replica| !local.work.contains_key(replica));
             report::changes_since_boot(&desired, &local, self.booted_at, member.clock.now())
         };
+        changes.retain(|change| !busy.contains(&change.replica));
         explain_kills(tasks, &desired, &mut changes);
         last_lines::add(&*tasks.logs, &desired, &mut changes).await;
 
