@@ -66,6 +66,7 @@ impl Deployment {
     /// Returns the revision to bring back. An update that was still on trial is left out.
     pub(crate) fn revision_to_undelete(&self) -> &Arc<Revision> {
         self.ran_whole
+            .or_else(|| self.served_releases().into_values().next_back())
             .filter(|_| !self.release().has_served())
             .and_then(|healthy| self.revisions.get(&healthy))
             .unwrap_or(self.revision())

@@ -83,20 +83,29 @@ pub(super) fn expire(state: &mut ClusterState) {
 }
 
 /// Puts the history of a deleted deployment back, for the revision that the caller creates next.
-pub(super) fn revive<'a>(
-    state: &'a mut ClusterState,
-    name: &DeploymentName,
-) -> Option<&'a mut Deployment> {
-    if state.deployments.contains_key(name) {
-        return None;
+pub(super) fn revive(state: &mut ClusterState, name: &DeploymentName) {
+    if !state.deployments.contains_key(name)
+        && let Ok(mut deployment) = state.deleted(name)
+    {
+        forget(state, name.as_str());
+        Arc::make_mut(&mut deployment).ran_whole = None;
+        state.deployments.insert(name.clone(), deployment);
     }
+}
 
-    let deployment = state.deleted(name).ok()?;
-    forget(state, name.as_str());
+/// Prepares a deleted deployment for an apply, which must have the same effect whether or not the
+/// last container is gone: it ends maintenance, and has no old version to return to.
+pub(super) fn start_over(state: &mut ClusterState, name: &DeploymentName) {
+    let is_deleted = state
+        .deployments
+        .get(name)
+        .is_some_and(|deployment| deployment.deleting);
 
-    let revived = Arc::make_mut(state.deployments.entry(name.clone()).or_insert(deployment));
-    revived.ran_whole = None;
-    Some(revived)
+    if is_deleted && state.enter_format_3() {
+        let deployment = Arc::make_mut(&mut state.deployments[name]);
+        deployment.maintenance = None;
+        deployment.ran_whole = None;
+    }
 }
 
 fn forget(state: &mut ClusterState, name: &str) {

@@ -324,7 +324,9 @@ fn delete(state: &mut ClusterState, by: &Identity, name: &DeploymentName) -> App
         DeploymentKind::Ordinary | DeploymentKind::Api => {
             sources::after_delete(state, name);
             incidents::after_delete(state, name);
-            deploy::delete(state, by, name)
+            let outcome = deploy::delete(state, by, name)?;
+            previews::end_with_parent(state, name)?;
+            Ok(outcome)
         }
     }
 }

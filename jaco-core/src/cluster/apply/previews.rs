@@ -167,6 +167,26 @@ pub(super) fn expire(state: &mut ClusterState) -> Applied {
     Ok(Outcome::Done)
 }
 
+/// Deletes the previews of a deleted deployment, which may be back before they would expire.
+pub(super) fn end_with_parent(
+    state: &mut ClusterState,
+    parent: &DeploymentName,
+) -> Result<(), Error> {
+    for (key, record) in state.records::<PreviewRecord>() {
+        let name = DeploymentName::new(&key);
+
+        if matches!(record, PreviewRecord::Open { .. })
+            && name.parent().as_ref() == Some(parent)
+            && state.enter_format_3()
+        {
+            state.remove_record::<PreviewRecord>(&key);
+            deploy::delete(state, &Identity::system(), &name)?;
+        }
+    }
+
+    Ok(())
+}
+
 /// Deletes all previews of a restored cluster, which has none of their volumes.
 pub(crate) fn end_all(state: &mut ClusterState) -> Result<(), Error> {
     for (name, record) in state.records::<PreviewRecord>() {

@@ -46,11 +46,11 @@ pub(super) fn begin(
         None => UpdateRecord::default(),
     };
 
-    // Only the bundle of a rollback comes from the state. A client's may claim anything.
-    let mut earlier = if deployment.is_rolled_back() {
-        deployment.update().hooks
-    } else {
-        before.hooks.clone()
+    // Only these two take their bundles from the state. A client's may claim anything.
+    let mut earlier = match deployment.revision().cause() {
+        RevisionCause::Rollback(_) => deployment.update().hooks,
+        RevisionCause::Undelete(_) => overtaken_steps(deployment),
+        _ => before.hooks.clone(),
     };
     if previous.is_some_and(|previous| needs_all_verified(deployment, previous))
         && earlier.iter().any(|run| run.kind == HookKind::Verify)
@@ -92,6 +92,16 @@ pub(super) fn begin(
     source_drift::after_revision(state, deployment);
     state.deployments.insert(name.clone(), changed);
     Ok(())
+}
+
+/// Returns the steps that an undelete skips. A restore needs the times at which they passed.
+fn overtaken_steps(deployment: &Deployment) -> Vec<HookRun> {
+    let mut runs = deployment.update().hooks;
+
+    runs.retain(|run| {
+        run.kind == HookKind::PreStart && run.has_passed() && deployment.is_overtaken(&run.service)
+    });
+    runs
 }
 
 /// Returns true if services that have not changed must be verified again. A frontend can break with

@@ -98,11 +98,10 @@ pub(super) fn apply(
     audit_privileged(state, &caller.identity, spec);
 
     // The snapshot of the kept volumes belongs to a revision from before the deletion.
-    if !update_data::saved_volumes(state, spec).is_empty()
-        && let Some(revived) = deleted::revive(state, &spec.name)
-    {
-        revived.maintenance = None;
+    if !update_data::saved_volumes(state, spec).is_empty() {
+        deleted::revive(state, &spec.name);
     }
+    deleted::start_over(state, &spec.name);
 
     let sizes = Some(resized.sizes.clone());
     let applied = create_revision(
