@@ -30,8 +30,11 @@ pub(super) fn may_leave(
     let has_volume = volumes
         .flat_map(|volumes| unnamed(volumes, &replica.service, service))
         .chain(spec.local_volumes(service))
-        .next()
-        .is_some();
+        .any(|volume| {
+            // A volume that only the next version mounts may not exist yet.
+            replica.spec_hash == service.spec_hash
+                || state.holders(&deployment.name, volume).next().is_some()
+        });
 
     let record = HostDataRecord::of(state, &deployment.name);
     let has_host_data = spec

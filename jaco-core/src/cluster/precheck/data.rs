@@ -129,10 +129,22 @@ fn excluded_home(
         let current = state.deployments.get(deployment)?;
         written_binds::of_service(state.volumes.get(deployment), current, (name, service))
             .iter()
-            .filter(|bind| bind.is_copy && !bind.is_shared)
+            .filter(|bind| !bind.is_shared)
             .find_map(|bind| {
-                let advice = format!("first apply this: {}", written_binds::advice(&bind.path));
-                describe(&bind.path, bind.home(service)?, advice)
+                let path = &bind.path;
+                let volume = written_binds::data_volume_name(deployment, path);
+
+                let advice = if bind.is_copy {
+                    format!("first apply this: {}", written_binds::advice(path))
+                } else if state.holders(deployment, &volume).next().is_none() {
+                    format!(
+                        "first apply `binds` with both nodes allowed, then run `jaco volume move \
+                         {deployment}/{path}`"
+                    )
+                } else {
+                    return None;
+                };
+                describe(path, bind.home(service)?, advice)
             })
     };
 
