@@ -106,6 +106,21 @@ impl ResizedSpec {
         self
     }
 
+    /// Ends the stops that a later revision of the same release has ended.
+    pub(crate) fn with_starts_of(mut self, later: &DeploymentSpec) -> Self {
+        for (name, service) in &mut Arc::make_mut(&mut self.spec).services {
+            let is_started = later.services.get(name).is_some_and(|it| it.size() > 0);
+
+            if service.size() == 0
+                && is_started
+                && let Some(size) = self.sizes.remove(name)
+            {
+                service.set_replicas(size.declared);
+            }
+        }
+        self
+    }
+
     /// Adds the current scales and stops that `is_kept` accepts, where this spec allows them.
     pub(crate) fn with_sizes_of(
         mut self,

@@ -114,6 +114,17 @@ fn target(
         return Some(RevertTarget { bundle, resized });
     }
 
+    // A start may have followed the healthy revision without ever becoming healthy itself.
+    let release = deployment.release_of(healthy.number).release;
+    let latest = deployment.revisions.values().rfind(|revision| {
+        matches!(revision.cause(), RevisionCause::Scale { .. })
+            && revision.number > healthy.number
+            && deployment.release_of(revision.number).release == release
+    });
+    if let Some(latest) = latest {
+        resized = resized.with_starts_of(&latest.spec);
+    }
+
     // Within one release, a service without a recorded size was scaled back to that of its files.
     let is_operation = !deployment.is_between_releases();
     resized = resized

@@ -6,9 +6,9 @@
 
 use super::verdict::{LASTING, ResponseVerdict};
 use super::window::RecentResponses;
-use crate::cluster::deployment::{Deployment, Phase, Replica};
+use crate::cluster::deployment::{Deployment, Phase, Replica, RevisionCause};
 use crate::cluster::state::ClusterState;
-use crate::id::ServiceName;
+use crate::id::{Identity, ServiceName};
 use crate::manifest::spec::{Healthcheck, ServiceKind};
 use crate::node::ingress::response_samples::{ErrorCount, ServiceSample};
 use crate::time::Timestamp;
@@ -60,6 +60,11 @@ impl BeforeAfter {
                 requests: responses.count(),
                 errors: responses.errors,
             });
+        }
+
+        // Those errors are from a rejected version, and would excuse its return.
+        if has_interrupted_rollback(deployment) {
+            reported.errors = 0;
         }
 
         Self {
@@ -204,6 +209,17 @@ impl UpdatePhase {
             Self::Unsettled
         }
     }
+}
+
+/// Returns true if the current revision came before an automatic rollback had ended.
+fn has_interrupted_rollback(deployment: &Deployment) -> bool {
+    let previous = deployment.current.saturating_sub(1);
+
+    deployment.ran_whole != Some(previous)
+        && deployment.revisions.get(&previous).is_some_and(|revision| {
+            matches!(revision.cause(), RevisionCause::Rollback(_))
+                && revision.identity == Identity::system()
+        })
 }
 
 fn has_new_version(deployment: &Deployment) -> bool {
