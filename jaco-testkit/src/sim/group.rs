@@ -12,7 +12,7 @@ use std::time::Duration;
 use jaco_core::cluster::failure_detection::LEADER_LEASE;
 use jaco_core::cluster::recover::Recovery;
 use jaco_core::cluster::{Applied, ClusterState, Entry, Outcome, Proposal, apply};
-use jaco_core::id::MemberId;
+use jaco_core::id::{MemberId, NodeName};
 use jaco_core::ports::consensus::{ConsensusStatus, Follower};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -206,6 +206,13 @@ impl ConsensusGroup {
 
     pub(crate) fn leading_host(&self) -> Option<Arc<SimHost>> {
         Some(Arc::clone(&self.members[&self.leader?].host))
+    }
+
+    /// Returns the name of the leading host, if a majority confirms it.
+    pub(crate) fn confirmed_leader(&self) -> Option<NodeName> {
+        let leader = self.leader.filter(|id| self.is_confirmed(*id))?;
+
+        Some(self.members[&leader].host.name.clone())
     }
 
     /// Returns true if the group has had one healthy leader recently.

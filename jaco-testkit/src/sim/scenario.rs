@@ -207,10 +207,14 @@ async fn watch_floating_address(cluster: Arc<SimCluster>) {
     loop {
         sleep(Duration::from_millis(100)).await;
         let state = cluster.state();
+        let leader = cluster.group.lock().confirmed_leader();
         if let Some(link) = &mut *cluster.checks.floating.lock() {
-            cluster
-                .checks
-                .require(link.check(&state, &cluster.hosts, &cluster.network));
+            cluster.checks.require(link.check(
+                &state,
+                &cluster.hosts,
+                &cluster.network,
+                leader.as_ref(),
+            ));
         }
     }
 }

@@ -27,11 +27,13 @@ pub(crate) struct FloatingLink {
 }
 
 impl FloatingLink {
+    /// `leader` is the host that has a majority. The only voter has one even when it is cut off.
     pub(crate) fn check(
         &mut self,
         state: &ClusterState,
         hosts: &[Arc<SimHost>],
         network: &SimNetwork,
+        leader: Option<&NodeName>,
     ) -> Result<(), Broken> {
         self.leases
             .retain(|_, (at, lifetime)| at.elapsed() < *lifetime);
@@ -43,8 +45,8 @@ impl FloatingLink {
             let are_others_well =
                 others().all(|other| other.is_quiet() && state.nodes.contains_key(&other.name));
             let is_calm = are_others_well && host.is_quiet() && state.nodes.contains_key(name);
-            let is_gone =
-                !host.daemon().is_running() || others().all(|other| !network.passes(host, other));
+            let is_cut_off = others().all(|other| !network.passes(host, other));
+            let is_gone = !host.daemon().is_running() || is_cut_off && leader != Some(name);
             let lease = self.leases.get(name).map(|(_, lifetime)| *lifetime);
 
             if self.target.as_ref() == Some(name) {
