@@ -173,31 +173,3 @@ impl ProjectFiles for Sample {
         self.inputs.as_ref()
     }
 }
-
-/// A folder that has only the two manifests.
-pub struct BareFolder(pub(crate) ProjectInputs);
-
-impl BareFolder {
-    /// Creates a folder whose manifests are resolved with these inputs.
-    pub fn new(inputs: ProjectInputs) -> Self {
-        Self(inputs)
-    }
-}
-
-impl ProjectFiles for BareFolder {
-    fn read(&self, _: &str) -> Result<Vec<u8>, FileError> {
-        Err(FileError::NotFound)
-    }
-
-    fn list(&self, _: &str) -> Result<Vec<ListedFile>, FileError> {
-        Err(FileError::NotFound)
-    }
-
-    fn variable(&self, _: &str) -> Option<String> {
-        None
-    }
-
-    fn inputs(&self) -> Option<&ProjectInputs> {
-        Some(&self.0)
-    }
-}

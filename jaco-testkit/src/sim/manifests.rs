@@ -20,6 +20,8 @@ pub(crate) const SITE_DOMAIN: &str = "site.test";
 pub(crate) const CLIENT_SERVICE: &str = "client";
 pub(crate) const SERVER_SERVICE: &str = "api";
 pub(crate) const STORE_PATH: &str = "/store";
+/// The name under which the data of a volume is read as a file.
+pub(crate) const VOLUME_FILE: &str = "rows.json";
 /// The only deployment of the limited token.
 pub(crate) const TENANT: &str = "tenant";
 /// A volume of another program, which every host has.

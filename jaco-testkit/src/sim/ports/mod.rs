@@ -5,6 +5,7 @@ mod application;
 mod disk;
 mod dns_provider;
 mod engine;
+mod entries;
 mod floating;
 mod frontends;
 mod guard;

@@ -17,7 +17,7 @@ use jaco_core::ports::volume_copies::{
     FileCall, RepositoryFiles, VolumeCheck, VolumeHelpers, VolumeWorker, WorkerMounts, WorkerReply,
     WorkerRequest,
 };
-use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
+use jaco_core::ports::volume_store::{LocalVolume, VolumeEntries, VolumeStore};
 use jaco_core::ports::volume_worker::{JobFailure, JobOutcome, JobRequest};
 use jaco_core::ports::{BackupStore, BackupStoreError, RuntimeError};
 use jaco_core::time::Timestamp;
@@ -83,6 +83,10 @@ impl VolumeStore for HostAccess {
 
     async fn close_all(&self) -> Result<(), RuntimeError> {
         self.query(self.runtime().close_all()).await
+    }
+
+    fn entries(&self) -> Option<&dyn VolumeEntries> {
+        Some(self)
     }
 }
 

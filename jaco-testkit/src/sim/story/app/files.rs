@@ -13,6 +13,7 @@ pub(crate) const DOMAIN: &str = "shop.test";
 pub(crate) const PREVIEW_DOMAIN: &str = "pr-1.preview.test";
 pub(crate) const HTTP_PORT: u16 = 80;
 pub(crate) const DATA_PATH: &str = "/srv/db";
+pub(crate) const PROJECT_PATH: &str = "./db";
 pub(crate) const RENAMED_VOLUME: &str = "db-data";
 
 /// A schedule that is never due during a story.
@@ -79,7 +80,7 @@ impl AppFiles<'_> {
         if self.has(Secret) {
             compose["secrets"]["key"] = json!({"external": true});
         }
-        if self.has(Database) && !self.has(HostPath) {
+        if self.has(Database) && !self.has(HostPath) && !self.has(ProjectPath) {
             compose["volumes"][self.volume()] = json!({});
         }
 
@@ -135,6 +136,9 @@ impl AppFiles<'_> {
         let mut settings = vec![web];
         if self.has(Schedule) {
             settings.push(json!({"name": "report", "schedule": RARELY}));
+        }
+        if self.has(ProjectPath) && self.checkout.is_bind_data {
+            settings.push(json!({"name": "db", "binds": {PROJECT_PATH: "data"}}));
         }
         settings.extend(
             self.members()
@@ -204,6 +208,8 @@ impl AppFiles<'_> {
     fn database(&self) -> Value {
         let source = if self.has(HostPath) {
             DATA_PATH
+        } else if self.has(ProjectPath) {
+            PROJECT_PATH
         } else {
             self.volume()
         };

@@ -2,6 +2,7 @@
 
 pub(super) mod clients;
 pub(super) mod files;
+pub(super) mod folder;
 mod programs;
 mod servers;
 pub(super) mod state;

@@ -43,6 +43,14 @@ fn rows_stay(story: &Transcript, row: usize) -> Objection {
         UserAction::Host(HostEvent::Recover(_)) => story.has(ProjectFeature::Standby),
         _ => false,
     };
+
+    // Nothing reveals an old disk that is newer than the last copy, which needs the standby's host.
+    given(!story.steps_before(write.at).any(|step| {
+        matches!(step.action(), UserAction::Host(HostEvent::OldDisk(_)))
+            && step.began >= previous.at
+            && !step.before.hosts_off.is_empty()
+    }))?;
+
     let is_failover =
         story.last(write.at, promotes).is_some() && !story.is_calm(copied_at..write.at);
     expect(is_failover, "the database continues from older data")
@@ -127,11 +135,17 @@ fn old_migration_stays_out(story: &Transcript, run: &ProcessRecord) -> Objection
     let schema = run.found?.schema;
     given(run.role == AppRole::Migrate && Some(schema) > run.release_number())?;
 
-    // A person who deploys old files asks for their migration too.
+    // A person who deploys old files asks for their migration too. A new secret retries it.
+    let is_retry = story.happened(run.began.saturating_sub(seconds(3))..run.began, |action| {
+        matches!(action, UserAction::SetSecret(_))
+    });
     let is_requested = story.steps_before(run.began).any(|step| {
         let deploys = step.action().is_apply() || step.action().deploys_branch();
         deploys
-            && step.ended + seconds(30) > run.began
+            && (step.ended + seconds(30) > run.began
+                || is_retry
+                    && step.after.revision() == step.output.revision
+                    && !step.has_succeeded())
             && story
                 .requested_release(step)
                 .is_none_or(|release| Some(release) == run.release_number())

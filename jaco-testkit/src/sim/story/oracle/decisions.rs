@@ -250,8 +250,14 @@ fn automatic_update_has_news(story: &Transcript, settled: &StepRecord) -> Object
                 | UserAction::Delete
         )
     };
+    // The previous update may have taken an image that was confirmed before the news.
+    let latest = |at| {
+        let started = story.all(AppRole::Web).filter(|web| web.began < at);
+        started.filter_map(ProcessRecord::release_number).max()
+    };
+
     expect(
-        story.happened(since..newest.at, is_news),
+        story.happened(since..newest.at, is_news) || latest(settled.ended) > latest(newest.at),
         "an automatic update repeats the one before",
     )
 }

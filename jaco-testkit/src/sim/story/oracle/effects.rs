@@ -34,13 +34,21 @@ fn good_release_arrives(
         UserAction::Edit(_) => {
             let is_behind_canary =
                 settled.after.awaits_promotion && !settled.after.site.has_release(release);
-            !may_be_held && !is_behind_canary && !may_have_lost_token(story, settled)
+            !may_be_held
+                && !is_behind_canary
+                && !may_have_lost_token(story, settled)
+                && !story.may_hold_updates(settled.ended)
         }
         UserAction::Commit => {
             !may_be_held && story.follows_branch(period) && has_news(story, change)
         }
         UserAction::ResumeSource => {
+            // A commit that was rolled back stays out, even if none of its containers had started.
+            let commit = story.last(change.began, |action| action == UserAction::Commit)?;
+            let mut history = change.before.history.iter();
+
             !may_be_held
+                && !history.any(|line| line.is_from_git() && line.at >= commit.began)
                 && story.follows_branch(change.after.site.at..settled.ended)
                 && !story.processes.iter().any(|process| {
                     process.began < change.began && process.release_number() >= Some(release)
@@ -78,7 +86,10 @@ fn has_news(story: &Transcript, commit: &StepRecord) -> bool {
                     step.action() == UserAction::SetVariable
                         && step.began > previous.ended + seconds(8)
                 });
-            previous.files != commit.files || is_set
+
+            // The same files do not replace what a person has applied.
+            let is_by_hand = story.happened(previous.began..commit.began, UserAction::is_apply);
+            previous.files != commit.files || is_set && !is_by_hand
         })
 }
 

@@ -239,7 +239,7 @@ impl Transcript {
             // If a failing apply has ended the stop, its rollback restores it.
             UserAction::Start(target) => {
                 target.is_none_or(|target| target == role)
-                    && (step.after.revision() > step.before.revision() || step.before.is_sound())
+                    && (step.has_revised() || step.before.is_sound())
             }
             action => action.is_apply() && step.output.has_waited && !step.output.is_held,
         };
@@ -330,6 +330,28 @@ impl Transcript {
         self.has(ProjectFeature::Source)
             && self.last(period.end, is_ended).is_none()
             && !self.happened(resumed_at..period.end, pauses)
+            && !self.may_await_approval(period.end)
+    }
+
+    /// Returns true if the source may hold a commit, because a service would lose a variable.
+    pub(super) fn may_await_approval(&self, at: Duration) -> bool {
+        self.has(ProjectFeature::Source)
+            && self
+                .last(at, |action| action == UserAction::RemoveVariable)
+                .is_some()
+    }
+
+    /// Returns true if a person may have gone back to other files, which holds image updates until
+    /// the next apply.
+    pub(super) fn may_hold_updates(&self, at: Duration) -> bool {
+        let Some(rollback) = self.last(at, UserAction::goes_back) else {
+            return false;
+        };
+        let is_edited = self.last(rollback.began, |action| {
+            matches!(action, UserAction::Edit(edit) if !matches!(edit, FileEdit::Release(_)))
+        });
+
+        is_edited.is_some() && !self.happened(rollback.after.site.at..at, UserAction::is_apply)
     }
 
     /// Returns the size that a person has chosen, if a commit leaves that of the files as it was.

@@ -175,6 +175,7 @@ fn health_raises_no_alarm(story: &Transcript, settled: &StepRecord) -> Objection
     };
     given(
         !story.has(ProjectFeature::NoStore)
+            && !story.may_await_approval(settled.ended)
             && settled.after.is_sound()
             && story.steps_before(settled.ended).all(is_harmless),
     )?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::breach::{Objection, PromiseRule, expect, given, seconds};
-use crate::sim::story::script::action::UserAction;
+use crate::sim::story::script::action::{HostEvent, UserAction};
 use crate::sim::story::script::words::{AppRole, ProjectFeature, Quality, StoryToken};
 use crate::sim::story::transcript::{
     ProcessExit, ProcessRecord, StepExit, StepRecord, Survey, Transcript,
@@ -262,8 +262,10 @@ fn undo_gives_usable_data(story: &Transcript, step: &StepRecord) -> Objection {
         step.action() == UserAction::RollbackData && step.has_succeeded() && story.ran_alone(step),
     )?;
 
+    // Only a database that runs shows its data.
     expect(
-        story.data(step.ended)?.half_migrated.is_none(),
+        story.count(AppRole::Db, step.ended) == 0
+            || story.data(step.ended)?.half_migrated.is_none(),
         "`rollback --data` restores half-migrated data",
     )
     .or(expect(
@@ -308,6 +310,12 @@ fn data_is_saved(story: &Transcript, settled: &StepRecord) -> Objection {
         .at;
     given(!story.happened(migration.at..settled.ended, |action| {
         action.replaces_data() || action == UserAction::Delete
+    }))?;
+
+    // A survivor that was off has missed changes, and JACO reports that.
+    given(!story.steps_before(settled.ended).any(|step| {
+        matches!(step.action(), UserAction::Host(HostEvent::Recover(_)))
+            && !step.before.hosts_off.is_empty()
     }))?;
 
     let period = intact_since.saturating_sub(seconds(1))..migration.at;

@@ -107,6 +107,7 @@ const FIXED: &[(UserAction, &str)] = &[
         "edit service-name",
     ),
     (UserAction::Edit(FileEdit::RenameVolume), "edit volume-name"),
+    (UserAction::Edit(FileEdit::BindKind), "edit bind-kind"),
     (UserAction::Host(HostEvent::PowerOn), "power on"),
     (
         UserAction::Host(HostEvent::BusyVolumes),

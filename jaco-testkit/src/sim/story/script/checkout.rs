@@ -23,6 +23,8 @@ pub(crate) enum FileEdit {
     DatabaseImage,
     RenameService,
     RenameVolume,
+    /// Sets the database's folder of the project to `data`.
+    BindKind,
     /// Constrains the database to the host with this number.
     Constraint(u32),
 }
@@ -38,6 +40,7 @@ pub(crate) struct Checkout {
     pub(crate) database_image: u32,
     pub(crate) is_service_renamed: bool,
     pub(crate) is_volume_renamed: bool,
+    pub(crate) is_bind_data: bool,
     pub(crate) constraint: Option<u32>,
 }
 
@@ -55,6 +58,7 @@ impl Checkout {
         database_image: 1,
         is_service_renamed: false,
         is_volume_renamed: false,
+        is_bind_data: false,
         constraint: None,
     };
 
@@ -75,6 +79,7 @@ impl Checkout {
             FileEdit::DatabaseImage => self.database_image += 1,
             FileEdit::RenameService => self.is_service_renamed = true,
             FileEdit::RenameVolume => self.is_volume_renamed = true,
+            FileEdit::BindKind => self.is_bind_data = true,
             FileEdit::Constraint(host) => self.constraint = Some(host),
         }
     }

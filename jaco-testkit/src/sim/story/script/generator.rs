@@ -51,7 +51,7 @@ fn percentage(feature: ProjectFeature) -> usize {
         Worker | Verify | Canary | TimedCanary | Secret | Variables | StrictSchema => 30,
         Login | Source | MovingTag => 20,
         Standby | Schedule | Previews | Api => 14,
-        StopFirst | PauseOnFailure | Build => 10,
+        StopFirst | PauseOnFailure | Build | ProjectPath => 10,
         HostPath | HostFile | Quorum | NoStore => 5,
     }
 }
@@ -189,7 +189,7 @@ impl StoryWriter {
     fn subjects(&self) -> Vec<StorySubject> {
         use ProjectFeature::*;
 
-        let weights: [(StorySubject, bool, usize); 16] = [
+        let weights: [(StorySubject, bool, usize); 17] = [
             (Self::release, true, 2),
             (Self::edit, true, 2),
             (Self::go_back, true, 3),
@@ -209,6 +209,7 @@ impl StoryWriter {
             ),
             (|_| vec![UserAction::RunNow], self.has(Schedule), 6),
             (Self::use_token, self.has_team, 6),
+            (Self::settle_bind, self.has(ProjectPath), 10),
             (
                 Self::disturb,
                 self.has(Standby) || self.has(Build) || self.has(HostFile),
@@ -277,10 +278,26 @@ impl StoryWriter {
             (FileEdit::RenameService, 1),
             (FileEdit::BrokenScript, 2 * self.migrations()),
             (FileEdit::DatabaseImage, 3 * database),
-            (FileEdit::RenameVolume, database),
+            (
+                FileEdit::RenameVolume,
+                database - self.count(ProjectFeature::ProjectPath),
+            ),
             (FileEdit::Constraint(self.one_to_three()), 2 * database),
         ]);
         vec![UserAction::Edit(edit), self.deploy()]
+    }
+
+    /// Sets the bind to `data`, or disturbs a host.
+    fn settle_bind(&self) -> Vec<UserAction> {
+        let mut actions = vec![UserAction::Edit(FileEdit::BindKind)];
+        match self.dice.below(5) {
+            0 => return self.disturb(),
+            1 => actions.extend(self.release()),
+            2 => actions.extend([UserAction::Apply, UserAction::Rollback]),
+            3 => actions.extend([UserAction::Apply, UserAction::MoveVolume]),
+            _ => actions.push(UserAction::Apply),
+        }
+        actions
     }
 
     fn go_back(&self) -> Vec<UserAction> {

@@ -22,6 +22,8 @@ pub(crate) enum ProjectFeature {
     Database,
     /// The database keeps its files in a path of its host.
     HostPath,
+    /// The database writes to a folder of the project, whose copy then becomes data.
+    ProjectPath,
     PreStart,
     MigrationJob,
     /// A migration fails on a schema that is newer than its own.
@@ -64,21 +66,24 @@ impl ProjectFeature {
     /// declared earlier matter.
     pub(crate) fn fits(self, others: &FeatureSet) -> bool {
         let has = |feature| others.contains(&feature);
+        let has_path = has(Self::HostPath) || has(Self::ProjectPath);
 
         match self {
             Self::HostPath | Self::PreStart => has(Self::Database),
             Self::MigrationJob => has(Self::Database) && !has(Self::PreStart),
             Self::StrictSchema => has(Self::PreStart),
-            Self::Backup | Self::Standby => has(Self::Database) && !has(Self::HostPath),
+            Self::ProjectPath => has(Self::Database) && !has(Self::HostPath),
+            Self::Backup | Self::Standby => has(Self::Database) && !has_path,
             Self::OnUpdate => has(Self::Backup),
             Self::NoStore => has(Self::Backup) && !has(Self::OnUpdate),
             Self::PromoteAfter => has(Self::Standby),
             Self::TimedCanary => has(Self::Canary),
             Self::StopFirst | Self::HostFile => !has(Self::Canary),
+            Self::Source => !has(Self::ProjectPath),
             Self::MovingTag => !has(Self::Source),
             Self::AutoUpdate => has(Self::MovingTag),
             Self::Build => !has(Self::Source) && !has(Self::MovingTag),
-            Self::Previews => !has(Self::HostPath) && !has(Self::HostFile) && !has(Self::Build),
+            Self::Previews => !has_path && !has(Self::HostFile) && !has(Self::Build),
             _ => true,
         }
     }

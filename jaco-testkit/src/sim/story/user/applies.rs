@@ -14,8 +14,8 @@ use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::previews::{self, PreviewState};
 
 use super::session::{StepResult, UserSession, shop};
-use crate::manifests::BareFolder;
 use crate::sim::story::app::files::AppFiles;
+use crate::sim::story::app::folder::AppFolder;
 use crate::sim::story::script::action::UserAction;
 use crate::sim::story::script::words::{PREVIEW, PREVIEW_NAME, ProjectFeature};
 
@@ -26,7 +26,10 @@ impl UserSession<'_> {
             .resolve(self.files.compose(), ProjectInputs::default())
             .await?;
         if action == UserAction::ApplyStale {
-            bundle.expect_revision(self.read().await?.deployment(&shop())?.current - 1);
+            // A deleted deployment has no revision, which 0 stands for.
+            let state = self.read().await?;
+            let deployment = state.deployment(&shop())?;
+            bundle.expect_revision(deployment.current - u64::from(!deployment.deleting));
         }
 
         let options = DeployOptions {
@@ -109,7 +112,7 @@ impl UserSession<'_> {
             text: compose,
         };
 
-        let mut folder = BareFolder::new(inputs);
+        let mut folder = AppFolder(inputs);
         let required = required_inputs(&jaco, &folder).map_err(Error::from)?;
         if let Some(owner) = required.variables_of {
             folder.0.cluster = Some(self.variables(owner.into()).await?);

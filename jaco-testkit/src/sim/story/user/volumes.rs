@@ -15,6 +15,8 @@ use jaco_core::volumes::{Wanted, transfers};
 
 use super::session::{StepResult, UserSession, shop};
 use crate::sim::manifests::STORE_PATH;
+use crate::sim::story::app::files::PROJECT_PATH;
+use crate::sim::story::script::words::ProjectFeature;
 use crate::sim::world::clock::EPOCH;
 
 type CopyPlanner = fn(&ClusterState, &Wanted) -> Result<CopyStep, Error>;
@@ -30,11 +32,12 @@ impl UserSession<'_> {
     }
 
     pub(super) async fn commit_copy_step(&self, plan: CopyPlanner) -> StepResult {
+        let data = self.data();
         self.call(move |api, caller| async move {
             let state = api.state(true).await?;
             caller.require(&state, Role::Deploy, Some(&shop()))?;
 
-            let command = Command::VolumeCopies(plan(&state, &data())?);
+            let command = Command::VolumeCopies(plan(&state, &data)?);
             api.write(&caller, command).await.map(drop)
         })
         .await
@@ -55,9 +58,10 @@ impl UserSession<'_> {
     }
 
     pub(super) async fn restore(&mut self) -> StepResult {
+        let data = self.data();
         self.call(|api, caller| async move {
             caller.require(&*api.state(false).await?, Role::Deploy, Some(&shop()))?;
-            let request = RestoreRequest::new(data(), SnapshotChoice::Latest);
+            let request = RestoreRequest::new(data, SnapshotChoice::Latest);
             api.restore_from_store(&caller, &request).await.map(drop)
         })
         .await?;
@@ -65,9 +69,10 @@ impl UserSession<'_> {
     }
 
     pub(super) async fn remove_volume(&self) -> StepResult {
+        let data = self.data();
         self.call(|api, caller| async move {
             caller.require(&*api.state(false).await?, Role::Deploy, Some(&shop()))?;
-            api.remove_volume(&caller, &data()).await.map(drop)
+            api.remove_volume(&caller, &data).await.map(drop)
         })
         .await
     }
@@ -107,12 +112,14 @@ impl UserSession<'_> {
         self.output.data_at = self.output.data_at.or(data_at.map(|at| at.since(EPOCH)));
         Ok(())
     }
-}
 
-fn data() -> Wanted {
-    Wanted {
-        deployment: shop(),
-        key: "data".to_owned(),
-        node: None,
+    fn data(&self) -> Wanted {
+        let has_bind = self.files.features.contains(&ProjectFeature::ProjectPath);
+
+        Wanted {
+            deployment: shop(),
+            key: if has_bind { PROJECT_PATH } else { "data" }.to_owned(),
+            node: None,
+        }
     }
 }
