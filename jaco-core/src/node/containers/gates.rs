@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
+use crate::cluster::ClusterState;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::one_off::HookKind;
+use crate::cluster::stranded::without_stranded;
 use crate::cluster::update::{OpenStage, UpdateRecord};
 use crate::cluster::volumes::of_service;
 use crate::id::ServiceName;
@@ -84,20 +86,34 @@ fn is_stopping(deployment: &Deployment, name: &ServiceName) -> bool {
 }
 
 /// Returns true if a start that began for `placed` may continue. A rollback changes the version of
-/// a job that still waits.
-pub fn is_still_wanted(placed: &Replica, current: &Replica) -> bool {
-    current.phase == Phase::Active && current.spec_hash == placed.spec_hash
+/// a job that still waits, and a database may begin to stop while its migration's image is pulled.
+pub fn is_still_wanted(state: &ClusterState, placed: &Replica) -> bool {
+    let Ok(current) = state.replica(&placed.id) else {
+        return false;
+    };
+
+    let deployment = &state.deployments[&current.deployment];
+    let has_closed_gate = || {
+        let visible = without_stranded(state, deployment, &current.node);
+        gates(&visible, current).iter().any(|gate| !gate.satisfied)
+    };
+
+    current.phase == Phase::Active
+        && current.spec_hash == placed.spec_hash
+        && !(is_migration(deployment, current) && has_closed_gate())
+}
+
+fn is_migration(deployment: &Deployment, replica: &Replica) -> bool {
+    replica.service.hook_kind() == Some(HookKind::PreStart)
+        || deployment
+            .spec_of(replica)
+            .is_migration_job(&replica.service)
 }
 
 /// Returns true for a migration that the state does not list as started. Until it does, the leader
 /// may stop it or its database, so its container must wait for that report.
 pub fn is_unannounced_migration(deployment: &Deployment, replica: &Replica) -> bool {
-    let is_migration = replica.service.hook_kind() == Some(HookKind::PreStart)
-        || deployment
-            .spec_of(replica)
-            .is_migration_job(&replica.service);
-
-    is_migration
+    is_migration(deployment, replica)
         && matches!(
             replica.observed.state,
             ReplicaState::Pending | ReplicaState::Pulling

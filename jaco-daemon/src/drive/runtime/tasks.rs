@@ -374,7 +374,7 @@ impl ReplicaTasks {
         loop {
             let state = member.state();
             let here = state.replica(replica).ok();
-            let Some(here) = here.filter(|here| is_still_wanted(placed, here)) else {
+            let Some(here) = here.filter(|_| is_still_wanted(&state, placed)) else {
                 return false;
             };
             let is_unannounced =
