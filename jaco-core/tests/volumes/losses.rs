@@ -413,6 +413,23 @@ fn late_report_does_not_replace_a_newer_standby_copy() {
 }
 
 #[test]
+fn late_report_does_not_give_a_copy_to_a_node_that_joined_again() {
+    let (mut cluster, node, standby) = with_standby();
+    let record = cluster.state.volume_copies.record(&"shop".into(), VOLUME);
+    let copy = record.unwrap().standby.clone().unwrap();
+    let event = CopyEvent::Replicated([(VOLUME.to_owned(), copy)].into());
+
+    wait(&mut cluster, 5);
+    remove_node(&mut cluster, &standby);
+    cluster.join(standby.as_str());
+    assert!(report(&mut cluster, &node, event.clone()).is_err());
+
+    // This one comes from a node whose clock is slow.
+    wait(&mut cluster, 60);
+    assert!(report(&mut cluster, &node, event).is_ok());
+}
+
+#[test]
 fn unused_volume_is_lost_with_its_node() {
     let delete = Command::Delete {
         deployment: "shop".into(),

@@ -128,7 +128,11 @@ fn report(
                     return Err(outdated());
                 }
 
-                state.node(&copy.node)?;
+                let joined_at = state.node(&copy.node)?.joined_at;
+                if state.has_format_3() && precedes_join(copy, joined_at, now) {
+                    return Err(outdated());
+                }
+
                 change(state, deployment, volume, |record| {
                     record.standby = Some(copy.clone());
                     record.failures.remove(&CopyKind::Standby);
@@ -319,4 +323,13 @@ fn is_overtaken(
         .and_then(|record| record.standby.as_ref())
         .filter(|recorded| recorded.from == copy.from && recent.contains(&recorded.snapshot.at))
         .is_some_and(|recorded| copy.snapshot.at < recorded.snapshot.at)
+}
+
+/// Returns true for a copy that went to an earlier member of the same name, whose removal has
+/// deleted it. A slow clock looks the same, so a later report is accepted, and the new member then
+/// reports the copy as missing.
+fn precedes_join(copy: &StandbyCopy, joined_at: Timestamp, now: Timestamp) -> bool {
+    const MAX_DELAY: Duration = Duration::from_secs(60);
+
+    copy.snapshot.at < joined_at && now.since(joined_at) < MAX_DELAY
 }
