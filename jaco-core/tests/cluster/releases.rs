@@ -383,6 +383,23 @@ fn failed_update_of_a_stopped_service_goes_back() {
 }
 
 #[test]
+fn failed_start_blames_no_secret() {
+    let settings = "services: [{name: web, verify: ./smoke.sh}]";
+    let mut cluster = deployed(settings, WEB);
+    cluster.must(shop::scale("web", 0));
+    run(&mut cluster);
+    update(&mut cluster, settings, WEB, 2);
+
+    cluster.must(shop::scale("web", 1));
+    run(&mut cluster);
+    end_hook(&mut cluster, Failed);
+
+    let details = details(&cluster);
+    assert!(details.contains("verify of web failed"), "{details}");
+    assert!(!details.contains("secret"), "{details}");
+}
+
+#[test]
 fn step_that_failed_for_a_new_secret_is_retried() {
     let compose = "
 services: {web: {image: app, secrets: [key], pre_start: [{command: migrate}]}}

@@ -135,13 +135,17 @@ fn target(
         Arc::make_mut(&mut bundle),
         Arc::make_mut(&mut resized.spec),
     );
-    resized.spec = bind_secrets(&state.files, &resized.spec);
+    let bound = bind_secrets(&state.files, &resized.spec);
+    let has_rotated_secret = bound != resized.spec;
+    resized.spec = bound;
 
     let has_data_stage = deployment.update().open_data_stage().is_some();
     if (is_operation || has_new_secret) && resized.spec == *deployment.spec() && !has_data_stage {
-        cause.message += "; secrets are never rolled back, so set a value that works";
-        if !hooks::awaiting_retry(deployment).is_empty() {
-            cause.message += ", or the same one to retry";
+        if has_new_secret || has_rotated_secret {
+            cause.message += "; secrets are never rolled back, so set a value that works";
+            if !hooks::awaiting_retry(deployment).is_empty() {
+                cause.message += ", or the same one to retry";
+            }
         }
         return None;
     }
