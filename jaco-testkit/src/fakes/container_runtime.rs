@@ -86,6 +86,12 @@ impl FakeRuntime {
         self.state.lock().images.load(image, behaviour);
     }
 
+    /// Returns true if the engine has an image, even during an outage.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn holds(&self, image: &str) -> bool {
+        self.state.lock().images.has(image)
+    }
+
     /// Fails pulls of an image with `reason` until it is published again.
     pub fn fail_pulls(&self, image: &str, reason: &str) {
         self.state.lock().images.fail_pulls(image, reason);

@@ -129,12 +129,8 @@ fn check_replaceable(
         return Ok(());
     };
     let node = nodes.iter().find(|node| node.name == replica.node);
-    let has_image = node.is_some_and(|host| {
-        host.state
-            .lock()
-            .pulled_images
-            .contains(&next.container.reference())
-    });
+    let has_image =
+        node.is_some_and(|host| host.machine.runtime.holds(&next.container.reference()));
     let is_silent = state.clock.since(rollout.started_at) >= SILENCE;
     hold!(
         has_image || is_silent,

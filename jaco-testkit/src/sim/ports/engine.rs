@@ -78,18 +78,8 @@ impl ContainerRuntime for HostAccess {
             return Err(RuntimeError::Pull("a layer is unavailable".to_owned()));
         }
 
-        self.query(async {
-            self.runtime()
-                .pull(image, platform, login, progress)
-                .await?;
-            self.host
-                .state
-                .lock()
-                .pulled_images
-                .insert(image.to_owned());
-            Ok(())
-        })
-        .await
+        self.query(self.runtime().pull(image, platform, login, progress))
+            .await
     }
 
     async fn load(&self, archive: Box<dyn Archive>) -> Result<(), RuntimeError> {

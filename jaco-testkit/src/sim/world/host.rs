@@ -45,7 +45,6 @@ pub(crate) struct HostState {
     pub(crate) daemon: SimProcess,
     pub(crate) booted_at: Instant,
     pub(crate) served: DaemonSockets,
-    pub(crate) pulled_images: BTreeSet<String>,
 }
 
 /// Everything that the current daemon serves.
@@ -132,7 +131,6 @@ impl SimHost {
                 daemon: dead,
                 booted_at: Instant::now(),
                 served: DaemonSockets::default(),
-                pulled_images: BTreeSet::new(),
             }),
             faults: Mutex::default(),
             guard: Mutex::default(),
