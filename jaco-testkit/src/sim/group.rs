@@ -208,11 +208,12 @@ impl ConsensusGroup {
         Some(Arc::clone(&self.members[&self.leader?].host))
     }
 
-    /// Returns the name of the leading host, if a majority confirms it.
-    pub(crate) fn confirmed_leader(&self) -> Option<NodeName> {
-        let leader = self.leader.filter(|id| self.is_confirmed(*id))?;
+    /// Returns the name of the host that is a majority by itself.
+    pub(crate) fn only_voter(&self) -> Option<NodeName> {
+        let voters = &self.committed.roles.voters;
+        let voter = voters.first().filter(|_| voters.len() == 1)?;
 
-        Some(self.members[&leader].host.name.clone())
+        Some(self.members.get(voter)?.host.name.clone())
     }
 
     /// Returns true if the group has had one healthy leader recently.

@@ -207,13 +207,13 @@ async fn watch_floating_address(cluster: Arc<SimCluster>) {
     loop {
         sleep(Duration::from_millis(100)).await;
         let state = cluster.state();
-        let leader = cluster.group.lock().confirmed_leader();
+        let only_voter = cluster.group.lock().only_voter();
         if let Some(link) = &mut *cluster.checks.floating.lock() {
             cluster.checks.require(link.check(
                 &state,
                 &cluster.hosts,
                 &cluster.network,
-                leader.as_ref(),
+                only_voter.as_ref(),
             ));
         }
     }

@@ -27,13 +27,13 @@ pub(crate) struct FloatingLink {
 }
 
 impl FloatingLink {
-    /// `leader` is the host that has a majority. The only voter has one even when it is cut off.
+    /// The only voter has a majority even when it is cut off, and no other host has one without it.
     pub(crate) fn check(
         &mut self,
         state: &ClusterState,
         hosts: &[Arc<SimHost>],
         network: &SimNetwork,
-        leader: Option<&NodeName>,
+        only_voter: Option<&NodeName>,
     ) -> Result<(), Broken> {
         self.leases
             .retain(|_, (at, lifetime)| at.elapsed() < *lifetime);
@@ -46,7 +46,8 @@ impl FloatingLink {
                 others().all(|other| other.is_quiet() && state.nodes.contains_key(&other.name));
             let is_calm = are_others_well && host.is_quiet() && state.nodes.contains_key(name);
             let is_cut_off = others().all(|other| !network.passes(host, other));
-            let is_gone = !host.daemon().is_running() || is_cut_off && leader != Some(name);
+            let is_only_voter = only_voter == Some(name);
+            let is_gone = !host.daemon().is_running() || is_cut_off && !is_only_voter;
             let lease = self.leases.get(name).map(|(_, lifetime)| *lifetime);
 
             if self.target.as_ref() == Some(name) {
@@ -55,7 +56,7 @@ impl FloatingLink {
                     lease.is_some() || !is_calm,
                     "floating address: clients reach {name}, which lacks it"
                 );
-                if is_gone && are_others_well && state.nodes.contains_key(name) {
+                if is_gone && !is_only_voter && are_others_well && state.nodes.contains_key(name) {
                     faults.push(format!("clients still reach {name}, which is gone"));
                 }
             } else if lease.is_some() && is_calm {
