@@ -14,6 +14,7 @@
 
 mod capture;
 mod disk;
+mod edits;
 mod failure;
 mod format;
 mod import;

@@ -11,11 +11,11 @@ use jaco_core::ports::volume_worker::{
 
 use crate::capture::{Capture, SnapshotLabel};
 use crate::failure::{JobResult, Warnings};
-use crate::import;
 use crate::marks::MarkFolder;
 use crate::repository::{FileCalls, Repository, RepositoryFolder, prune, repair};
 use crate::restore::{Restore, VolumePlace};
 use crate::tree::{RootIds, stamp};
+use crate::{edits, import};
 
 /// The surroundings of a worker.
 pub struct WorkerHost {
@@ -111,7 +111,10 @@ impl Worker {
             WorkerJob::Verify(id) => self.restore(request, id)?.verify_stored().map(drop)?,
             WorkerJob::Repair => outcome.damaged_files = repair(&mut self.open(request)?)?,
             WorkerJob::RemoveFiles(paths) => {
-                import::remove_files(&self.place(request).data, paths)?;
+                edits::remove_files(&self.place(request).data, paths)?;
+            }
+            WorkerJob::SetOwners(owners) => {
+                edits::set_owners(&self.place(request).data, owners, self.host.root_ids)?;
             }
             WorkerJob::Stamp => outcome.stamp = stamp(&self.place(request).data)?,
             WorkerJob::Mark(to) => outcome.generation = self.marks(request).advance(*to)?,

@@ -119,9 +119,6 @@ services:
 END
     apply
     jaco exec access/app -- sh -c 'mkdir /folder/new && chmod 600 /mode/file'
-
-    # Owners count once the container has started.
-    sleep 16
     jaco exec access/app -- chown 33 /owner/file
 
     jaco restart access --wait

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::volume_copies::VolumeSnapshot;
+use crate::manifest::bind_facts::FileOwners;
 
 /// A fact that a node has found out about a volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,4 +34,8 @@ pub enum CopyFinding {
     VolumeMarked,
     /// The store has the receipt of a backup that the state has forgotten. Needs state format 3.
     BackupFound(VolumeSnapshot),
+    /// Like `VolumeMissing`, while replicas on other nodes have their own. Needs state format 3.
+    PerNodeVolumeMissing,
+    /// Containers have given the files in the copy of a bind these owners. Needs state format 3.
+    BindOwnersSet(FileOwners),
 }

@@ -458,6 +458,8 @@ impl CopyFinding {
                 | Self::VolumeRejoined
                 | Self::VolumeMarked
                 | Self::BackupFound(_)
+                | Self::PerNodeVolumeMissing
+                | Self::BindOwnersSet(_)
         )
     }
 

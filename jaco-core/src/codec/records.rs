@@ -5,6 +5,7 @@
 
 use super::file_keys::FileKey;
 use super::payload::{DecodeError, Payload, UnknownFields, decode, encode, payloads};
+use crate::cluster::bind_owners::BindOwnerRecord;
 use crate::cluster::commit_log::{BuildOutputs, CommitLog};
 use crate::cluster::console_logins::ConsoleLogin;
 use crate::cluster::deleted::{DeletedHistory, DeletionRecord};
@@ -19,6 +20,7 @@ use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::images::ImageGaps;
 use crate::cluster::lineage::LineageRecord;
 use crate::cluster::occupied_ports::OccupiedPorts;
+use crate::cluster::per_node_losses::PerNodeLosses;
 use crate::cluster::previews::PreviewRecord;
 use crate::cluster::sources::SourceRecord;
 use crate::cluster::state::ClusterState;
@@ -63,6 +65,7 @@ macro_rules! records {
 }
 
 records! {
+    BindOwners: BindOwnerRecord = "bind_owners";
     BuildOutputs: BuildOutputs = "build_outputs";
     Commits: CommitLog = "commits";
     DeploySubscribers: DeploySubscribers = "deploy_subscribers";
@@ -82,6 +85,7 @@ records! {
     Lineage: LineageRecord = "lineage";
     Login: ConsoleLogin = "login";
     OccupiedPorts: OccupiedPorts = "occupied_ports";
+    PerNodeLosses: PerNodeLosses = "per_node_losses";
     Preview: PreviewRecord = "preview";
     Source: SourceRecord = "source";
     Store: StoreRecord = "store";
@@ -109,6 +113,8 @@ payloads! {
     ImageGaps, (0, 3), "the record of lacking images";
     ImportedPart, (0, 3), "a part of the restored state";
     OccupiedPorts, (0, 3), "the record of occupied ports";
+    BindOwnerRecord, (0, 3), "the record of the owners in binds";
+    PerNodeLosses, (0, 3), "the record of missing volumes";
     StoreRecord, (0, 3), "the record of the store";
 }
 

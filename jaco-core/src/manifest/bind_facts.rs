@@ -66,6 +66,9 @@ pub fn is_placeholder(name: &str) -> bool {
     matches!(name, ".gitkeep" | ".keep" | ".gitignore")
 }
 
+/// The user and group of files and folders, by their paths in a bind.
+pub type FileOwners = BTreeMap<String, (u32, u32)>;
+
 /// The owners of each bind, by its path.
 pub(crate) type OwnersByBind = BTreeMap<String, BindOwners>;
 

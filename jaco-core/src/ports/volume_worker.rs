@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::worker_steps::{FileCall, WorkerReply, WorkerRequest, WorkerStep};
+use crate::manifest::bind_facts::FileOwners;
 use crate::time::Timestamp;
 
 /// A job of a worker, on the repository and the mount of one volume. Strings are snapshot IDs.
@@ -57,6 +58,8 @@ pub enum WorkerJob {
     Repair,
     /// Removes files of the volume, by their paths from its root. Needs a writable mount.
     RemoveFiles(Vec<String>),
+    /// Sets the owners of files of the volume, as containers see them. Needs a writable mount.
+    SetOwners(FileOwners),
     /// Fills an empty volume from a [`tree_stream`], of which each file call returns the next part.
     Import,
     /// Sets [`JobOutcome::stamp`]. Reads no file and no repository.

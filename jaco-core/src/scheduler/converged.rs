@@ -62,11 +62,13 @@ pub(super) fn is_converged(nodes: &Nodes<'_>, deployment: &Deployment) -> bool {
     }
     spec.services.iter().all(|(name, service)| {
         counts.get(name).copied().unwrap_or(0) == wanted(nodes.state, service)
-            && bind_home::destination(nodes.state, deployment, (name, service)).is_none_or(|home| {
-                deployment
-                    .replicas_of(name)
-                    .all(|replica| replica.node == *home)
-            })
+            && bind_home::meeting_node(nodes.state, deployment, (name, service)).is_none_or(
+                |home| {
+                    deployment
+                        .replicas_of(name)
+                        .all(|replica| replica.node == *home)
+                },
+            )
     })
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::deployment_plan::is_gone;
-use super::placement::{Occupancy, PlacementRequest, Rejection, verdicts};
+use super::placement::{Occupancy, PlacementRequest, Rejection, common_copy, verdicts};
 use super::relocate;
 use crate::cluster::deployment::{Cause, Deployment, Phase, Replica};
 use crate::cluster::kept_data::keeps_data;
@@ -95,7 +95,13 @@ pub fn pending(
     let verdicts = placement(state, deployment, name, service);
     match &service.placement {
         Placement::Hosts(_) => unsatisfied_hosts(&verdicts, service),
-        _ => rejected_everywhere(&verdicts, name),
+        _ => {
+            let mut cause = rejected_everywhere(&verdicts, name)?;
+            if let Some(path) = common_copy::unwritten_path(state, deployment, (name, service)) {
+                cause.message = format!("{}; {}", cause.message, common_copy::reason(name, &path));
+            }
+            Some(cause)
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::placement::{Occupancy, PlacementRequest, verdicts};
+use super::placement::{Occupancy, PlacementRequest, bind_home, common_copy, verdicts};
 use super::rebalance;
 use super::relocate::{has_network_followers, is_movable};
 use crate::cluster::command::{Load, Skip, Step};
@@ -199,7 +199,11 @@ impl<'a> MoveContext<'a> {
         ) {
             return Err(Skip::Stateful);
         }
+
+        let named = (&self.replica.service, service);
         if !is_movable(service)
+            || common_copy::unwritten_path(self.state, self.deployment, named).is_some()
+            || service.replicas == 1 && !bind_home::partners(self.deployment, named).is_empty()
             || service.has_host_ports()
             || has_network_followers(self.deployment.spec(), &self.replica.service)
         {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::placement::{Occupancy, PlacementRequest, place_at, static_rejection};
+use super::placement::{Occupancy, PlacementRequest, common_copy, place_at, static_rejection};
 use super::relocate::{has_network_followers, is_movable};
 use crate::cluster::command::{Load, Step};
 use crate::cluster::deployment::{Deployment, Replica};
@@ -35,6 +35,7 @@ pub(super) fn unbalanced<'a>(
             can_be_unbalanced(spec) && !has_network_followers(deployment.spec(), name)
         })
         .filter(|(name, spec)| !keeps_data(state, &deployment.name, name, spec))
+        .filter(|service| common_copy::unwritten_path(state, deployment, *service).is_none())
         .filter_map(|(name, spec)| {
             let (from, to) = fullest_and_emptiest(state, deployment, name, spec)?;
             Some(Imbalance {

@@ -9,6 +9,7 @@ use crate::cluster::{ClusterState, Command};
 use crate::error::Error;
 use crate::id::DeploymentName;
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
+use crate::scheduler::placement::common_copy;
 use crate::view;
 use crate::view::changes::AppliedRevision;
 
@@ -31,7 +32,19 @@ pub(super) async fn commit_revision(
         .await
         .map_err(Error::after_change)?;
     let changes = view::changes(old.as_deref(), after.deployment(deployment)?.spec());
-    AppliedRevision::new(outcome, changes, Vec::new())
+
+    let known = placement_notices(&before, deployment);
+    let mut notices = placement_notices(&after, deployment);
+    notices.retain(|notice| !known.contains(notice));
+    AppliedRevision::new(outcome, changes, notices)
+}
+
+fn placement_notices(state: &ClusterState, name: &DeploymentName) -> Vec<String> {
+    let revision = state.deployments.get(name).map(|found| found.revision());
+
+    revision
+        .map(|revision| common_copy::notices(state, &revision.bundle, &revision.spec))
+        .unwrap_or_default()
 }
 
 /// Returns the command for a rollback from revision `from`, if its target has outdated variables.

@@ -28,10 +28,12 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
             RecordKind::Generations => (name, "volume adopt"),
             RecordKind::Store => ("cluster", "backup store"),
             // The next report of a node replaces it.
-            RecordKind::Domains
+            RecordKind::BindOwners
+            | RecordKind::Domains
             | RecordKind::Floating
             | RecordKind::ImageGaps
-            | RecordKind::OccupiedPorts => continue,
+            | RecordKind::OccupiedPorts
+            | RecordKind::PerNodeLosses => continue,
             RecordKind::Exposure => ("cluster", "api expose"),
             RecordKind::History => ("cluster", "cluster keep-usage on"),
             RecordKind::HostData => (name, "volume forget"),

@@ -14,6 +14,7 @@ use crate::manifest::bind_facts::{BindOwners, LastingBinds};
 use crate::manifest::bind_mounts::{self, BindMount};
 use crate::manifest::bundle::{Bundle, parse};
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
+use crate::scheduler::placement::common_copy;
 
 /// Maximum number of mounts that nested binds add to a deployment.
 const MAX_NESTED_MOUNTS: usize = 1_000;
@@ -47,6 +48,7 @@ pub fn arrange(
     bundle.set_lasting_binds(&lasting(state, bundle, spec, &mounts));
     Ok([
         notices(state, bundle, spec),
+        common_copy::notices(state, bundle, spec),
         ignored_edits(state, bundle, spec),
         Vec::from_iter(unsettled_copies(state, bundle, spec, &mounts)),
     ]

@@ -17,10 +17,10 @@ use super::places::{PlaceHistory, VolumePlace};
 use crate::cluster::ClusterState;
 use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::epoch::EpochRecord;
-use crate::cluster::generations;
-use crate::cluster::lost_volumes::{is_missing, is_only_copy};
+use crate::cluster::lost_volumes::{is_missing, is_needed_on, is_only_copy};
 use crate::cluster::volume_copies::{TransferKind, TransferStage, VolumeSnapshot};
 use crate::cluster::volumes::is_unnamed;
+use crate::cluster::{generations, per_node_losses};
 use crate::id::{ClusterId, DeploymentName, NodeName};
 use crate::manifest::labels::TRANSFER_LABEL;
 use crate::manifest::spec::VolumeSpec;
@@ -107,16 +107,17 @@ impl VolumeLedger {
         &mut self,
         state: &ClusterState,
         node: &NodeName,
-        (deployment, volume): &OwnedVolume,
+        id: &OwnedVolume,
         place: Option<&VolumePlace>,
     ) -> bool {
+        let (deployment, volume) = id;
         let mut holders = state.holders(deployment, volume);
         if !holders.any(|holder| holder == node) {
             return false;
         }
 
         let history = self.places.entry(volume.clone()).or_default();
-        history.is_outdated(place, is_missing(state, deployment, volume))
+        history.is_outdated(place, is_missing_on(state, node, id))
     }
 
     /// Returns true if a volume had a disk of its own, which is not at `place`.
@@ -158,7 +159,7 @@ impl VolumeLedger {
         }
 
         let seen = self.seen(id);
-        if is_missing(state, deployment, volume) {
+        if is_missing_on(state, node, id) {
             if generations::was_outdated(state, deployment, volume) && presence != Presence::Absent
             {
                 return None;
@@ -193,9 +194,14 @@ impl VolumeLedger {
             || !self.marked.contains_key(volume)
                 && generations::is_marked(state, deployment, volume, node);
 
-        let deployment = state.deployments.get(deployment)?;
-        let is_loss = has_existed && is_only_copy(deployment, volume, holders, node);
-        is_loss.then_some(CopyFinding::VolumeMissing)
+        let owner = state.deployments.get(deployment).filter(|_| has_existed)?;
+        if is_only_copy(owner, volume, holders, node) && !is_missing(state, deployment, volume) {
+            return Some(CopyFinding::VolumeMissing);
+        }
+
+        // A scale-down leaves volumes that may be pruned, so only a replica makes this a loss.
+        (is_needed_on(owner, volume, node) && state.supports_format_3())
+            .then_some(CopyFinding::PerNodeVolumeMissing)
     }
 
     /// Returns the generation of a volume that turns out to have no mark. If it had one, its disk
@@ -418,6 +424,19 @@ pub fn assigned(state: &ClusterState, node: &NodeName) -> Vec<OwnedVolume> {
 /// Returns true while a volume is recorded as missing on its node.
 pub fn is_recorded_missing(state: &ClusterState, (deployment, volume): &OwnedVolume) -> bool {
     is_missing(state, deployment, volume)
+}
+
+/// Returns true while a volume is recorded as missing on this node.
+pub fn is_missing_on(
+    state: &ClusterState,
+    node: &NodeName,
+    (deployment, volume): &OwnedVolume,
+) -> bool {
+    let record = state.volume_copies.record(deployment, volume);
+    let is_home = record.is_some_and(|record| record.lost_with.as_ref() == Some(node));
+
+    is_home && is_missing(state, deployment, volume)
+        || per_node_losses::is_missing(state, deployment, volume, node)
 }
 
 #[cfg(test)]

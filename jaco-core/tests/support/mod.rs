@@ -1,5 +1,6 @@
 //! An in-memory project, and helpers that render violations as single lines.
 
+pub mod binds;
 pub mod copies;
 pub mod describe;
 pub mod shop;

@@ -1,94 +1,24 @@
 //! Relative binds that are nested, or that become data at their first write.
 
-use std::sync::Arc;
-
 use jaco_core::access::Caller;
 use jaco_core::cluster::apply::volume_users;
-use jaco_core::cluster::copy_findings::CopyFinding;
-use jaco_core::cluster::volume_copies::CopyStep;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::cluster::{Command, precheck};
-use jaco_core::error::Error;
-use jaco_core::hash::sha256_hex;
-use jaco_core::id::NodeName;
 use jaco_core::node::ingress::table;
 use jaco_core::view::verdict::verdict;
-use jaco_core::volumes::bind_layout::arrange;
 use jaco_testkit::builders::Cluster;
 
+use crate::support::JACO;
+use crate::support::binds::{
+    compose, deploy, deploy_with, drain, run, write, write_report, write_to,
+};
 use crate::support::shop::{self, converge, nodes, only, running};
-use crate::support::{JACO, Project};
 
 const OUTER: &str = "a: {image: a, volumes: ['./data:/data']}";
 const INNER: &str = "b: {image: b, volumes: ['./data/tv:/tv']}";
 const WRITER: &str = "a: {image: a, volumes: ['./config:/config']}";
 const READER: &str = "b: {image: b, volumes: ['./config:/config:ro']}";
-
-fn compose(services: &[&str]) -> String {
-    format!("services: {{{}}}", services.join(", "))
-}
-
-fn deploy(cluster: &mut Cluster, services: &[&str]) -> Result<Vec<String>, Error> {
-    deploy_with(cluster, JACO, services)
-}
-
-fn deploy_with(cluster: &mut Cluster, jaco: &str, services: &[&str]) -> Result<Vec<String>, Error> {
-    let resolved = Project::default()
-        .file("config/users", "admin")
-        .file("etc/app/users", "admin")
-        .resolve(jaco, &compose(services));
-    let mut bundle = resolved.bundle.unwrap();
-    let mut spec = resolved.spec.unwrap();
-    let notices = arrange(&cluster.state, &mut bundle, &mut spec)?;
-
-    run(
-        cluster,
-        Command::Apply {
-            bundle: Arc::new(bundle),
-            spec: Arc::new(spec),
-            privileged: false,
-        },
-    );
-    Ok(notices)
-}
-
-fn run(cluster: &mut Cluster, command: Command) {
-    cluster.must(command);
-    converge(cluster, |_| {});
-}
-
-fn write(cluster: &mut Cluster, node: &NodeName) {
-    write_to(cluster, node, "./config");
-}
-
-fn write_to(cluster: &mut Cluster, node: &NodeName, path: &str) {
-    let report = write_report(cluster, node, path);
-    run(cluster, report);
-}
-
-fn write_report(cluster: &Cluster, node: &NodeName, path: &str) -> Command {
-    let name = path[2..].replace('/', "_");
-    let volume = format!("jaco_shop_{name}-{:.8}", sha256_hex(path.as_bytes()));
-    let report = CopyStep::Report {
-        node: node.clone(),
-        deployment: "shop".into(),
-        event: CopyFinding::BindWritten
-            .event(&cluster.state, &volume)
-            .unwrap(),
-    };
-
-    Command::VolumeCopies(report)
-}
-
-fn drain(cluster: &mut Cluster, node: &NodeName, drain: bool) {
-    run(
-        cluster,
-        Command::NodeDrain {
-            node: node.clone(),
-            drain,
-        },
-    );
-}
+const FILE_WRITERS: &str = "a: {image: a, scale: 3, volumes: ['./config/users:/users']}";
 
 fn targets(cluster: &Cluster) -> Vec<&str> {
     let mounts = &cluster.state.deployments["shop"].spec().services["a"]
@@ -203,15 +133,11 @@ fn further_replicas_join_a_written_bind() {
 #[test]
 fn replicas_meet_at_the_first_of_several_writes() {
     let mut cluster = Cluster::of(3);
-    deploy(
-        &mut cluster,
-        &[&WRITER.replace("image: a", "image: a, scale: 3")],
-    )
-    .unwrap();
+    deploy(&mut cluster, &[FILE_WRITERS]).unwrap();
 
     let writers = nodes(&cluster, &["a"]);
     for node in &writers {
-        cluster.must(write_report(&cluster, node, "./config"));
+        cluster.must(write_report(&cluster, node, "./config/users"));
     }
     converge(&mut cluster, |_| {});
 
@@ -219,7 +145,7 @@ fn replicas_meet_at_the_first_of_several_writes() {
     let conditions = verdict(&cluster.state, &cluster.state.deployments["shop"]).conditions;
     assert_eq!(
         conditions[0].message,
-        "shop/./config is in use on n1, and has other writes on n2 and n3"
+        "shop/./config/users is in use on n1, and has other writes on n2 and n3"
     );
 }
 
@@ -227,19 +153,14 @@ fn replicas_meet_at_the_first_of_several_writes() {
 fn requests_go_only_to_the_node_of_the_first_write() {
     let mut cluster = Cluster::of(3);
     let jaco = format!("{JACO}routes: [{{domain: a.test, service: a, port: 80}}]");
-    deploy_with(
-        &mut cluster,
-        &jaco,
-        &[&WRITER.replace("image: a", "image: a, scale: 3")],
-    )
-    .unwrap();
+    deploy_with(&mut cluster, &jaco, &[FILE_WRITERS]).unwrap();
     let upstreams = |cluster: &Cluster| {
         let table = table(&cluster.state, &"n1".into());
         table.find("a.test", "/").unwrap().upstreams.len()
     };
     assert_eq!(upstreams(&cluster), 3);
 
-    cluster.must(write_report(&cluster, &"n2".into(), "./config"));
+    cluster.must(write_report(&cluster, &"n2".into(), "./config/users"));
     assert_eq!(upstreams(&cluster), 1);
 
     converge(&mut cluster, |_| {});

@@ -1,12 +1,15 @@
 //! Integration tests of the module `jaco_core::volumes`.
 
+mod bind_owners;
 mod binds;
+mod common_copies;
 mod generations;
 mod homes;
 mod identities;
 mod losses;
 mod moving;
 mod owners;
+mod per_node_losses;
 mod places;
 mod policies;
 mod restores;

@@ -78,19 +78,13 @@ impl NodeBinds {
 
         for mut seed in seeds {
             seed.open_to(user.unwrap_or_default());
-            let fresh = BindCopy::new(&seed, request, self.member.clock.now());
-
-            // The copy of another version may have been written since its last check.
-            for other in self
-                .copies()
-                .iter()
-                .filter(|other| other.id() == fresh.id())
-            {
-                if other.phase == BindPhase::Unchanged && other.volume != fresh.volume {
-                    self.look_for_writes(files, other).await?;
-                }
+            let planned = self.plan_copy(&mut seed, request);
+            for copy in self.record.read(|record| record.to_check(&seed, &planned)) {
+                self.look_for_writes(files, &copy).await?;
             }
 
+            // Those checks may have found new owners.
+            let fresh = self.plan_copy(&mut seed, request);
             let volume = match seed.data_volume(request) {
                 Some(volume) => {
                     self.prepare_data(files, wanted, &seed, &fresh, volume)
@@ -102,6 +96,16 @@ impl NodeBinds {
             seed.attach(volume, request);
         }
         Ok(())
+    }
+
+    /// Gives `seed` the owners that containers have set, and describes its copy.
+    fn plan_copy(&self, seed: &mut BindSeed, request: &ContainerRequest) -> BindCopy {
+        let state = self.member.state();
+
+        self.record.read(|record| {
+            seed.set_owners(&record.owners.of(&state, &seed.id()));
+            record.fresh(seed, request, self.member.clock.now())
+        })
     }
 
     async fn prepare_copy(
@@ -129,7 +133,7 @@ impl NodeBinds {
             }
         };
 
-        copy.add_user(&wanted.replica.id, seed, self.member.clock.now());
+        copy.add_user(&wanted.replica.id, seed);
         self.update(|record| record.put(&copy))?;
         Ok(copy.volume)
     }
@@ -147,14 +151,22 @@ impl NodeBinds {
         let is_partial = known
             .as_ref()
             .is_some_and(|copy| copy.phase == BindPhase::Filling);
-        let mut copy = known.unwrap_or(fresh);
 
         // A volume that the record lacks may have writes, which its first check finds.
-        if is_partial || !self.exists(&copy.volume).await? {
-            copy.phase = BindPhase::Filling;
-            self.update(|record| record.put(&copy))?;
-            files.write_entries(&copy.volume, seed.entries()).await?;
-            self.note_check(&copy);
+        let mut copy = if is_partial || !self.exists(&fresh.volume).await? {
+            self.update(|record| record.put(&fresh))?;
+            files.write_entries(&fresh.volume, seed.entries()).await?;
+            self.note_check(&fresh);
+            fresh
+        } else {
+            known.unwrap_or(fresh)
+        };
+
+        let owners = copy.lacking_owners(seed);
+        if !owners.is_empty() {
+            copy.set_owners(&owners);
+            let job = WorkerJob::SetOwners(owners);
+            single_job::run(&*self.helpers, &copy.volume, job, None).await?;
         }
 
         copy.phase = BindPhase::Unchanged;
@@ -276,9 +288,10 @@ impl NodeBinds {
 
         self.turn.try_lock().is_ok()
             && self.record.read(|record| {
-                record.all().iter().any(|copy| {
-                    self.is_check_due(copy) || copy.is_unreported(&state, &self.member.name)
-                })
+                !record.owners.findings(&state).is_empty()
+                    || record.all().iter().any(|copy| {
+                        self.is_check_due(copy) || copy.is_unreported(&state, &self.member.name)
+                    })
             })
     }
 
@@ -327,6 +340,18 @@ impl NodeBinds {
                     .await;
             }
         }
+        self.report_owners().await;
+    }
+
+    async fn report_owners(&self) {
+        let state = self.member.state();
+        for (id, finding) in self.record.read(|record| record.owners.findings(&state)) {
+            self.member.report_finding(&id, &finding).await;
+        }
+
+        let state = self.member.state();
+        self.record
+            .update_best_effort(|record| record.owners.prune(&state));
     }
 
     async fn sweep_copy(
@@ -362,12 +387,13 @@ impl NodeBinds {
         let found = files
             .read_entries(volume, &[String::new()], MAX_COPY_BYTES)
             .await?;
-        let has_writes = copy.has_writes(&found, self.member.clock.now());
+        let has_writes = copy.has_writes(&found);
         if has_writes {
             tracing::info!(subsystem = "runtime", volume, "found writes to a bind");
             self.update(|record| record.mark_written(copy))?;
         } else {
-            self.update(|record| record.note_owners(volume, &found))?;
+            let state = self.member.state();
+            self.update(|record| record.note_owners(&state, volume, &found))?;
         }
         Ok(has_writes)
     }

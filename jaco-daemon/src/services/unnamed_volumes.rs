@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::volumes::VolumeId;
-use jaco_core::id::{ClusterId, NodeName};
+use jaco_core::id::{ClusterId, NodeName, ReplicaId};
 use jaco_core::node::containers::DesiredReplica;
 use jaco_core::node::containers::unnamed_volumes::{UnnamedVolumes, paths};
 use jaco_core::ports::container_runtime::ContainerRequest;
@@ -80,8 +80,8 @@ impl NodeUnnamedVolumes {
         Ok(())
     }
 
-    /// Adds a replica's volumes to its container request. Fails if the record cannot be written,
-    /// because the data could not be found again.
+    /// Adds a replica's volumes to its container request. Fails if one is missing, or if the record
+    /// cannot be written, because the data could not be found again.
     pub(crate) async fn mount(
         &self,
         cluster: &ClusterId,
@@ -105,6 +105,12 @@ impl NodeUnnamedVolumes {
         recorded.map_err(|error| {
             RuntimeError::Refused(format!("cannot record volumes in {FILE}: {error}"))
         })?;
+
+        for (volume, refusal) in self.record.read(|record| record.required(wanted)) {
+            if self.is_gone(&volume).await? {
+                return Err(refusal);
+            }
+        }
 
         self.record.read(|record| record.mount(cluster, request));
         Ok(())
@@ -130,17 +136,42 @@ impl NodeUnnamedVolumes {
         found.unwrap_or_else(|| id.volume.clone())
     }
 
-    /// Returns the adopted volumes. They have no labels, so the engine does not list them as
-    /// belonging to the cluster.
-    pub(crate) fn adopted(&self) -> Vec<LocalVolume> {
+    /// Returns the volumes that `listed`, the engine's list for the cluster, lacks: the adopted
+    /// ones, which have no labels, and the lost ones, which an operator must be able to remove.
+    pub(crate) async fn unlisted(
+        &self,
+        listed: &[LocalVolume],
+    ) -> Result<Vec<LocalVolume>, RuntimeError> {
         let record = self.record();
-        let adopted = record.all().iter().filter(|volume| volume.is_adopted);
-        let local = adopted.map(|volume| LocalVolume {
-            name: volume.engine_name.clone(),
-            deployment: volume.deployment.clone(),
-            key: volume.key(),
-        });
-        local.collect()
+        let mut unlisted = Vec::new();
+
+        for volume in record.all() {
+            let name = &volume.engine_name;
+            let may_be_lost =
+                record.was_created(name) && listed.iter().all(|other| other.name != *name);
+
+            if volume.is_adopted || may_be_lost && self.is_gone(name).await? {
+                unlisted.push(LocalVolume {
+                    name: name.clone(),
+                    deployment: volume.deployment.clone(),
+                    key: volume.key(),
+                });
+            }
+        }
+        Ok(unlisted)
+    }
+
+    /// A volume without labels is an empty one that `docker run -v` has created.
+    async fn is_gone(&self, volume: &str) -> Result<bool, RuntimeError> {
+        let labels = self.store.labels(volume).await?;
+
+        Ok(labels.is_none_or(|labels| labels.is_empty()))
+    }
+
+    /// Records that the container of a replica has started with its volumes.
+    pub(crate) fn note_created(&self, replica: &ReplicaId) {
+        self.record
+            .update_best_effort(|record| record.note_created(replica));
     }
 
     /// Drops a removed volume from the record.

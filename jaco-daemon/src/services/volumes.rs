@@ -343,7 +343,9 @@ impl NodeVolumes for VolumeService {
                 .filter_map(|name| adopted(&state, &self.member.name, name)),
         );
 
-        volumes.extend(self.unnamed.adopted());
+        let unlisted = self.unnamed.unlisted(&volumes).await;
+        volumes.extend(unlisted.map_err(VolumeError::Engine)?);
+
         let unnamed = self.unnamed.record();
         for volume in &mut volumes {
             if let Some(key) = unnamed.listed_key(&volume.name) {

@@ -12,24 +12,5 @@ mod frame;
 mod receive;
 mod send;
 
-use std::fs;
-use std::path::Path;
-
-use crate::failure::{IoContext, JobResult};
 pub(crate) use receive::receive;
 pub use send::{send_folder, write_stream};
-
-/// Removes files that the project no longer has. Skips those behind a symbolic link.
-pub(crate) fn remove_files(root: &Path, paths: &[String]) -> JobResult<()> {
-    for path in paths.iter().map(Path::new) {
-        let place = root.join(path);
-        let folder = place.parent().unwrap_or(root);
-        let is_inside = folder
-            .canonicalize()
-            .is_ok_and(|real| real == folder && real.starts_with(root));
-        if is_inside && place.symlink_metadata().is_ok() {
-            fs::remove_file(place).or_cannot("remove", path)?;
-        }
-    }
-    Ok(())
-}

@@ -35,6 +35,11 @@ impl RootIds {
         })
     }
 
+    /// Returns the IDs on this host of an owner that containers see.
+    pub(crate) fn on_host(self, (uid, gid): (u32, u32)) -> (u32, u32) {
+        (shift(uid, 0, self.uid), shift(gid, 0, self.gid))
+    }
+
     /// Changes an entry from this host so that containers on `target` see the same owners.
     pub(crate) fn translate(self, target: Self, entry: &mut Entry) {
         entry.stat.uid = shift(entry.stat.uid, self.uid, target.uid);

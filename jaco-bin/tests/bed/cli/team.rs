@@ -70,6 +70,11 @@ fn writes_to_binds_last_and_edits_arrive() {
 }
 
 #[test]
+fn replicas_keep_their_writes_owners_and_volumes() {
+    Team::form(bed("replicas", 2)).run("replicas", "main");
+}
+
+#[test]
 fn drain_leaves_no_site_down() {
     let team = Team::form(bed("drains", 2));
     let listen = || [8098, 8099].map(|port| TcpListener::bind(("0.0.0.0", port)).unwrap());

@@ -2,16 +2,17 @@
 
 use std::fmt::Display;
 
-use super::adoption;
 use super::copy_records::{URGENT_BACKOFF, change, failure, forget_backups, holds, outdated};
 use super::events::record;
 use super::transfers::forget_users;
-use super::volumes::record_written_bind;
+use super::volumes::{record_bind_owners, record_written_bind};
+use super::{adoption, lost_volumes};
 use crate::cluster::audit::EventType;
 use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::event_kind::EventKind;
 use crate::cluster::generations::is_forgotten;
 use crate::cluster::lost_volumes::{display_key, is_missing};
+use crate::cluster::per_node_losses;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{CopyKind, FormerCopy};
 use crate::cluster::volumes::VolumeId;
@@ -34,6 +35,7 @@ pub(super) fn apply(
 
     match finding {
         CopyFinding::BindWritten => record_written_bind(state, id),
+        CopyFinding::BindOwnersSet(owners) => record_bind_owners(state, id, owners),
         CopyFinding::VolumeRejoined => {
             adoption::take_back(state, id)?;
             audit(state, id, EventKind::VolumeFound, &[]);
@@ -46,6 +48,19 @@ pub(super) fn apply(
             });
             forget_users(state, deployment, &[volume]);
             audit(state, id, EventKind::VolumeMissing, &[]);
+        }
+        CopyFinding::PerNodeVolumeMissing => {
+            require_settled(state, id)?;
+            if state.enter_format_3() {
+                lost_volumes::begin_per_node(state, id);
+                audit(state, id, EventKind::VolumeMissing, &[]);
+            }
+        }
+        CopyFinding::VolumeReturned
+            if per_node_losses::is_missing(state, deployment, volume, node) =>
+        {
+            lost_volumes::end_per_node(state, id);
+            audit(state, id, EventKind::VolumeFound, &[]);
         }
         CopyFinding::VolumeReturned if !holds(state, deployment, volume, node) => {
             change(state, deployment, volume, |record| {

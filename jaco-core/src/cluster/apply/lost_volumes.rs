@@ -1,8 +1,15 @@
-//! Records which volumes lose their data when a node is removed.
+//! Records which volumes have lost their data, with their node or on it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::copy_records::change;
+use super::records::forget_replica;
 use crate::cluster::lost_volumes::{is_dormant, is_only_copy};
+use crate::cluster::per_node_losses::{PerNodeLosses, last_use};
 use crate::cluster::state::ClusterState;
+use crate::cluster::volume_users::volume_users;
+use crate::cluster::volumes::VolumeId;
 use crate::id::NodeName;
 
 /// Marks the volumes whose current data is on `node`, which must still be a member.
@@ -63,5 +70,46 @@ pub(super) fn expect_on(state: &mut ClusterState, before: &ClusterState, node: &
                 record.lost_with = Some(holder.clone());
             });
         }
+    }
+}
+
+/// Marks the volume of one node as missing, and drops the replicas that mount it there.
+pub(super) fn begin_per_node(state: &mut ClusterState, id: &VolumeId) {
+    let users = Vec::from_iter(volume_users(state, id).into_iter().cloned());
+    for user in users {
+        forget_replica(state, &id.deployment, &user);
+    }
+
+    let mut losses = PerNodeLosses::of(state, &id.deployment);
+    if let Some(index) = last_use(state, &id.deployment, &id.volume, &id.node) {
+        let nodes = losses.volumes.entry(id.volume.clone()).or_default();
+        nodes.insert(id.node.clone(), index);
+    }
+
+    state.store_record(id.deployment.as_str(), &losses);
+    state.ground = state.index;
+}
+
+/// Ends the loss of one node's volume, which has returned or been replaced.
+pub(super) fn end_per_node(state: &mut ClusterState, id: &VolumeId) {
+    let name = id.deployment.as_str();
+    if !state.has_record::<PerNodeLosses>(name) {
+        return;
+    }
+
+    let mut losses = PerNodeLosses::of(state, &id.deployment);
+    if let Some(nodes) = losses.volumes.get_mut(&id.volume) {
+        nodes.remove(&id.node);
+    }
+
+    if losses.volumes.values().all(BTreeMap::is_empty) {
+        state.remove_record::<PerNodeLosses>(name);
+    } else {
+        state.store_record(name, &losses);
+    }
+
+    // The planner looks only at deployments that have changed.
+    if let Some(waiting) = state.deployments.get_mut(&id.deployment) {
+        Arc::make_mut(waiting).ground = state.index;
     }
 }

@@ -439,6 +439,7 @@ fn run_basic(state: &mut ClusterState, caller: &EntryCaller, command: &Command) 
         Command::VolumeHeld { id, is_held } => {
             let held = volumes::hold(state, id, *is_held);
             adoption::after_hold(state, id);
+            lost_volumes::end_per_node(state, id);
             replaced_data::after_hold(state, id, *is_held);
             volume_copies::after_replacement(state, id);
             held

@@ -5,13 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::events::record;
+use crate::cluster::bind_owners::BindOwnerRecord;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::Replica;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_users::{unnamed_keys, volume_users};
 use crate::cluster::volumes::{VolumeAccess, VolumeId, of_service};
+use crate::cluster::written_binds;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName, is_dns_label};
+use crate::manifest::bind_facts::FileOwners;
 use crate::manifest::bounds::MAX_FILLED_VOLUMES;
 
 /// Records that `node` holds the named volumes of a deployment.
@@ -83,6 +86,28 @@ pub(super) fn record_written_bind(state: &mut ClusterState, id: &VolumeId) {
     );
     if let Some(deployment) = state.deployments.get_mut(&id.deployment) {
         Arc::make_mut(deployment).ground = state.index;
+    }
+}
+
+/// Replaces the owners of a bind, and drops those of the binds that no revision has.
+pub(super) fn record_bind_owners(state: &mut ClusterState, id: &VolumeId, owners: &FileOwners) {
+    let Some(deployment) = state.deployments.get(&id.deployment) else {
+        return;
+    };
+    let binds: BTreeSet<String> = deployment
+        .revisions
+        .values()
+        .flat_map(|revision| revision.bundle.binds.keys())
+        .map(|path| written_binds::volume_name(&id.deployment, path))
+        .collect();
+
+    let name = id.deployment.as_str();
+    let mut record: BindOwnerRecord = state.record(name).unwrap_or_default();
+    record.binds.retain(|bind, _| binds.contains(bind));
+    record.binds.insert(id.volume.clone(), owners.clone());
+
+    if state.enter_format_3() {
+        state.store_record(name, &record);
     }
 }
 

@@ -16,12 +16,13 @@ use serde::{Deserialize, Serialize};
 use super::DesiredReplica;
 use super::bind_seed::{BindSeed, access, hashes};
 use super::labels::{BIND_LABEL, VOLUME_LABEL};
+use super::owner_changes::OwnerChanges;
 use crate::cluster::state::ClusterState;
 use crate::cluster::written_binds::{self, data_volume_name, volume_name};
 use crate::engine::{ContainerRequest, LocalVolume, RuntimeError, VolumeEntry};
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, NodeName, ReplicaId};
-use crate::manifest::bind_facts::FileAccess;
+use crate::manifest::bind_facts::{FileAccess, FileOwners};
 use crate::manifest::spec::VolumeSpec;
 use crate::time::Timestamp;
 use crate::volumes::OwnedVolume;
@@ -38,14 +39,12 @@ pub const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
-/// The time in which a new container may change owners without writing. Many images do that at each
-/// start, so a new copy gets the same owners again.
-const START_PERIOD: Duration = Duration::from_secs(15);
-
 /// The record of a node's copies, stored on its disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BindCopies {
     copies: Vec<BindCopy>,
+    #[serde(default)]
+    pub owners: OwnerChanges,
 }
 
 /// One volume with the files of a bind.
@@ -60,15 +59,15 @@ pub struct BindCopy {
     pub users: BTreeSet<ReplicaId>,
     /// The hash of each file that the project had when it was last copied or merged.
     base: BTreeMap<String, String>,
-    /// The mode of each of the project's files and folders, and its owner after the last start.
+    /// The mode of each of the project's files and folders, and its owner at the last check.
     #[serde(default)]
     access: BTreeMap<String, FileAccess>,
     /// The paths at which Docker may have created a folder or an empty file for another mount.
     mount_points: BTreeSet<String>,
     created_at: Timestamp,
-    /// The time at which the newest container got it.
+    /// The owner that its writers need, unless they are root.
     #[serde(default)]
-    mounted_at: Timestamp,
+    needed_owner: Option<(u32, u32)>,
 }
 
 /// The role of a [`BindCopy`].
@@ -131,6 +130,44 @@ impl BindCopies {
         self.copies
             .iter()
             .find(|copy| copy.volume.engine_name == volume)
+    }
+
+    /// Describes the copy that a container gets while its bind has no writes. Containers share it,
+    /// unless each of them can write only if it has another owner.
+    pub fn fresh(&self, seed: &BindSeed, request: &ContainerRequest, now: Timestamp) -> BindCopy {
+        let mut name = format!("{}.{:.12}", seed.id().1, seed.version);
+
+        let taken_by = self.get(&name).and_then(|copy| copy.needed_owner);
+        if let Some((other, (uid, gid))) = taken_by.zip(seed.needed_owner)
+            && other != (uid, gid)
+        {
+            name = format!("{name}.{uid}.{gid}");
+        }
+
+        BindCopy {
+            deployment: seed.deployment.clone(),
+            path: seed.path.clone(),
+            is_file: seed.is_file(),
+            volume: seed.copy_volume(&name, request),
+            phase: BindPhase::Filling,
+            users: BTreeSet::new(),
+            base: hashes(seed.entries()),
+            access: access(seed.entries()),
+            mount_points: BTreeSet::new(),
+            created_at: now,
+            needed_owner: None,
+        }
+    }
+
+    /// Returns the copies that must be checked before a container gets `fresh`: those of other
+    /// versions, which may have been written, and one whose owners are about to change.
+    pub fn to_check(&self, seed: &BindSeed, fresh: &BindCopy) -> Vec<BindCopy> {
+        self.copies
+            .iter()
+            .filter(|copy| copy.phase == BindPhase::Unchanged && copy.id() == fresh.id())
+            .filter(|copy| copy.volume != fresh.volume || !copy.lacking_owners(seed).is_empty())
+            .cloned()
+            .collect()
     }
 
     /// Adds or replaces a copy.
@@ -208,11 +245,28 @@ impl BindCopies {
     }
 
     /// Records the owners that a check without writes has found in a volume.
-    pub fn note_owners(&mut self, volume: &str, found: &[VolumeEntry]) {
+    pub fn note_owners(&mut self, state: &ClusterState, volume: &str, found: &[VolumeEntry]) {
         let mut copies = self.copies.iter_mut();
-        if let Some(copy) = copies.find(|copy| copy.volume.engine_name == volume) {
-            copy.access = copy.access_in(found);
+        let Some(copy) = copies.find(|copy| copy.volume.engine_name == volume) else {
+            return;
+        };
+
+        let found = copy.access_in(found);
+        if found == copy.access {
+            return;
         }
+
+        // Without the files of earlier versions, the record cannot outgrow the bind.
+        let mut owners = self.owners.of(state, &copy.id());
+        owners.retain(|path, _| found.contains_key(path));
+        for (path, access) in &found {
+            if copy.access.get(path) != Some(access) {
+                owners.insert(path.clone(), access.owner());
+            }
+        }
+
+        copy.access = found;
+        self.owners.set(copy.id(), owners);
     }
 
     /// Drops the users whose containers are gone.
@@ -277,29 +331,6 @@ impl BindCopies {
 }
 
 impl BindCopy {
-    /// Describes the copy that a container gets while its bind has no writes.
-    pub fn new(seed: &BindSeed, request: &ContainerRequest, now: Timestamp) -> Self {
-        let name = format!(
-            "{}.{:.12}",
-            volume_name(&seed.deployment, &seed.path),
-            seed.version()
-        );
-
-        Self {
-            deployment: seed.deployment.clone(),
-            path: seed.path.clone(),
-            is_file: seed.is_file(),
-            volume: seed.copy_volume(&name, request),
-            phase: BindPhase::Filling,
-            users: BTreeSet::new(),
-            base: hashes(seed.entries()),
-            access: access(seed.entries()),
-            mount_points: BTreeSet::new(),
-            created_at: now,
-            mounted_at: now,
-        }
-    }
-
     /// Returns the name that the state has for the bind.
     pub fn id(&self) -> OwnedVolume {
         (
@@ -318,16 +349,36 @@ impl BindCopy {
     }
 
     /// Records that a replica is about to mount the copy, which has the edits of `seed`.
-    pub fn add_user(&mut self, replica: &ReplicaId, seed: &BindSeed, now: Timestamp) {
+    pub fn add_user(&mut self, replica: &ReplicaId, seed: &BindSeed) {
         self.users.insert(replica.clone());
-        self.mounted_at = now;
+        self.needed_owner = self.needed_owner.or(seed.needed_owner);
         self.mount_points.extend(seed.mount_points.keys().cloned());
         self.base = hashes(seed.entries());
     }
 
-    /// Returns true if the volume's files, folders, modes or owners differ from the project's.
-    /// Python's cache does not count, and neither do the owners that a container sets as it starts.
-    pub fn has_writes(&self, found: &[VolumeEntry], now: Timestamp) -> bool {
+    /// Returns the owners that `seed` has in place of the project's, and the copy does not have.
+    pub fn lacking_owners(&self, seed: &BindSeed) -> FileOwners {
+        let mut owners = seed.new_owners.clone();
+
+        owners.retain(|path, owner| {
+            let present = self.access.get(path);
+            present.is_some_and(|access| access.owner() != *owner)
+        });
+        owners
+    }
+
+    /// Records that the node has given the copy these owners.
+    pub fn set_owners(&mut self, owners: &FileOwners) {
+        for (path, access) in &mut self.access {
+            if let Some(owner) = owners.get(path) {
+                *access = FileAccess::new(*owner, access.mode);
+            }
+        }
+    }
+
+    /// Returns true if the volume's files, folders or modes differ from the project's. Python's
+    /// cache does not count, and [`BindCopies::note_owners`] keeps the owners.
+    pub fn has_writes(&self, found: &[VolumeEntry]) -> bool {
         let empty = sha256_hex(b"");
         let mut files = hashes(found);
         files.retain(|path, hash| {
@@ -335,10 +386,7 @@ impl BindCopy {
             self.base.contains_key(path) || !is_mount_point && !is_cache(path)
         });
 
-        let is_starting = now.since(self.mounted_at) < START_PERIOD;
-        let is_same = |(new, old): (&FileAccess, &FileAccess)| {
-            new.mode == old.mode && (is_starting || new.owner() == old.owner())
-        };
+        let is_same = |(new, old): (&FileAccess, &FileAccess)| new.mode == old.mode;
         let access = self.access_in(found);
 
         files != self.base

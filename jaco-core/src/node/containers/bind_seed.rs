@@ -8,8 +8,9 @@ use crate::cluster::written_binds;
 use crate::engine::{ContainerRequest, EntryBody, VolumeEntry};
 use crate::hash::sha256_hex;
 use crate::id::DeploymentName;
-use crate::manifest::bind_facts::{BindOwners, FileAccess};
+use crate::manifest::bind_facts::{BindOwners, FileAccess, FileOwners};
 use crate::manifest::spec::{Content, FileTree, Mount, MountSource, VolumeSpec};
+use crate::volumes::OwnedVolume;
 use crate::volumes::bind_layout::below;
 
 /// The name that the file of a single-file bind has in its volume.
@@ -27,6 +28,12 @@ pub struct BindSeed {
     pub(super) mount_points: BTreeMap<String, bool>,
     /// False if the image decides who owns a new volume.
     has_owner: bool,
+    /// A hash that equal copies share, whichever owners they get on the node.
+    pub(super) version: String,
+    /// The owners that differ from the project's.
+    pub(super) new_owners: FileOwners,
+    /// The owner that the bind must have for a container that writes, and is not root.
+    pub(super) needed_owner: Option<(u32, u32)>,
 }
 
 /// Returns the binds of a container, whose request must have the bytes of its files.
@@ -46,14 +53,18 @@ pub fn seeds(wanted: &DesiredReplica, request: &ContainerRequest) -> Vec<BindSee
             _ => return None,
         };
         let owners = owners.get(path);
+        let entries = entries(&owners.cloned().unwrap_or_default(), tree, request);
 
         Some(BindSeed {
             deployment: wanted.replica.deployment.clone(),
             path: path.clone(),
             mount: mount.clone(),
-            entries: entries(&owners.cloned().unwrap_or_default(), tree, request),
+            version: version(tree, &entries),
+            entries,
             mount_points: mount_points(mount, request),
             has_owner: owners.is_some() || request.spec.user.is_some(),
+            new_owners: FileOwners::new(),
+            needed_owner: None,
         })
     };
     request.spec.mounts.iter().filter_map(seed).collect()
@@ -82,22 +93,44 @@ impl BindSeed {
     /// Gives the files of the bind's owner to the container's user, if that could write nothing.
     /// The owner is then the account of a laptop or a CI runner.
     pub fn open_to(&mut self, user: (u32, u32)) {
-        let top = self.entries[usize::from(self.is_file())].access;
-        let can_write = user.0 == 0
-            || top.mode & 0o002 != 0
-            || top.mode & 0o020 != 0 && top.gid == user.1
-            || self.entries.iter().any(|entry| entry.access.uid == user.0);
-        if can_write || self.mount.read_only && self.is_copy() {
+        if user.0 == 0 || self.mount.read_only && self.is_copy() {
             return;
         }
 
-        for entry in self
-            .entries
-            .iter_mut()
-            .filter(|entry| entry.access.uid == top.uid)
-        {
-            entry.access = FileAccess::new(user, entry.access.mode);
+        let top = self.entries[usize::from(self.is_file())].access;
+        let can_write = top.mode & 0o002 != 0
+            || top.mode & 0o020 != 0 && top.gid == user.1
+            || self.entries.iter().any(|entry| entry.access.uid == user.0);
+        if can_write {
+            self.needed_owner = Some(top.owner());
+            return;
         }
+
+        let owners = self
+            .entries
+            .iter()
+            .filter(|entry| entry.access.uid == top.uid)
+            .map(|entry| (entry.path.clone(), user))
+            .collect();
+        self.set_owners(&owners);
+        self.needed_owner = Some(user);
+    }
+
+    /// Replaces the owners of those files that the bind has.
+    pub fn set_owners(&mut self, owners: &FileOwners) {
+        for entry in &mut self.entries {
+            if let Some(owner) = owners.get(&entry.path) {
+                entry.access = FileAccess::new(*owner, entry.access.mode);
+                self.new_owners.insert(entry.path.clone(), *owner);
+            }
+        }
+    }
+
+    /// Returns the name that the state has for the bind.
+    pub fn id(&self) -> OwnedVolume {
+        let name = written_binds::volume_name(&self.deployment, &self.path);
+
+        (self.deployment.clone(), name)
     }
 
     /// Returns the folders that other mounts need. Docker cannot create them in a read-only mount,
@@ -148,14 +181,13 @@ impl BindSeed {
     pub(super) fn is_file(&self) -> bool {
         matches!(&self.mount.source, MountSource::Files(tree) if tree.is_file())
     }
+}
 
-    /// Returns a hash that equal copies share.
-    pub(super) fn version(&self) -> String {
-        let access = Vec::from_iter(self.entries.iter().map(|entry| (&entry.path, entry.access)));
-        let all = serde_json::json!([self.is_file(), access, hashes(&self.entries)]);
+fn version(tree: Option<&FileTree>, entries: &[VolumeEntry]) -> String {
+    let access = Vec::from_iter(entries.iter().map(|entry| (&entry.path, entry.access)));
+    let all = serde_json::json!([tree.is_some_and(FileTree::is_file), access, hashes(entries)]);
 
-        sha256_hex(all.to_string().as_bytes())
-    }
+    sha256_hex(all.to_string().as_bytes())
 }
 
 /// Returns the hash of each file and link by its path. A special file has an empty hash.

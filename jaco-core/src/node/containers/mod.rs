@@ -26,6 +26,7 @@ pub mod early_check;
 pub mod gates;
 pub mod labels;
 pub mod log_archive;
+pub mod owner_changes;
 pub mod paused_checks;
 pub mod pulls;
 pub mod readiness;

@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::DesiredReplica;
 use super::labels::VOLUMES_LABEL;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::Replica;
 use crate::cluster::lineage::LineageRecord;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::{VolumeId, sibling_key, split_sibling, unnamed_key};
-use crate::engine::{ContainerRequest, EngineVolume, LocalVolume};
+use crate::engine::{ContainerRequest, EngineVolume, LocalVolume, RuntimeError};
 use crate::hash::sha256_hex;
 use crate::id::{ClusterId, DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{Mount, MountSource, ServiceSpec, VolumeSpec};
@@ -28,6 +29,9 @@ pub struct UnnamedVolumes {
     /// with its host name, and with the other volumes of its replica.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     origins: BTreeMap<String, u64>,
+    /// The Docker names of the volumes that have existed. None is created again as an empty one.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    created: BTreeSet<String>,
 }
 
 /// An anonymous volume on this node.
@@ -130,6 +134,8 @@ impl UnnamedVolumes {
         let Some((service, path)) = key.split_once(':') else {
             return;
         };
+
+        self.created.insert(found.name.clone());
         let is_known = |it: &UnnamedVolume| it.engine_name == found.name;
         if self.volumes.iter().any(is_known) {
             return;
@@ -217,6 +223,52 @@ impl UnnamedVolumes {
                 self.origins.insert(volume.engine_name.clone(), origin);
             }
         }
+    }
+
+    /// Records that a container of a replica has started, so its volumes exist.
+    pub fn note_created(&mut self, replica: &ReplicaId) {
+        let own = self
+            .volumes
+            .iter()
+            .filter(|volume| volume.replica == *replica && !volume.is_adopted);
+
+        self.created
+            .extend(own.map(|volume| volume.engine_name.clone()));
+    }
+
+    /// Returns the volumes that Docker must still have before a replica starts, by their Docker
+    /// names, each with the error for its absence.
+    ///
+    /// A service with a named volume has none. The loss of a disk shows in that volume, and a
+    /// restore brings back only that.
+    pub fn required(&self, wanted: &DesiredReplica) -> Vec<(String, RuntimeError)> {
+        let replica = &wanted.replica;
+        let spec = wanted.deployment.spec_of(replica);
+        let has_named_volume = wanted
+            .service()
+            .is_some_and(|service| spec.local_volumes(service).next().is_some());
+
+        self.volumes
+            .iter()
+            .filter(|volume| volume.replica == replica.id && !has_named_volume)
+            .filter(|volume| self.was_created(&volume.engine_name))
+            .filter_map(|volume| {
+                let key = self.listed_key(&volume.engine_name)?;
+                let target = format!("{}/{key}", replica.deployment);
+                let message = format!(
+                    "its volume {target} is missing on {node}; mount its disk again, or to start \
+                     without its data, stop the service and run `jaco volume remove {target} \
+                     --node {node}`",
+                    node = replica.node
+                );
+                Some((volume.engine_name.clone(), RuntimeError::Refused(message)))
+            })
+            .collect()
+    }
+
+    /// Returns true if Docker has had a volume with JACO's labels under this name.
+    pub fn was_created(&self, engine_name: &str) -> bool {
+        self.created.contains(engine_name)
     }
 
     /// Returns the name by which commands refer to a Docker volume, if it is one of these.
@@ -315,6 +367,7 @@ impl UnnamedVolumes {
     pub fn forget(&mut self, engine_name: &str) {
         self.volumes.retain(|it| it.engine_name != engine_name);
         self.origins.remove(engine_name);
+        self.created.remove(engine_name);
     }
 }
 

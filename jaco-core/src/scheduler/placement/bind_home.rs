@@ -1,5 +1,8 @@
 //! Sends a service to the node on which one of its relative binds was first written.
 
+use std::collections::BTreeSet;
+
+use super::common_copy;
 use super::filter::{excluded, static_rejection};
 use super::occupancy::{Occupancy, PlacementRequest};
 use crate::cluster::deployment::Deployment;
@@ -27,41 +30,22 @@ pub(super) fn required(demand: &PlacementRequest<'_>, occupancy: &Occupancy) -> 
 /// Returns the nodes of the other services that share a writable copy with this one, or of their
 /// data. Next to them, it sees their writes from the first one on.
 pub(super) fn preferred(demand: &PlacementRequest<'_>, occupancy: &Occupancy) -> Vec<usize> {
-    let service = demand.service;
-    let bundle = &demand.deployment.revision().bundle;
-    if service.replicas > 1
-        || service.spans_nodes()
-        || service.extras().group.is_some()
-        || written_binds::lasting(bundle, demand.name, service).is_empty()
-    {
+    if demand.service.replicas > 1 && !occupancy.has_common_copy(demand.name) {
         return Vec::new();
     }
 
     let spec = demand.deployment.spec();
-    let mut copies = bind_mounts::list(bundle, spec);
-    // The members of a quorum often read one file, and must stay apart.
-    copies.retain(|copy| !copy.is_data() && (!copy.is_file || !service.container.is_database()));
-
     let mut nodes = Vec::new();
-    for other in copies.iter().filter(|other| other.service != *demand.name) {
-        let is_shared = copies.iter().any(|own| {
-            own.service == *demand.name
-                && own.path == other.path
-                && !(own.read_only && other.read_only)
-        });
-        if !is_shared {
-            continue;
-        }
-
-        let settings = &spec.services[&other.service];
+    for other in partners(demand.deployment, (demand.name, demand.service)) {
+        let settings = &spec.services[&other];
         let volumes = Vec::from_iter(spec.local_volumes(settings).chain(unnamed(
             &occupancy.volumes,
-            &other.service,
+            &other,
             settings,
         )));
         let holders = occupancy.holders(&volumes, &spec.host_data(settings));
 
-        nodes.extend(occupancy.hosts_of(demand.deployment, &other.service));
+        nodes.extend(occupancy.hosts_of(demand.deployment, &other));
         nodes.extend(
             holders
                 .iter()
@@ -70,6 +54,44 @@ pub(super) fn preferred(demand: &PlacementRequest<'_>, occupancy: &Occupancy) ->
         );
     }
     nodes
+}
+
+/// Returns the other services that share a writable copy with this one.
+pub(crate) fn partners(
+    deployment: &Deployment,
+    (name, service): (&ServiceName, &ServiceSpec),
+) -> BTreeSet<ServiceName> {
+    let bundle = &deployment.revision().bundle;
+    if service.spans_nodes()
+        || service.extras().group.is_some()
+        || written_binds::lasting(bundle, name, service).is_empty()
+    {
+        return BTreeSet::new();
+    }
+
+    let mut copies = bind_mounts::list(bundle, deployment.spec());
+    // The members of a quorum often read one file, and must stay apart.
+    copies.retain(|copy| !copy.is_data() && (!copy.is_file || !service.container.is_database()));
+
+    let (own, others): (Vec<_>, Vec<_>) = copies.iter().partition(|copy| copy.service == *name);
+    others
+        .into_iter()
+        .filter(|other| {
+            own.iter()
+                .any(|own| own.path == other.path && !(own.read_only && other.read_only))
+        })
+        .map(|other| other.service.clone())
+        .collect()
+}
+
+/// Returns the only node for the replicas of a service, if a bind decides it, written or not.
+pub(crate) fn meeting_node<'a>(
+    state: &'a ClusterState,
+    deployment: &Deployment,
+    service: (&ServiceName, &ServiceSpec),
+) -> Option<&'a NodeName> {
+    destination(state, deployment, service)
+        .or_else(|| common_copy::node(state, deployment, service))
 }
 
 /// Returns the node to which replicas elsewhere must move. They were placed before the first write

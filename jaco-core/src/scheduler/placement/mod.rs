@@ -8,6 +8,7 @@
 //! (`tests/volumes/volumes_props.rs`).
 
 pub(crate) mod bind_home;
+pub(crate) mod common_copy;
 mod filter;
 mod occupancy;
 mod place;

@@ -9,13 +9,14 @@ use indexmap::IndexMap;
 use sha2::Digest;
 use sha2::Sha256;
 
-use super::sidecars;
+use super::{common_copy, sidecars};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::floating::homes_for_host_ports;
 use crate::cluster::host_data::{self, HostDataRecord};
 use crate::cluster::lineage::{LineageRecord, VacantIdentity};
 use crate::cluster::lost_volumes;
 use crate::cluster::node::Node;
+use crate::cluster::per_node_losses;
 use crate::cluster::state::ClusterState;
 use crate::cluster::succession::successor;
 use crate::cluster::volumes::{self, VolumeNodes};
@@ -43,6 +44,10 @@ pub struct Occupancy {
     homeless: BTreeSet<ServiceName>,
     /// The selected deployment's volumes whose data was lost with a removed node.
     lost: BTreeSet<String>,
+    /// Its volumes that are missing on some of their nodes.
+    missing: Vec<(String, NodeName)>,
+    /// Its services with a [`common_copy`], and the node of each that has one.
+    common_copies: BTreeMap<ServiceName, Option<usize>>,
     /// The node on which a service must run because its sidecar has data there.
     pub(super) with_sidecar: BTreeMap<ServiceName, usize>,
     /// The nodes on which a floating address can reach its ports with `mode: host`, best first.
@@ -89,6 +94,8 @@ impl Occupancy {
             vacant: Vec::new(),
             homeless: BTreeSet::new(),
             lost: BTreeSet::new(),
+            missing: Vec::new(),
+            common_copies: BTreeMap::new(),
             with_sidecar: BTreeMap::new(),
             entrances: Vec::new(),
             placed: Vec::new(),
@@ -154,7 +161,9 @@ impl Occupancy {
         self.volumes = volumes.cloned().unwrap_or_default();
         let lost = lost_volumes::all(state, deployment);
         self.lost = lost.map(|(volume, _)| volume.to_owned()).collect();
+        self.missing = per_node_losses::all(state, &deployment.name);
         self.select_host_data(state, deployment);
+        self.select_common_copies(state, deployment);
         self.vacant = LineageRecord::of(state, &deployment.name).vacant;
 
         let required = sidecars::required_nodes(state, deployment, &self.volumes).into_iter();
@@ -221,6 +230,29 @@ impl Occupancy {
         }
     }
 
+    fn select_common_copies(&mut self, state: &ClusterState, deployment: &Deployment) {
+        self.common_copies = deployment
+            .spec()
+            .services
+            .iter()
+            .filter(|service| common_copy::unwritten_path(state, deployment, *service).is_some())
+            .map(|service| {
+                let node = common_copy::node(state, deployment, service);
+                (service.0.clone(), node.and_then(|node| self.position(node)))
+            })
+            .collect();
+    }
+
+    /// Returns true if the replicas of a service stay together for a [`common_copy`].
+    pub(super) fn has_common_copy(&self, service: &ServiceName) -> bool {
+        self.common_copies.contains_key(service)
+    }
+
+    /// Returns the node of such a service, which this plan may have chosen.
+    pub(super) fn node_of_common_copy(&self, service: &ServiceName) -> Option<usize> {
+        self.common_copies.get(service).copied().flatten()
+    }
+
     /// Returns the nodes of each named volume and each piece of host data, with their last use.
     pub(super) fn holders(
         &self,
@@ -260,6 +292,18 @@ impl Occupancy {
             })
     }
 
+    /// Returns true if a new replica on a node would mount a volume that is missing there.
+    pub(super) fn lacks_volume(&self, demand: &PlacementRequest<'_>, i: usize) -> bool {
+        self.missing.iter().any(|(volume, node)| {
+            *node == self.nodes[i].node.name
+                && lost_volumes::is_mounted(
+                    demand.deployment,
+                    (demand.name, demand.service),
+                    volume,
+                )
+        })
+    }
+
     /// Returns the number of a service's replicas on each node.
     pub(super) fn counts(&mut self, service: &ServiceName) -> &[u32] {
         let nodes = self.nodes.len();
@@ -273,6 +317,10 @@ impl Occupancy {
         add(&mut self.nodes[i].reserved, demand.service.reservations);
         self.count(demand.name, i);
         self.placed.push((demand.name.clone(), i));
+        if let Some(node) = self.common_copies.get_mut(demand.name) {
+            node.get_or_insert(i);
+        }
+
         let node = &self.nodes[i].node.name;
         for name in volumes::of_service(demand.deployment.spec(), demand.service) {
             let nodes = self.volumes.entry(name.to_owned()).or_default();

@@ -51,6 +51,7 @@ fn has_one_node(demand: &PlacementRequest<'_>, occupancy: &Occupancy) -> bool {
 
     spec.shares_volumes(demand.service)
         || spec.shares_host_data(demand.service)
+        || occupancy.has_common_copy(demand.name)
         || bind_home::required(demand, occupancy).is_some()
 }
 
@@ -72,6 +73,11 @@ fn place_together(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> V
             eligible.retain(suits_all);
         }
 
+        let fits_all = |i: &usize| has_room_for_all(demand.service, &occupancy.nodes[*i]);
+        if eligible.iter().any(fits_all) {
+            eligible.retain(fits_all);
+        }
+
         let first = PlacementRequest {
             count: demand.count.min(1),
             ..*demand
@@ -83,10 +89,24 @@ fn place_together(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> V
         node.clone()
     };
 
-    while chosen.len() < demand.count && place_at(demand, &node, occupancy) {
+    while chosen.len() < demand.count
+        && demand.avoid != Some(&node)
+        && place_at(demand, &node, occupancy)
+    {
         chosen.push(node.clone());
     }
     chosen
+}
+
+/// Returns true if a node has room for the last of a service's replicas, next to all others.
+fn has_room_for_all(service: &ServiceSpec, slot: &Slot) -> bool {
+    let others = service.replicas.saturating_sub(1);
+    let add = |used: u64, each: u64| used.saturating_add(each.saturating_mul(others.into()));
+
+    let mut reserved = slot.reserved;
+    reserved.cpu_millis = add(reserved.cpu_millis, service.reservations.cpu_millis);
+    reserved.memory_bytes = add(reserved.memory_bytes, service.reservations.memory_bytes);
+    filter::load_rejection(&slot.node, service, others, reserved).is_none()
 }
 
 fn place_anywhere(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<NodeName> {
@@ -228,6 +248,7 @@ fn eligible_nodes(demand: &PlacementRequest<'_>, occupancy: &Occupancy) -> Vec<u
         co_located
             && suits_sidecar(demand, occupancy, *i)
             && demand.avoid != Some(&node.name)
+            && !occupancy.lacks_volume(demand, *i)
             && filter::static_rejection(node, demand.service).is_none()
     };
     occupancy.by_ring.iter().copied().filter(may_run).collect()
@@ -344,6 +365,7 @@ pub(in crate::scheduler) fn place_despite_drain(
 
     let accepts = (node.status() == NodeStatus::Ready || node.is_draining())
         && peer_hosts.is_none_or(|hosts| hosts.contains(&i))
+        && !occupancy.lacks_volume(demand, i)
         && filter::excluded(node, demand.service).is_none()
         && filter::load_rejection(node, demand.service, here, *reserved).is_none();
     if accepts {

@@ -14,8 +14,10 @@ use crate::volumes::group::VolumeGroup;
 /// Earlier versions could create a volume on several nodes. The node with the most services that
 /// use it wins then, and after that the one on which it was used last.
 pub(super) fn holder(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Option<usize> {
-    if let Some(home) = bind_home::required(demand, occupancy) {
-        return Some(home);
+    let of_bind = bind_home::required(demand, occupancy)
+        .or_else(|| occupancy.node_of_common_copy(demand.name));
+    if of_bind.is_some() {
+        return of_bind;
     }
 
     let spec = demand.deployment.spec();

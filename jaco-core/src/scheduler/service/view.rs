@@ -38,7 +38,7 @@ pub(in crate::scheduler) struct ServiceView<'a> {
     pub(super) keeps_data: bool,
     /// True if sidecars share the network of a misplaced replica. They may be what listens there.
     has_sidecars: bool,
-    /// The node on which a bind of the service was written, if replicas elsewhere must move there.
+    /// The node that has the service's bind, if replicas elsewhere must move there.
     bind_home: Option<&'a NodeName>,
     /// The desired number of replicas.
     pub(super) wanted: usize,
@@ -93,7 +93,7 @@ impl<'a> ServiceView<'a> {
             migration,
             keeps_data,
             has_sidecars: false,
-            bind_home: bind_home::destination(plan.state, plan.deployment, (name, spec)),
+            bind_home: bind_home::meeting_node(plan.state, plan.deployment, (name, spec)),
             wanted: converged::wanted(plan.state, spec),
             canaries: plan
                 .deployment
@@ -163,7 +163,7 @@ impl<'a> ServiceView<'a> {
                 || !is_misplaced(&demand, &replica.node, plan.occupancy))
     }
 
-    /// Returns true if a replica's bind has been written on another node, or the volumes of its
+    /// Returns true if a replica's bind is in use on another node, or the volumes of its
     /// replacement are there.
     pub(super) fn is_away(&self, deployment: &Deployment, replica: &Replica) -> bool {
         self.bind_home.is_some_and(|home| *home != replica.node)

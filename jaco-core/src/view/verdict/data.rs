@@ -6,9 +6,9 @@ use super::model::{ConditionKind, DataProtection, DeploymentCondition, Severity}
 use crate::cluster::deployment::Deployment;
 use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{ProblemKind, Topic};
-use crate::cluster::lost_volumes;
 use crate::cluster::state::ClusterState;
 use crate::cluster::written_binds::{self, WrittenBind};
+use crate::cluster::{lost_volumes, per_node_losses};
 use crate::id::ServiceName;
 use crate::manifest::spec::{ServiceKind, ServiceSpec};
 use crate::scheduler::placement::bind_home;
@@ -45,9 +45,31 @@ pub(super) fn conditions(
         });
     }
 
+    conditions.extend(missing_on_nodes(state, deployment));
     conditions.extend(failing_transfers(state, deployment));
     conditions.extend(split_binds(state, deployment));
     conditions
+}
+
+/// Returns a condition for each node whose replica waits for its own volume.
+fn missing_on_nodes(state: &ClusterState, deployment: &Deployment) -> Vec<DeploymentCondition> {
+    let mut conditions = BTreeMap::new();
+
+    for (name, service) in &deployment.spec().services {
+        for (volume, node) in per_node_losses::awaited(state, deployment, (name, service)) {
+            let (problem, advice) = per_node_losses::describe(deployment, &volume, &node);
+            let subject = format!("{}/{volume}@{node}", deployment.name);
+            let topic = IncidentKind::VolumeLost.topic(&subject);
+
+            let condition = DeploymentCondition {
+                severity: Severity::Failure,
+                service: Some(name.clone()),
+                ..DeploymentCondition::of_problem(ConditionKind::DataAtRisk, topic, problem, advice)
+            };
+            conditions.insert(subject, condition);
+        }
+    }
+    conditions.into_values().collect()
 }
 
 /// Returns a condition for each volume whose transfer is being retried. Its services cannot start.

@@ -270,6 +270,7 @@ impl ReplicaTasks {
             }
         }
         self.meter.record(Measured::ContainerStarted);
+        self.unnamed.note_created(replica);
 
         // This enters new volumes into the ledger. After a failure, the periodic check does.
         let _ = self.volumes.presence.first_lost(&named).await;

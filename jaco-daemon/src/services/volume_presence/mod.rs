@@ -16,8 +16,8 @@ use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::owns;
 use jaco_core::volumes::places::VolumePlace;
 use jaco_core::volumes::presence::{
-    Presence, VolumeLedger, assigned, had_data_at, is_incomplete, is_mount_point,
-    is_recorded_missing, was_created,
+    Presence, VolumeLedger, assigned, had_data_at, is_incomplete, is_missing_on, is_mount_point,
+    was_created,
 };
 use jaco_core::volumes::tasks::{IncomingVolume, incoming};
 use parking_lot::Mutex;
@@ -173,7 +173,7 @@ impl VolumePresence {
     /// container, so it is made only after a failure or a loss.
     pub(crate) async fn lacks_directory(&self, id: &OwnedVolume) -> Result<bool, RuntimeError> {
         let is_suspected = self.suspected.lock().contains(&id.1);
-        let is_missing = is_recorded_missing(&self.member.state(), id);
+        let is_missing = is_missing_on(&self.member.state(), &self.member.name, id);
         if (is_suspected || is_missing) && !self.store.has_directory(&id.1).await? {
             return Ok(true);
         }
@@ -236,8 +236,12 @@ impl VolumePresence {
 
         Ok(matches!(
             finding,
-            Some(CopyFinding::VolumeMissing | CopyFinding::VolumeOutdated)
-        ) || is_recorded_missing(&member.state(), id))
+            Some(
+                CopyFinding::VolumeMissing
+                    | CopyFinding::PerNodeVolumeMissing
+                    | CopyFinding::VolumeOutdated
+            )
+        ) || is_missing_on(&member.state(), &member.name, id))
     }
 
     /// Enters what Docker has shown into the ledger, and returns the finding, if there is one.
@@ -293,7 +297,7 @@ impl VolumePresence {
             if !is_known
                 || self.awaits_witnesses(&id)
                 || !labelled.contains(&id)
-                || is_recorded_missing(&state, &id)
+                || is_missing_on(&state, node, &id)
             {
                 self.is_lost(&id).await?;
             }

@@ -1,0 +1,111 @@
+# shellcheck shell=bash
+# Several containers, and several nodes, never cost a bind its writes or a replica its volume.
+
+# Writes a project: project <name> <settings of jaco.yaml> <service>...
+project() {
+    local service
+    printf 'deployment: %s\n%s\n' "$1" "$2" >jaco.yaml
+    cat >compose.yaml <<END
+x-base: &base
+  image: $REGISTRY/sleep:1
+  stop_signal: SIGKILL
+  deploy: {update_config: {monitor: 1s}}
+volumes: {data: {}}
+services:
+END
+    for service in "${@:3}"; do
+        echo "  ${service/\{/\{<<: *base, }" >>compose.yaml
+    done
+}
+
+# Prints the keys of a service that runs a command, and then stays up.
+runs() { echo "entrypoint: [sh, -c, '$1 && exec sleep 1d'], command: []"; }
+
+apply() { jaco apply jaco.yaml --wait; }
+
+# Prints the replicas of a deployment on a node.
+replicas_on() { jaco status "$1" | awk -v node="$2" '$2 == "RUNNING" && $3 == node {print $1}'; }
+
+main() {
+    first_writes_meet
+    owners_follow_a_service
+    replica_waits_for_its_volume
+    unnamed_volume_is_not_replaced
+}
+
+first_writes_meet() {
+    mkdir uploads storage
+    echo text | tee {uploads,storage}/README
+    chown -R 1001:1001 storage
+
+    project race '' \
+        "web: {scale: 3, $(runs 'mktemp /uploads/new.XXXXXX'), volumes: ['./uploads:/uploads']}" \
+        "cron: {$(runs 'touch /storage/cron'), volumes: ['./storage:/storage']}" \
+        "php: {user: '33', $(runs 'touch /storage/php'), volumes: ['./storage:/storage']}"
+    prints 'the replicas of web run on one node' apply
+
+    eventually prints 'race/./storage.*race/./uploads' jaco volume list race
+    jaco restart race --wait
+    prints '^6$' jaco exec race/web -- sh -c 'ls /uploads | grep -c new'
+    omits 'other writes' jaco status race
+    omits jaco_race jaco volume list race
+    jaco delete race
+}
+
+owners_follow_a_service() {
+    local node
+    mkdir settings
+    echo default | tee settings/{prepared,fixed}
+
+    project owners '' \
+        "init: {entrypoint: [chown, '1883', /settings/prepared], command: [], restart: 'no',
+            volumes: ['./settings:/settings']}" \
+        "app: {depends_on: {init: {condition: service_completed_successfully}},
+            volumes: ['./settings:/settings']}"
+    apply
+    jaco exec owners/app -- chown 33 /settings/fixed
+
+    node=$(jaco status owners | awk '/^owners-app/ {print $3}')
+    jaco node drain "$node"
+    prints '^1883.33$' jaco exec owners/app -- stat -c %u /settings/{prepared,fixed}
+    omits settings jaco volume list owners
+
+    jaco node undrain "$node"
+    prints 'the replicas of app run on one node' jaco scale owners/app=2 --wait
+    jaco delete owners
+}
+
+replica_waits_for_its_volume() {
+    project split 'services: [{name: app, replicas: 2, volumes: per-node}]' \
+        "app: {volumes: ['data:/data']}"
+    apply
+    jaco stop split --wait
+    docker volume rm jaco_split_data
+
+    fails 'split/data is missing on node-1' jaco start split --wait
+    eventually prints split-app replicas_on split node-2
+    fails 'jaco volume remove split/data --node node-1' jaco doctor
+    fails 'no such volume' docker volume inspect jaco_split_data
+
+    local survivor
+    survivor=$(replicas_on split node-2)
+    jaco volume remove split/data --node node-1
+    eventually prints split-app replicas_on split node-1
+    prints "^$survivor$" replicas_on split node-2
+    omits missing jaco status split
+}
+
+unnamed_volume_is_not_replaced() {
+    project plain 'services: [{name: app, placement: hosts, hosts: [node-1]}]' \
+        "app: {volumes: ['/data']}"
+    apply
+    jaco stop plain --wait
+    docker volume rm "$(docker volume ls --quiet --filter name=jaco_plain_app)"
+
+    fails 'plain/app:/data is missing on node-1' jaco start plain --wait
+    omits jaco_plain docker volume ls
+
+    jaco stop plain --wait
+    jaco volume remove plain/app:/data --node node-1
+    jaco start plain --wait
+}

@@ -1,0 +1,26 @@
+//! The owners that containers have set in the copies of relative binds.
+//!
+//! Many images change owners at each start. If that made a copy data, it would tie them all to
+//! their nodes. The cluster records the owners instead, and each later copy gets them.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::state::ClusterState;
+use crate::manifest::bind_facts::FileOwners;
+use crate::volumes::OwnedVolume;
+
+/// The owners in each bind of a deployment, by its [`super::written_binds::volume_name`].
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct BindOwnerRecord {
+    pub(crate) binds: BTreeMap<String, FileOwners>,
+}
+
+/// Returns the recorded owners of one bind.
+pub(crate) fn of(state: &ClusterState, (deployment, bind): &OwnedVolume) -> FileOwners {
+    state
+        .record::<BindOwnerRecord>(deployment.as_str())
+        .and_then(|mut record| record.binds.remove(bind))
+        .unwrap_or_default()
+}
