@@ -31,8 +31,8 @@ const LAYERS: [(&str, &str); 7] = [
     ("state", "cluster codec access engine images::registries"),
     (
         "rules",
-        "certs volumes scheduler::placement cluster::precheck::host node::containers::labels \
-         view::volume",
+        "certs volumes scheduler::placement scheduler::relocate scheduler::restart \
+         cluster::precheck::host node::containers::labels view::volume",
     ),
     (
         "changes",

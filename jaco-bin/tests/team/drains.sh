@@ -58,6 +58,33 @@ END
     prints 'was cancelled' cat drain.log
 }
 
+# A replica that can write to a copy stops before its replacement starts.
+replacement_that_fails_fails_the_drain() {
+    mkdir settings
+    echo default >settings/file
+    echo 'deployment: copy' >jaco.yaml
+    cat >compose.yaml <<END
+services:
+  web:
+    image: $REGISTRY/sleep:1
+    entrypoint: [sh, -c, 'exec httpd -f -p 8098 -h /settings']
+    command: []
+    network_mode: host
+    stop_signal: SIGKILL
+    healthcheck: {test: pidof httpd, interval: 1s}
+    volumes: ['./settings:/settings']
+END
+    jaco delete host --wait
+    jaco node drain node-2
+    jaco apply jaco.yaml --wait
+    jaco node undrain node-2
+
+    expect 4 'copy does not work without node-1' jaco node drain node-1
+    jaco node undrain node-1
+    eventually prints default get "http://${NODES%% *}:8098/file"
+    jaco delete copy --wait
+}
+
 store_stays_if_its_password_cannot_be_saved() {
     local stores
     stores=$(dirname "$DOCKER_CONFIG")
@@ -69,6 +96,7 @@ store_stays_if_its_password_cannot_be_saved() {
 
 main() {
     service_that_fails_elsewhere_returns
+    replacement_that_fails_fails_the_drain
     cancelled_drain_fails
     store_stays_if_its_password_cannot_be_saved
 }

@@ -72,6 +72,15 @@ owners_follow_a_service() {
 
     jaco node undrain "$node"
     prints 'the replicas of app run on one node' jaco scale owners/app=2 --wait
+
+    echo 'services: [{name: app, binds: {./settings: data}}, {name: init, binds: {./settings: data}}]' \
+        >>jaco.yaml
+    jaco deploy
+    prints '^33$' jaco exec owners/app -- stat -c %u /settings/fixed
+
+    jaco exec owners/app -- chown 44 /settings/fixed
+    jaco restart owners/app --wait
+    prints '^44$' jaco exec owners/app -- stat -c %u /settings/fixed
     jaco delete owners
 }
 

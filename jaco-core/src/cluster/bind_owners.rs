@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::state::ClusterState;
+use crate::id::DeploymentName;
 use crate::manifest::bind_facts::FileOwners;
-use crate::volumes::OwnedVolume;
 
 /// The owners in each bind of a deployment, by its [`super::written_binds::volume_name`].
 #[derive(Default, Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub(crate) struct BindOwnerRecord {
 }
 
 /// Returns the recorded owners of one bind.
-pub(crate) fn of(state: &ClusterState, (deployment, bind): &OwnedVolume) -> FileOwners {
+pub(crate) fn of(state: &ClusterState, deployment: &DeploymentName, bind: &str) -> FileOwners {
     state
         .record::<BindOwnerRecord>(deployment.as_str())
         .and_then(|mut record| record.binds.remove(bind))

@@ -7,7 +7,7 @@ use super::deployment::{Deployment, Replica};
 use super::state::ClusterState;
 use super::volume_copies::CopyRecord;
 use super::volumes::{is_unnamed, of_service, unnamed_key};
-use super::{generations, per_node_losses, written_binds};
+use super::{generations, written_binds};
 use crate::cluster::volume_users::mounts_volume;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
@@ -83,13 +83,9 @@ pub(crate) fn obstacle(
     deployment: &Deployment,
     service: (&ServiceName, &ServiceSpec),
 ) -> Option<String> {
-    let lost = all(state, deployment).find(|(volume, _)| is_mounted(deployment, service, volume));
-    let (problem, advice) = if let Some((volume, node)) = lost {
-        describe(state, deployment, volume, node)
-    } else {
-        let (volume, node) = per_node_losses::awaited(state, deployment, service).pop()?;
-        per_node_losses::describe(deployment, &volume, &node)
-    };
+    let (volume, node) =
+        all(state, deployment).find(|(volume, _)| is_mounted(deployment, service, volume))?;
+    let (problem, advice) = describe(state, deployment, volume, node);
 
     Some(format!("{problem}; {advice}"))
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::deployment::{Deployment, Phase};
-use super::lost_volumes::{display_key, is_mounted};
+use super::lost_volumes::{self, display_key, is_mounted};
 use super::state::ClusterState;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{Placement, ServiceSpec};
@@ -88,6 +88,20 @@ pub(crate) fn awaited(
 
     missing.retain(|(volume, _)| is_mounted(deployment, (name, service), volume) && is_short());
     missing
+}
+
+/// Works like [`lost_volumes::obstacle`], and includes the volumes of single nodes.
+pub(crate) fn obstacle(
+    state: &ClusterState,
+    deployment: &Deployment,
+    service: (&ServiceName, &ServiceSpec),
+) -> Option<String> {
+    lost_volumes::obstacle(state, deployment, service).or_else(|| {
+        let (volume, node) = awaited(state, deployment, service).pop()?;
+        let (problem, advice) = describe(deployment, &volume, &node);
+
+        Some(format!("{problem}; {advice}"))
+    })
 }
 
 /// Returns the message for a missing volume, and the commands that end the wait.

@@ -9,7 +9,7 @@ use crate::cluster::deployment::{Cause, Deployment, Phase, Replica};
 use crate::cluster::kept_data::keeps_data;
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::is_stranded;
-use crate::cluster::{host_data, lost_volumes};
+use crate::cluster::{host_data, per_node_losses};
 use crate::error::ErrorCode;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{NetworkMode, Placement, ServiceSpec};
@@ -75,7 +75,7 @@ pub fn pending(
         return None;
     }
 
-    if let Some(message) = lost_volumes::obstacle(state, deployment, (name, service))
+    if let Some(message) = per_node_losses::obstacle(state, deployment, (name, service))
         .or_else(|| host_data::obstacle(state, deployment.spec(), service))
     {
         return Some(Cause {

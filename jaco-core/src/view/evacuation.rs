@@ -1,4 +1,4 @@
-//! Decides which volumes `jaco node drain --move-volumes` moves, and which of them return.
+//! Decides which volumes a drain moves, which of them return, and what must work afterwards.
 //!
 //! The volumes leave one group at a time, and each is tried once. A deployment that worked before
 //! its move must work after all moves, or its volumes return. One that was already broken cannot
@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::replica::ReplicaRow;
 use super::status::StatusReport;
 use super::verdict::{ChangeState, ConditionKind, DeploymentCondition};
 use super::volume::{VolumeList, VolumeRow};
@@ -100,6 +101,36 @@ impl Evacuation {
             .filter(|volume| volume.used_by.is_empty() && !has_row(volume))
             .collect()
     }
+}
+
+/// Returns the deployments that worked before a drain, and had a replica leave the node.
+///
+/// The drain is done only once they work again, because a replacement may start after its
+/// predecessor has stopped.
+pub fn displaced<'a>(
+    node: &str,
+    before: &StatusReport,
+    after: &'a StatusReport,
+) -> Vec<&'a DeploymentName> {
+    let was_well = |name: &DeploymentName| {
+        before
+            .verdicts
+            .iter()
+            .any(|verdict| verdict.deployment == *name && verdict.change == ChangeState::Complete)
+    };
+    let has_left = |old: &&ReplicaRow| {
+        let mut remaining = after.status.replicas.iter();
+        old.host.as_str() == node && !old.one_off && remaining.all(|new| new.id != old.id)
+    };
+    let left = Vec::from_iter(before.status.replicas.iter().filter(has_left));
+
+    after
+        .verdicts
+        .iter()
+        .filter(|verdict| verdict.change != ChangeState::Deleting)
+        .map(|verdict| &verdict.deployment)
+        .filter(|name| was_well(name) && left.iter().any(|row| row.deployment == **name))
+        .collect()
 }
 
 /// Returns the condition of a published port that a deployment cannot open.

@@ -45,8 +45,8 @@ fn only_replicas_that_may_race_lose_their_spread() {
         let service = format!("a: {{image: a, scale: 3, {keys} volumes: ['{mount}']}}");
         let notices = deploy_with(&mut cluster, &format!("{JACO}{settings}"), &[&service]).unwrap();
 
-        let is_told = notices.iter().any(|text| text.contains("run on one node"));
-        let found = (nodes(&cluster, &["a"]).len(), is_told);
+        let mentions_it = notices.iter().any(|text| text.contains("run on one node"));
+        let found = (nodes(&cluster, &["a"]).len(), mentions_it);
         assert_eq!(found, (expected, has_notice), "{settings} {service}");
     }
 }

@@ -16,7 +16,7 @@ const COMPOSE: &str = "services: {db: {image: db, volumes: ['db:/data']}}\nvolum
 const SPREAD: &str = "services: [{name: db, replicas: 3, volumes: per-node}]";
 const GLOBAL: &str = "services: [{name: db, placement: global}]";
 
-/// Lets a node observe its volume, and commits what it finds.
+/// Observes a node's volume, and commits the finding.
 fn observe(
     cluster: &mut Cluster,
     ledger: &mut VolumeLedger,

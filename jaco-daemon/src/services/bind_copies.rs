@@ -227,6 +227,17 @@ impl NodeBinds {
             }
             _ => {}
         }
+
+        // An import has the project's owners. From here on, the volume keeps its own.
+        let state = self.member.state();
+        let owners = self
+            .record
+            .read(|record| record.owners_for_import(&state, fresh));
+        if !is_new && !owners.is_empty() {
+            single_job::run(&*self.helpers, &volume, WorkerJob::SetOwners(owners), None).await?;
+        }
+        self.update(|record| record.owners.clear(&state, fresh.id()))?;
+
         Ok(volume)
     }
 

@@ -161,7 +161,7 @@ impl NodeUnnamedVolumes {
         Ok(unlisted)
     }
 
-    /// A volume without labels is an empty one that `docker run -v` has created.
+    /// Counts a volume without labels as gone, since `docker run -v` has created it empty.
     async fn is_gone(&self, volume: &str) -> Result<bool, RuntimeError> {
         let labels = self.store.labels(volume).await?;
 

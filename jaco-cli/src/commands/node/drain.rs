@@ -4,11 +4,15 @@ use std::time::Duration;
 
 use jaco_client::messages;
 use jaco_core::cluster::node::NodeStatus;
+use jaco_core::scheduler::drain::DRAIN_TIMEOUT;
 use jaco_core::view::cluster::{InventoryRow, NodeInventory};
+use jaco_core::view::evacuation::displaced;
 use jaco_core::view::receipt::NodeDraining;
+use jaco_core::view::status::StatusReport;
 
 use super::evacuate;
-use crate::commands::dns;
+use crate::args::WaitArgs;
+use crate::commands::{dns, waiting};
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
 
@@ -21,12 +25,13 @@ pub(super) async fn run(
     waits: bool,
     moves_volumes: bool,
 ) -> Result<(), Failure> {
+    let before = waiting::read(context, "").await?;
     let answer = set(context, &hostname, true).await?;
     if moves_volumes {
         move_volumes(context, &hostname).await?;
     }
     if waits {
-        wait(context, &hostname).await?;
+        wait(context, &hostname, &before).await?;
         dns::wait_for_withdrawal(context, &hostname).await?;
     }
 
@@ -94,8 +99,35 @@ pub(super) async fn status(
         .map(|row| row.node.status))
 }
 
+/// Waits until the node is empty, and its replicas run elsewhere. `before` is the status of the
+/// cluster from before the drain.
+pub(super) async fn wait(
+    context: &Context,
+    hostname: &str,
+    before: &StatusReport,
+) -> Result<(), Failure> {
+    wait_until_empty(context, hostname).await?;
+
+    let after = waiting::read(context, "").await?;
+    let mut args = WaitArgs::FOR_STEP;
+    args.timeout = DRAIN_TIMEOUT.as_secs();
+
+    for name in displaced(hostname, before, &after) {
+        let outcome = waiting::for_deployment(context, name.as_str(), args).await;
+
+        outcome.map_err(|failure| match failure {
+            Failure::NotConverged(reason) => Failure::NotConverged(format!(
+                "{name} does not work without {hostname}: {reason}; `jaco node undrain \
+                 {hostname}` ends the drain"
+            )),
+            other => other,
+        })?;
+    }
+    Ok(())
+}
+
 /// Waits until all movable replicas and floating addresses have left the node.
-pub(super) async fn wait(context: &Context, hostname: &str) -> Result<(), Failure> {
+async fn wait_until_empty(context: &Context, hostname: &str) -> Result<(), Failure> {
     let mut shown = None;
     loop {
         let Some(row) = find_node(context, hostname).await? else {

@@ -7,6 +7,7 @@ use jaco_core::view::keys::NodeExposure;
 
 use super::drain;
 use crate::commands::rotate::NEW_STATE_KEY;
+use crate::commands::waiting;
 use crate::connection::{client, with_retries};
 use crate::exit::INTERRUPTED;
 use crate::printer::sorted;
@@ -28,11 +29,12 @@ pub(super) async fn run(
     let was_ready = status == Some(NodeStatus::Ready);
 
     let work = async {
-        if was_ready {
-            drain::set(context, &hostname, true).await?;
-        }
         if was_ready || status == Some(NodeStatus::Draining) {
-            drain::wait(context, &hostname).await?;
+            let before = waiting::read(context, "").await?;
+            if was_ready {
+                drain::set(context, &hostname, true).await?;
+            }
+            drain::wait(context, &hostname, &before).await?;
         }
 
         let client = client(&context.global)?;

@@ -103,8 +103,10 @@ pub(super) fn record_bind_owners(state: &mut ClusterState, id: &VolumeId, owners
 
     let name = id.deployment.as_str();
     let mut record: BindOwnerRecord = state.record(name).unwrap_or_default();
-    record.binds.retain(|bind, _| binds.contains(bind));
     record.binds.insert(id.volume.clone(), owners.clone());
+    record
+        .binds
+        .retain(|bind, owners| !owners.is_empty() && (*bind == id.volume || binds.contains(bind)));
 
     if state.enter_format_3() {
         state.store_record(name, &record);

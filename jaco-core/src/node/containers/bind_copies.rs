@@ -269,6 +269,15 @@ impl BindCopies {
         self.owners.set(copy.id(), owners);
     }
 
+    /// Returns the owners that a bind's volume of the kind `data` lacks, if it was filled from the
+    /// project. One that was a written copy has them, or later ones.
+    pub fn owners_for_import(&self, state: &ClusterState, of: &BindCopy) -> FileOwners {
+        match self.data(&of.id()) {
+            Some(_) => FileOwners::new(),
+            None => self.owners.of(state, &of.id()),
+        }
+    }
+
     /// Drops the users whose containers are gone.
     pub fn retain_users(&mut self, exists: impl Fn(&ReplicaId) -> bool) {
         for copy in &mut self.copies {

@@ -17,16 +17,23 @@ pub struct OwnerChanges(BTreeMap<DeploymentName, BTreeMap<String, FileOwners>>);
 
 impl OwnerChanges {
     /// Returns all owners that containers have set in a bind.
-    pub fn of(&self, state: &ClusterState, id: &OwnedVolume) -> FileOwners {
-        let unreported = self.0.get(&id.0).and_then(|binds| binds.get(&id.1));
+    pub fn of(&self, state: &ClusterState, (deployment, bind): &OwnedVolume) -> FileOwners {
+        let unreported = self.0.get(deployment).and_then(|binds| binds.get(bind));
 
         unreported
             .cloned()
-            .unwrap_or_else(|| bind_owners::of(state, id))
+            .unwrap_or_else(|| bind_owners::of(state, deployment, bind))
     }
 
     pub(super) fn set(&mut self, (deployment, bind): OwnedVolume, owners: FileOwners) {
         self.0.entry(deployment).or_default().insert(bind, owners);
+    }
+
+    /// Forgets the owners of a bind that has become a volume.
+    pub fn clear(&mut self, state: &ClusterState, id: OwnedVolume) {
+        if !self.of(state, &id).is_empty() {
+            self.set(id, FileOwners::new());
+        }
     }
 
     /// Returns the findings that the cluster can record. Those of a preview stay on its node.
@@ -50,9 +57,7 @@ impl OwnerChanges {
     /// Drops the owners that the cluster has recorded, and those of closed previews.
     pub fn prune(&mut self, state: &ClusterState) {
         self.0.retain(|deployment, binds| {
-            binds.retain(|bind, owners| {
-                bind_owners::of(state, &(deployment.clone(), bind.clone())) != *owners
-            });
+            binds.retain(|bind, owners| bind_owners::of(state, deployment, bind) != *owners);
 
             let is_open = state.deployments.contains_key(deployment);
             !binds.is_empty() && (is_open || deployment.parent().is_none())
