@@ -28,6 +28,7 @@ replicas_on() { jaco status "$1" | awk -v node="$2" '$2 == "RUNNING" && $3 == no
 
 main() {
     first_writes_meet
+    project_owner_keeps_a_shared_folder
     owners_follow_a_service
     replica_waits_for_its_volume
     unnamed_volume_is_not_replaced
@@ -50,6 +51,21 @@ first_writes_meet() {
     omits 'other writes' jaco status race
     omits jaco_race jaco volume list race
     jaco delete race
+}
+
+project_owner_keeps_a_shared_folder() {
+    mkdir site
+    echo text >site/README
+    chown -R 1000:1000 site
+
+    project users '' \
+        "first: {user: '2000', volumes: ['./site:/site']}" \
+        "owner: {user: '1000', depends_on: [first], volumes: ['./site:/site']}"
+    apply
+
+    jaco exec users/owner -- touch /site/photo
+    jaco exec users/first -- test -e /site/photo
+    jaco delete users
 }
 
 owners_follow_a_service() {
@@ -75,7 +91,7 @@ owners_follow_a_service() {
 
     echo 'services: [{name: app, binds: {./settings: data}}, {name: init, binds: {./settings: data}}]' \
         >>jaco.yaml
-    jaco deploy
+    jaco deploy --move-in --wait
     prints '^33$' jaco exec owners/app -- stat -c %u /settings/fixed
 
     jaco exec owners/app -- chown 44 /settings/fixed

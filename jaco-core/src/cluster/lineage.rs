@@ -61,6 +61,22 @@ impl LineageRecord {
             .unwrap_or(replica.number)
     }
 
+    /// Returns a key that is lowest for the replica with the oldest data.
+    ///
+    /// A replacement that starts first cannot inherit the origin of its predecessor, which then
+    /// stays vacant on their node.
+    pub(crate) fn seniority(&self, replica: &Replica) -> (u64, u64) {
+        let own = self.origin(replica);
+        let oldest = self
+            .vacant
+            .iter()
+            .filter(|vacant| vacant.service == replica.service && vacant.node == replica.node)
+            .map(|vacant| vacant.origin)
+            .fold(own, u64::min);
+
+        (oldest, own)
+    }
+
     /// Returns the lasting name of a replica. A preview has those of its parent, like its data.
     pub(crate) fn hostname(&self, replica: &Replica) -> String {
         match self.origin(replica) {

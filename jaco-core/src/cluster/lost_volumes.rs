@@ -77,6 +77,15 @@ pub(crate) fn display_key<'a>(spec: &'a DeploymentSpec, volume: &'a str) -> &'a 
     declared.map_or(volume, |(key, _)| key)
 }
 
+/// Works like [`display_key`], and returns the path for the written copy of a bind.
+pub(crate) fn key_of<'a>(deployment: &'a Deployment, volume: &'a str) -> &'a str {
+    let mut binds = deployment.revision().bundle.binds.keys();
+
+    binds
+        .find(|path| written_binds::volume_name(&deployment.name, path) == volume)
+        .map_or_else(|| display_key(deployment.spec(), volume), String::as_str)
+}
+
 /// Returns the reason why a service waits for a lost volume, with the commands that end the wait.
 pub(crate) fn obstacle(
     state: &ClusterState,
@@ -98,7 +107,7 @@ pub(crate) fn describe(
     node: &NodeName,
 ) -> (String, String) {
     let spec = deployment.spec();
-    let target = format!("{}/{}", deployment.name, display_key(spec, volume));
+    let target = format!("{}/{}", deployment.name, key_of(deployment, volume));
 
     let record = state.volume_copies.record(&deployment.name, volume);
     let standby = record.and_then(|record| record.standby.as_ref());
@@ -138,8 +147,14 @@ pub(crate) fn describe(
             format!("restore it{from} with `jaco backup restore {target}`"),
         );
     } else if is_named && !is_outdated && standby.is_none() {
+        let has_others = state.holders(&deployment.name, volume).count() > 1;
+        let place = if is_on_member && has_others {
+            format!(" --node {node}")
+        } else {
+            String::new()
+        };
         remedies.push(format!(
-            "fill it from an archive with `jaco backup import {target} <file>`"
+            "fill it from an archive with `jaco backup import {target} <file>{place}`"
         ));
     }
 
@@ -148,7 +163,7 @@ pub(crate) fn describe(
             "give up the newer writes with `jaco volume adopt {target}`"
         ));
     } else {
-        if is_named && !is_on_member {
+        if !is_on_member {
             // A host that has joined again may have newer data than any copy.
             let position = if state.nodes.contains_key(node) {
                 0
@@ -206,7 +221,7 @@ fn local_volumes<'a>(
 }
 
 /// Returns true for a volume that a driver may store elsewhere.
-fn has_driver(deployment: &Deployment, volume: &str) -> bool {
+pub(crate) fn has_driver(deployment: &Deployment, volume: &str) -> bool {
     let mut declared = deployment.spec().volumes.values();
 
     declared.any(|other| other.engine_name == volume && !other.is_plain())

@@ -1,12 +1,15 @@
 //! Decides when a replica of a stateful service may leave its node after all.
 
+use std::sync::Arc;
+
 use super::placement::excluded;
-use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::host_data::HostDataRecord;
+use crate::cluster::lineage::LineageRecord;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::unnamed;
 use crate::cluster::written_binds;
-use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
+use crate::manifest::spec::{DeploymentSpec, Placement, ServiceKind, ServiceSpec};
 
 /// Returns true if a replica leaves no data behind: its storage is remote, or the files exclude its
 /// node and it has no data there. Its node must be able to confirm that it has stopped.
@@ -80,4 +83,42 @@ pub(super) fn has_data_elsewhere(
                 .holders(path)
                 .contains_key(&replica.node)
         })
+}
+
+/// Returns the replica with the oldest data, if the replicas of a service each have their own.
+///
+/// A scale-down keeps it, because the others began empty. Its number does not show that, since each
+/// replacement gets a new one.
+pub(super) fn original<'a>(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+    lineage: &LineageRecord,
+    replicas: &[&'a Arc<Replica>],
+) -> Option<&'a Arc<Replica>> {
+    if service.placement == Placement::Global || service.kind != ServiceKind::Service {
+        return None;
+    }
+
+    let volumes = state.volumes.get(&spec.name)?;
+    let first = replicas.first()?;
+    let own = Vec::from_iter(unnamed(volumes, &first.service, service));
+    if own.is_empty() && replicas.iter().all(|replica| replica.node == first.node) {
+        return None;
+    }
+
+    let has_data = |replica: &Replica| {
+        spec.local_volumes(service)
+            .chain(own.iter().copied())
+            .any(|volume| {
+                state
+                    .holders(&spec.name, volume)
+                    .any(|node| *node == replica.node)
+            })
+    };
+    replicas
+        .iter()
+        .copied()
+        .filter(|replica| replica.phase == Phase::Active && has_data(replica))
+        .min_by_key(|replica| lineage.seniority(replica))
 }

@@ -65,6 +65,22 @@ impl Evacuation {
         self.failed.push(row.name());
     }
 
+    /// Records the volumes that are still in use on the node although no move has failed, such as
+    /// those without a name. Returns their names.
+    pub fn record_unmovable(&mut self, list: &VolumeList) -> Vec<String> {
+        let unmovable: Vec<String> = list
+            .volumes
+            .iter()
+            .filter(|row| row.node.as_str() == self.node && !row.used_by.is_empty())
+            .filter(|row| !row.deployment.is_preview())
+            .map(|row| format!("{}/{}", row.deployment, row.volume))
+            .filter(|name| !self.failed.contains(name))
+            .collect();
+
+        self.failed.extend_from_slice(&unmovable);
+        unmovable
+    }
+
     /// Describes the state in which a failure leaves a node that continues to drain.
     pub fn describe_unfinished(&self) -> String {
         let node = &self.node;

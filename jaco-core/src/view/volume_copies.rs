@@ -17,6 +17,7 @@ use crate::cluster::volume_copies::{
     Arrival, CopyKind, CopyRecord, FormerCopy, SnapshotStore, TransferKind, TransferStage,
     VolumeSnapshot,
 };
+use crate::cluster::volume_users::mounts_volume;
 use crate::id::{DeploymentName, NodeName};
 use crate::time::{Timestamp, format_duration};
 use crate::volumes::group::VolumeGroup;
@@ -359,8 +360,38 @@ pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<
                 lines.push(format!("volume {name} {fate}"));
             }
         }
+
+        for key in uncopied_volumes(state, deployment, node) {
+            let name = &deployment.name;
+            lines.push(format!(
+                "volume {name}/{key} has no standby copy and no backup"
+            ));
+        }
     }
     lines
+}
+
+/// Returns the keys of the volumes in use on a node that cannot have copies: unnamed volumes,
+/// written binds, and those of which each node has its own.
+fn uncopied_volumes<'a>(
+    state: &'a ClusterState,
+    deployment: &'a Deployment,
+    node: &NodeName,
+) -> Vec<&'a str> {
+    let is_in_use = |volume: &str| {
+        let mut replicas = deployment.replicas.values();
+        replicas.any(|replica| replica.node == *node && mounts_volume(deployment, replica, volume))
+    };
+    let has_line = |volume: &str| {
+        VolumeGroup::of(deployment, volume).is_some_and(|group| group.holder(state) == Some(node))
+    };
+
+    let volumes = state.volumes.get(&deployment.name).into_iter().flatten();
+    volumes
+        .filter(|(volume, holders)| holders.contains_key(node) && is_in_use(volume))
+        .filter(|(volume, _)| !has_line(volume) && !lost_volumes::has_driver(deployment, volume))
+        .map(|(volume, _)| lost_volumes::key_of(deployment, volume))
+        .collect()
 }
 
 /// Returns the topic, description and advice for each problem of a deployment's volumes.

@@ -53,6 +53,7 @@ pub mod group;
 pub mod ownership;
 pub mod places;
 pub mod presence;
+pub mod removal;
 pub mod restores;
 pub mod snapshots;
 pub mod standby;
@@ -208,7 +209,7 @@ pub fn lost(state: &ClusterState, wanted: &Wanted) -> Option<VolumeRow> {
     let deployment = state.deployments.get(&wanted.deployment)?;
 
     lost_volumes::all(state, deployment).find_map(|(volume, node)| {
-        let key = lost_volumes::display_key(deployment.spec(), volume);
+        let key = lost_volumes::key_of(deployment, volume);
         let is_wanted = is_same_path(key, &wanted.key) && wanted.node.is_none();
         let is_removed = !lost_volumes::is_missing(state, &wanted.deployment, volume);
 

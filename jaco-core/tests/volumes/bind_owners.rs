@@ -14,20 +14,24 @@ use crate::support::shop::only;
 
 const ROOT: (u32, u32) = (0, 0);
 const WEB: (u32, u32) = (33, 33);
+const OTHER: (u32, u32) = (101, 101);
 
 fn deployed() -> Cluster {
     let mut cluster = Cluster::of(3);
-    deploy(
-        &mut cluster,
-        &["a: {image: a, volumes: ['./config:/config']}"],
-    )
-    .unwrap();
+    let services = ["a", "b"].map(|name| format!("{name}: {{image: a, volumes: ['./config:/c']}}"));
+
+    deploy(&mut cluster, &[&services[0], &services[1]]).unwrap();
     cluster
 }
 
-/// Gives a container of `user` its copy on the node with `record`, as the daemon does.
-fn mount(cluster: &Cluster, record: &mut BindCopies, user: (u32, u32)) -> (BindSeed, BindCopy) {
-    let replica = only(cluster, "a");
+/// Prepares the copy for a container on the node with `record`, as the daemon does. Returns the
+/// owners that an existing copy has to get.
+fn mount(
+    cluster: &Cluster,
+    record: &mut BindCopies,
+    (service, user): (&str, (u32, u32)),
+) -> (BindSeed, FileOwners) {
+    let replica = only(cluster, service);
     let desired = desired(&cluster.state, &replica.node);
     let request = request(&"c".into(), &desired, &replica.id, &Workloads::default()).unwrap();
 
@@ -35,37 +39,36 @@ fn mount(cluster: &Cluster, record: &mut BindCopies, user: (u32, u32)) -> (BindS
     seed.open_to(user);
     seed.set_owners(&record.owners.of(&cluster.state, &seed.id()));
 
-    let fresh = record.fresh(&seed, &request, cluster.now);
+    let fresh = BindCopy::new(&seed, &request, cluster.now);
     let mut copy = record
         .get(&fresh.volume.engine_name)
         .unwrap_or(&fresh)
         .clone();
+    let lacking = copy.lacking_owners(&seed);
+
     copy.phase = BindPhase::Unchanged;
+    copy.set_owners(&lacking);
     copy.add_user(&replica.id, &seed);
     record.put(&copy);
-    (seed, copy)
-}
-
-fn owners(seed: &BindSeed) -> Vec<(u32, u32)> {
-    let entries = seed.entries().iter();
-
-    entries.map(|entry| entry.access.owner()).collect()
+    (seed, lacking)
 }
 
 #[test]
 fn new_owner_reaches_the_copies_of_other_nodes() {
     let mut cluster = deployed();
     let [mut here, mut there] = [BindCopies::default(), BindCopies::default()];
-    let (_, earlier) = mount(&cluster, &mut there, ROOT);
+    mount(&cluster, &mut there, ("a", ROOT));
 
-    let (seed, copy) = mount(&cluster, &mut here, ROOT);
+    let (seed, _) = mount(&cluster, &mut here, ("a", ROOT));
+    let copy = here.all()[0].clone();
     let mut found = seed.entries().to_vec();
     found[1].access = FileAccess::new(WEB, found[1].access.mode);
     assert!(!copy.has_writes(&found));
 
     here.note_owners(&cluster.state, &copy.volume.engine_name, &found);
     here.forget(&copy.volume.engine_name);
-    assert_eq!(owners(&mount(&cluster, &mut here, ROOT).0), [ROOT, WEB]);
+    let (seed, _) = mount(&cluster, &mut here, ("a", ROOT));
+    assert_eq!(seed.entries()[1].access.owner(), WEB);
 
     for ((deployment, bind), finding) in here.owners.findings(&cluster.state) {
         cluster.must(Command::VolumeCopies(CopyStep::Report {
@@ -77,28 +80,29 @@ fn new_owner_reaches_the_copies_of_other_nodes() {
     here.owners.prune(&cluster.state);
     assert_eq!(here.owners.findings(&cluster.state), []);
 
-    let (seed, _) = mount(&cluster, &mut there, ROOT);
-    assert_eq!(owners(&seed), [ROOT, WEB]);
-    assert_eq!(
-        earlier.lacking_owners(&seed),
-        FileOwners::from([("users".to_owned(), WEB)])
-    );
+    let (_, lacking) = mount(&cluster, &mut there, ("a", ROOT));
+    assert_eq!(lacking, FileOwners::from([("users".to_owned(), WEB)]));
 }
 
 #[test]
-fn root_shares_a_copy_with_another_user_in_any_order() {
+fn all_users_share_one_copy() {
     let cluster = deployed();
 
-    for (users, is_shared) in [
-        ([ROOT, WEB], true),
-        ([WEB, ROOT], true),
-        ([WEB, WEB], true),
-        ([WEB, (101, 101)], false),
+    for (first, second, new_owner) in [
+        (("a", ROOT), ("b", WEB), Some(WEB)),
+        (("a", WEB), ("b", ROOT), None),
+        (("a", WEB), ("b", OTHER), None),
+        (("a", WEB), ("a", OTHER), Some(OTHER)),
     ] {
         let mut record = BindCopies::default();
-        let [(_, first), (seed, second)] = users.map(|user| mount(&cluster, &mut record, user));
+        mount(&cluster, &mut record, first);
+        let (_, lacking) = mount(&cluster, &mut record, second);
 
-        assert_eq!(first.volume == second.volume, is_shared, "{users:?}");
-        assert_eq!(second.lacking_owners(&seed).is_empty(), users[0] != ROOT);
+        assert_eq!(record.all().len(), 1);
+        assert_eq!(
+            lacking.get("users").copied(),
+            new_owner,
+            "{first:?} {second:?}"
+        );
     }
 }

@@ -21,6 +21,7 @@ use jaco_core::use_cases::recovery::may_export_alone;
 use jaco_core::view::recovery::{ClusterRestore, StoreListing};
 use jaco_core::view::volume::{VolumeList, VolumeRow};
 use jaco_core::volumes::cluster_restore::RestoreOrder;
+use jaco_core::volumes::removal::{self, VolumeRemoval};
 use jaco_core::volumes::restores::{RestoreRequest, check_import};
 use jaco_core::volumes::store::{SnapshotHistory, StoreRequest};
 use jaco_core::volumes::{self, Wanted, ownership};
@@ -135,13 +136,10 @@ impl VolumeCalls for LocalControlPlane {
     async fn remove_volume(&self, caller: &Caller, wanted: &Wanted) -> Result<VolumeRow, Error> {
         let state = self.state(true).await?;
         let list = self.volumes().await?;
-        let row = match volumes::find(&state, &list, wanted) {
-            Ok(row) => row.clone(),
-            Err(error) => match volumes::lost(&state, wanted) {
-                Some(lost) => return self.accept_loss(caller, lost).await,
-                None => volumes::only_recorded(&state, &list, wanted).ok_or(error)?,
-            },
-        };
+        let VolumeRemoval { row, is_gone, .. } = removal::plan(&state, &list, wanted)?;
+        if is_gone {
+            return self.accept_loss(caller, row).await;
+        }
 
         let (id, volumes) = self
             .grant_access(caller, &row, VolumeAccess::Remove)

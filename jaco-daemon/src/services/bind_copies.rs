@@ -101,11 +101,12 @@ impl NodeBinds {
     /// Gives `seed` the owners that containers have set, and describes its copy.
     fn plan_copy(&self, seed: &mut BindSeed, request: &ContainerRequest) -> BindCopy {
         let state = self.member.state();
+        let owners = self
+            .record
+            .read(|record| record.owners.of(&state, &seed.id()));
 
-        self.record.read(|record| {
-            seed.set_owners(&record.owners.of(&state, &seed.id()));
-            record.fresh(seed, request, self.member.clock.now())
-        })
+        seed.set_owners(&owners);
+        BindCopy::new(seed, request, self.member.clock.now())
     }
 
     async fn prepare_copy(

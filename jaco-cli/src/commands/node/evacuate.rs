@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use jaco_client::messages;
 use jaco_core::error::ErrorCode;
 use jaco_core::id::DeploymentName;
+use jaco_core::node::health::intervals::REPORT_INTERVAL;
 use jaco_core::view::evacuation::{Evacuation, closed_port};
+use jaco_core::view::volume::VolumeList;
 use jaco_core::view::volume_copies::CopyRow;
 
 use crate::args::WaitArgs;
@@ -61,6 +63,11 @@ pub(super) async fn move_away(context: &Context, node: &str) -> Result<MovedVolu
         }
     }
 
+    // A node reports a port that it cannot open with its next heartbeat.
+    if evacuation.to_verify().next().is_some() {
+        tokio::time::sleep(2 * REPORT_INTERVAL).await;
+    }
+
     let mut stranded = Vec::new();
     for (name, rows) in evacuation.to_verify() {
         if let Err(failure) = require_well(context, name).await {
@@ -70,6 +77,13 @@ pub(super) async fn move_away(context: &Context, node: &str) -> Result<MovedVolu
             outcome = outcome.and(Err(failure));
         }
     }
+
+    let unmovable = evacuation.record_unmovable(&list_volumes(context).await?);
+    if !unmovable.is_empty() {
+        let reason = format!("{} cannot move", unmovable.join(", "));
+        outcome = outcome.and(Err(Failure::NotConverged(reason)));
+    }
+
     Ok(MovedVolumes {
         outcome,
         stranded,
@@ -88,10 +102,15 @@ fn as_unfinished(volume: &str, failure: Failure) -> Failure {
     }
 }
 
+async fn list_volumes(context: &Context) -> Result<VolumeList, Failure> {
+    let client = client(&context.global)?;
+
+    with_retries(|| client.volumes(messages::ReadRequest { consistent: true })).await
+}
+
 /// Prints the volumes that stay because no service mounts them.
 async fn report_unused(context: &Context, evacuation: &Evacuation) -> Result<(), Failure> {
-    let client = client(&context.global)?;
-    let list = with_retries(|| client.volumes(messages::ReadRequest { consistent: true })).await?;
+    let list = list_volumes(context).await?;
     let rows = volume_copies::read(context, "", true).await?.volumes;
 
     for row in evacuation.unused(&list, &rows) {

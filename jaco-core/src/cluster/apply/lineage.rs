@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use crate::cluster::deployment::Replica;
+use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::lineage::{LineageRecord, VacantIdentity, has_distinct_replicas, has_identity};
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, NetworkName, NodeName, ServiceName};
@@ -46,9 +46,14 @@ pub(super) fn addresses(
 ) -> BTreeMap<NetworkName, Ipv4Addr> {
     let mut record = LineageRecord::of(state, name);
 
-    take_vacant(&mut record, service, node)
-        .map(|vacant| vacant.addresses)
-        .unwrap_or_default()
+    take_vacant(
+        &mut record,
+        state.deployments.get(name).map(AsRef::as_ref),
+        service,
+        node,
+    )
+    .map(|vacant| vacant.addresses)
+    .unwrap_or_default()
 }
 
 /// Gives a vacant identity to a replica that is about to be added.
@@ -62,11 +67,17 @@ pub(super) fn inherit(state: &mut ClusterState, replica: &Replica) {
     };
 
     // After a delete, the numbers start again, and a sibling may have this one as its origin.
-    let siblings = state.deployments[name].replicas_of(&replica.service);
+    let deployment = &state.deployments[name];
+    let siblings = deployment.replicas_of(&replica.service);
     let taken: BTreeSet<u64> = siblings.map(|sibling| record.origin(sibling)).collect();
-    let origin = take_vacant(&mut record, &replica.service, &replica.node)
-        .map(|vacant| vacant.origin)
-        .or_else(|| (replica.number..).find(|number| !taken.contains(number)));
+    let origin = take_vacant(
+        &mut record,
+        Some(deployment),
+        &replica.service,
+        &replica.node,
+    )
+    .map(|vacant| vacant.origin)
+    .or_else(|| (replica.number..).find(|number| !taken.contains(number)));
 
     if let Some(origin) = origin.filter(|origin| *origin != replica.number) {
         record.origins.insert(replica.id.clone(), origin);
@@ -75,14 +86,23 @@ pub(super) fn inherit(state: &mut ClusterState, replica: &Replica) {
 }
 
 /// Takes the identity that has left this node last. Without one, the data has moved here, or the
-/// node is gone.
+/// node is gone. That is not the case for a node that still runs the service.
 fn take_vacant(
     record: &mut LineageRecord,
+    deployment: Option<&Deployment>,
     service: &ServiceName,
     node: &NodeName,
 ) -> Option<VacantIdentity> {
+    let is_free = |vacant: &VacantIdentity| {
+        let mut replicas = deployment
+            .iter()
+            .flat_map(|known| known.replicas_of(service));
+        vacant.node == *node || replicas.all(|replica| replica.node != vacant.node)
+    };
+
     let position = (0..record.vacant.len())
         .filter(|position| record.vacant[*position].service == *service)
+        .filter(|position| is_free(&record.vacant[*position]))
         .max_by_key(|position| record.vacant[*position].node == *node)?;
 
     Some(record.vacant.remove(position))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::copy_records::change;
+use super::copy_records::{change, holds};
 use super::records::forget_replica;
 use crate::cluster::lost_volumes::{is_dormant, is_only_copy};
 use crate::cluster::per_node_losses::{PerNodeLosses, last_use};
@@ -112,4 +112,15 @@ pub(super) fn end_per_node(state: &mut ClusterState, id: &VolumeId) {
     if let Some(waiting) = state.deployments.get_mut(&id.deployment) {
         Arc::make_mut(waiting).ground = state.index;
     }
+}
+
+/// Returns true for the older volume that a scale-down has left on a node, while the current one is
+/// lost. Removing it does not accept that loss.
+pub(super) fn is_bystander(state: &ClusterState, id: &VolumeId) -> bool {
+    let record = state.volume_copies.record(&id.deployment, &id.volume);
+    let lost_with = record.and_then(|record| record.lost_with.as_ref());
+
+    state.has_format_3()
+        && lost_with.is_some_and(|node| *node != id.node)
+        && holds(state, &id.deployment, &id.volume, &id.node)
 }

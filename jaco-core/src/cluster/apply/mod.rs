@@ -436,6 +436,9 @@ fn run_basic(state: &mut ClusterState, caller: &EntryCaller, command: &Command) 
         } => incidents::record_delivery(state, receiver, *of, told, refusal.as_deref()),
         Command::Volume { id, access } => volumes::admit(state, identity, id, *access),
         Command::VolumeCopies(step) => volume_copies::step(state, identity, step),
+        Command::VolumeHeld { id, is_held: false } if lost_volumes::is_bystander(state, id) => {
+            volumes::hold(state, id, false)
+        }
         Command::VolumeHeld { id, is_held } => {
             let held = volumes::hold(state, id, *is_held);
             adoption::after_hold(state, id);

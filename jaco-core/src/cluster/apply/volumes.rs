@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::copy_records;
 use super::events::record;
 use crate::cluster::bind_owners::BindOwnerRecord;
 use crate::cluster::command::{Applied, Outcome};
@@ -84,6 +85,11 @@ pub(super) fn record_written_bind(state: &mut ClusterState, id: &VolumeId) {
         std::slice::from_ref(&id.volume),
         &id.node,
     );
+
+    // The node has joined again, with the copy that was lost with it.
+    copy_records::change(state, &id.deployment, &id.volume, |record| {
+        record.lost_with.take_if(|node| *node == id.node);
+    });
     if let Some(deployment) = state.deployments.get_mut(&id.deployment) {
         Arc::make_mut(deployment).ground = state.index;
     }

@@ -1,5 +1,6 @@
 //! Rejects changes that would separate a service from its data, or give the data a second writer.
 
+use super::sharing;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::host_data::{self, HostDataRecord};
 use crate::cluster::lost_volumes::display_key;
@@ -29,6 +30,7 @@ pub(super) fn check_revision(state: &ClusterState, spec: &DeploymentSpec) -> Res
             mistakes.extend(excluded_home(state, spec, &host_data, name));
         }
         mistakes.extend(current.and_then(|current| scattered_data(state, current, spec, name)));
+        mistakes.extend(sharing::mistakes(state, spec, name));
     }
     mistakes.extend(
         current

@@ -14,6 +14,7 @@ mod migrations;
 mod reach;
 mod reserved;
 mod shared_names;
+mod sharing;
 mod variables;
 
 use std::time::Duration;

@@ -14,14 +14,14 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::DesiredReplica;
-use super::bind_seed::{BindSeed, access, hashes};
+use super::bind_seed::{BindSeed, OwnerNeed, access, hashes};
 use super::labels::{BIND_LABEL, VOLUME_LABEL};
 use super::owner_changes::OwnerChanges;
 use crate::cluster::state::ClusterState;
 use crate::cluster::written_binds::{self, data_volume_name, volume_name};
 use crate::engine::{ContainerRequest, LocalVolume, RuntimeError, VolumeEntry};
 use crate::hash::sha256_hex;
-use crate::id::{DeploymentName, NodeName, ReplicaId};
+use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::bind_facts::{FileAccess, FileOwners};
 use crate::manifest::spec::VolumeSpec;
 use crate::time::Timestamp;
@@ -65,9 +65,9 @@ pub struct BindCopy {
     /// The paths at which Docker may have created a folder or an empty file for another mount.
     mount_points: BTreeSet<String>,
     created_at: Timestamp,
-    /// The owner that its writers need, unless they are root.
+    /// The service whose user has decided the owners.
     #[serde(default)]
-    needed_owner: Option<(u32, u32)>,
+    owned_by: Option<ServiceName>,
 }
 
 /// The role of a [`BindCopy`].
@@ -130,33 +130,6 @@ impl BindCopies {
         self.copies
             .iter()
             .find(|copy| copy.volume.engine_name == volume)
-    }
-
-    /// Describes the copy that a container gets while its bind has no writes. Containers share it,
-    /// unless each of them can write only if it has another owner.
-    pub fn fresh(&self, seed: &BindSeed, request: &ContainerRequest, now: Timestamp) -> BindCopy {
-        let mut name = format!("{}.{:.12}", seed.id().1, seed.version);
-
-        let taken_by = self.get(&name).and_then(|copy| copy.needed_owner);
-        if let Some((other, (uid, gid))) = taken_by.zip(seed.needed_owner)
-            && other != (uid, gid)
-        {
-            name = format!("{name}.{uid}.{gid}");
-        }
-
-        BindCopy {
-            deployment: seed.deployment.clone(),
-            path: seed.path.clone(),
-            is_file: seed.is_file(),
-            volume: seed.copy_volume(&name, request),
-            phase: BindPhase::Filling,
-            users: BTreeSet::new(),
-            base: hashes(seed.entries()),
-            access: access(seed.entries()),
-            mount_points: BTreeSet::new(),
-            created_at: now,
-            needed_owner: None,
-        }
     }
 
     /// Returns the copies that must be checked before a container gets `fresh`: those of other
@@ -340,6 +313,25 @@ impl BindCopies {
 }
 
 impl BindCopy {
+    /// Describes the copy that a container gets while its bind has no writes.
+    pub fn new(seed: &BindSeed, request: &ContainerRequest, now: Timestamp) -> Self {
+        let name = format!("{}.{:.12}", seed.id().1, seed.version);
+
+        Self {
+            deployment: seed.deployment.clone(),
+            path: seed.path.clone(),
+            is_file: seed.is_file(),
+            volume: seed.copy_volume(&name, request),
+            phase: BindPhase::Filling,
+            users: BTreeSet::new(),
+            base: hashes(seed.entries()),
+            access: access(seed.entries()),
+            mount_points: BTreeSet::new(),
+            created_at: now,
+            owned_by: None,
+        }
+    }
+
     /// Returns the name that the state has for the bind.
     pub fn id(&self) -> OwnedVolume {
         (
@@ -360,14 +352,37 @@ impl BindCopy {
     /// Records that a replica is about to mount the copy, which has the edits of `seed`.
     pub fn add_user(&mut self, replica: &ReplicaId, seed: &BindSeed) {
         self.users.insert(replica.clone());
-        self.needed_owner = self.needed_owner.or(seed.needed_owner);
+        if self.yields_to(seed) {
+            self.owned_by = Some(seed.service.clone());
+        }
+
         self.mount_points.extend(seed.mount_points.keys().cloned());
         self.base = hashes(seed.entries());
     }
 
-    /// Returns the owners that `seed` has in place of the project's, and the copy does not have.
+    /// Returns true if the user of `seed` decides the owners. A user that can write to the
+    /// project's files goes first, as with docker compose. Otherwise the first service does.
+    fn yields_to(&self, seed: &BindSeed) -> bool {
+        match seed.need {
+            OwnerNeed::Any => false,
+            OwnerNeed::Project => true,
+            OwnerNeed::User => self
+                .owned_by
+                .as_ref()
+                .is_none_or(|own| *own == seed.service),
+        }
+    }
+
+    /// Returns the owners that the copy must get before the container of `seed` starts.
     pub fn lacking_owners(&self, seed: &BindSeed) -> FileOwners {
-        let mut owners = seed.new_owners.clone();
+        let mut owners = if self.yields_to(seed) {
+            let entries = seed.entries().iter();
+            entries
+                .map(|entry| (entry.path.clone(), entry.access.owner()))
+                .collect()
+        } else {
+            seed.set_owners.clone()
+        };
 
         owners.retain(|path, owner| {
             let present = self.access.get(path);

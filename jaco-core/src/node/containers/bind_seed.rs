@@ -7,7 +7,7 @@ use super::labels::{BIND_LABEL, CLUSTER_LABEL, DEPLOYMENT_LABEL};
 use crate::cluster::written_binds;
 use crate::engine::{ContainerRequest, EntryBody, VolumeEntry};
 use crate::hash::sha256_hex;
-use crate::id::DeploymentName;
+use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::bind_facts::{BindOwners, FileAccess, FileOwners};
 use crate::manifest::spec::{Content, FileTree, Mount, MountSource, VolumeSpec};
 use crate::volumes::OwnedVolume;
@@ -30,10 +30,20 @@ pub struct BindSeed {
     has_owner: bool,
     /// A hash that equal copies share, whichever owners they get on the node.
     pub(super) version: String,
-    /// The owners that differ from the project's.
-    pub(super) new_owners: FileOwners,
-    /// The owner that the bind must have for a container that writes, and is not root.
-    pub(super) needed_owner: Option<(u32, u32)>,
+    /// The owners that containers have set.
+    pub(super) set_owners: FileOwners,
+    pub(super) service: ServiceName,
+    pub(super) need: OwnerNeed,
+}
+
+/// The owners that a container needs in order to write to a bind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OwnerNeed {
+    /// It is root, or only reads.
+    Any,
+    Project,
+    /// Its own user, in place of the project's owner.
+    User,
 }
 
 /// Returns the binds of a container, whose request must have the bytes of its files.
@@ -63,8 +73,9 @@ pub fn seeds(wanted: &DesiredReplica, request: &ContainerRequest) -> Vec<BindSee
             entries,
             mount_points: mount_points(mount, request),
             has_owner: owners.is_some() || request.spec.user.is_some(),
-            new_owners: FileOwners::new(),
-            needed_owner: None,
+            set_owners: FileOwners::new(),
+            service: wanted.replica.service.base(),
+            need: OwnerNeed::Any,
         })
     };
     request.spec.mounts.iter().filter_map(seed).collect()
@@ -97,31 +108,32 @@ impl BindSeed {
             return;
         }
 
-        let top = self.entries[usize::from(self.is_file())].access;
-        let can_write = top.mode & 0o002 != 0
-            || top.mode & 0o020 != 0 && top.gid == user.1
-            || self.entries.iter().any(|entry| entry.access.uid == user.0);
+        let can_write = self.entries.iter().any(|entry| {
+            let FileAccess { uid, gid, mode } = entry.access;
+            uid == user.0 || mode & 0o002 != 0 || mode & 0o020 != 0 && gid == user.1
+        });
         if can_write {
-            self.needed_owner = Some(top.owner());
+            self.need = OwnerNeed::Project;
             return;
         }
 
-        let owners = self
+        let top = self.entries[usize::from(self.is_file())].access;
+        for entry in self
             .entries
-            .iter()
+            .iter_mut()
             .filter(|entry| entry.access.uid == top.uid)
-            .map(|entry| (entry.path.clone(), user))
-            .collect();
-        self.set_owners(&owners);
-        self.needed_owner = Some(user);
+        {
+            entry.access = FileAccess::new(user, entry.access.mode);
+        }
+        self.need = OwnerNeed::User;
     }
 
-    /// Replaces the owners of those files that the bind has.
+    /// Applies the owners that containers have set to those files that the bind has.
     pub fn set_owners(&mut self, owners: &FileOwners) {
         for entry in &mut self.entries {
             if let Some(owner) = owners.get(&entry.path) {
                 entry.access = FileAccess::new(*owner, entry.access.mode);
-                self.new_owners.insert(entry.path.clone(), *owner);
+                self.set_owners.insert(entry.path.clone(), *owner);
             }
         }
     }

@@ -29,6 +29,12 @@ pub fn place(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<No
         return place_together(demand, occupancy);
     }
 
+    let limited = limited_to_one_per_node(demand, occupancy);
+    let demand = &PlacementRequest {
+        service: limited.as_ref().unwrap_or(demand.service),
+        ..*demand
+    };
+
     let holders = data_holders(demand, occupancy);
     let count = demand.count - holders.len();
     let mut chosen = Vec::new();
@@ -44,6 +50,29 @@ pub fn place(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<No
         occupancy,
     ));
     chosen
+}
+
+/// Returns the service with a limit if a replica with its own volume has lost its node. Next to a
+/// sibling, its replacement would write to that sibling's volume.
+fn limited_to_one_per_node(
+    demand: &PlacementRequest<'_>,
+    occupancy: &Occupancy,
+) -> Option<ServiceSpec> {
+    let service = demand.service;
+    let has_lost_node = occupancy
+        .vacant
+        .iter()
+        .any(|vacant| vacant.service == *demand.name && occupancy.position(&vacant.node).is_none());
+    let needs_limit = has_lost_node
+        && service.placement == Placement::Spread
+        && service.max_replicas_per_node.is_none()
+        && service.replicas > 1
+        && demand.deployment.spec().has_data_per_replica(service);
+
+    needs_limit.then(|| ServiceSpec {
+        max_replicas_per_node: Some(1),
+        ..service.clone()
+    })
 }
 
 fn has_one_node(demand: &PlacementRequest<'_>, occupancy: &Occupancy) -> bool {
@@ -422,6 +451,8 @@ pub(in crate::scheduler) fn verdicts(
     if holders.is_empty() {
         holders.extend(occupancy.with_sidecar.get(demand.name));
     }
+    let limited = limited_to_one_per_node(demand, occupancy);
+    let service = limited.as_ref().unwrap_or(demand.service);
     let names = holders
         .iter()
         .map(|i| occupancy.nodes[*i].node.name.as_str());
@@ -430,7 +461,7 @@ pub(in crate::scheduler) fn verdicts(
         .map(|i| {
             let here = occupancy.counts(demand.name)[i];
             let slot = &occupancy.nodes[i];
-            let verdict = reject(&slot.node, demand.service, here, slot.reserved);
+            let verdict = reject(&slot.node, service, here, slot.reserved);
             let apart = match (&peer_hosts, &demand.service.network_mode) {
                 (Some(hosts), NetworkMode::Service(with)) if !hosts.contains(&i) => {
                     Some(super::Rejection::CoLocation(with.to_string()))

@@ -244,7 +244,8 @@ fn drop_lost_replicas<'a>(
         let must_wait = will_return && view.must_not_run_again(replica)
             || node.is_some() && view.survives_node_loss(replica);
 
-        if waiting < open && must_wait {
+        let has_slot = waiting < open || view.wanted > 0 && view.is_original(replica);
+        if has_slot && must_wait {
             waiting += 1;
         } else if will_return && is_stranded(plan.state, plan.deployment, replica) {
             stranded.push(*replica);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::kept_data;
+use crate::cluster::lineage::LineageRecord;
 use crate::cluster::lost_volumes::has_lost_output;
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::{has_slow_engine, runs_behind_slow_engine};
@@ -40,6 +41,10 @@ pub(in crate::scheduler) struct ServiceView<'a> {
     has_sidecars: bool,
     /// The node that has the service's bind, if replicas elsewhere must move there.
     bind_home: Option<&'a NodeName>,
+    /// The identities of the replicas, if several have data.
+    lineage: LineageRecord,
+    /// The replica that a scale-down keeps, and that a stop removes last.
+    original: Option<&'a Arc<Replica>>,
     /// The desired number of replicas.
     pub(super) wanted: usize,
     /// The number of new replicas at which the rollout holds until it is promoted.
@@ -84,6 +89,19 @@ impl<'a> ServiceView<'a> {
             .or_else(|| replicas.iter().copied().find(is_superseded));
         let update = Update::of(plan.deployment, name, spec, plan.now)
             .awaiting_turn(awaited_service.is_some() || migration.is_some());
+        let mut lineage = LineageRecord::default();
+        let mut original = None;
+        if keeps_data && replicas.len() > 1 {
+            lineage = LineageRecord::of(plan.state, &plan.deployment.name);
+            original = ties::original(
+                plan.state,
+                plan.deployment.spec(),
+                spec,
+                &lineage,
+                &replicas,
+            );
+        }
+
         let mut view = Self {
             state: plan.state,
             name,
@@ -94,6 +112,8 @@ impl<'a> ServiceView<'a> {
             keeps_data,
             has_sidecars: false,
             bind_home: bind_home::meeting_node(plan.state, plan.deployment, (name, spec)),
+            lineage,
+            original,
             wanted: converged::wanted(plan.state, spec),
             canaries: plan
                 .deployment
@@ -141,9 +161,16 @@ impl<'a> ServiceView<'a> {
             list.push(replica);
             view.wanted += usize::from(keeps_slot);
         }
+        view.lost
+            .sort_by_key(|lost| original.is_none_or(|original| original.id != lost.id));
         view.has_sidecars =
             !view.misplaced.is_empty() && has_network_followers(plan.deployment.spec(), name);
         view
+    }
+
+    pub(super) fn is_original(&self, replica: &Replica) -> bool {
+        self.original
+            .is_some_and(|original| original.id == replica.id)
     }
 
     /// Returns true if a replica and its replacement must stay on their node.
@@ -345,7 +372,13 @@ impl<'a> ServiceView<'a> {
             return self.outgoing_of_global();
         }
 
-        if self.wanted == 0 && self.update.is_paused() {
+        if self.wanted == 0 && self.original.is_some() && self.active() + self.leaving.len() > 1 {
+            // A start with fewer replicas takes the data that was used last.
+            let others = self
+                .all_active()
+                .filter(|replica| !self.is_original(replica));
+            others.copied().collect()
+        } else if self.wanted == 0 && self.update.is_paused() {
             // A pause keeps both versions, but not against a stop.
             self.all_active().copied().collect()
         } else if self.update.starts_first() {
@@ -394,7 +427,12 @@ impl<'a> ServiceView<'a> {
         let outdated = self.outdated();
         let mut gone = outdated.clone();
         gone.extend(self.surplus_order());
-        gone.sort_by_key(|replica| self.counts_toward_target(replica));
+        gone.sort_by_key(|replica| {
+            (
+                self.is_original(replica),
+                self.counts_toward_target(replica),
+            )
+        });
         gone.truncate(surplus);
         // Replicas that are not stable yet already count as in flight.
         let in_flight = gone
@@ -420,11 +458,12 @@ impl<'a> ServiceView<'a> {
     }
 
     /// Returns the current replicas in scale-down order: non-serving ones first, then those on the
-    /// fullest node, which saves a later move. Stateful replicas are ordered by number instead of
+    /// fullest node, which saves a later move. Stateful replicas are ordered by age instead of
     /// node.
     fn surplus_order(&self) -> Vec<&'a Arc<Replica>> {
         let mut order = self.in_order(&self.current);
         if self.spec.placement != Placement::Spread || self.keeps_data {
+            order.sort_by_key(|replica| self.is_original(replica));
             return order;
         }
         // Rank each replica by the older ones serving on its node, so the fullest node ranks
@@ -497,10 +536,13 @@ impl<'a> ServiceView<'a> {
         replica.is_serving() || replica.is_done(self.spec)
     }
 
-    /// Sorts replicas for removal: non-serving ones first, then by descending number.
+    /// Sorts replicas for removal: non-serving ones first, then the newest.
     fn in_order(&self, replicas: &[&'a Arc<Replica>]) -> Vec<&'a Arc<Replica>> {
         let mut order = replicas.to_vec();
-        order.sort_by_key(|replica| (self.counts_toward_target(replica), Reverse(replica.number)));
+        order.sort_by_key(|replica| {
+            let seniority = self.lineage.seniority(replica);
+            (self.counts_toward_target(replica), Reverse(seniority))
+        });
         order
     }
 }

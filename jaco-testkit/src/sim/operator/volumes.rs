@@ -145,6 +145,15 @@ impl Operator {
                 .data
                 .lock()
                 .accept_loss(wanted.deployment.as_str(), name);
+
+            // The older volumes of other nodes must go first.
+            for node in state.nodes.keys() {
+                let older = Wanted {
+                    node: Some(node.clone()),
+                    ..wanted.clone()
+                };
+                let _ = self.remove_volume(self.admin(), older).await;
+            }
             self.remove_volume(self.admin(), wanted).await
         }
     }

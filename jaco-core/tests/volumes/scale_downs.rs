@@ -1,0 +1,84 @@
+//! Replicas with their own volumes keep the original data, and never share one by accident.
+
+use jaco_core::cluster::Command;
+use jaco_core::cluster::deployment::ReplicaState;
+use jaco_core::cluster::node::NodeCondition;
+use jaco_core::view::volume_copies::after_loss;
+use proptest::prelude::*;
+
+use crate::support::binds::run;
+use crate::support::shop::{self, converge, lose, nodes, observe, only, replicas, running};
+
+const COMPOSE: &str = "services: {db: {image: db, volumes: ['db:/data']}}\nvolumes: {db: {}}";
+
+fn change() -> impl Strategy<Value = Command> {
+    prop_oneof![
+        (0..=3_u32).prop_map(|count| shop::scale("db", count)),
+        Just(shop::restart("db")),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn last_replica_has_the_original_data(
+        changes in prop::collection::vec(change(), 1..8),
+        order in prop::sample::select(vec!["stop-first", "start-first"]),
+    ) {
+        let keys = format!("image: db, deploy: {{update_config: {{order: {order}}}}}");
+        let mut cluster = running("", &COMPOSE.replace("image: db", &keys));
+        let home = only(&cluster, "db").node;
+
+        for command in changes {
+            drop(cluster.apply(command));
+            converge(&mut cluster, |_| {});
+        }
+        run(&mut cluster, shop::scale("db", 1));
+        prop_assert_eq!(only(&cluster, "db").node, home);
+    }
+}
+
+#[test]
+fn scale_down_keeps_an_original_that_is_down() {
+    for is_lost in [false, true] {
+        let mut cluster = running("", COMPOSE);
+        let original = only(&cluster, "db");
+        run(&mut cluster, shop::scale("db", 3));
+
+        if is_lost {
+            lose(&mut cluster, &original.node);
+        } else {
+            observe(&mut cluster, &original, ReplicaState::Degraded);
+        }
+        run(&mut cluster, shop::scale("db", 1));
+
+        let node = original.node.clone();
+        let condition = NodeCondition::Reachable;
+        run(&mut cluster, Command::NodeCondition { node, condition });
+        assert_eq!(only(&cluster, "db").node, original.node);
+    }
+}
+
+#[test]
+fn replica_of_a_removed_node_never_joins_a_sibling() {
+    let mut cluster = running(
+        "services: [{name: db, replicas: 3, volumes: per-node}]",
+        COMPOSE,
+    );
+    for node in nodes(&cluster, &["db"]) {
+        assert_eq!(
+            after_loss(&cluster.state, &node, cluster.now),
+            ["volume shop/db has no standby copy and no backup"]
+        );
+    }
+
+    let removal = Command::NodeRemove {
+        node: "n3".into(),
+        force: true,
+        is_compromised: false,
+    };
+    run(&mut cluster, removal);
+
+    assert_eq!(replicas(&cluster, "db").len(), 2);
+}

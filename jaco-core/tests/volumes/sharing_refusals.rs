@@ -1,0 +1,91 @@
+//! A change is refused if replicas would not see the data that their files promise.
+
+use jaco_core::access::Caller;
+use jaco_core::cluster::{Command, precheck};
+use jaco_testkit::builders::Cluster;
+
+use crate::support::binds::{compose, deploy, run, write};
+use crate::support::shop::{self, replicas, running};
+use crate::support::{JACO, Project};
+
+const DATABASE: &str = "db: {image: db, volumes: ['db:/data']}";
+const INIT: &str = "job: {image: job, volumes: ['db:/data']}";
+
+fn refusal(cluster: &Cluster, command: &Command) -> String {
+    let admin = Caller::local("n1".into(), 0, "root".to_owned());
+
+    precheck::check(&cluster.state, &admin, command)
+        .err()
+        .map(|error| error.message)
+        .unwrap_or_default()
+}
+
+fn with_volume(services: &[&str]) -> String {
+    format!("{}\nvolumes: {{db: {{}}}}", compose(services))
+}
+
+#[test]
+fn volumes_of_several_nodes_are_not_shared_silently() {
+    let settings = |volumes: &str| format!("services: [{{name: db, replicas: 3{volumes}}}]");
+    let mut cluster = running(&settings(", volumes: per-node"), &with_volume(&[DATABASE]));
+    let commands = [
+        shop::command(&settings(", volumes: shared"), &with_volume(&[DATABASE])),
+        shop::command(&settings(""), &with_volume(&[DATABASE, INIT])),
+    ];
+
+    for command in &commands {
+        let message = refusal(&cluster, command);
+        assert!(message.contains("`jaco scale shop/db=1`"), "{message}");
+    }
+
+    run(&mut cluster, shop::scale("db", 1));
+    assert_eq!(
+        commands.map(|command| refusal(&cluster, &command)),
+        ["", ""]
+    );
+}
+
+#[test]
+fn job_must_prepare_each_volume_of_a_global_service() {
+    let waits = "image: db, depends_on: {job: {condition: service_completed_successfully}}";
+    let files = with_volume(&[&DATABASE.replace("image: db", waits), INIT]);
+    let command = |job: &str| {
+        let settings = format!("services: [{{name: db, placement: global}}{job}]");
+        shop::command(&settings, &files)
+    };
+
+    let message = refusal(&Cluster::of(3), &command(""));
+    assert!(message.contains("job would prepare only one"), "{message}");
+
+    assert_eq!(refusal(&Cluster::of(1), &command("")), "");
+    let global = command(", {name: job, placement: global}");
+    assert_eq!(refusal(&Cluster::of(3), &global), "");
+}
+
+#[test]
+fn shared_copy_becomes_data_only_as_a_shared_volume() {
+    let writers = "a: {image: a, scale: 2, volumes: ['./config:/config']}";
+    let mut cluster = Cluster::of(3);
+    deploy(&mut cluster, &[writers]).unwrap();
+    let home = replicas(&cluster, "a").remove(0).node;
+    write(&mut cluster, &home);
+
+    let command = |volumes: &str| {
+        let jaco = format!("{JACO}services: [{{name: a, binds: {{./config: data}}{volumes}}}]");
+        let project = Project::default().file("config/users", "admin");
+        let resolved = project.resolve(&jaco, &compose(&[writers]));
+
+        Command::Apply {
+            bundle: resolved.bundle.unwrap().into(),
+            spec: resolved.spec.unwrap().into(),
+            privileged: false,
+        }
+    };
+
+    let message = refusal(&cluster, &command(""));
+    assert!(message.contains("set `volumes: shared`"), "{message}");
+    assert!(message.contains("`jaco stop shop/a`"), "{message}");
+
+    run(&mut cluster, shop::scale("a", 0));
+    assert_eq!(refusal(&cluster, &command(", volumes: shared")), "");
+}
