@@ -88,7 +88,7 @@ pub(super) fn has_data_elsewhere(
 /// Returns the replica with the oldest data, if the replicas of a service each have their own.
 ///
 /// A scale-down keeps it, because the others began empty. Its number does not show that, since each
-/// replacement gets a new one.
+/// replacement gets a new one. Files that exclude its node have chosen other data.
 pub(super) fn original<'a>(
     state: &ClusterState,
     spec: &DeploymentSpec,
@@ -120,5 +120,9 @@ pub(super) fn original<'a>(
         .iter()
         .copied()
         .filter(|replica| replica.phase == Phase::Active && has_data(replica))
+        .filter(|replica| {
+            let node = state.nodes.get(&replica.node);
+            node.is_some_and(|node| excluded(node, service).is_none())
+        })
         .min_by_key(|replica| lineage.seniority(replica))
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jaco_core::access::Caller;
 use jaco_core::cluster::deployment::{Phase, Replica, ReplicaState};
 use jaco_core::cluster::node::NodeCondition;
-use jaco_core::cluster::{Applied, Command};
+use jaco_core::cluster::{Applied, Command, precheck};
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::NodeName;
 use jaco_core::manifest::spec::FileKind;
@@ -28,6 +29,16 @@ pub fn command(settings: &str, compose: &str) -> Command {
 
 pub fn apply(cluster: &mut Cluster, settings: &str, compose: &str) -> Applied {
     cluster.apply(command(settings, compose))
+}
+
+/// Returns the message with which an admin's command is refused, or an empty one.
+pub fn refusal(cluster: &Cluster, command: &Command) -> String {
+    let admin = Caller::local("n1".into(), 0, "root".to_owned());
+
+    precheck::check(&cluster.state, &admin, command)
+        .err()
+        .map(|error| error.message)
+        .unwrap_or_default()
 }
 
 /// Returns a cluster of three nodes on which the manifests have run for a minute.

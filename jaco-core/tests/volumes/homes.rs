@@ -1,15 +1,14 @@
 //! A service stays with its local data, and is free to move without any.
 
-use jaco_core::access::Caller;
+use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState;
-use jaco_core::cluster::{Command, precheck};
 use jaco_core::id::NodeName;
 use jaco_core::view::verdict::{ChangeState, verdict};
 use jaco_core::volumes::destination;
 use jaco_testkit::builders::{Cluster, seen};
 
 use crate::support::copies::{adopt, wanted};
-use crate::support::shop::{self, converge, nodes, only, running};
+use crate::support::shop::{self, converge, nodes, only, refusal, running};
 
 const VOLUMES: &str = "volumes: {data: {}, outside: {external: true}, \
     nas: {driver_opts: {type: nfs, o: addr=192.0.2.9, device: ':/old'}}}";
@@ -19,15 +18,6 @@ fn compose(mount: &str, constraint: &str) -> String {
         "services: {{app: {{image: app, volumes: ['{mount}'], \
          deploy: {{placement: {{constraints: [{constraint}]}}}}}}}}\n{VOLUMES}"
     )
-}
-
-fn refusal(cluster: &Cluster, command: &Command) -> String {
-    let admin = Caller::local("n1".into(), 0, "root".to_owned());
-
-    precheck::check(&cluster.state, &admin, command)
-        .err()
-        .map(|error| error.message)
-        .unwrap_or_default()
 }
 
 fn run(cluster: &mut Cluster, command: Command) {

@@ -4,6 +4,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::view::volume_copies::after_loss;
+use jaco_testkit::builders::capacity;
 use proptest::prelude::*;
 
 use crate::support::binds::run;
@@ -80,5 +81,29 @@ fn replica_of_a_removed_node_never_joins_a_sibling() {
     };
     run(&mut cluster, removal);
 
+    cluster.join("n3");
+    converge(&mut cluster, |_| {});
     assert_eq!(replicas(&cluster, "db").len(), 2);
+
+    cluster.report("n3", capacity());
+    converge(&mut cluster, |_| {});
+    assert_eq!(nodes(&cluster, &["db"]).len(), 3);
+}
+
+#[test]
+fn constraint_chooses_the_replica_that_stays() {
+    for node in ["n1", "n2", "n3"] {
+        let mut cluster = running(
+            "services: [{name: db, replicas: 3, volumes: per-node}]",
+            COMPOSE,
+        );
+        let keys =
+            format!("image: db, deploy: {{placement: {{constraints: [node.hostname == {node}]}}}}");
+
+        run(
+            &mut cluster,
+            shop::command("", &COMPOSE.replace("image: db", &keys)),
+        );
+        assert_eq!(only(&cluster, "db").node.as_str(), node);
+    }
 }

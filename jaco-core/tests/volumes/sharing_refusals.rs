@@ -1,24 +1,14 @@
 //! A change is refused if replicas would not see the data that their files promise.
 
-use jaco_core::access::Caller;
-use jaco_core::cluster::{Command, precheck};
+use jaco_core::cluster::Command;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::binds::{compose, deploy, run, write};
-use crate::support::shop::{self, replicas, running};
+use crate::support::shop::{self, refusal, replicas, running};
 use crate::support::{JACO, Project};
 
 const DATABASE: &str = "db: {image: db, volumes: ['db:/data']}";
 const INIT: &str = "job: {image: job, volumes: ['db:/data']}";
-
-fn refusal(cluster: &Cluster, command: &Command) -> String {
-    let admin = Caller::local("n1".into(), 0, "root".to_owned());
-
-    precheck::check(&cluster.state, &admin, command)
-        .err()
-        .map(|error| error.message)
-        .unwrap_or_default()
-}
 
 fn with_volume(services: &[&str]) -> String {
     format!("{}\nvolumes: {{db: {{}}}}", compose(services))

@@ -48,9 +48,9 @@ fn unmerged_volumes(
         .find(|volume| state.holders(&spec.name, volume).count() > 1)?;
     let key = display_key(spec, volume);
     Some(format!(
-        "the replicas of {name} would share {key}, but each node has its own data in it; first run \
-         `jaco scale {}/{name}=1`, and copy what you need from the others with `jaco backup \
-         export`",
+        "the replicas of {name} would share the volume {key}, of which each node has its own; \
+         first run `jaco scale {}/{name}=1`, and copy what you need from the others with `jaco \
+         backup export`",
         spec.name
     ))
 }

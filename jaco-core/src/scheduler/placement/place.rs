@@ -59,10 +59,10 @@ fn limited_to_one_per_node(
     occupancy: &Occupancy,
 ) -> Option<ServiceSpec> {
     let service = demand.service;
-    let has_lost_node = occupancy
-        .vacant
-        .iter()
-        .any(|vacant| vacant.service == *demand.name && occupancy.position(&vacant.node).is_none());
+    let is_ready = |i: usize| occupancy.nodes[i].node.status() == NodeStatus::Ready;
+    let has_lost_node = occupancy.vacant.iter().any(|vacant| {
+        vacant.service == *demand.name && !occupancy.position(&vacant.node).is_some_and(is_ready)
+    });
     let needs_limit = has_lost_node
         && service.placement == Placement::Spread
         && service.max_replicas_per_node.is_none()
