@@ -30,8 +30,10 @@ main() {
     first_writes_meet
     project_owner_keeps_a_shared_folder
     owners_follow_a_service
+    owners_move_out
     replica_waits_for_its_volume
     unnamed_volume_is_not_replaced
+    unnamed_volume_is_lost_with_a_named_one
 }
 
 first_writes_meet() {
@@ -100,6 +102,21 @@ owners_follow_a_service() {
     jaco delete owners
 }
 
+owners_move_out() {
+    mkdir -p leaving/etc
+    (
+        cd leaving || exit
+        echo default | tee etc/main.conf single.conf
+        project leaving '' "app: {volumes: ['./etc:/c', './single.conf:/single.conf']}"
+        apply
+        jaco exec leaving/app -- chown 33:34 /c /c/main.conf /single.conf
+
+        jaco move-out ../left --yes
+        prints '^33:34.33:34.33:34$' stat -c %u:%g ../left/{etc,etc/main.conf,single.conf}
+        prints '^0.0$' stat -c %u etc/main.conf single.conf
+    )
+}
+
 replica_waits_for_its_volume() {
     project split 'services: [{name: app, replicas: 2, volumes: per-node}]' \
         "app: {volumes: ['data:/data']}"
@@ -118,6 +135,15 @@ replica_waits_for_its_volume() {
     eventually prints split-app replicas_on split node-1
     prints "^$survivor$" replicas_on split node-2
     omits missing jaco status split
+
+    # A restore by hand creates the volume without labels.
+    jaco stop split --wait
+    docker volume rm jaco_split_data
+    docker run --rm --volume jaco_split_data:/data --entrypoint touch "$REGISTRY/sleep:1" /data/back
+
+    fails 'split/data is missing on node-1' jaco start split --wait
+    jaco volume adopt split/data --node node-1 --yes
+    prints back docker exec "$(replicas_on split node-1)" ls /data
 }
 
 unnamed_volume_is_not_replaced() {
@@ -133,4 +159,23 @@ unnamed_volume_is_not_replaced() {
     jaco stop plain --wait
     jaco volume remove plain/app:/data --node node-1
     jaco start plain --wait
+}
+
+unnamed_volume_is_lost_with_a_named_one() {
+    project mixed 'services: [{name: app, placement: hosts, hosts: [node-1]}]' \
+        "app: {volumes: ['data:/data', '/extra']}"
+    apply
+    jaco exec mixed/app -- touch /data/kept
+    jaco stop mixed --wait
+    jaco backup export mixed/data mixed.tar.gz
+    docker volume rm "$(docker volume ls --quiet --filter name=jaco_mixed_app)"
+
+    fails 'mixed/app:/extra is missing on node-1' jaco start mixed --wait
+    fails 'missing in Docker' jaco backup export mixed/app:/extra extra.tar.gz
+    jaco stop mixed --wait
+    docker volume rm jaco_mixed_data
+
+    fails 'app:/extra is missing too, it then starts empty' jaco start mixed --wait
+    jaco backup import mixed/data mixed.tar.gz
+    eventually prints kept jaco exec mixed/app -- ls /data
 }

@@ -7,11 +7,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::deployment::Deployment;
 use super::state::ClusterState;
+use super::written_binds::volume_name;
 use crate::id::DeploymentName;
 use crate::manifest::bind_facts::FileOwners;
 
-/// The owners in each bind of a deployment, by its [`super::written_binds::volume_name`].
+/// The owners in each bind of a deployment, by its [`volume_name`].
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct BindOwnerRecord {
     pub(crate) binds: BTreeMap<String, FileOwners>,
@@ -23,4 +25,18 @@ pub(crate) fn of(state: &ClusterState, deployment: &DeploymentName, bind: &str) 
         .record::<BindOwnerRecord>(deployment.as_str())
         .and_then(|mut record| record.binds.remove(bind))
         .unwrap_or_default()
+}
+
+/// Returns the recorded owners of the binds of the current revision, by the path of each bind.
+pub(crate) fn by_path(
+    state: &ClusterState,
+    deployment: &Deployment,
+) -> BTreeMap<String, FileOwners> {
+    let name = &deployment.name;
+    let mut record: BindOwnerRecord = state.record(name.as_str()).unwrap_or_default();
+    let paths = deployment.revision().bundle.binds.keys();
+
+    paths
+        .filter_map(|path| Some((path.clone(), record.binds.remove(&volume_name(name, path))?)))
+        .collect()
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::deployment::{Deployment, Replica};
 use super::state::ClusterState;
 use super::volume_copies::CopyRecord;
-use super::volumes::{is_unnamed, of_service, unnamed_key};
+use super::volumes::{is_unnamed, of_service, unnamed, unnamed_key};
 use super::{generations, written_binds};
 use crate::cluster::volume_users::mounts_volume;
 use crate::id::{DeploymentName, NodeName, ServiceName};
@@ -180,7 +180,33 @@ pub(crate) fn describe(
         ));
     }
 
-    (problem, remedies.join(", or "))
+    let advice = remedies.join(", or ") + &unnamed_caveat(state, deployment, volume);
+    (problem, advice)
+}
+
+/// Returns the end of the advice for a lost volume, if its services also have unnamed volumes.
+/// Replacing the volume accepts the loss of those too.
+pub(super) fn unnamed_caveat(
+    state: &ClusterState,
+    deployment: &Deployment,
+    volume: &str,
+) -> String {
+    let spec = deployment.spec();
+    let Some(volumes) = state.volumes.get(&deployment.name) else {
+        return String::new();
+    };
+
+    let keys: Vec<&str> = spec
+        .mounting(display_key(spec, volume))
+        .flat_map(|(name, service)| unnamed(volumes, name, service))
+        .collect();
+    if keys.is_empty() {
+        return String::new();
+    }
+    format!(
+        "; if {} is missing too, it then starts empty",
+        keys.join(" or ")
+    )
 }
 
 /// Returns true for a job that wrote to volumes on a node that has since been removed.

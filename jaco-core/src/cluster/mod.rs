@@ -105,6 +105,7 @@ pub mod usage;
 pub mod variables;
 pub mod version_skew;
 pub mod volume_copies;
+pub(crate) mod volume_grants;
 pub(crate) mod volume_users;
 pub mod volumes;
 pub mod voter_label;

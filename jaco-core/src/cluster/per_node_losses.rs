@@ -98,14 +98,19 @@ pub(crate) fn obstacle(
 ) -> Option<String> {
     lost_volumes::obstacle(state, deployment, service).or_else(|| {
         let (volume, node) = awaited(state, deployment, service).pop()?;
-        let (problem, advice) = describe(deployment, &volume, &node);
+        let (problem, advice) = describe(state, deployment, &volume, &node);
 
         Some(format!("{problem}; {advice}"))
     })
 }
 
 /// Returns the message for a missing volume, and the commands that end the wait.
-pub(crate) fn describe(deployment: &Deployment, volume: &str, node: &NodeName) -> (String, String) {
+pub(crate) fn describe(
+    state: &ClusterState,
+    deployment: &Deployment,
+    volume: &str,
+    node: &NodeName,
+) -> (String, String) {
     let key = display_key(deployment.spec(), volume);
     let target = format!("{}/{key}", deployment.name);
 
@@ -114,7 +119,8 @@ pub(crate) fn describe(deployment: &Deployment, volume: &str, node: &NodeName) -
         format!(
             "mount its disk again and restart Docker, or fill it from an archive with `jaco backup \
              import {target} <file> --node {node}`, or start that replica without its data with \
-             `jaco volume remove {target} --node {node}`"
+             `jaco volume remove {target} --node {node}`{}",
+            lost_volumes::unnamed_caveat(state, deployment, volume)
         ),
     )
 }

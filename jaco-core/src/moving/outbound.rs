@@ -6,12 +6,13 @@ use crate::cluster::deployment::ReplicaState;
 use crate::cluster::volumes::split_sibling;
 use crate::error::Error;
 use crate::id::ReplicaId;
-use crate::manifest::bind_facts::MOVED_VOLUMES;
+use crate::manifest::bind_facts::{FileOwners, MOVED_VOLUMES};
 use crate::manifest::bundle::Bundle;
-use crate::manifest::paths::{as_name, is_same_path};
+use crate::manifest::paths::{as_name, is_same_path, join};
 use crate::manifest::spec::{DeploymentSpec, MountSource, Placement};
+use crate::node::containers::bind_seed::SINGLE_FILE;
 use crate::view::changes::{Change, ChangeAction};
-use crate::view::status::Status;
+use crate::view::status::{Status, StatusReport};
 use crate::view::volume::{VolumeList, VolumeRow};
 use crate::volumes::bind_layout::below;
 
@@ -197,10 +198,7 @@ pub fn exports(
         }
 
         let is_bind = bundle.binds.contains_key(key);
-        let is_file = is_bind
-            && bundle.files.iter().any(|(path, files)| {
-                is_same_path(path, key) && matches!(&files[..], [file] if file.path.is_empty())
-            });
+        let is_file = is_bind && is_single_file(bundle, key);
         let folder = if is_file { MOVED_FILES } else { MOVED_VOLUMES };
         let place = if key.starts_with("./") {
             (is_bind || mounted.contains(key)).then(|| key.to_owned())
@@ -231,6 +229,27 @@ pub fn exports(
         }
     }
     Ok(exports)
+}
+
+/// Returns the owners that containers have set in binds without other writes, by their paths from
+/// the project's folder. `stopped` must be from after the deployment has stopped.
+pub fn owners(bundle: &Bundle, stopped: &StatusReport) -> FileOwners {
+    let mut owners = FileOwners::new();
+
+    for (bind, files) in stopped.parts.iter().flat_map(|parts| &parts.bind_owners) {
+        if is_single_file(bundle, bind) {
+            owners.extend(files.get(SINGLE_FILE).map(|owner| (join("", bind), *owner)));
+        } else {
+            owners.extend(files.iter().map(|(path, owner)| (join(bind, path), *owner)));
+        }
+    }
+    owners
+}
+
+fn is_single_file(bundle: &Bundle, bind: &str) -> bool {
+    bundle.files.iter().any(|(path, files)| {
+        is_same_path(path, bind) && matches!(&files[..], [file] if file.path.is_empty())
+    })
 }
 
 fn folder_name(key: &str) -> String {

@@ -12,12 +12,13 @@ use super::converged::{Nodes, is_converged};
 use super::deployment_plan::{DeploymentPlan, is_gone};
 use super::placement::Occupancy;
 use super::service::{self, ServiceView};
-use super::{barrier, hooks, one_off};
+use super::{barrier, hooks, one_off, ties};
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Deployment, Phase, Replica};
+use crate::cluster::lineage::LineageRecord;
 use crate::cluster::state::ClusterState;
 use crate::cluster::succession::successor;
-use crate::id::ServiceName;
+use crate::id::{ReplicaId, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, NetworkMode, ServiceSpec};
 use crate::time::Timestamp;
 
@@ -112,9 +113,11 @@ fn plan_delete(plan: &mut DeploymentPlan<'_, '_>) {
         .flat_map(|service| service.depends_on.keys())
         .collect();
 
+    let originals = outlasting_originals(plan.state, deployment);
     let replicas = deployment.replicas.values();
     let may_stop = |replica: &&Arc<Replica>| {
-        replica.phase != Phase::Active || !needed.contains(&replica.service)
+        replica.phase != Phase::Active
+            || !needed.contains(&replica.service) && !originals.contains(&replica.id)
     };
     remove_all(plan, replicas.filter(may_stop));
 
@@ -124,6 +127,30 @@ fn plan_delete(plan: &mut DeploymentPlan<'_, '_>) {
             deployment: deployment.name.clone(),
         });
     }
+}
+
+/// Returns the replicas with the oldest data whose siblings have yet to stop. A later deploy with
+/// fewer replicas takes the data that was used last.
+fn outlasting_originals<'a>(
+    state: &ClusterState,
+    deployment: &'a Deployment,
+) -> BTreeSet<&'a ReplicaId> {
+    let spec = deployment.spec();
+    let lineage = LineageRecord::of(state, &deployment.name);
+
+    spec.services
+        .iter()
+        .filter_map(|(name, service)| {
+            let all = deployment.replicas.values();
+            let replicas = Vec::from_iter(all.filter(|replica| replica.service == *name));
+            let original = ties::original(state, spec, service, &lineage, &replicas)?;
+
+            replicas
+                .iter()
+                .any(|other| other.id != original.id && !is_gone(state, other))
+                .then_some(&original.id)
+        })
+        .collect()
 }
 
 fn remove_all<'a>(

@@ -8,7 +8,7 @@ use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::deployment::{Deployment, ReplicaState};
 use crate::cluster::lineage::LineageRecord;
 use crate::cluster::state::ClusterState;
-use crate::cluster::written_binds;
+use crate::cluster::{bind_owners, written_binds};
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::ServiceKind;
@@ -69,7 +69,18 @@ fn parts(state: &ClusterState, name: &DeploymentName) -> Option<DeployedParts> {
         .values()
         .flat_map(|service| service.volume_keys().map(str::to_owned));
 
+    // They can be many, and only `jaco move-out` needs them.
+    let is_stopped = spec
+        .services
+        .values()
+        .all(|service| service.kind != ServiceKind::Service || service.replicas == 0);
+
     Some(DeployedParts {
+        bind_owners: if is_stopped {
+            bind_owners::by_path(state, deployment)
+        } else {
+            BTreeMap::new()
+        },
         digests: spec
             .services
             .iter()

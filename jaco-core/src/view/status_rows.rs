@@ -13,6 +13,7 @@ use super::verdict::model::Verdict;
 use crate::cluster::rollout::RolloutStatus;
 use crate::id::{DeploymentKind, DeploymentName, ReplicaId, ServiceName};
 use crate::images::Digest;
+use crate::manifest::bind_facts::FileOwners;
 use crate::time::Timestamp;
 
 /// The output of `jaco status`.
@@ -55,6 +56,9 @@ pub struct DeployedParts {
     /// The jobs that run only on a schedule or on request.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub jobs: BTreeSet<ServiceName>,
+    /// While all services are stopped, the owners that containers have set in each copied bind.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub bind_owners: BTreeMap<String, FileOwners>,
 }
 
 impl StatusReport {

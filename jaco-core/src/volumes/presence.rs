@@ -19,7 +19,8 @@ use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::epoch::EpochRecord;
 use crate::cluster::lost_volumes::{is_missing, is_needed_on, is_only_copy};
 use crate::cluster::volume_copies::{TransferKind, TransferStage, VolumeSnapshot};
-use crate::cluster::volumes::is_unnamed;
+use crate::cluster::volume_grants::is_just_adopted;
+use crate::cluster::volumes::{VolumeId, is_unnamed};
 use crate::cluster::{generations, per_node_losses};
 use crate::id::{ClusterId, DeploymentName, NodeName};
 use crate::manifest::labels::TRANSFER_LABEL;
@@ -172,7 +173,16 @@ impl VolumeLedger {
             return (is_settled && is_back).then_some(CopyFinding::VolumeReturned);
         }
 
-        let is_substitute = presence == Presence::Unlabelled && seen == Some(Presence::Labelled);
+        // `docker run -v` creates an empty volume without labels. So does a restore by hand, which
+        // only an operator can tell from that.
+        let here = VolumeId {
+            deployment: deployment.clone(),
+            volume: volume.clone(),
+            node: node.clone(),
+        };
+        let is_substitute = presence == Presence::Unlabelled
+            && seen == Some(Presence::Labelled)
+            && !is_just_adopted(state, &here);
         if presence != Presence::Absent && !is_substitute {
             let volumes = self.seen.entry(deployment.clone()).or_default();
             volumes.insert(volume.clone(), presence);

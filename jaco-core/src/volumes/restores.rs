@@ -12,6 +12,7 @@ use crate::cluster::ClusterState;
 use crate::cluster::generations::GenerationRecord;
 use crate::cluster::lost_volumes::{self, display_key, is_missing};
 use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSnapshot};
+use crate::cluster::volumes::unnamed_key;
 use crate::error::Error;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
 
@@ -388,7 +389,16 @@ fn omissions(
                  `jaco backup restore {deployment}` restores all volumes together"
             )
         });
-        return notices.collect();
+        let has_loss = group.has_missing_volume(state);
+        let unnamed = group
+            .left_behind(state)
+            .into_iter()
+            .filter(|data| has_loss && data.place == DataPlace::UnnamedVolume)
+            .map(|data| {
+                let key = unnamed_key(&data.service, &data.path);
+                format!("{key} has no name, and starts empty if it is missing too")
+            });
+        return notices.chain(unnamed).collect();
     }
 
     let to = &transfer.to;

@@ -3,14 +3,16 @@
 use jaco_core::cluster::Command;
 use jaco_core::cluster::volume_copies::CopyStep;
 use jaco_core::manifest::bind_facts::{FileAccess, FileOwners};
+use jaco_core::moving::outbound;
 use jaco_core::node::containers::bind_copies::{BindCopies, BindCopy, BindPhase};
 use jaco_core::node::containers::bind_seed::{BindSeed, seeds};
 use jaco_core::node::containers::workloads::Workloads;
 use jaco_core::node::containers::{desired, request};
+use jaco_core::view::status;
 use jaco_testkit::builders::Cluster;
 
-use crate::support::binds::deploy;
-use crate::support::shop::only;
+use crate::support::binds::{deploy, run};
+use crate::support::shop::{only, scale};
 
 const ROOT: (u32, u32) = (0, 0);
 const WEB: (u32, u32) = (33, 33);
@@ -82,6 +84,16 @@ fn new_owner_reaches_the_copies_of_other_nodes() {
 
     let (_, lacking) = mount(&cluster, &mut there, ("a", ROOT));
     assert_eq!(lacking, FileOwners::from([("users".to_owned(), WEB)]));
+
+    for service in ["a", "b"] {
+        run(&mut cluster, scale(service, 0));
+    }
+    let shop = &cluster.state.deployments["shop"];
+    let stopped = status::report(&cluster.state, &Default::default(), Some(&shop.name), None);
+    assert_eq!(
+        outbound::owners(&shop.revision().bundle, &stopped.unwrap()),
+        FileOwners::from([("config/users".to_owned(), WEB)])
+    );
 }
 
 #[test]

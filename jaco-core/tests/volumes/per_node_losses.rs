@@ -9,7 +9,7 @@ use jaco_core::volumes::presence::{Presence, VolumeLedger};
 use jaco_testkit::builders::Cluster;
 
 use crate::support::binds::run;
-use crate::support::copies::{VOLUME, find, volume};
+use crate::support::copies::{VOLUME, adopt, find, volume, wait};
 use crate::support::shop::{self, converge, nodes, replicas, running};
 
 const COMPOSE: &str = "services: {db: {image: db, volumes: ['db:/data']}}\nvolumes: {db: {}}";
@@ -126,4 +126,28 @@ fn unused_volume_is_a_loss_only_once_a_replica_needs_it() {
 
     run(&mut cluster, shop::scale("db", 2));
     assert_eq!(messages(&cluster), [""; 0]);
+}
+
+#[test]
+fn volume_without_labels_counts_only_once_it_is_adopted() {
+    for settings in [SPREAD, ""] {
+        let mut cluster = running(settings, COMPOSE);
+        let count = replicas(&cluster, "db").len();
+        let node = replicas(&cluster, "db")[0].node.clone();
+        let mut ledger = VolumeLedger::default();
+
+        observe(&mut cluster, &mut ledger, &node, Presence::Labelled);
+        for _ in 0..2 {
+            observe(&mut cluster, &mut ledger, &node, Presence::Unlabelled);
+            assert_eq!(replicas(&cluster, "db").len(), count - 1);
+        }
+
+        cluster.must(adopt("db", &node));
+        for _ in 0..2 {
+            let finding = observe(&mut cluster, &mut ledger, &node, Presence::Unlabelled);
+            assert_eq!(finding, None);
+            assert_eq!(replicas(&cluster, "db").len(), count);
+            wait(&mut cluster, 120);
+        }
+    }
 }

@@ -12,10 +12,23 @@ use crate::support::shop::{self, converge, lose, nodes, observe, only, replicas,
 
 const COMPOSE: &str = "services: {db: {image: db, volumes: ['db:/data']}}\nvolumes: {db: {}}";
 
-fn change() -> impl Strategy<Value = Command> {
+fn delete() -> Command {
+    Command::Delete {
+        deployment: "shop".into(),
+    }
+}
+
+fn deploy(replicas: u32) -> Command {
+    let settings = format!("services: [{{name: db, replicas: {replicas}, volumes: per-node}}]");
+
+    shop::command(&settings, COMPOSE)
+}
+
+fn change() -> impl Strategy<Value = Vec<Command>> {
     prop_oneof![
-        (0..=3_u32).prop_map(|count| shop::scale("db", count)),
-        Just(shop::restart("db")),
+        (0..=3_u32).prop_map(|count| vec![shop::scale("db", count)]),
+        (1..=3_u32).prop_map(|count| vec![delete(), deploy(count)]),
+        Just(vec![shop::restart("db")]),
     ]
 }
 
@@ -31,7 +44,7 @@ proptest! {
         let mut cluster = running("", &COMPOSE.replace("image: db", &keys));
         let home = only(&cluster, "db").node;
 
-        for command in changes {
+        for command in changes.concat() {
             drop(cluster.apply(command));
             converge(&mut cluster, |_| {});
         }
@@ -58,6 +71,40 @@ fn scale_down_keeps_an_original_that_is_down() {
         let condition = NodeCondition::Reachable;
         run(&mut cluster, Command::NodeCondition { node, condition });
         assert_eq!(only(&cluster, "db").node, original.node);
+    }
+}
+
+#[test]
+fn single_replica_gets_the_original_data_after_a_stop_or_a_delete() {
+    for end in [delete(), shop::scale("db", 0)] {
+        for (home, is_lost) in ["n1", "n2", "n3"]
+            .into_iter()
+            .flat_map(|node| [(node, false), (node, true)])
+        {
+            let keys = format!(
+                "image: db, deploy: {{placement: {{constraints: [node.hostname == {home}]}}}}"
+            );
+            let mut cluster = running("", &COMPOSE.replace("image: db", &keys));
+            run(&mut cluster, shop::command("", COMPOSE));
+            run(&mut cluster, shop::scale("db", 3));
+
+            if is_lost {
+                lose(&mut cluster, &home.into());
+            }
+            run(&mut cluster, end.clone());
+            assert_eq!(replicas(&cluster, "db"), []);
+
+            let node = home.into();
+            let condition = NodeCondition::Reachable;
+            run(&mut cluster, Command::NodeCondition { node, condition });
+            cluster.report(home, capacity());
+            run(&mut cluster, deploy(1));
+            assert_eq!(
+                only(&cluster, "db").node.as_str(),
+                home,
+                "{end:?}, {is_lost}"
+            );
+        }
     }
 }
 

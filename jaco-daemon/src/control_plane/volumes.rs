@@ -148,7 +148,8 @@ impl VolumeCalls for LocalControlPlane {
         removed.map_err(|reason| failed(&id, &reason))?;
 
         if !volumes::has_siblings(&list, &row) && !volumes::is_leftover(&state, wanted, &id) {
-            self.record_held(caller, id, false)
+            let volume = split_sibling(&id.volume).0.to_owned();
+            self.record_held(caller, VolumeId { volume, ..id }, false)
                 .await
                 .map_err(Error::after_change)?;
         }

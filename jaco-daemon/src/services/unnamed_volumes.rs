@@ -7,10 +7,11 @@ use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::id::{ClusterId, NodeName, ReplicaId};
 use jaco_core::node::containers::DesiredReplica;
-use jaco_core::node::containers::unnamed_volumes::{UnnamedVolumes, paths};
+use jaco_core::node::containers::unnamed_volumes::{UnnamedVolume, UnnamedVolumes, paths};
 use jaco_core::ports::container_runtime::ContainerRequest;
 use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
 use jaco_core::ports::{ContainerRuntime, RuntimeError};
+use jaco_core::volumes::OwnedVolume;
 
 use super::durable_file::DurableFile;
 use crate::config::Config;
@@ -106,7 +107,7 @@ impl NodeUnnamedVolumes {
             RuntimeError::Refused(format!("cannot record volumes in {FILE}: {error}"))
         })?;
 
-        for (volume, refusal) in self.record.read(|record| record.required(wanted)) {
+        for (volume, refusal) in self.record.read(|record| record.required(&wanted.replica)) {
             if self.is_gone(&volume).await? {
                 return Err(refusal);
             }
@@ -150,7 +151,7 @@ impl NodeUnnamedVolumes {
             let may_be_lost =
                 record.was_created(name) && listed.iter().all(|other| other.name != *name);
 
-            if volume.is_adopted || may_be_lost && self.is_gone(name).await? {
+            if volume.is_adopted || may_be_lost && self.is_gone(volume).await? {
                 unlisted.push(LocalVolume {
                     name: name.clone(),
                     deployment: volume.deployment.clone(),
@@ -161,11 +162,35 @@ impl NodeUnnamedVolumes {
         Ok(unlisted)
     }
 
-    /// Counts a volume without labels as gone, since `docker run -v` has created it empty.
-    async fn is_gone(&self, volume: &str) -> Result<bool, RuntimeError> {
-        let labels = self.store.labels(volume).await?;
+    /// Returns true for the Docker name of a recorded volume whose data is gone.
+    pub(crate) async fn is_lost(&self, engine_name: &str) -> Result<bool, RuntimeError> {
+        let record = self.record();
+        let mut volumes = record.all().iter();
 
-        Ok(labels.is_none_or(|labels| labels.is_empty()))
+        match volumes.find(|volume| volume.engine_name == engine_name) {
+            Some(volume) => self.is_gone(volume).await,
+            None => Ok(false),
+        }
+    }
+
+    /// Forgets the volumes that were lost with a named volume, which an operator has replaced.
+    pub(crate) async fn accept_losses(
+        &self,
+        state: &ClusterState,
+        named: &OwnedVolume,
+    ) -> Result<(), RuntimeError> {
+        for volume in self.record().companions(state, &self.node, named) {
+            if self.is_gone(&volume).await? {
+                self.forget(&volume.engine_name);
+            }
+        }
+        Ok(())
+    }
+
+    async fn is_gone(&self, volume: &UnnamedVolume) -> Result<bool, RuntimeError> {
+        let labels = self.store.labels(&volume.engine_name).await?;
+
+        Ok(volume.is_gone(labels.as_ref()))
     }
 
     /// Records that the container of a replica has started with its volumes.

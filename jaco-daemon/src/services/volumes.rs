@@ -174,6 +174,12 @@ impl VolumeService {
         self.store.is_empty(volume).await
     }
 
+    /// Records that a transfer or an archive has replaced the data of a volume.
+    pub(crate) async fn mark_replaced(&self, id: &OwnedVolume) -> Result<(), RuntimeError> {
+        self.unnamed.accept_losses(&self.member.state(), id).await?;
+        self.presence.mark_replaced(id)
+    }
+
     /// Resumes all containers that were paused by a copy.
     pub(crate) async fn end_pauses(&self) {
         self.pauses.end_all().await;
@@ -188,6 +194,11 @@ impl VolumeService {
         let name = self.engine_name(id);
         if !self.belongs_to(id, &name).await? {
             return Err(VolumeError::Engine(RuntimeError::VolumeNotOwned(name)).into());
+        }
+
+        let is_lost = self.unnamed.is_lost(&name).await;
+        if is_lost.map_err(VolumeError::Engine)? {
+            return Err(VolumeError::Missing.into());
         }
 
         let state = self.member.consensus.snapshot();
@@ -301,6 +312,8 @@ enum VolumeError {
     NotGranted,
     #[error("the volume is not empty: remove it first")]
     NotEmpty,
+    #[error("the volume is missing in Docker; mount its disk again, or remove the volume")]
+    Missing,
     #[error("the request is for a different volume")]
     WrongVolume,
     #[error("the volume is already being restored")]
@@ -395,12 +408,14 @@ impl NodeVolumes for VolumeService {
             return Err(reason.into());
         }
 
-        let filled = self.unpack(volume, archive).await.and_then(|()| {
-            self.presence.mark_replaced(&owned)?;
+        let filled = async {
+            self.unpack(volume, archive).await?;
+            self.mark_replaced(&owned).await?;
             imported.map_or(Ok(()), |found| {
                 self.unnamed.add(&self.member.state(), &found)
             })
-        });
+        }
+        .await;
         match &filled {
             Ok(()) => self.end_filling(name).await,
             Err(_) => {
@@ -414,10 +429,14 @@ impl NodeVolumes for VolumeService {
     async fn remove(&self, id: &VolumeId) -> Result<(), String> {
         self.grant(id, VolumeAccess::Remove).await?;
         let name = self.engine_name(id);
-        let removal = self
-            .presence
-            .begin_removal(&(id.deployment.clone(), name.clone()));
+        let owned = (id.deployment.clone(), name.clone());
+        let removal = self.presence.begin_removal(&owned);
         let _removal = removal.map_err(VolumeError::Engine)?;
+
+        self.unnamed
+            .accept_losses(&self.member.state(), &owned)
+            .await
+            .map_err(VolumeError::Engine)?;
 
         // For the volume of another owner, only the caller's record of it is dropped.
         if self.belongs_to(id, &name).await? {

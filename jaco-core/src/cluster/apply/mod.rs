@@ -117,6 +117,7 @@ use crate::id::{DeploymentKind, DeploymentName, Identity, NodeName};
 use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
 
+pub use super::volume_grants::is_granted;
 pub use super::volume_users::{external_users, volume_users};
 pub(crate) use deploy::check_bind_kinds;
 pub use deploy::{admits, service_not_found};
@@ -133,7 +134,6 @@ pub(crate) use sources::pause_all as pause_sources;
 pub use tokens::check_join;
 pub(crate) use tokens::revoke_all as revoke_all_tokens;
 pub(crate) use updates::require_restartable;
-pub use volumes::is_granted;
 
 /// Applies a committed entry. A rejected entry changes only `index` and `clock`.
 pub fn apply(state: &mut ClusterState, entry: &Entry) -> Applied {

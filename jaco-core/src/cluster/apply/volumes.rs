@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::copy_records;
 use super::events::record;
@@ -260,22 +259,4 @@ pub(super) fn change(
     } else {
         state.volumes.insert(deployment.clone(), volumes)
     };
-}
-
-/// Validity of a volume access grant in the log.
-const GRANT_TTL: Duration = Duration::from_secs(60);
-
-/// Returns true if the audit log contains a recent grant for this access. A node trusts the log,
-/// not the member that makes the request.
-pub fn is_granted(state: &ClusterState, id: &VolumeId, access: VolumeAccess) -> bool {
-    let is_recent = |at| state.clock.since(at) < GRANT_TTL;
-    let events = state.audit.iter().rev();
-    let mut events = events.take_while(|event| is_recent(event.at));
-    events.any(|event| {
-        let is = |key: &str, value: &str| event.payload.get(key).is_some_and(|it| it == value);
-        event.kind == access.event()
-            && is("deployment", id.deployment.as_str())
-            && is("volume", &id.volume)
-            && is("node", id.node.as_str())
-    })
 }

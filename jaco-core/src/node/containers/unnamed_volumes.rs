@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::DesiredReplica;
 use super::labels::VOLUMES_LABEL;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::Replica;
 use crate::cluster::lineage::LineageRecord;
+use crate::cluster::lost_volumes::display_key;
+use crate::cluster::per_node_losses;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::{VolumeId, sibling_key, split_sibling, unnamed_key};
 use crate::engine::{ContainerRequest, EngineVolume, LocalVolume, RuntimeError};
@@ -20,6 +21,7 @@ use crate::id::{ClusterId, DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{Mount, MountSource, ServiceSpec, VolumeSpec};
 use crate::node::containers;
 use crate::time::Timestamp;
+use crate::volumes::OwnedVolume;
 
 /// The record of a node's anonymous volumes, stored on its disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +34,9 @@ pub struct UnnamedVolumes {
     /// The Docker names of the volumes that have existed. None is created again as an empty one.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     created: BTreeSet<String>,
+    /// The Docker names of the volumes that have outlived a sibling, and keep their numbers.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    numbered: BTreeSet<String>,
 }
 
 /// An anonymous volume on this node.
@@ -58,6 +63,12 @@ impl UnnamedVolume {
     /// Returns the name by which commands refer to it, such as `db:/var/lib/db`.
     pub fn key(&self) -> String {
         unnamed_key(&self.service, &self.path)
+    }
+
+    /// Returns true if its data is gone, given the labels of the Docker volume with its name. If
+    /// that has lost the labels, `docker run -v` has created it empty.
+    pub fn is_gone(&self, labels: Option<&BTreeMap<String, String>>) -> bool {
+        labels.is_none_or(|labels| labels.is_empty() && !self.is_adopted)
     }
 }
 
@@ -236,22 +247,12 @@ impl UnnamedVolumes {
             .extend(own.map(|volume| volume.engine_name.clone()));
     }
 
-    /// Returns the volumes that Docker must still have before a replica starts, by their Docker
-    /// names, each with the error for its absence.
-    ///
-    /// A service with a named volume has none. The loss of a disk shows in that volume, and a
-    /// restore brings back only that.
-    pub fn required(&self, wanted: &DesiredReplica) -> Vec<(String, RuntimeError)> {
-        let replica = &wanted.replica;
-        let spec = wanted.deployment.spec_of(replica);
-        let has_named_volume = wanted
-            .service()
-            .is_some_and(|service| spec.local_volumes(service).next().is_some());
-
+    /// Returns the volumes that Docker must still have before a replica starts, each with the error
+    /// for its absence.
+    pub fn required(&self, replica: &Replica) -> Vec<(UnnamedVolume, RuntimeError)> {
         self.volumes
             .iter()
-            .filter(|volume| volume.replica == replica.id && !has_named_volume)
-            .filter(|volume| self.was_created(&volume.engine_name))
+            .filter(|volume| volume.replica == replica.id && self.was_created(&volume.engine_name))
             .filter_map(|volume| {
                 let key = self.listed_key(&volume.engine_name)?;
                 let target = format!("{}/{key}", replica.deployment);
@@ -261,9 +262,35 @@ impl UnnamedVolumes {
                      --node {node}`",
                     node = replica.node
                 );
-                Some((volume.engine_name.clone(), RuntimeError::Refused(message)))
+                Some((volume.clone(), RuntimeError::Refused(message)))
             })
             .collect()
+    }
+
+    /// Returns the volumes whose loss an operator accepts by replacing or removing a named volume
+    /// that `node` lacks: those of the services that mount it. No backup could bring them back.
+    pub fn companions(
+        &self,
+        state: &ClusterState,
+        node: &NodeName,
+        (name, volume): &OwnedVolume,
+    ) -> Vec<UnnamedVolume> {
+        let record = state.volume_copies.record(name, volume);
+        let is_lacking = record.is_some_and(|record| record.lost_with.is_some())
+            || per_node_losses::is_missing(state, name, volume, node)
+            || state.holders(name, volume).all(|holder| holder != node);
+        let Some(deployment) = state.deployments.get(name).filter(|_| is_lacking) else {
+            return Vec::new();
+        };
+
+        let spec = deployment.spec();
+        let is_companion = |other: &&UnnamedVolume| {
+            other.deployment == *name
+                && spec
+                    .mounting(display_key(spec, volume))
+                    .any(|(service, _)| *service == other.service)
+        };
+        self.volumes.iter().filter(is_companion).cloned().collect()
     }
 
     /// Returns true if Docker has had a volume with JACO's labels under this name.
@@ -278,10 +305,11 @@ impl UnnamedVolumes {
             .iter()
             .find(|volume| volume.engine_name == engine_name)?;
         let key = volume.key();
-        let has_siblings = self.with_key(&volume.deployment, &key).nth(1).is_some();
+        let is_numbered = self.numbered.contains(engine_name)
+            || self.with_key(&volume.deployment, &key).nth(1).is_some();
 
         Some(match self.origins.get(engine_name) {
-            Some(origin) if has_siblings => sibling_key(&key, *origin),
+            Some(origin) if is_numbered => sibling_key(&key, *origin),
             _ => key,
         })
     }
@@ -365,7 +393,16 @@ impl UnnamedVolumes {
 
     /// Removes a volume that no longer exists in Docker from the record.
     pub fn forget(&mut self, engine_name: &str) {
+        let mut volumes = self.volumes.iter();
+        if let Some(gone) = volumes.find(|volume| volume.engine_name == engine_name) {
+            let key = gone.key();
+            let siblings = self.with_key(&gone.deployment, &key);
+            let names = Vec::from_iter(siblings.map(|sibling| sibling.engine_name.clone()));
+            self.numbered.extend(names);
+        }
+
         self.volumes.retain(|it| it.engine_name != engine_name);
+        self.numbered.remove(engine_name);
         self.origins.remove(engine_name);
         self.created.remove(engine_name);
     }

@@ -476,7 +476,7 @@ pub(in crate::scheduler) fn verdicts(
 }
 
 /// Returns up to `demand.count` nodes that hold data for the service's next replicas: those with
-/// most of its volumes, most recently used first.
+/// most of its volumes, most recently used first, and then the oldest data first.
 ///
 /// Nodes that already run a replica are skipped. Nodes that are unavailable are included, so that
 /// no replica starts on older data instead. So are those that the manifests exclude, unless each of
@@ -525,13 +525,26 @@ fn data_holders(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec
     let best = held
         .into_iter()
         .filter(|(_, (count, _))| Some(*count) == most);
-    let mut best: Vec<_> = best.map(|(i, (_, latest))| (Reverse(latest), i)).collect();
+    let mut best: Vec<_> = best
+        .map(|(i, (_, latest))| (Reverse(latest), oldest_origin(demand, occupancy, i), i))
+        .collect();
     best.sort_unstable();
 
-    let mut holders = Vec::from_iter(best.into_iter().map(|(_, i)| i));
+    let mut holders = Vec::from_iter(best.into_iter().map(|(.., i)| i));
     holders.extend(further_holders(demand, occupancy, &counts, &holders));
     holders.truncate(demand.count);
     holders
+}
+
+/// Returns the lowest origin among the service's replicas that have left node `i`.
+fn oldest_origin(demand: &PlacementRequest<'_>, occupancy: &Occupancy, i: usize) -> u64 {
+    let node = &occupancy.nodes[i].node.name;
+
+    occupancy
+        .vacant
+        .iter()
+        .filter(|vacant| vacant.service == *demand.name && vacant.node == *node)
+        .fold(u64::MAX, |oldest, vacant| oldest.min(vacant.origin))
 }
 
 /// Returns a node once for each further replica that has left anonymous volumes there. `first` has

@@ -244,7 +244,9 @@ fn drop_lost_replicas<'a>(
         let must_wait = will_return && view.must_not_run_again(replica)
             || node.is_some() && view.survives_node_loss(replica);
 
-        let has_slot = waiting < open || view.wanted > 0 && view.is_original(replica);
+        // At a stop, the original must not be dropped before its siblings.
+        let is_in_use = view.wanted + view.active() + view.leaving.len() > 0;
+        let has_slot = waiting < open || is_in_use && view.is_original(replica);
         if has_slot && must_wait {
             waiting += 1;
         } else if will_return && is_stranded(plan.state, plan.deployment, replica) {

@@ -224,7 +224,7 @@ impl<'a> ServiceView<'a> {
 
         match self.spec.placement {
             Placement::Global => is_interrupted && self.wanted == 0,
-            _ => is_interrupted && self.keeps_data && waiting > 0,
+            _ => is_interrupted && self.keeps_data && waiting > 0 && self.wanted > 0,
         }
     }
 

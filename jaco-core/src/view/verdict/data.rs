@@ -57,7 +57,7 @@ fn missing_on_nodes(state: &ClusterState, deployment: &Deployment) -> Vec<Deploy
 
     for (name, service) in &deployment.spec().services {
         for (volume, node) in per_node_losses::awaited(state, deployment, (name, service)) {
-            let (problem, advice) = per_node_losses::describe(deployment, &volume, &node);
+            let (problem, advice) = per_node_losses::describe(state, deployment, &volume, &node);
             let subject = format!("{}/{volume}@{node}", deployment.name);
             let topic = IncidentKind::VolumeLost.topic(&subject);
 

@@ -84,6 +84,14 @@ fn replicas_on_one_node_have_their_own_volumes() {
     }
     let names: BTreeSet<_> = record.all().iter().map(|it| &it.engine_name).collect();
     assert_eq!(names.len(), 3);
+
+    // A script can remove them one after the other, by the names of a single listing.
+    let names = Vec::from_iter(names.into_iter().cloned());
+    let listed = Vec::from_iter(names.iter().map(|name| record.listed_key(name)));
+    for (name, key) in names.iter().zip(listed) {
+        assert_eq!(record.listed_key(name), key);
+        record.forget(name);
+    }
 }
 
 #[test]
