@@ -32,8 +32,12 @@ main() {
     owners_follow_a_service
     owners_move_out
     replica_waits_for_its_volume
+}
+
+unnamed_volumes() {
     unnamed_volume_is_not_replaced
     unnamed_volume_is_lost_with_a_named_one
+    apply_overtakes_a_delete
 }
 
 first_writes_meet() {
@@ -178,4 +182,18 @@ unnamed_volume_is_lost_with_a_named_one() {
     fails 'app:/extra is missing too, it then starts empty' jaco start mixed --wait
     jaco backup import mixed/data mixed.tar.gz
     eventually prints kept jaco exec mixed/app -- ls /data
+}
+
+# The database outlasts the delete, because its client is slow to stop.
+apply_overtakes_a_delete() {
+    project again '' "db: {volumes: ['/data']}" \
+        "web: {$(runs 'trap "" TERM'), depends_on: [db], stop_signal: SIGTERM, stop_grace_period: 5s}"
+    apply
+    jaco exec again/db -- touch /data/old
+
+    jaco delete again --no-wait
+    apply
+    jaco exec again/db -- touch /data/new
+    jaco restart again/db --wait
+    prints '^new$' jaco exec again/db -- ls /data
 }

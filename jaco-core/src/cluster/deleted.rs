@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::deployment::{Deployment, Revision};
 use super::state::ClusterState;
+use super::volumes::unnamed;
 use crate::error::{Error, ErrorCode};
 use crate::id::DeploymentName;
 use crate::time::Timestamp;
@@ -71,4 +72,19 @@ impl Deployment {
             .and_then(|healthy| self.revisions.get(&healthy))
             .unwrap_or(self.revision())
     }
+}
+
+/// Returns the keys of the unnamed volumes that go with a deployment whose deletion has not ended.
+pub(crate) fn unnamed_volumes(state: &ClusterState, deployment: &Deployment) -> BTreeSet<String> {
+    let Some(volumes) = state.volumes.get(&deployment.name) else {
+        return BTreeSet::new();
+    };
+
+    deployment
+        .spec()
+        .services
+        .iter()
+        .flat_map(|(name, service)| unnamed(volumes, name, service))
+        .map(str::to_owned)
+        .collect()
 }

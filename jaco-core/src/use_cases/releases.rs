@@ -7,7 +7,7 @@ use super::revisions::{commit_revision, renewed_rollback};
 use super::variables;
 use crate::access::{Caller, Role};
 use crate::cluster::apply::{previous_release, service_not_found};
-use crate::cluster::deleted::DeletionRecord;
+use crate::cluster::deleted::{DeletionRecord, unnamed_volumes};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::kept_variables::RollbackTarget;
 use crate::cluster::operation::Operation;
@@ -142,6 +142,7 @@ pub async fn undelete(
                 .into_iter()
                 .flat_map(|record| record.unnamed_volumes),
         );
+        lost.extend(unnamed_volumes(&before, &deleted));
 
         if deleted.maintenance.is_some() {
             applied

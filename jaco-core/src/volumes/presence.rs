@@ -173,8 +173,8 @@ impl VolumeLedger {
             return (is_settled && is_back).then_some(CopyFinding::VolumeReturned);
         }
 
-        // `docker run -v` creates an empty volume without labels. So does a restore by hand, which
-        // only an operator can tell from that.
+        // A volume without labels comes from `docker run -v`, and is empty unless an operator has
+        // restored it by hand.
         let here = VolumeId {
             deployment: deployment.clone(),
             volume: volume.clone(),

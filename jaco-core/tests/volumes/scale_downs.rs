@@ -4,7 +4,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::view::volume_copies::after_loss;
-use jaco_testkit::builders::capacity;
+use jaco_testkit::builders::{capacity, seen};
 use proptest::prelude::*;
 
 use crate::support::binds::run;
@@ -106,6 +106,27 @@ fn single_replica_gets_the_original_data_after_a_stop_or_a_delete() {
             );
         }
     }
+}
+
+#[test]
+fn replica_with_an_unnamed_volume_never_outlives_a_delete() {
+    let compose = "services: {db: {image: db, volumes: [/a]}, web: {image: web, depends_on: [db]}}";
+    let mut cluster = running("", compose);
+    let old = only(&cluster, "db");
+
+    let mut observed = seen(&old, ReplicaState::Running);
+    observed.observation.volumes = ["/a".to_owned()].into();
+    cluster.must(Command::Observe {
+        node: old.node.clone(),
+        observations: vec![observed],
+    });
+
+    cluster.must(delete());
+    cluster.schedule();
+    assert!(only(&cluster, "db").is_serving());
+
+    run(&mut cluster, shop::command("", compose));
+    assert_ne!(only(&cluster, "db").id, old.id);
 }
 
 #[test]

@@ -75,6 +75,11 @@ fn replicas_keep_their_writes_owners_and_volumes() {
 }
 
 #[test]
+fn unnamed_volumes_never_start_empty_by_surprise() {
+    Team::form(bed("unnamed", 1)).run("replicas", "unnamed_volumes");
+}
+
+#[test]
 fn drain_leaves_no_site_down() {
     let team = Team::form(bed("drains", 2));
     let listen = || [8098, 8099].map(|port| TcpListener::bind(("0.0.0.0", port)).unwrap());

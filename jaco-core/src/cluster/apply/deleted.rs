@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use crate::cluster::deleted::{DeletedHistory, DeletionRecord};
-use crate::cluster::deployment::Deployment;
+use super::records::retire_replica;
+use crate::cluster::deleted::{DeletedHistory, DeletionRecord, unnamed_volumes};
+use crate::cluster::deployment::{Deployment, Phase};
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::unnamed;
 use crate::codec::records::RecordKind;
 use crate::id::DeploymentName;
 use crate::images::reference::Digest;
@@ -37,21 +37,10 @@ pub(super) fn keep(state: &mut ClusterState, mut deployment: Deployment) {
     deployment.scheduled.clear();
     deployment.failed_runs.clear();
 
-    let volumes = state
-        .volumes
-        .get(&deployment.name)
-        .cloned()
-        .unwrap_or_default();
     let specs = || deployment.revisions.values().map(|revision| &revision.spec);
     let record = DeletionRecord {
         at: state.clock,
-        unnamed_volumes: deployment
-            .spec()
-            .services
-            .iter()
-            .flat_map(|(name, service)| unnamed(&volumes, name, service))
-            .map(str::to_owned)
-            .collect(),
+        unnamed_volumes: unnamed_volumes(state, &deployment),
         blobs: specs()
             .flat_map(|spec| &spec.contents)
             .filter(|(_, content)| content.bytes().is_none())
@@ -105,6 +94,24 @@ pub(super) fn start_over(state: &mut ClusterState, name: &DeploymentName) {
         let deployment = Arc::make_mut(&mut state.deployments[name]);
         deployment.maintenance = None;
         deployment.ran_whole = None;
+    }
+}
+
+/// Stops the replicas that may have unnamed volumes, before a revision interrupts a deletion. Their
+/// nodes discard those volumes, so whatever the replicas wrote from now on would be lost.
+pub(super) fn retire_unnamed_users(state: &mut ClusterState, name: &DeploymentName) {
+    let deleting = state.deployments.get(name).filter(|found| found.deleting);
+    let Some(deployment) = deleting.cloned().filter(|_| state.enter_format_3()) else {
+        return;
+    };
+
+    for replica in deployment.replicas.values() {
+        let observed = &replica.observed;
+        let may_have_volume = !observed.volumes.is_empty() || observed.container_id.is_none();
+
+        if replica.phase == Phase::Active && may_have_volume {
+            retire_replica(state, replica);
+        }
     }
 }
 
