@@ -1,4 +1,4 @@
-//! What an operator has just allowed a node to do with a volume. A node trusts the log, not the
+//! The operations on volumes that an operator has just allowed. A node trusts the log, not the
 //! member that makes the request.
 
 use std::time::Duration;

@@ -251,13 +251,17 @@ fn automatic_update_has_news(story: &Transcript, settled: &StepRecord) -> Object
         )
     };
     // The previous update may have taken an image that was confirmed before the news.
-    let latest = |at| {
-        let started = story.all(AppRole::Web).filter(|web| web.began < at);
+    let latest = |role, at| {
+        let started = story.all(role).filter(|process| process.began < at);
         started.filter_map(ProcessRecord::release_number).max()
     };
+    // A release whose migration fails never reaches the site.
+    let has_new_release = [AppRole::Web, AppRole::Migrate]
+        .into_iter()
+        .any(|role| latest(role, settled.ended) > latest(role, newest.at));
 
     expect(
-        story.happened(since..newest.at, is_news) || latest(settled.ended) > latest(newest.at),
+        story.happened(since..newest.at, is_news) || has_new_release,
         "an automatic update repeats the one before",
     )
 }
