@@ -1,8 +1,12 @@
 //! Plans the steps for one deployment from its desired and observed state.
 //!
-//! Invariants (`tests/scheduler/plan_props.rs`): after a plan is applied, the next one is empty
-//! until a node reports, except for the steps after a rollout ends and one rebalancing move; no
-//! service drops below its minimum; a stateful replica is never placed away from its data.
+//! Invariants (`tests/scheduler/plan_props.rs`):
+//!
+//! - After a plan is applied, the next one is empty until a node reports. The exceptions are one
+//!   rebalancing move, and the steps that a removal or the end of a rollout unblocks.
+//! - These steps never repeat or undo earlier ones.
+//! - No service drops below its minimum.
+//! - A stateful replica is never placed away from its data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -113,28 +117,26 @@ fn plan_delete(plan: &mut DeploymentPlan<'_, '_>) {
         .flat_map(|service| service.depends_on.keys())
         .collect();
 
-    let originals = outlasting_originals(plan.state, deployment);
-    let replicas = deployment.replicas.values();
-    let may_stop = |replica: &&Arc<Replica>| {
-        replica.phase != Phase::Active
-            || !needed.contains(&replica.service) && !originals.contains(&replica.id)
+    let state = plan.state;
+    let originals = originals(state, deployment);
+    let is_due = |replica: &&Arc<Replica>| {
+        let is_needed = replica.phase == Phase::Active && needed.contains(&replica.service);
+        let awaits_siblings = is_gone(state, replica) && originals.contains(&replica.id);
+
+        !is_needed && !awaits_siblings
     };
-    remove_all(plan, replicas.filter(may_stop));
+    remove_all(plan, deployment.replicas.values().filter(is_due));
 
     let mut replicas = deployment.replicas.values();
-    if replicas.all(|replica| may_stop(&replica) && is_gone(plan.state, replica)) {
+    if replicas.all(|replica| is_due(&replica) && is_gone(state, replica)) {
         plan.steps.push(Step::Finish {
             deployment: deployment.name.clone(),
         });
     }
 }
 
-/// Returns the replicas with the oldest data whose siblings have yet to stop. A later deploy with
-/// fewer replicas takes the data that was used last.
-fn outlasting_originals<'a>(
-    state: &ClusterState,
-    deployment: &'a Deployment,
-) -> BTreeSet<&'a ReplicaId> {
+/// Returns the replica with the oldest data of each service that has several.
+fn originals<'a>(state: &ClusterState, deployment: &'a Deployment) -> BTreeSet<&'a ReplicaId> {
     let spec = deployment.spec();
     let lineage = LineageRecord::of(state, &deployment.name);
 
@@ -143,12 +145,8 @@ fn outlasting_originals<'a>(
         .filter_map(|(name, service)| {
             let all = deployment.replicas.values();
             let replicas = Vec::from_iter(all.filter(|replica| replica.service == *name));
-            let original = ties::original(state, spec, service, &lineage, &replicas)?;
 
-            replicas
-                .iter()
-                .any(|other| other.id != original.id && !is_gone(state, other))
-                .then_some(&original.id)
+            Some(&ties::original(state, spec, service, &lineage, &replicas)?.id)
         })
         .collect()
 }

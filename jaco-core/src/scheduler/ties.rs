@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::placement::excluded;
-use crate::cluster::deployment::{Deployment, Phase, Replica};
+use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::lineage::LineageRecord;
 use crate::cluster::state::ClusterState;
@@ -89,6 +89,9 @@ pub(super) fn has_data_elsewhere(
 ///
 /// A scale-down keeps it, because the others began empty. Its number does not show that, since each
 /// replacement gets a new one. Files that exclude its node have chosen other data.
+///
+/// If all replicas stop, its record is dropped last. That marks its volumes as the last ones used,
+/// which a later start with fewer replicas prefers.
 pub(super) fn original<'a>(
     state: &ClusterState,
     spec: &DeploymentSpec,
@@ -96,12 +99,14 @@ pub(super) fn original<'a>(
     lineage: &LineageRecord,
     replicas: &[&'a Arc<Replica>],
 ) -> Option<&'a Arc<Replica>> {
+    let [first, _, ..] = replicas else {
+        return None;
+    };
     if service.placement == Placement::Global || service.kind != ServiceKind::Service {
         return None;
     }
 
     let volumes = state.volumes.get(&spec.name)?;
-    let first = replicas.first()?;
     let own = Vec::from_iter(unnamed(volumes, &first.service, service));
     if own.is_empty() && replicas.iter().all(|replica| replica.node == first.node) {
         return None;
@@ -119,7 +124,7 @@ pub(super) fn original<'a>(
     replicas
         .iter()
         .copied()
-        .filter(|replica| replica.phase == Phase::Active && has_data(replica))
+        .filter(|replica| has_data(replica))
         .filter(|replica| {
             let node = state.nodes.get(&replica.node);
             node.is_some_and(|node| excluded(node, service).is_none())

@@ -366,6 +366,57 @@ fn stop_is_refused_before_the_job_has_a_node() {
     );
 }
 
+fn with_job_and_volume(volume: &str) -> String {
+    let services = WITH_JOB.replace("'no'", "'no', depends_on: [db]");
+
+    format!("{services}  db: {{image: db, volumes: ['{volume}:/db']}}\nvolumes: {{{volume}: {{}}}}")
+}
+
+/// Switches to another volume, and checks that the job's next run begins after the switch.
+fn assert_job_follows_new_volume(cluster: &mut Cluster, tag: &str) {
+    let old = shop::only(cluster, "db").id;
+    shop::apply(cluster, "", &with_job_and_volume("new").replace("TAG", tag)).unwrap();
+
+    for _ in 0..30 {
+        run_nodes(cluster);
+        let has_old_data = cluster.state.replica(&old).is_ok();
+        assert!(!has_old_data || serving(cluster, "migrate").is_empty());
+        cluster.schedule();
+    }
+    assert_eq!(serving(cluster, "migrate"), [format!("app:{tag}")]);
+}
+
+#[test]
+fn placed_job_waits_for_the_new_volume() {
+    let compose = with_job_and_volume("old");
+    let mut cluster = Cluster::of(3);
+    update(&mut cluster, "", &compose, 1);
+    let job = shop::only(&cluster, "migrate");
+    shop::observe(&mut cluster, &job, Completed);
+    run(&mut cluster);
+
+    shop::apply(&mut cluster, "", &compose.replace("TAG", "2")).unwrap();
+    let is_placed = (0..30).any(|_| {
+        run_nodes(&mut cluster);
+        cluster.schedule();
+        shop::replicas(&cluster, "migrate")
+            .iter()
+            .any(|new| new.id != job.id)
+    });
+    assert!(is_placed);
+
+    assert_job_follows_new_volume(&mut cluster, "2");
+}
+
+#[test]
+fn first_job_starts_over_on_a_new_volume() {
+    let mut cluster = Cluster::of(3);
+    update(&mut cluster, "", &with_job_and_volume("old"), 1);
+    assert_eq!(serving(&cluster, "migrate"), ["app:1"]);
+
+    assert_job_follows_new_volume(&mut cluster, "1");
+}
+
 #[test]
 fn failed_update_of_a_stopped_service_goes_back() {
     let mut cluster = deployed("", WEB);

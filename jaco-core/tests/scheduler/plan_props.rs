@@ -1,4 +1,4 @@
-//! Tests that `plan` is idempotent, proceeds in small steps and never separates a replica from its
+//! Tests that `plan` comes to rest, proceeds in small steps and never separates a replica from its
 //! data.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use jaco_core::cluster::deployment::{Phase, Replica, ReplicaState};
 use jaco_core::cluster::node::{Isolation, NodeCondition};
 use jaco_core::cluster::rollout::RolloutStatus;
 use jaco_core::cluster::{ClusterState, Command};
-use jaco_core::id::{DeploymentName, NodeName, ServiceName};
+use jaco_core::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use jaco_core::manifest::spec::{
     Attribute, Constraint, NetworkMode, Placement, Resources, ServiceKind, ServiceSpec,
 };
@@ -231,31 +231,60 @@ fn check_data(before: &ClusterState, after: &ClusterState) {
     }
 }
 
+/// Plans until nothing is left to do, while no node reports and no time passes.
+fn check_follow_ups(mut cluster: Cluster) {
+    let known = Vec::from_iter(cluster.state.replicas().map(|replica| replica.id.clone()));
+    let mut taken: Vec<Step> = Vec::new();
+    let mut is_unblocked = true;
+
+    for _ in 0..5 {
+        let steps = plan(&cluster.state, cluster.now);
+        let Some(first) = steps.first() else {
+            return;
+        };
+        let history = format!("{taken:?} then {steps:?}");
+        assert!(
+            is_unblocked || matches!(first, Step::Move { .. }),
+            "{history}"
+        );
+
+        let is_rolled_back = taken
+            .iter()
+            .any(|step| matches!(step, Step::RollBack { .. }));
+        for step in &steps {
+            let is_repeated = taken.contains(step) && !matches!(step, Step::Place { .. });
+            let is_undone = removed_by(step).is_some_and(|id| !known.contains(id));
+            assert!(!is_repeated && (!is_undone || is_rolled_back), "{history}");
+        }
+
+        is_unblocked = steps.iter().any(|step| {
+            removed_by(step).is_some()
+                || matches!(step, Step::RollBack { .. } | Step::EndRollout { .. })
+        });
+        taken.extend(steps);
+        cluster.schedule();
+    }
+    panic!("the plans do not end: {taken:?}");
+}
+
+fn removed_by(step: &Step) -> Option<&ReplicaId> {
+    match step {
+        Step::Drain { replica, .. } | Step::Stop { replica, .. } | Step::Forget { replica, .. } => {
+            Some(replica)
+        }
+        _ => None,
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn planning_is_idempotent(acts in acts()) {
+    fn plans_never_repeat_or_undo_each_other(acts in acts()) {
         let mut cluster = Cluster::of(4);
         for act in &acts {
             perform(&mut cluster, act);
-            let mut tried = cluster.clone();
-            let ended = |step: &Step| {
-                matches!(step, Step::RollBack { .. } | Step::EndRollout { .. })
-            };
-            let steps = plan(&tried.state, tried.now);
-            tried.schedule();
-            if steps.iter().any(ended) {
-                // Finishing a rollout can unblock the next plan.
-                continue;
-            }
-            let mut again = plan(&tried.state, tried.now);
-            if !steps.is_empty() && matches!(again.first(), Some(Step::Move { .. })) {
-                // Reaching a steady state allows one rebalancing move.
-                tried.schedule();
-                again = plan(&tried.state, tried.now);
-            }
-            prop_assert!(again.is_empty(), "after {act:?}: {steps:?} then {again:?}");
+            check_follow_ups(cluster.clone());
         }
     }
 

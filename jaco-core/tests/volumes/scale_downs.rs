@@ -1,10 +1,11 @@
 //! Replicas with their own volumes keep the original data, and never share one by accident.
 
 use jaco_core::cluster::Command;
-use jaco_core::cluster::deployment::ReplicaState;
+use jaco_core::cluster::deployment::{Phase, ReplicaState};
 use jaco_core::cluster::node::NodeCondition;
+use jaco_core::scheduler::barrier::BARRIER_TIMEOUT;
 use jaco_core::view::volume_copies::after_loss;
-use jaco_testkit::builders::{capacity, seen};
+use jaco_testkit::builders::{Cluster, capacity, seen};
 use proptest::prelude::*;
 
 use crate::support::binds::run;
@@ -32,6 +33,31 @@ fn change() -> impl Strategy<Value = Vec<Command>> {
     ]
 }
 
+/// Returns a cluster whose only replica has its data on `home`, and may run anywhere.
+fn started_on(home: &str) -> Cluster {
+    let keys =
+        format!("image: db, deploy: {{placement: {{constraints: [node.hostname == {home}]}}}}");
+    let mut cluster = running("", &COMPOSE.replace("image: db", &keys));
+
+    run(&mut cluster, shop::command("", COMPOSE));
+    cluster
+}
+
+/// Plans once, and lets all nodes but `slow` start and stop their containers.
+fn advance_without(cluster: &mut Cluster, slow: &str) {
+    cluster.schedule();
+
+    for replica in replicas(cluster, "db") {
+        let state = match replica.phase {
+            _ if replica.node.as_str() == slow => continue,
+            Phase::Stopping => ReplicaState::Stopped,
+            _ => ReplicaState::Running,
+        };
+        observe(cluster, &replica, state);
+    }
+    cluster.now = cluster.now + BARRIER_TIMEOUT;
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
@@ -50,6 +76,26 @@ proptest! {
         }
         run(&mut cluster, shop::scale("db", 1));
         prop_assert_eq!(only(&cluster, "db").node, home);
+    }
+
+    #[test]
+    fn original_data_survives_changes_that_overtake_each_other(
+        changes in prop::collection::vec((change(), 0..5_usize, 1..=4_u8), 1..8),
+        home in 1..=3_u8,
+    ) {
+        let mut cluster = started_on(&format!("n{home}"));
+        run(&mut cluster, deploy(3));
+
+        for (commands, rounds, slow) in changes {
+            for command in commands {
+                drop(cluster.apply(command));
+                for _ in 0..rounds {
+                    advance_without(&mut cluster, &format!("n{slow}"));
+                }
+            }
+        }
+        run(&mut cluster, shop::scale("db", 1));
+        prop_assert_eq!(only(&cluster, "db").node.to_string(), format!("n{home}"));
     }
 }
 
@@ -81,11 +127,7 @@ fn single_replica_gets_the_original_data_after_a_stop_or_a_delete() {
             .into_iter()
             .flat_map(|node| [(node, false), (node, true)])
         {
-            let keys = format!(
-                "image: db, deploy: {{placement: {{constraints: [node.hostname == {home}]}}}}"
-            );
-            let mut cluster = running("", &COMPOSE.replace("image: db", &keys));
-            run(&mut cluster, shop::command("", COMPOSE));
+            let mut cluster = started_on(home);
             run(&mut cluster, shop::scale("db", 3));
 
             if is_lost {

@@ -124,14 +124,32 @@ pub(super) fn after_revision(
         })
         .collect();
     if !names.is_empty() {
-        migrate_again(
-            state,
-            name,
-            &ReplacedVolumes {
-                names,
-                data_at: None,
-            },
-        );
+        let replaced = ReplacedVolumes {
+            names,
+            data_at: None,
+        };
+        retire_started_jobs(state, name, &replaced);
+        migrate_again(state, name, &replaced);
+    }
+}
+
+/// Replaces the current migration jobs that have begun on the old volumes. Once a release has
+/// served, such an apply is refused, unless the job starts at the same moment.
+fn retire_started_jobs(
+    state: &mut ClusterState,
+    name: &DeploymentName,
+    replaced: &ReplacedVolumes<'_>,
+) {
+    let deployment = Arc::clone(&state.deployments[name]);
+    let spec = deployment.spec();
+
+    let jobs = spec
+        .migration_jobs()
+        .filter(|job| replaced.lack(spec, job, state.clock));
+    for job in Vec::from_iter(jobs.flat_map(|job| deployment.replicas_of(job))) {
+        if job.is_started() && deployment.is_up_to_date(job) {
+            retire_replica(state, job);
+        }
     }
 }
 

@@ -58,6 +58,7 @@ pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<DependencyGate> 
         for gate in &mut gates {
             gate.satisfied &= !is_stopping(deployment, &gate.service);
         }
+        gates.extend(old_data_gate(deployment, &replica.service));
     }
 
     if let NetworkMode::Service(with) = &service.network_mode {
@@ -83,6 +84,24 @@ fn is_stopping(deployment: &Deployment, name: &ServiceName) -> bool {
         && deployment
             .replicas_of(name)
             .any(|replica| !replica.is_stopped())
+}
+
+/// Returns a closed gate while a service that a migration job uses still runs on volumes that it is
+/// leaving. The job would pass on the old data, and then count for the new.
+fn old_data_gate(deployment: &Deployment, job: &ServiceName) -> Option<DependencyGate> {
+    let used = deployment.spec().used_by_migration(job);
+    let service = used.into_iter().find(|name| {
+        deployment
+            .replicas_of(name)
+            .any(|replica| replica.phase == Phase::Active && lacks_volume(deployment, replica))
+    })?;
+
+    Some(DependencyGate {
+        service: service.clone(),
+        condition: Condition::ServiceStarted,
+        state: "on its old volumes".to_owned(),
+        satisfied: false,
+    })
 }
 
 /// Returns true if a start that began for `placed` may continue. A rollback changes the version of
@@ -209,11 +228,14 @@ fn gate(deployment: &Deployment, name: &ServiceName, condition: Condition) -> De
 /// Returns true for a replica that a rollback is taking back to another volume. Its dependents
 /// would start on the wrong data.
 fn has_undone_volume(deployment: &Deployment, replica: &Replica) -> bool {
-    let name = &replica.service;
-    if !deployment.is_rolling_out(name) || !deployment.is_rolled_back() {
-        return false;
-    }
+    deployment.is_rolling_out(&replica.service)
+        && deployment.is_rolled_back()
+        && lacks_volume(deployment, replica)
+}
 
+/// Returns true if the current version of a service mounts a volume that `replica` does not.
+fn lacks_volume(deployment: &Deployment, replica: &Replica) -> bool {
+    let name = &replica.service;
     let [own, wanted] = [deployment.spec_of(replica), deployment.spec()].map(|spec| {
         let service = spec.services.get(name).into_iter();
         Vec::from_iter(service.flat_map(|service| of_service(spec, service)))

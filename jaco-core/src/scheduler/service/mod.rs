@@ -236,7 +236,7 @@ fn drop_lost_replicas<'a>(
     view: &ServiceView<'a>,
     plan: &mut DeploymentPlan<'a, '_>,
 ) -> (usize, Vec<&'a Arc<Replica>>) {
-    let open = view.wanted.saturating_sub(view.active());
+    let open = view.available_slots().saturating_sub(view.active());
     let (mut waiting, mut stranded) = (0, Vec::new());
     for replica in &view.lost {
         let node = plan.state.nodes.get(&replica.node);
@@ -244,9 +244,7 @@ fn drop_lost_replicas<'a>(
         let must_wait = will_return && view.must_not_run_again(replica)
             || node.is_some() && view.survives_node_loss(replica);
 
-        // At a stop, the original must not be dropped before its siblings.
-        let is_in_use = view.wanted + view.active() + view.leaving.len() > 0;
-        let has_slot = waiting < open || is_in_use && view.is_original(replica);
+        let has_slot = waiting < open || view.is_original(replica);
         if has_slot && must_wait {
             waiting += 1;
         } else if will_return && is_stranded(plan.state, plan.deployment, replica) {
@@ -299,6 +297,9 @@ fn drop_removed_replicas<'a>(
         let is_tied = view.is_tied(plan.deployment, replica);
         let returns =
             is_tied || view.is_replaced_in_place() && !view.is_away(plan.deployment, replica);
+        if returning == missing && view.awaits_original() && view.is_original(replica) {
+            continue;
+        }
         if !returns || !is_member || returning == missing {
             plan.forget(replica);
             continue;

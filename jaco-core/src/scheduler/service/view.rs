@@ -43,7 +43,7 @@ pub(in crate::scheduler) struct ServiceView<'a> {
     bind_home: Option<&'a NodeName>,
     /// The identities of the replicas, if several have data.
     lineage: LineageRecord,
-    /// The replica that a scale-down keeps, and that a stop removes last.
+    /// The replica with the oldest data, if it has siblings.
     original: Option<&'a Arc<Replica>>,
     /// The desired number of replicas.
     pub(super) wanted: usize,
@@ -113,7 +113,7 @@ impl<'a> ServiceView<'a> {
             has_sidecars: false,
             bind_home: bind_home::meeting_node(plan.state, plan.deployment, (name, spec)),
             lineage,
-            original,
+            original: None,
             wanted: converged::wanted(plan.state, spec),
             canaries: plan
                 .deployment
@@ -161,8 +161,13 @@ impl<'a> ServiceView<'a> {
             list.push(replica);
             view.wanted += usize::from(keeps_slot);
         }
-        view.lost
-            .sort_by_key(|lost| original.is_none_or(|original| original.id != lost.id));
+
+        view.original = original.filter(|original| {
+            original.phase == Phase::Active || view.is_tied(plan.deployment, original)
+        });
+        for list in [&mut view.lost, &mut view.gone] {
+            list.sort_by_key(|replica| original.is_none_or(|original| original.id != replica.id));
+        }
         view.has_sidecars =
             !view.misplaced.is_empty() && has_network_followers(plan.deployment.spec(), name);
         view
@@ -171,6 +176,19 @@ impl<'a> ServiceView<'a> {
     pub(super) fn is_original(&self, replica: &Replica) -> bool {
         self.original
             .is_some_and(|original| original.id == replica.id)
+    }
+
+    /// Returns true while the original is leaving, and its replacement has yet to be placed.
+    pub(super) fn awaits_original(&self) -> bool {
+        let is_leaving = |original: &Arc<Replica>| original.phase != Phase::Active;
+
+        self.original.is_some_and(is_leaving) && (!self.update.starts_first() || self.active() == 0)
+    }
+
+    /// Returns the number of slots that the siblings of a leaving original may fill.
+    pub(super) fn available_slots(&self) -> usize {
+        self.wanted
+            .saturating_sub(usize::from(self.awaits_original()))
     }
 
     /// Returns true if a replica and its replacement must stay on their node.
@@ -372,19 +390,13 @@ impl<'a> ServiceView<'a> {
             return self.outgoing_of_global();
         }
 
-        if self.wanted == 0 && self.original.is_some() && self.active() + self.leaving.len() > 1 {
-            // A start with fewer replicas takes the data that was used last.
-            let others = self
-                .all_active()
-                .filter(|replica| !self.is_original(replica));
-            others.copied().collect()
-        } else if self.wanted == 0 && self.update.is_paused() {
+        if self.wanted == 0 && self.update.is_paused() {
             // A pause keeps both versions, but not against a stop.
             self.all_active().copied().collect()
         } else if self.update.starts_first() {
             self.outgoing_start_first()
         } else {
-            self.outgoing_stop_first(have.saturating_sub(self.wanted))
+            self.outgoing_stop_first(have.saturating_sub(self.available_slots()))
         }
     }
 
