@@ -238,6 +238,29 @@ fn failed_migration_rolls_back_without_a_rerun() {
 }
 
 #[test]
+fn rollback_to_a_job_stops_the_service_that_replaced_it() {
+    let mut cluster = Cluster::of(1);
+    cluster
+        .deploy(deployment("d", [("migrate", job("a"))]))
+        .unwrap();
+    plan(&mut cluster);
+    end_job(&mut cluster, ReplicaState::Completed);
+
+    cluster
+        .deploy(deployment("d", [("migrate", service(1, "b"))]))
+        .unwrap();
+    cluster.settle();
+    cluster.must(Command::Rollback {
+        deployment: "d".into(),
+        to: None,
+    });
+    cluster.settle();
+
+    let left = replicas(&cluster, "migrate");
+    assert!(left.len() == 1 && left[0].spec_hash.as_str() == "a");
+}
+
+#[test]
 fn rollback_lets_a_running_job_finish() {
     let mut cluster = running(service(1, "a"));
     cluster.deploy(migrated(service(1, "b"), "m2")).unwrap();

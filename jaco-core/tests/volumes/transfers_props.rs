@@ -1,6 +1,6 @@
 //! Runs standby copies, moves and promotions against a model of the nodes' disks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
@@ -9,7 +9,7 @@ use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::volume_copies::{
     CopyEvent, CopyStep, StandbyCopy, TransferKind, TransferStage, VolumeSnapshot,
 };
-use jaco_core::id::{DeploymentName, NodeName};
+use jaco_core::id::{DeploymentName, NodeName, ReplicaId};
 use jaco_core::view::verdict::verdict;
 use jaco_core::volumes::presence::is_comparable;
 use jaco_core::volumes::standby::{Outages, accepts_writes};
@@ -40,6 +40,8 @@ struct Model {
     cluster: Cluster,
     disks: BTreeMap<NodeName, u64>,
     outages: BTreeMap<NodeName, Outages>,
+    /// The replicas that have had a container. `obey` also reports those that wait for a lock.
+    started: BTreeSet<ReplicaId>,
     /// The value that the next writer must find.
     expected: u64,
 }
@@ -50,6 +52,7 @@ impl Model {
             cluster: Cluster::of(3),
             disks: BTreeMap::new(),
             outages: BTreeMap::new(),
+            started: BTreeSet::new(),
             expected: 0,
         };
         model.apply(0);
@@ -86,9 +89,10 @@ impl Model {
         let is_locked = state.volume_copies.is_locked(&shop(), VOLUME);
         let running = state.replicas().filter(|it| match it.phase {
             Phase::Active => !is_locked,
-            _ => !it.is_stopped() && it.observed.container_id.is_some(),
+            _ => !it.is_stopped() && self.started.contains(&it.id),
         });
-        for replica in running.filter(|it| !state.is_lost(&it.node)) {
+        for replica in Vec::from_iter(running.filter(|it| !state.is_lost(&it.node))) {
+            self.started.insert(replica.id.clone());
             let disk = self.disks.entry(replica.node.clone()).or_default();
             assert_eq!(*disk, self.expected, "{} has other data", replica.id);
             self.expected += 1;

@@ -566,7 +566,11 @@ fn is_allowed_to_finish(deployment: &Deployment, spec: &ServiceSpec, replica: &R
         replica.state(),
         ReplicaState::Starting | ReplicaState::Running
     );
-    spec.kind == ServiceKind::Job
+    // A version that was a long-running service would never finish.
+    let is_job = |version: &ServiceSpec| version.kind == ServiceKind::Job;
+
+    is_job(spec)
+        && deployment.service_of(replica).is_some_and(is_job)
         && runs
         && (deployment.skips_job(&replica.service) || deployment.is_migrating(replica))
 }

@@ -141,9 +141,17 @@ proptest! {
         let mut cluster = node(count);
         let observed = |cluster: &Cluster| {
             let desired = containers::desired(&cluster.state, &only_node());
+            let awaits_restart = |container: &ObservedContainer| {
+                container.status == ContainerStatus::Exited
+                    && desired.get(&container.replica).is_some_and(|wanted| {
+                        wanted.replica.phase == Phase::Active
+                            && wanted.replica.spec_hash.as_str() == container.spec_hash
+                    })
+            };
+            let others = Vec::from_iter(engine.iter().filter(|it| !awaits_restart(it)).cloned());
             let removes =
                 |action: &ContainerAction| matches!(action, ContainerAction::Remove { .. });
-            let left = containers::diff(&desired, &engine).iter().any(removes);
+            let left = containers::diff(&desired, &others).iter().any(removes);
             let node = only_node();
             (left, containers::cleanup_report_index(&cluster.state, &node, &desired, &engine))
         };

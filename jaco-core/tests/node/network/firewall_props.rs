@@ -184,7 +184,8 @@ proptest! {
             _ => came == claims && came == aims,
         };
         // On the mesh, WireGuard's allowed IPs have already verified the source.
-        let is_answer = !is_new && (came == 2 || came == claims || came == 3 && claims > 2);
+        let is_answer = !is_new && came != 4
+            && (came == 2 || came == claims || came == 3 && claims > 2);
         if is_v6 || !(is_true || is_answer || came == 2 && claims > 2) {
             prop_assert_eq!(got, "drop", "{} {:?}", came_by, claimed[claims]);
         } else {
