@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::deployment::{Deployment, Replica};
+use super::deployment::{Deployment, Phase, Replica};
 use super::state::ClusterState;
 use super::volume_copies::{Transfer, TransferKind, TransferStage};
 use super::volumes::of_service;
@@ -117,6 +117,35 @@ impl Deployment {
     pub(super) fn completed_job<'a>(&'a self, name: &'a ServiceName) -> Option<&'a Arc<Replica>> {
         self.replicas_of(name)
             .find(|job| job.has_completed() && self.is_up_to_date(job))
+    }
+
+    /// Returns a service that the migration of `owner` uses, and that is between two versions.
+    pub(crate) fn unready_for_migration(&self, owner: &ServiceName) -> Option<&ServiceName> {
+        let is_being_replaced = |name: &ServiceName| {
+            self.is_rolling_out(name) && !self.replicas_of(name).any(|any| any.is_serving())
+        };
+
+        self.spec()
+            .used_by_migration(owner)
+            .into_iter()
+            .find(|name| self.is_on_old_volumes(name) || is_being_replaced(name))
+    }
+
+    /// Returns true while a service runs on volumes that it is leaving, even if its rollout is
+    /// paused. A migration would pass on the old data, and then count for the new.
+    pub(crate) fn is_on_old_volumes(&self, name: &ServiceName) -> bool {
+        self.replicas_of(name)
+            .any(|replica| replica.phase == Phase::Active && self.lacks_volume(replica))
+    }
+
+    /// Returns true if the current version of a service mounts a volume that `replica` does not.
+    pub(crate) fn lacks_volume(&self, replica: &Replica) -> bool {
+        let [own, wanted] = [self.spec_of(replica), self.spec()].map(|spec| {
+            let service = spec.services.get(&replica.service).into_iter();
+            Vec::from_iter(service.flat_map(|service| of_service(spec, service)))
+        });
+
+        wanted.iter().any(|volume| !own.contains(volume))
     }
 
     pub(crate) fn has_ever_served(&self) -> bool {

@@ -2,7 +2,8 @@
 //! `depends_on.restart` follows its dependency. See `docs/concepts/rollouts.md`.
 //!
 //! Invariant (`tests/scheduler/rollout_turns.rs`): no serving member of a group is stopped while
-//! another member lacks a replica.
+//! another member lacks a replica. A member whose migration needs the new volumes of another one
+//! does not count, because it cannot start until then.
 
 use super::converged;
 use super::rollout::Update;
@@ -25,14 +26,17 @@ pub(crate) fn awaited_service<'a>(
     }
     let services = &deployment.spec().services;
     let service = services.get(name)?;
-    if let Some(dependency) = awaited_dependency(deployment, name, service) {
-        return Some(dependency);
+    let dependency = awaited_dependency(deployment, name, service)
+        .or_else(|| awaited_volumes(deployment, name, service));
+    if dependency.is_some() {
+        return dependency;
     }
 
     let group = service.extras().group?;
     let mut others = services
         .iter()
-        .filter(|(other, spec)| *other != name && spec.extras().group.as_ref() == Some(&group));
+        .filter(|(other, spec)| *other != name && spec.extras().group.as_ref() == Some(&group))
+        .filter(|(other, spec)| awaited_volumes(deployment, other, spec).is_none());
     let (awaited, _) = others.find(|(other, spec)| {
         // A member that waits for a dependency yields its turn, as that may be a later member.
         let goes_first = *other < name
@@ -41,6 +45,23 @@ pub(crate) fn awaited_service<'a>(
         goes_first || !is_intact(state, deployment, (other, spec), now)
     })?;
     Some(awaited)
+}
+
+/// Returns a member of the same group whose new volumes the migration of `name` needs.
+fn awaited_volumes<'a>(
+    deployment: &'a Deployment,
+    name: &ServiceName,
+    service: &ServiceSpec,
+) -> Option<&'a ServiceName> {
+    let spec = deployment.spec();
+    let extras = service.extras();
+    if extras.group.is_none() || extras.pre_start.is_empty() && !spec.is_migration_job(name) {
+        return None;
+    }
+
+    spec.used_by_migration(name).into_iter().find(|other| {
+        spec.services[*other].extras().group == extras.group && deployment.is_on_old_volumes(other)
+    })
 }
 
 /// Returns a dependency whose rollout has not completed, if it has `restart: true` or if both

@@ -68,11 +68,12 @@ pub(super) fn moving_dependency<'a>(
     let group = |name: &ServiceName| spec.services.get(name)?.extras().group;
 
     // A member of the same group may be waiting for its turn after this service.
-    spec.used_by_migration(name).into_iter().find(|&other| {
+    let moving = spec.used_by_migration(name).into_iter().find(|&other| {
         deployment.is_rolling_out(other)
             && deployment.canary_share(other).is_none()
             && (group(other).is_none() || group(other) != group(name))
-    })
+    });
+    moving.or_else(|| deployment.unready_for_migration(name))
 }
 
 /// Returns the reason why a job will never complete, if it has failed permanently.

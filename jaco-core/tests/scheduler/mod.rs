@@ -24,3 +24,4 @@ mod rollout_turns;
 mod schedules;
 mod stale_plan_props;
 mod start_failure_props;
+mod volume_switches;

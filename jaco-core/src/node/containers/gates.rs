@@ -10,7 +10,6 @@ use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::one_off::HookKind;
 use crate::cluster::stranded::without_stranded;
 use crate::cluster::update::{OpenStage, UpdateRecord};
-use crate::cluster::volumes::of_service;
 use crate::id::ServiceName;
 use crate::manifest::spec::{Condition, Healthcheck, NetworkMode, Placement, ServiceSpec};
 
@@ -58,7 +57,7 @@ pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<DependencyGate> 
         for gate in &mut gates {
             gate.satisfied &= !is_stopping(deployment, &gate.service);
         }
-        gates.extend(old_data_gate(deployment, &replica.service));
+        gates.extend(database_gate(deployment, &replica.service));
     }
 
     if let NetworkMode::Service(with) = &service.network_mode {
@@ -86,20 +85,12 @@ fn is_stopping(deployment: &Deployment, name: &ServiceName) -> bool {
             .any(|replica| !replica.is_stopped())
 }
 
-/// Returns a closed gate while a service that a migration job uses still runs on volumes that it is
-/// leaving. The job would pass on the old data, and then count for the new.
-fn old_data_gate(deployment: &Deployment, job: &ServiceName) -> Option<DependencyGate> {
-    let used = deployment.spec().used_by_migration(job);
-    let service = used.into_iter().find(|name| {
-        deployment
-            .replicas_of(name)
-            .any(|replica| replica.phase == Phase::Active && lacks_volume(deployment, replica))
-    })?;
-
+/// Returns a closed gate for a job that was placed before the update of its database.
+fn database_gate(deployment: &Deployment, job: &ServiceName) -> Option<DependencyGate> {
     Some(DependencyGate {
-        service: service.clone(),
+        service: deployment.unready_for_migration(job)?.clone(),
         condition: Condition::ServiceStarted,
-        state: "on its old volumes".to_owned(),
+        state: "being replaced".to_owned(),
         satisfied: false,
     })
 }
@@ -230,17 +221,7 @@ fn gate(deployment: &Deployment, name: &ServiceName, condition: Condition) -> De
 fn has_undone_volume(deployment: &Deployment, replica: &Replica) -> bool {
     deployment.is_rolling_out(&replica.service)
         && deployment.is_rolled_back()
-        && lacks_volume(deployment, replica)
-}
-
-/// Returns true if the current version of a service mounts a volume that `replica` does not.
-fn lacks_volume(deployment: &Deployment, replica: &Replica) -> bool {
-    let name = &replica.service;
-    let [own, wanted] = [deployment.spec_of(replica), deployment.spec()].map(|spec| {
-        let service = spec.services.get(name).into_iter();
-        Vec::from_iter(service.flat_map(|service| of_service(spec, service)))
-    });
-    wanted.iter().any(|volume| !own.contains(volume))
+        && deployment.lacks_volume(replica)
 }
 
 /// Returns true for a started container whose health check may need the services that depend on it.
