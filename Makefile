@@ -11,9 +11,9 @@ MINUTES ?= 30
 BIN := target/debug
 RELEASE := target/release
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
-# The last released commit, and the first.
-RELEASED := 42c1003
-FIRST_RELEASED := 41f3bcd
+# The last released commit, and one for each earlier format of the stored data.
+RELEASED := 76709851
+EARLIER_RELEASES := 42c1003 41f3bcd
 RELEASED_PACKAGE := target/released/$(RELEASED)/jaco_amd64.deb
 ARM64 := aarch64-unknown-linux-gnu
 # The Rust target of each command line without a daemon, and the end of its file name.
@@ -137,12 +137,12 @@ test-rustic: deps ## Exchange repositories with the library that version 0.1.0 w
 	$(CARGO) test --workspace --features jaco-restic/rustic-tests --test volume_worker rustic::
 
 .PHONY: test-compat
-test-compat: deps ## Check the API, the data and upgrades of the releases (CHECKS=api for one part)
-	@packaging/compat.sh $(RELEASED) $(FIRST_RELEASED) $(CHECKS)
+test-compat: deps ## Open the data of the releases, and upgrade their clusters
+	@packaging/compat.sh $(RELEASED) $(EARLIER_RELEASES)
 
 .PHONY: record-logs
 record-logs: ## Record the logs that `make test` replays, with the code of the releases
-	@for commit in $(RELEASED) $(FIRST_RELEASED); do packaging/recorder/record.sh $$commit; done
+	@for commit in $(RELEASED) $(EARLIER_RELEASES); do packaging/recorder/record.sh $$commit; done
 
 .PHONY: test-apps
 test-apps: apps-root ## Take real applications through updates, failures and moves (APP=django for one)

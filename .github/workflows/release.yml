@@ -25,7 +25,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          # The compatibility check reads the commit of the last release.
+          # The compatibility check builds the commits of earlier releases.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
       - name: Check the tag and the key
@@ -35,6 +35,15 @@ jobs:
       - run: rustup component add clippy rustfmt && cargo install --locked cargo-nextest
       - run: env -u JACO_RELEASE_KEY -u JACO_RELEASE_URL CARGO_INCREMENTAL=0 make test-clusters
       - run: env -u JACO_RELEASE_KEY -u JACO_RELEASE_URL make test-compat
+
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container: rust:1.95.0-bookworm
+    steps:
+      - uses: actions/checkout@v6
+      - run: cargo install --locked cargo-deny
+      - run: make advisories
 
   build:
     runs-on: ubuntu-24.04
@@ -60,7 +69,7 @@ jobs:
 
   # The only job with the secret key. It runs no code of dependencies.
   publish:
-    needs: [test, build]
+    needs: [test, advisories, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -12,10 +12,16 @@ use jaco_core::hash::sha256_hex;
 use crate::workspace_rules::{product_sources, root};
 
 /// The hash of the file of each released version.
-const RELEASED: [(&str, &str); 1] = [(
-    "0.2",
-    "e88e9a96df4d9c3ca50d3446b71506902d33b3e2018af88014d7afdd78d899b6",
-)];
+const RELEASED: [(&str, &str); 2] = [
+    (
+        "0.2",
+        "e88e9a96df4d9c3ca50d3446b71506902d33b3e2018af88014d7afdd78d899b6",
+    ),
+    (
+        "0.3",
+        "59304698bb3753efcc163abb0040addbabccb1c1386e8a78297a2f4e03d52a38",
+    ),
+];
 
 /// Definitions of types, by name.
 type Shapes = BTreeMap<String, String>;
