@@ -10,6 +10,7 @@
 //! | `commands::console` | the web console, which `jacod` also serves |
 //! | `commands::mcp` | the tools for assistants |
 //! | `connection` | the choice of a daemon |
+//! | `input` | files, standard input and prompts |
 //! | `printer`, `exit` | tables, JSON and YAML, and exit codes |
 #![cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]
 
@@ -31,6 +32,7 @@ mod git;
 mod go_output;
 mod habits;
 mod image_export;
+mod input;
 #[cfg(target_os = "linux")]
 mod installation;
 pub mod ports;

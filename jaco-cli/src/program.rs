@@ -4,6 +4,7 @@ use std::io;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use jaco_core::manifest::decode_text;
 use tokio::io::AsyncReadExt;
 use tokio::process::{Child, Command};
 
@@ -30,7 +31,7 @@ pub(crate) enum ProgramFailure {
 /// Returns the standard output without one final newline. Kills a program that exceeds a limit.
 pub(crate) async fn output(command: &mut Command) -> Result<String, ProgramFailure> {
     let bytes = run(command, TIMEOUT).await?;
-    let text = String::from_utf8(bytes).map_err(|_| ProgramFailure::NotText)?;
+    let text = decode_text(&bytes).map_err(|_| ProgramFailure::NotText)?;
 
     let line = text
         .strip_suffix("\r\n")

@@ -4,6 +4,7 @@ use std::process::{Output, Stdio};
 
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::provision::{Facts, HostInspection, InspectedHost};
+use jaco_core::shell;
 use jaco_core::view::doctor::Finding;
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt;
@@ -130,7 +131,7 @@ impl Host {
         let line: Vec<String> = program
             .iter()
             .chain(arguments)
-            .map(|word| quoted(word))
+            .map(|word| shell::quote(word))
             .collect();
 
         let mut child = Command::new("ssh")
@@ -177,9 +178,4 @@ impl Host {
             .unwrap_or(last)
             .to_owned()
     }
-}
-
-/// Quotes a word for a POSIX shell.
-fn quoted(word: &str) -> String {
-    format!("'{}'", word.replace('\'', "'\\''"))
 }

@@ -1,10 +1,12 @@
 //! Reads and writes the files of a client, with errors that name the path.
 
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::path::Path;
 use std::{fs, process};
 
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::manifest::bounds::MAX_MANIFEST;
+use jaco_core::manifest::decode_text;
 
 use crate::platform;
 
@@ -16,7 +18,15 @@ pub fn file_error(what: &str, path: &Path, error: &io::Error) -> Error {
 
 /// Reads a cluster's CA certificate.
 pub fn read_ca(path: &Path) -> Result<String, Error> {
-    fs::read_to_string(path).map_err(|error| file_error("read CA certificate", path, &error))
+    let read = || {
+        let mut bytes = Vec::new();
+        fs::File::open(path)?
+            .take(MAX_MANIFEST as u64 + 1)
+            .read_to_end(&mut bytes)?;
+        decode_text(&bytes).map_err(io::Error::other)
+    };
+
+    read().map_err(|error| file_error("read CA certificate", path, &error))
 }
 
 /// Replaces a file atomically. Only the user can read it, or enter its directory if that is new.

@@ -257,7 +257,7 @@ fn with_inputs(
         let text = std::io::stdin()
             .take(MAX_MANIFEST as u64 + 1)
             .read_to_end(&mut bytes)
-            .and_then(|_| decode_text(bytes).map_err(std::io::Error::other))
+            .and_then(|_| decode_text(&bytes).map_err(std::io::Error::other))
             .map_err(|error| file_error("read", Path::new("-"), &error))?;
         Source {
             name: "-".to_owned(),
@@ -430,14 +430,14 @@ impl Manifests {
             .into_iter()
             .find(|source| source.name == name)
             .map(|source| source.text.clone())
-            .or_else(|| decode_text(read_file(Path::new(name), MAX_MANIFEST).ok()?).ok())
+            .or_else(|| decode_text(&read_file(Path::new(name), MAX_MANIFEST).ok()?).ok())
     }
 }
 
 fn source(path: &Path) -> Result<Source, Error> {
     let failed = |error: &std::io::Error| file_error("read", path, error);
     let bytes = read_file(path, MAX_MANIFEST).map_err(|error| failed(&error))?;
-    let text = decode_text(bytes).map_err(|error| failed(&std::io::Error::other(error)))?;
+    let text = decode_text(&bytes).map_err(|error| failed(&std::io::Error::other(error)))?;
     Ok(Source {
         // `jaco_core` joins paths with slashes, which Windows also accepts.
         name: path.display().to_string().replace(MAIN_SEPARATOR, "/"),

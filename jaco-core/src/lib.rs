@@ -34,6 +34,7 @@ pub mod scheduler;
 #[doc(hidden)]
 pub mod secret;
 mod serde_text;
+pub mod shell;
 #[doc(hidden)]
 pub mod sources;
 pub mod time;

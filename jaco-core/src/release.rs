@@ -3,9 +3,10 @@
 use std::fmt;
 use std::str::FromStr;
 
+use http::Uri;
+
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
-use crate::web_url::WebUrl;
 
 /// The name of a release's checksum file, which is in the format of `sha256sum`.
 pub const SUMS: &str = "SHA256SUMS";
@@ -39,11 +40,15 @@ impl FromStr for Version {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let numbers = text.split('.').filter_map(|part| part.parse().ok());
-        let numbers: Vec<u32> = numbers.collect();
-        let version = numbers.try_into().ok().map(Self);
-        // Accept only the canonical spelling.
-        let version = version.filter(|version| version.to_string() == text);
+        let version = semver::Version::parse(text)
+            .ok()
+            .filter(|version| version.pre.is_empty() && version.build.is_empty())
+            .and_then(|version| {
+                let [major, minor, patch] =
+                    [version.major, version.minor, version.patch].map(u32::try_from);
+                Some(Self::new(major.ok()?, minor.ok()?, patch.ok()?))
+            });
+
         version.ok_or_else(|| invalid(format!("\"{text}\" is not a version such as 1.2.3")))
     }
 }
@@ -76,7 +81,10 @@ impl Release {
     pub fn at(url: &str) -> Result<Self, Error> {
         let parts = || {
             let (base, file) = url.rsplit_once('/')?;
-            let is_web = WebUrl::split(base).is_some();
+            let is_web = matches!(
+                url.parse::<Uri>().ok()?.scheme_str(),
+                Some("http" | "https")
+            );
             let name = file.strip_suffix(".tar.gz")?;
             let (version, architecture) = name.strip_prefix("jaco-v")?.rsplit_once("-linux-")?;
             is_web.then_some(Self {

@@ -4,11 +4,18 @@ use std::fmt;
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
+use jiff::civil::DateTime;
+use jiff::fmt::temporal::Pieces;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use jiff::{Span, SpanRelativeTo};
 
 use crate::serde_text::as_text;
+
+// The text of a timestamp is converted as a civil time, because the range of `jiff::Timestamp` ends
+// a day before the latest time that a state may have stored.
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+/// The time that is written for all that have no four-digit year.
+const END_OF_TIME: DateTime = DateTime::constant(9999, 12, 31, 23, 59, 59, 0);
 
 /// An instant, in milliseconds since the Unix epoch. Serialized as RFC 3339 in UTC.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -22,10 +29,13 @@ impl Timestamp {
 
     /// Parses an RFC 3339 time. Returns `None` if it is invalid or before the epoch.
     pub fn parse(text: &str) -> Option<Self> {
-        let nanos = OffsetDateTime::parse(text, &Rfc3339)
-            .ok()?
-            .unix_timestamp_nanos();
-        u64::try_from(nanos / 1_000_000).ok().map(Self)
+        let pieces = Pieces::parse(text).ok()?;
+        let local = pieces.date().to_datetime(pieces.time()?);
+        let offset = i128::from(pieces.to_numeric_offset()?.seconds());
+
+        u64::try_from(local.duration_since(EPOCH).as_millis() - offset * 1_000)
+            .ok()
+            .map(Self)
     }
 
     pub(crate) fn to_jiff(self) -> Option<jiff::Timestamp> {
@@ -63,10 +73,8 @@ impl Sub<Duration> for Timestamp {
 
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let moment = OffsetDateTime::from_unix_timestamp_nanos(i128::from(self.0) * 1_000_000)
-            .ok()
-            .and_then(|moment| moment.format(&Rfc3339).ok());
-        f.pad(moment.as_deref().unwrap_or("9999-12-31T23:59:59Z"))
+        let in_utc = EPOCH.checked_add(Duration::from_millis(self.0));
+        f.pad(&format!("{}Z", in_utc.unwrap_or(END_OF_TIME)))
     }
 }
 
@@ -82,8 +90,14 @@ pub fn format_duration(time: Duration) -> String {
     }
 }
 
-/// The former name of [`format_duration`].
-pub use format_duration as in_words;
+/// Parses a duration as people type it, such as `90s`, `1h30m` or `2 days`. A day has 24 hours.
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    // jiff would read `14:30:00` as a duration too.
+    let span: Span = text.parse().ok().filter(|_| !text.contains(':'))?;
+    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+
+    duration.try_into().ok()
+}
 
 /// Maximum drift between the wall clock and the monotonic clock between two readings, in
 /// milliseconds.
@@ -150,6 +164,34 @@ mod tests {
         for millis in [0, 1, 999, 1_700_000_000_123] {
             let moment = Timestamp(millis);
             assert_eq!(Timestamp::parse(&moment.to_string()), Some(moment));
+        }
+    }
+
+    #[test]
+    fn stored_text_of_a_timestamp_is_stable() {
+        for (millis, text) in [
+            (0, "1970-01-01T00:00:00Z"),
+            (1_700_000_000_120, "2023-11-14T22:13:20.12Z"),
+            (253_402_300_799_000, "9999-12-31T23:59:59Z"),
+        ] {
+            assert_eq!(Timestamp(millis).to_string(), text);
+            assert_eq!(Timestamp::parse(text), Some(Timestamp(millis)));
+        }
+        assert_eq!(Timestamp(u64::MAX).to_string(), "9999-12-31T23:59:59Z");
+    }
+
+    #[test]
+    fn duration_may_have_several_units() {
+        for (text, seconds) in [
+            ("0s", 0),
+            ("1h30m", 5_400),
+            ("7d", 604_800),
+            ("1w", 604_800),
+        ] {
+            assert_eq!(parse_duration(text), Some(Duration::from_secs(seconds)));
+        }
+        for text in ["", "10", "-5m", "1 month", "14:30:00"] {
+            assert_eq!(parse_duration(text), None, "{text}");
         }
     }
 

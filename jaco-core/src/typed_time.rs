@@ -8,7 +8,7 @@ use jiff::civil::{Date, Time};
 use jiff::fmt::strtime;
 use jiff::tz::TimeZone;
 
-use crate::time::{Timestamp, time_zone};
+use crate::time::{Timestamp, parse_duration, time_zone};
 
 /// The formats of a date. `03/04/2026` is absent, since it is ambiguous.
 const DATES: [&str; 7] = [
@@ -23,16 +23,18 @@ pub struct TypedTime {
 }
 
 impl TypedTime {
-    /// Parses an RFC 3339 time, an age, a day, a time of day, or a day and a time. The zone is UTC
-    /// unless the text ends with an IANA name. An incomplete date is the latest one up to `now`.
-    pub fn parse(text: &str, now: Timestamp) -> Option<Self> {
+    /// Parses an RFC 3339 time, an age, a day, a time of day, or a day and a time. It is in
+    /// `own_zone` unless it ends with `Z` or an IANA name. An incomplete date is the latest one up
+    /// to `now`.
+    pub fn parse(text: &str, now: Timestamp, own_zone: TimeZone) -> Option<Self> {
         let text = text.trim();
         if let Some(at) = Timestamp::parse(text).or_else(|| Some(now - age(text)?)) {
             return Some(Self::instant(at));
         }
         let zoned = text.rsplit_once(' ');
         let zoned = zoned.and_then(|(rest, zone)| Some((rest, time_zone(zone)?)));
-        let (text, zone) = zoned.unwrap_or((text, TimeZone::UTC));
+        let in_utc = || Some((text.strip_suffix(['Z', 'z'])?, TimeZone::UTC));
+        let (text, zone) = zoned.or_else(in_utc).unwrap_or((text, own_zone));
         let local = zone.to_datetime(now.to_jiff()?);
         // If daylight saving time skips this hour, the next one is used.
         let at = |date: Date, time: Time| {
@@ -47,7 +49,7 @@ impl TypedTime {
             });
         }
         let (date, time) = text.rsplit_once([' ', 't']).unwrap_or(("", &text));
-        let time = time_of_day(time.trim_end_matches('z'))?;
+        let time = time_of_day(time)?;
         let date = match date {
             "" if time > local.time() => local.date().yesterday().ok()?,
             "" => local.date(),
@@ -70,26 +72,8 @@ fn age(text: &str) -> Option<Duration> {
     if text == "now" {
         return Some(Duration::ZERO);
     }
-    let mut rest = text.strip_suffix(" ago").unwrap_or(&text);
-    let mut seconds: u64 = 0;
-    loop {
-        let (number, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
-        let end = after.find(|c: char| c.is_ascii_digit());
-        let (unit, after) = after.split_at(end.unwrap_or(after.len()));
-        let unit = match unit.trim() {
-            "s" | "sec" | "secs" | "second" | "seconds" => 1,
-            "m" | "min" | "mins" | "minute" | "minutes" => 60,
-            "h" | "hour" | "hours" => 3_600,
-            "d" | "day" | "days" => 86_400,
-            "w" | "week" | "weeks" => 7 * 86_400,
-            _ => return None,
-        };
-        seconds = seconds.checked_add(number.parse::<u64>().ok()?.checked_mul(unit)?)?;
-        if after.is_empty() {
-            return Some(Duration::from_secs(seconds));
-        }
-        rest = after;
-    }
+
+    parse_duration(text.strip_suffix(" ago").unwrap_or(&text))
 }
 
 fn day(text: &str, today: Date) -> Option<Date> {
@@ -129,7 +113,23 @@ mod tests {
     const NOW: &str = "2026-03-18T12:00:00Z";
 
     fn parse(text: &str) -> Option<TypedTime> {
-        TypedTime::parse(text, Timestamp::parse(NOW).unwrap())
+        TypedTime::parse(text, Timestamp::parse(NOW).unwrap(), TimeZone::UTC)
+    }
+
+    #[test]
+    fn time_without_a_zone_is_in_that_of_the_client() {
+        for (text, expected) in [
+            ("yesterday 14:30", "2026-03-17T05:30"),
+            ("2026-03-01", "2026-02-28T15:00"),
+            ("yesterday 14:30 UTC", "2026-03-17T14:30"),
+            ("11:30Z", "2026-03-18T11:30"),
+            ("2026-03-01T14:30:00Z", "2026-03-01T14:30"),
+        ] {
+            let now = Timestamp::parse(NOW).unwrap();
+            let time = TypedTime::parse(text, now, time_zone("Asia/Tokyo").unwrap()).unwrap();
+
+            assert_eq!(time.first.to_string(), format!("{expected}:00Z"), "{text}");
+        }
     }
 
     #[test]

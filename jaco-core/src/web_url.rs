@@ -1,11 +1,10 @@
-//! Splits `http://` and `https://` URLs.
+//! Splits `http://` and `https://` URLs that are stored as written. Other code uses `http::Uri`.
 
 /// The parts of an HTTP or HTTPS URL, neither validated nor normalized.
 ///
 /// Each caller applies its own rules. Some of them run when the log is replayed, so the way in
 /// which a URL is split must not change.
 pub(crate) struct WebUrl<'a> {
-    pub(crate) is_https: bool,
     /// The text between the scheme and the first `/`. A `?` or `#` does not end it.
     pub(crate) authority: &'a str,
     /// The rest, including any query and fragment. It is empty or starts with `/`.
@@ -18,11 +17,7 @@ impl<'a> WebUrl<'a> {
         let (scheme, rest) = text.split_once("://")?;
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
 
-        matches!(scheme, "http" | "https").then_some(Self {
-            is_https: scheme == "https",
-            authority,
-            path,
-        })
+        matches!(scheme, "http" | "https").then_some(Self { authority, path })
     }
 }
 
@@ -33,13 +28,13 @@ mod tests {
     #[test]
     fn url_is_split_at_the_first_slash() {
         for (text, parts) in [
-            ("https://a.test", (true, "a.test", "")),
-            ("http://[::1]:80/b?c#d", (false, "[::1]:80", "/b?c#d")),
-            ("http://user@a?b/c", (false, "user@a?b", "/c")),
-            ("http:///https://a", (false, "", "/https://a")),
+            ("https://a.test", ("a.test", "")),
+            ("http://[::1]:80/b?c#d", ("[::1]:80", "/b?c#d")),
+            ("http://user@a?b/c", ("user@a?b", "/c")),
+            ("http:///https://a", ("", "/https://a")),
         ] {
             let url = WebUrl::split(text).unwrap();
-            assert_eq!((url.is_https, url.authority, url.path), parts, "{text}");
+            assert_eq!((url.authority, url.path), parts, "{text}");
         }
     }
 

@@ -25,7 +25,8 @@ const LAYERS: [(&str, &str); 7] = [
     (
         "values",
         "backoff cidr error hash id images::reference path_spellings random release secret \
-         serde_text time trace typed_time web_url codec::file_keys codec::names codec::payload",
+         serde_text shell time trace typed_time web_url codec::file_keys codec::names \
+         codec::payload",
     ),
     ("manifests", "manifest codec::annotations codec::extras"),
     ("state", "cluster codec access engine images::registries"),

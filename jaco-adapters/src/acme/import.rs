@@ -1,8 +1,8 @@
 //! Reads the chain and key that an operator imports.
 
-use base64::prelude::{BASE64_STANDARD, Engine};
 use jaco_core::certs::Leaf;
 use jaco_core::certs::import::{ImportError, check_sizes};
+use pem::{EncodeConfig, LineEnding, Pem};
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
@@ -10,9 +10,6 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::convert;
 use crate::transport::pki;
-
-/// The bytes in one PEM line of 64 characters.
-const LINE_BYTES: usize = 48;
 
 /// Checks that the ingress can serve `chain` with `key`, and returns the chain and its leaf.
 ///
@@ -44,7 +41,6 @@ pub fn read_certificate(chain: &str, key: &str) -> Result<(String, Leaf), Import
 }
 
 fn to_pem(certificate: &CertificateDer<'_>) -> String {
-    let lines = certificate.chunks(LINE_BYTES);
-    let lines: String = lines.map(|it| BASE64_STANDARD.encode(it) + "\n").collect();
-    format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
+    let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    pem::encode_config(&Pem::new("CERTIFICATE", certificate.as_ref()), config)
 }

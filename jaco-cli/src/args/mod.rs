@@ -467,8 +467,8 @@ pub(crate) enum FileCommand {
     Set {
         /// Name of the secret or config
         name: String,
-        /// File that contains the value (default: prompt on a terminal, otherwise read standard
-        /// input)
+        /// File that contains the exact value (default: prompt on a terminal, otherwise read
+        /// standard input; a secret of one line then loses its newline)
         file: Option<PathBuf>,
         #[command(flatten)]
         waiting: WaitArgs,

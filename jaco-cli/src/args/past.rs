@@ -17,7 +17,7 @@ pub(crate) struct Logs {
     /// Show the logs of removed containers, and of runs that crashed
     #[arg(short, long)]
     pub(crate) previous: bool,
-    /// Show lines from this time on, also of removed containers: an age, a date or a time in UTC,
+    /// Show lines from this time on, also of removed containers: an age, a date or a local time,
     /// such as 10m, 2026-03-01 or 'yesterday 14:30'
     #[arg(long)]
     pub(crate) since: Option<String>,
@@ -38,7 +38,7 @@ pub(crate) struct Logs {
 
 #[derive(Debug, Args)]
 pub(crate) struct Audit {
-    /// Show events from this time on: an age, a date or a time in UTC, such as 10m, 2026-03-01 or
+    /// Show events from this time on: an age, a date or a local time, such as 10m, 2026-03-01 or
     /// 'yesterday 14:30'
     #[arg(long)]
     pub(crate) since: Option<String>,

@@ -8,6 +8,7 @@ use clap::{Arg, ArgAction};
 use jaco_client::project::JACO;
 use jaco_core::id::is_address;
 use jaco_core::manifest::{DomainChoice, is_domain};
+use jaco_core::time::parse_duration;
 use jaco_core::view::revision_diff::RevisionRange;
 
 /// An argument that does not have the expected form.
@@ -99,20 +100,12 @@ pub(super) fn revisions(text: &str) -> Result<RevisionRange, InvalidArgument> {
     })
 }
 
-/// Parses a duration such as `90s`, `10m`, `24h` or `7d` into seconds.
+/// Parses a duration such as `90s`, `1h30m` or `7d` into whole seconds.
 pub(crate) fn seconds(text: &str) -> Result<u64, InvalidArgument> {
-    let shape = || InvalidArgument::Duration(text.to_owned());
-    let unit = text.chars().last().ok_or_else(shape)?;
-    let factor = match unit {
-        's' => 1,
-        'm' => 60,
-        'h' => 3_600,
-        'd' => 86_400,
-        _ => return Err(shape()),
-    };
-
-    let number: u64 = text[..text.len() - 1].parse().map_err(|_| shape())?;
-    number.checked_mul(factor).ok_or_else(shape)
+    parse_duration(text)
+        .filter(|duration| duration.subsec_nanos() == 0)
+        .map(|duration| duration.as_secs())
+        .ok_or_else(|| InvalidArgument::Duration(text.to_owned()))
 }
 
 /// Checks that `text` is a valid domain for a route, optionally followed by `=<service>:<port>`.

@@ -6,9 +6,10 @@ use jaco_core::context::{ContextRow, Remote};
 use jaco_core::view::cluster::ClusterStatus;
 use serde_json::json;
 
-use super::{file, token};
+use super::token;
 use crate::args::{ContextCommand, IssueToken};
 use crate::connection::{client, connect, with_retries};
+use crate::input::read_secret;
 use crate::printer::{row, table};
 use crate::{Context, Failure};
 
@@ -87,10 +88,10 @@ async fn add(
     name: Option<String>,
 ) -> Result<ContextRow, Failure> {
     let line = match line {
-        Some(line) if line != "-" => line.into_bytes(),
-        _ => file::read_secret(PROMPT)?,
+        Some(line) if line != "-" => line,
+        _ => read_secret(PROMPT)?,
     };
-    let remote = Remote::parse(&String::from_utf8_lossy(&line))?;
+    let remote = Remote::parse(&line)?;
 
     let client = connect(&remote)?;
     let read = messages::ReadRequest { consistent: false };

@@ -1,16 +1,13 @@
 //! `jaco env`: manages the variables that the cluster stores for a deployment.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use jaco_client::messages::ChangeVariablesRequest;
 use jaco_core::cluster::variables::is_deployment_name;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::DeploymentName;
-use jaco_core::manifest::bounds::MAX_MANIFEST;
-use jaco_core::manifest::decode_text;
 use jaco_core::manifest::variable_sources::parse_variables;
 use jaco_core::view::variables::VariableList;
 
@@ -22,10 +19,9 @@ use super::target::deployment_or_local;
 use crate::args::WaitArgs;
 use crate::args::environment::{ApplyVariablesArgs, EnvCommand};
 use crate::connection::{client, with_retries};
+use crate::input::{STANDARD_INPUT, read_secret, read_text};
 use crate::printer::{row, table};
-use crate::{Context, Failure, exit};
-
-const STANDARD_INPUT: &str = "-";
+use crate::{Context, Failure};
 
 pub(crate) async fn run(context: &Context, command: EnvCommand) -> Result<(), Failure> {
     match command {
@@ -185,13 +181,7 @@ fn values(words: &[String], file: Option<&Path>) -> Result<BTreeMap<String, Stri
 }
 
 fn read_value(name: &str) -> Result<String, Failure> {
-    let input = Path::new(STANDARD_INPUT);
-    let text = if io::stdin().is_terminal() {
-        rpassword::prompt_password(format!("Value of {name} (not shown): "))
-            .map_err(|error| exit::file("read", input, &error))?
-    } else {
-        read_text(input)?
-    };
+    let text = read_secret(&format!("Value of {name} (not shown): "))?;
 
     // Empty input usually means that the program before the pipe has failed.
     let line = text
@@ -203,24 +193,6 @@ fn read_value(name: &str) -> Result<String, Failure> {
         ))),
         value => Ok(value.to_owned()),
     }
-}
-
-fn read_text(path: &Path) -> Result<String, Failure> {
-    let read = || {
-        let source: Box<dyn Read> = if path == Path::new(STANDARD_INPUT) {
-            Box::new(io::stdin())
-        } else {
-            Box::new(File::open(path)?)
-        };
-
-        let mut bytes = Vec::new();
-        source
-            .take(MAX_MANIFEST as u64 + 1)
-            .read_to_end(&mut bytes)?;
-        decode_text(bytes).map_err(io::Error::other)
-    };
-
-    read().map_err(|error| exit::file("read", path, &error))
 }
 
 fn render(list: &VariableList) -> String {

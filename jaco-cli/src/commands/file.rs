@@ -1,12 +1,14 @@
 //! `jaco secret` and `jaco config`: manage the cluster-wide values that compose files declare as
 //! `external`.
 
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use jaco_client::messages;
+use jaco_core::access::limits::MAX_FILE_BYTES;
 use jaco_core::cluster::files::kind_name;
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::manifest::decode_text_lossy;
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::node::ingress::htpasswd;
 use jaco_core::view::file::{FileList, FileRow, renewed_in};
@@ -16,8 +18,9 @@ use super::preview::named;
 use super::waiting::{for_revision, known_revision};
 use crate::args::{FileCommand, WaitArgs};
 use crate::connection::{client, with_retries};
+use crate::input::{STANDARD_INPUT, read_bytes, read_secret};
 use crate::printer::{row, table};
-use crate::{Context, Failure, exit};
+use crate::{Context, Failure};
 
 pub(crate) async fn run(
     context: &Context,
@@ -40,17 +43,11 @@ pub(crate) async fn run(
         } => {
             let change = messages::SetFileRequest {
                 kind: word.to_owned(),
-                data: value(file.as_deref(), word, &name)?,
+                data: value(file.as_deref(), kind, &name)?,
                 name: name.clone(),
             };
-            if kind == FileKind::Secret && is_line(&change.data) {
-                context.printer.note(
-                    "notice: the value ends with a newline, which programs will read as part of \
-                     it; use `printf %s` to omit it",
-                );
-            }
             if kind == FileKind::Secret {
-                for notice in htpasswd::notices(&String::from_utf8_lossy(&change.data)) {
+                for notice in htpasswd::notices(&decode_text_lossy(&change.data)) {
                     context.printer.note(&format!("notice: {notice}"));
                 }
             }
@@ -123,42 +120,40 @@ async fn await_users(
     }
 }
 
-/// Returns true if `value` is a single line with a trailing newline, as written by `echo`. Keys and
-/// certificates have several lines.
-fn is_line(value: &[u8]) -> bool {
-    value.iter().position(|byte| *byte == b'\n') == value.len().checked_sub(1) && !value.is_empty()
-}
+/// Reads the value from a file, a prompt or standard input. Only a file is taken as it is.
+fn value(file: Option<&Path>, kind: FileKind, name: &str) -> Result<Vec<u8>, Failure> {
+    let word = kind_name(kind);
+    let input = Path::new(STANDARD_INPUT);
 
-/// Reads the value from a file, a prompt or standard input. It is never an argument, which other
-/// users could read.
-fn value(file: Option<&Path>, word: &str, name: &str) -> Result<Vec<u8>, Failure> {
-    match file {
-        None => read_secret(&format!("Value of {word} {name} (not shown): ")),
-        Some(path) if path == Path::new("-") => standard_input(),
-        Some(path) => std::fs::read(path).map_err(|error| exit::file("read", path, &error)),
+    let mut value = match file {
+        Some(path) if path != input => return read_bytes(path, MAX_FILE_BYTES),
+        None if io::stdin().is_terminal() => {
+            read_secret(&format!("Value of {word} {name} (not shown): "))?.into_bytes()
+        }
+        _ => read_bytes(input, MAX_FILE_BYTES)?,
+    };
+    if kind == FileKind::Secret
+        && let Some(line) = single_line(&value)
+    {
+        value.truncate(line.len());
     }
-}
 
-/// Prompts for a secret without echoing it, or reads standard input if that is not a terminal.
-pub(super) fn read_secret(prompt: &str) -> Result<Vec<u8>, Failure> {
-    if !io::stdin().is_terminal() {
-        return standard_input();
+    // Empty input usually means that the program before the pipe has failed.
+    if value.is_empty() {
+        let message =
+            format!("got no value for {word} {name}; for an empty one, name an empty file");
+        return Err(Error::invalid("value", message).into());
     }
-    let secret = rpassword::prompt_password(prompt);
-    secret
-        .map(String::into_bytes)
-        .map_err(|error| stdin_error(&error))
-}
-
-fn standard_input() -> Result<Vec<u8>, Failure> {
-    let mut value = Vec::new();
-    let read = io::stdin().read_to_end(&mut value);
-    read.map_err(|error| stdin_error(&error))?;
     Ok(value)
 }
 
-fn stdin_error(error: &io::Error) -> Failure {
-    exit::file("read", Path::new("-"), error)
+/// Returns the text without its line end if `value` is one line, as written by `echo`. Certificates
+/// have several lines, and a binary key may end with the byte of a newline.
+fn single_line(value: &[u8]) -> Option<&str> {
+    let text = str::from_utf8(value).ok()?.strip_suffix('\n')?;
+    let line = text.strip_suffix('\r').unwrap_or(text);
+
+    (!line.contains(|letter: char| letter.is_control() && letter != '\t')).then_some(line)
 }
 
 fn render(list: &FileList) -> String {
@@ -183,4 +178,19 @@ fn history(file: &FileRow) -> String {
         ]
     });
     table(&["VERSION", "SET", "BY", "SIZE"], rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_single_line_of_text_loses_its_line_end() {
+        assert_eq!(single_line(b"pass word \n"), Some("pass word "));
+        assert_eq!(single_line(b"password\r\n"), Some("password"));
+
+        for kept in [&b"password"[..], b"a\nb\n", b"a\n\n", b"\xff\n", b"\x01\n"] {
+            assert_eq!(single_line(kept), None);
+        }
+    }
 }

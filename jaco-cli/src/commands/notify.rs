@@ -4,9 +4,9 @@ use jaco_client::messages;
 use jaco_core::view::receiver::{ReceiverList, ReceiverTests};
 
 use super::doctor::EXIT_PROBLEMS_FOUND;
-use super::file;
 use crate::args::NotifyCommand;
 use crate::connection::{client, with_retries};
+use crate::input::read_secret;
 use crate::printer::{row, table};
 use crate::{Context, Failure};
 
@@ -21,11 +21,10 @@ pub(crate) async fn run(context: &Context, command: NotifyCommand) -> Result<(),
             name,
             deploys,
         } => {
-            // Never accept the URL as an argument, which other users could read.
-            let url = file::read_secret("URL (not shown): ")?;
+            let url = read_secret("URL (not shown): ")?;
             let request = messages::ReceiverRequest {
                 kind,
-                address: String::from_utf8_lossy(&url).trim().to_owned(),
+                address: url.trim().to_owned(),
                 name,
             };
             let done = with_retries(|| client.add_receiver(request.clone())).await?;

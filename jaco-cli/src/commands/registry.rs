@@ -1,6 +1,7 @@
 //! `jaco registry`: manages the logins for container registries.
 
 use std::io::{self, IsTerminal};
+use std::path::Path;
 
 use jaco_client::messages;
 use jaco_core::error::{Error, ErrorCode};
@@ -8,6 +9,7 @@ use jaco_core::view::registry::RegistryList;
 
 use crate::args::RegistryCommand;
 use crate::connection::{client, with_retries};
+use crate::input::{STANDARD_INPUT, read_secret, read_text};
 use crate::printer::{row, table};
 use crate::{Context, Failure};
 
@@ -65,14 +67,15 @@ fn ask_username(registry: &str) -> Result<String, Failure> {
     Ok(line.trim().to_owned())
 }
 
-/// Reads the password from a prompt or standard input. It is never an argument, which other users
-/// could read.
+/// Reads the password from a prompt or standard input.
 fn password(from_stdin: bool) -> Result<String, Failure> {
-    if from_stdin || !io::stdin().is_terminal() {
-        let password = io::read_to_string(io::stdin()).map_err(|error| unreadable(&error))?;
-        return Ok(password.trim_end_matches(['\r', '\n']).to_owned());
-    }
-    rpassword::prompt_password("Password (not shown): ").map_err(|error| unreadable(&error))
+    let password = if from_stdin {
+        read_text(Path::new(STANDARD_INPUT))?
+    } else {
+        read_secret("Password (not shown): ")?
+    };
+
+    Ok(password.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 fn unreadable(error: &io::Error) -> Failure {

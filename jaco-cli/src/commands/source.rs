@@ -1,6 +1,5 @@
 //! `jaco source`: makes deployments follow git branches.
 
-use std::io::Read;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -13,20 +12,18 @@ use jaco_core::view::source_commits::CommitState;
 use jaco_core::view::sources::{SourceList, SourceRow, SourceState};
 use jaco_core::view::verdict::ChangeState;
 
-use super::file::read_secret;
 use super::follow::require_converged;
 use super::source_commits::{self, named};
 use super::target::deployment_or_local;
 use super::waiting::known_revision;
 use crate::args::{AddSource, FollowedSource, SourceCommand};
 use crate::connection::{client, with_retries};
+use crate::input::{read_secret, read_text};
 use crate::printer::{row, table, upper};
 use crate::{Context, Failure, exit};
 
 const DEFAULT_BRANCH: &str = "main";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// More than any key has.
-const MAX_KEY: u64 = 64 << 10;
 
 pub(crate) async fn run(context: &Context, command: SourceCommand) -> Result<(), Failure> {
     let client = client(&context.global)?;
@@ -212,16 +209,14 @@ async fn request(
 ) -> Result<messages::SourceRequest, Failure> {
     let mut credential = String::new();
     if let Some(path) = &args.key {
-        std::fs::File::open(path)
-            .and_then(|file| file.take(MAX_KEY).read_to_string(&mut credential))
-            .map_err(|error| exit::file("read", path, &error))?;
+        credential = read_text(path)?;
         if !credential.contains("PRIVATE KEY") {
             return Err(
                 Error::invalid("key", format!("{} is not a private key", path.display())).into(),
             );
         }
     } else if args.username.is_some() {
-        credential = String::from_utf8_lossy(&read_secret("Password or token: ")?).into_owned();
+        credential = read_secret("Password or token: ")?;
     }
 
     let branch = args.branch.as_ref().or(current.map(|row| &row.branch));

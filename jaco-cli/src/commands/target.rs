@@ -7,6 +7,7 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::time::Timestamp;
 use jaco_core::typed_time::TypedTime;
 use jaco_core::view::deployment::DeploymentDetail;
+use jiff::tz::TimeZone;
 
 use crate::clock::now;
 use crate::connection::{client, with_retries};
@@ -281,7 +282,7 @@ pub(super) fn time_field(time: Option<Timestamp>) -> String {
 /// Parses the value of a flag that takes a time.
 pub(super) fn time(flag: &str, text: Option<&str>) -> Result<Option<TypedTime>, Failure> {
     let parse = |text| {
-        TypedTime::parse(text, now()).ok_or_else(|| {
+        TypedTime::parse(text, now(), TimeZone::system()).ok_or_else(|| {
             let message = format!(
                 "--{flag}: expected an age, a date or a time, such as 10m, 2026-03-01 or \
                  \"yesterday 14:30\", got \"{text}\""

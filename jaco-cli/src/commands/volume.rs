@@ -17,8 +17,9 @@ use super::waiting::for_deployment;
 use super::{volume_copies as copies, volume_store};
 use crate::args::{ExportVolumeArgs, VolumeCommand, VolumeName, WaitArgs};
 use crate::connection::{client, with_retries};
+use crate::input::read_text;
 use crate::printer::{row, table};
-use crate::{Context, Failure, archive, exit};
+use crate::{Context, Failure, archive};
 
 pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result<(), Failure> {
     if let VolumeCommand::Move { name, .. }
@@ -313,9 +314,7 @@ fn print_filled(context: &Context, volume: &VolumeName, filled: &VolumeRow) -> R
 }
 
 fn read_state_keys(path: &Path) -> Result<Zeroizing<Vec<[u8; 32]>>, Failure> {
-    let text = std::fs::read_to_string(path)
-        .map_err(|error| exit::file("read state key", path, &error))?;
-    let keys = state_keys_in(&Zeroizing::new(text)).map(Zeroizing::new);
+    let keys = state_keys_in(&Zeroizing::new(read_text(path)?)).map(Zeroizing::new);
 
     keys.filter(|keys| !keys.is_empty()).ok_or_else(|| {
         let path = path.display();

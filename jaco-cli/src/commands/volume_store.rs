@@ -9,10 +9,10 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::view::backup::cleartext_warning;
 use jaco_core::volumes::store::TestResult;
 
-use super::file;
 use super::volume_copies::size;
 use crate::args::{BucketArgs, VolumeStoreArgs};
 use crate::connection::{client, with_retries};
+use crate::input::{read_secret, read_text};
 use crate::printer::{row, table};
 use crate::{Context, Failure, exit};
 
@@ -85,13 +85,12 @@ pub(super) fn store_request(
     }
 
     let secret_key = if destination.starts_with("s3://") {
-        // Never accept the key as an argument, which other users could read.
-        file::read_secret("Secret access key (not shown): ")?
+        read_secret("Secret access key (not shown): ")?
     } else {
-        Vec::new()
+        String::new()
     };
     Ok(messages::ScheduleBackupsRequest {
-        secret_key: String::from_utf8_lossy(&secret_key).trim().to_owned(),
+        secret_key: secret_key.trim().to_owned(),
         access_key: bucket.access_key.unwrap_or_default(),
         region: bucket.region,
         virtual_host: bucket.virtual_host || bucket.endpoint.is_none(),
@@ -102,7 +101,7 @@ pub(super) fn store_request(
 }
 
 pub(super) fn read_password(path: &Path) -> Result<String, Failure> {
-    let text = fs::read_to_string(path).map_err(|error| exit::file("read", path, &error))?;
+    let text = read_text(path)?;
     if text.trim().is_empty() {
         return Err(exit::file(
             "read",
@@ -116,7 +115,7 @@ pub(super) fn read_password(path: &Path) -> Result<String, Failure> {
 /// Writes a password to a new file. Another password may be the only key to other backups, so an
 /// existing file is never replaced.
 fn save_password(path: &Path, password: &str) -> io::Result<()> {
-    if fs::read_to_string(path).is_ok_and(|text| text.trim() == password) {
+    if path.is_file() && read_text(path).is_ok_and(|text| text.trim() == password) {
         return Ok(());
     }
 

@@ -7,7 +7,8 @@ use crate::manifest::bounds::MAX_CONTENTS;
 
 const MAX_JOIN_TOKEN_TTL_SECONDS: u64 = 30 * 86_400;
 const MAX_TOKEN_TTL_SECONDS: u64 = 10 * 365 * 86_400;
-const MAX_FILE_BYTES: usize = 1 << 20;
+/// Maximum size of a cluster secret or config.
+pub const MAX_FILE_BYTES: usize = 1 << 20;
 
 /// Checks the lifetime of a join token.
 pub fn join_token_ttl(seconds: u64) -> Result<Duration, Error> {

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use http::Uri;
+
 use super::expiry::is_routed;
 use crate::backoff::Backoff;
 use crate::cluster::certs::{Certificate, Stage};
@@ -13,7 +15,6 @@ use crate::cluster::state::{Cluster, ClusterState};
 use crate::hash::sha256_hex;
 use crate::id::{Domain, NodeName};
 use crate::time::Timestamp;
-use crate::web_url::WebUrl;
 
 /// The delay after failed preflights. They cost the CA nothing, and a new DNS record often appears
 /// within seconds.
@@ -102,9 +103,13 @@ pub fn is_conclusive(probed: &Probed) -> bool {
 /// A CA follows such a redirect, and accepts any certificate there.
 pub fn is_redirect_to_https(status: u16, location: &str, host: &str, path: &str) -> bool {
     REDIRECTS.contains(&status)
-        && WebUrl::split(location).is_some_and(|url| {
-            let target = url.authority.strip_suffix(":443").unwrap_or(url.authority);
-            url.is_https && target.eq_ignore_ascii_case(host) && url.path == path
+        && location.parse().is_ok_and(|url: Uri| {
+            let authority = url.authority().map_or("", |authority| authority.as_str());
+            let target = authority.strip_suffix(":443").unwrap_or(authority);
+
+            url.scheme_str() == Some("https")
+                && target.eq_ignore_ascii_case(host)
+                && url.path_and_query().is_some_and(|own| own == path)
         })
 }
 

@@ -1,5 +1,7 @@
 //! Parses the addresses of email receivers.
 
+use percent_encoding::percent_decode_str;
+
 use crate::secret::Secret;
 
 /// A plain-text email.
@@ -69,9 +71,11 @@ pub fn mail(address: &str, text: &str) -> Option<Mail> {
         let is_mailbox = value.split_once('@').is_some_and(|(name, domain)| {
             !name.is_empty() && !domain.is_empty() && !domain.contains('@')
         });
+        // The check above also runs when the log is replayed, so it must see the text as written.
+        let value = percent_decode_str(value).decode_utf8_lossy().into_owned();
         match key {
-            "from" if is_mailbox && from.is_none() => from = Some(value.to_owned()),
-            "to" if is_mailbox => to.push(value.to_owned()),
+            "from" if is_mailbox && from.is_none() => from = Some(value),
+            "to" if is_mailbox => to.push(value),
             _ => return None,
         }
     }
@@ -103,8 +107,9 @@ mod tests {
         assert!(sent.needs_tls);
         let open = "smtp://127.0.0.1/?from=jaco@a.example&to=ops@a.example";
         assert!(!mail(open, "").unwrap().needs_tls);
-        let both = format!("{address}&to=boss@a.example");
-        assert_eq!(mail(&both, "").unwrap().to.len(), 2);
+        let both = format!("{address}&to=boss%2Bjaco+1@a.example");
+        let recipients = mail(&both, "").unwrap().to;
+        assert_eq!(recipients, ["ops@a.example", "boss+jaco+1@a.example"]);
         for address in [
             "smtps://mail.example",
             "smtps://mail.example/?from=a@b.example",

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::reference::Reference;
 use crate::error::Error;
 use crate::manifest::ServiceBuild;
+use crate::manifest::decode_text_lossy;
 use crate::manifest::interpolate::interpolate;
 
 /// More bytes than the reference of an image has. It bounds arguments that repeat one another.
@@ -19,7 +20,7 @@ impl ServiceBuild {
     ///
     /// `validation_failed`, with the other service.
     pub fn check_bases(&self, dockerfile: &[u8], all: &[Self]) -> Result<(), Error> {
-        let mut bases = bases(&String::from_utf8_lossy(dockerfile), &self.args);
+        let mut bases = bases(&decode_text_lossy(dockerfile), &self.args);
 
         // A context replaces the image of the same name.
         let contexts = &self.extras.contexts;
@@ -52,10 +53,7 @@ fn bases(dockerfile: &str, args: &BTreeMap<String, String>) -> Vec<Reference> {
     let mut stages: BTreeSet<String> = BTreeSet::new();
     let mut found = Vec::new();
 
-    let lines = dockerfile
-        .trim_start_matches('\u{feff}')
-        .lines()
-        .map(str::trim_end);
+    let lines = dockerfile.lines().map(str::trim_end);
     let lines = lines.filter(|line| !line.is_empty() && !line.trim_start().starts_with('#'));
     let instructions = Vec::from_iter(lines).join("\n").replace("\\\n", "");
 

@@ -4,6 +4,7 @@
 use regex_lite::{Regex, escape};
 
 use crate::error::Error;
+use crate::manifest::{decode_text_lossy, paths};
 
 pub(super) const ANY_TEXT: &str = ".*";
 const ANY_DIRECTORIES: &str = "(.*/)?";
@@ -34,7 +35,7 @@ impl DockerIgnore {
         }
 
         // Like Docker, accept other encodings, which are common in comments.
-        Self::parse(&String::from_utf8_lossy(bytes)).map_err(|mistakes| {
+        Self::parse(&decode_text_lossy(bytes)).map_err(|mistakes| {
             let lines = mistakes.iter().map(|mistake| format!("{name}:{mistake}"));
             invalid(Vec::from_iter(lines).join("\n"))
         })
@@ -44,7 +45,7 @@ impl DockerIgnore {
     fn parse(text: &str) -> Result<Self, Vec<String>> {
         let mut patterns = Vec::new();
         let mut mistakes = Vec::new();
-        for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+        for (number, line) in (1..).zip(text.lines()) {
             if line.starts_with('#') || line.trim().is_empty() {
                 continue;
             }
@@ -105,17 +106,14 @@ impl IgnorePattern {
     }
 }
 
-/// Resolves `.` and `..`, and removes surplus slashes.
+/// Returns a pattern or a path relative to the root, without `.` and `..`. The root is empty.
 pub(super) fn normalize(pattern: &str) -> String {
-    let mut parts = Vec::new();
-    for part in pattern.split(std::path::is_separator) {
-        match part {
-            "" | "." => {}
-            ".." if parts.last().is_some_and(|last| *last != "..") => drop(parts.pop()),
-            _ => parts.push(part),
-        }
+    let with_slashes = pattern.replace(std::path::is_separator, "/");
+
+    match paths::clean(with_slashes.trim_start_matches('/')) {
+        root if root == "." => String::new(),
+        path => path,
     }
-    parts.join("/")
 }
 
 /// Converts a pattern. `inner_stars` is the expression for a `**` that part of a name follows.
@@ -171,7 +169,7 @@ mod tests {
             ("*\n!src\nsrc/*.o", "src/a.o", "src/a.c"),
             ("docs\n!docs/keep", "docs/other", "docs/keep/file"),
         ] {
-            let ignore = DockerIgnore::parse(text).unwrap();
+            let ignore = DockerIgnore::read(".dockerignore", text.as_bytes()).unwrap();
             assert!(ignore.excludes(excluded), "{text}");
             assert!(!ignore.excludes(kept), "{text}");
         }

@@ -1,5 +1,9 @@
 //! Decodes text files in the encodings that editors and shells produce.
 
+use std::borrow::Cow;
+
+use encoding_rs::{Encoding, UTF_8};
+
 use super::bounds::MAX_MANIFEST;
 
 /// The reason why a file cannot be read as a manifest or env file.
@@ -13,27 +17,28 @@ pub enum TextError {
     NotUtf16,
 }
 
-/// Decodes UTF-8, or UTF-16 as written by `>` in Windows PowerShell. The encoding is detected from
-/// the first two bytes, as in section 5.2 of YAML 1.2.
-pub fn decode_text(bytes: Vec<u8>) -> Result<String, TextError> {
+/// Decodes UTF-8, or UTF-16 with a byte order mark, as written by `>` in Windows PowerShell. The
+/// text does not include the mark.
+pub fn decode_text(bytes: &[u8]) -> Result<String, TextError> {
     if bytes.len() > MAX_MANIFEST {
         return Err(TextError::TooLarge(bytes.len()));
     }
-    let unit = match bytes[..] {
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => u16::from_be_bytes,
-        _ => {
-            return String::from_utf8(bytes).map_err(|error| {
-                let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-                TextError::NotUtf8(valid.split(|byte| *byte == b'\n').count())
-            });
+
+    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    match encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]) {
+        Some(text) => Ok(text.into_owned()),
+        None if encoding == UTF_8 => {
+            let valid = &bytes[..Encoding::utf8_valid_up_to(bytes)];
+            Err(TextError::NotUtf8(
+                valid.split(|byte| *byte == b'\n').count(),
+            ))
         }
-    };
-    let (pairs, []) = bytes.as_chunks() else {
-        return Err(TextError::NotUtf16);
-    };
-    let units = pairs.iter().copied().map(unit);
-    char::decode_utf16(units.skip_while(|unit| *unit == 0xfeff))
-        .collect::<Result<_, _>>()
-        .map_err(|_| TextError::NotUtf16)
+        None => Err(TextError::NotUtf16),
+    }
+}
+
+/// Decodes like [`decode_text`], but replaces invalid bytes. This is for formats whose own tools
+/// accept any encoding in comments.
+pub fn decode_text_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    UTF_8.decode(bytes).0
 }

@@ -79,7 +79,7 @@ pub use bundle::{Bundle, parse};
 pub use classify::{KeyClass, KeyUse};
 pub(crate) use compose::platform_architecture;
 pub use document::Document;
-pub use encoding::{TextError, decode_text};
+pub use encoding::{TextError, decode_text, decode_text_lossy};
 pub use findings::Notice;
 pub use paths::is_same_path;
 pub use redact::{redact_message, redacted, unredacted};

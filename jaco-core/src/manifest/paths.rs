@@ -63,7 +63,7 @@ pub(crate) fn without_slash(path: &str) -> String {
 }
 
 /// Removes `.` components, and resolves `..` where possible.
-fn clean(path: &str) -> String {
+pub(crate) fn clean(path: &str) -> String {
     let mut names: Vec<&str> = Vec::new();
     for name in path.split('/') {
         match name {

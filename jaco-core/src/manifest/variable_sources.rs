@@ -107,11 +107,8 @@ pub enum VariablesError {
 pub fn parse_variables(text: &str) -> Result<Variables, VariablesError> {
     let variables = if text.trim_start().starts_with('{') {
         parse_json(text)?
-    } else if text.contains('\n') {
-        dotenv::parse_self_contained(text)?
     } else {
-        // Lines that end in CR alone would otherwise be one long value.
-        dotenv::parse_self_contained(&text.replace('\r', "\n"))?
+        dotenv::parse_self_contained(text)?
     };
 
     if is_encrypted(&variables) {

@@ -317,7 +317,7 @@ impl CommitProject<'_> {
 
         Ok(Source {
             name: path.to_owned(),
-            text: decode_text(bytes).map_err(|error| failed(error.to_string()))?,
+            text: decode_text(&bytes).map_err(|error| failed(error.to_string()))?,
         })
     }
 }

@@ -1,5 +1,6 @@
 //! Views of the backup schedule and its results.
 
+use http::Uri;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +9,6 @@ use crate::cluster::backup::schedule::{BackupAttempts, BackupSchedule, Recurrenc
 use crate::cluster::state::ClusterState;
 use crate::id::{Identity, NodeName};
 use crate::time::Timestamp;
-use crate::web_url::WebUrl;
 
 /// The output of `jaco backup schedule`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -107,11 +107,9 @@ fn member(
 
 /// Returns a warning if an object store outside a private network is reached without TLS.
 pub fn cleartext_warning(endpoint: &str) -> Option<String> {
-    let url = WebUrl::split(endpoint).filter(|url| !url.is_https)?;
-    let host = match url.authority.strip_prefix('[') {
-        Some(rest) => rest.split(']').next()?,
-        None => url.authority.split(':').next()?,
-    };
+    let url: Uri = endpoint.parse().ok()?;
+    let host = url.host().filter(|_| url.scheme_str() == Some("http"))?;
+    let host = host.trim_matches(['[', ']']);
     let is_private = match host.parse() {
         Ok(address) => cidr::private().any(|block| block.contains(address)),
         Err(_) => {

@@ -259,19 +259,23 @@ fn host_priority_settings_require_a_right() {
 }
 
 #[test]
-fn utf16_is_read_with_or_without_bom() {
-    for text in ["\u{feff}A=é😀\r\n", "A=é😀\r\n"] {
-        for order in [u16::to_le_bytes, u16::to_be_bytes] {
-            let bytes = text.encode_utf16().flat_map(order).collect();
-            let project = Project::default().file_with_mode("a.env", 0o644, bytes);
-            assert_eq!(
-                environment(&project.web(JACO, &service("env_file: a.env"))),
-                "A=é😀"
-            );
-        }
+fn byte_order_mark_names_the_encoding() {
+    let text = "\u{feff}A=é😀\r\n";
+    let utf16 = |order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect();
+
+    for bytes in [
+        text.into(),
+        utf16(u16::to_le_bytes),
+        utf16(u16::to_be_bytes),
+    ] {
+        let project = Project::default().file_with_mode("a.env", 0o644, bytes);
+        assert_eq!(
+            environment(&project.web(JACO, &service("env_file: a.env"))),
+            "A=é😀"
+        );
     }
-    assert_eq!(decode_text(b"a\n\xe9".to_vec()), Err(TextError::NotUtf8(2)));
-    assert_eq!(decode_text(b"\xff\xfea".to_vec()), Err(TextError::NotUtf16));
+    assert_eq!(decode_text(b"a\n\xe9"), Err(TextError::NotUtf8(2)));
+    assert_eq!(decode_text(b"\xff\xfea"), Err(TextError::NotUtf16));
 }
 
 #[test]

@@ -159,7 +159,7 @@ fn users_move_to_a_secret() {
     let unused = "unused.basicauth.users=ann:{SHA}x";
     let written = traefik(HOST, &["m.basicauth.usersFile=/auth/users", unused]);
     let commands: Vec<_> = written.secrets.iter().map(|it| &it.command).collect();
-    assert_eq!(commands, ["jaco secret set shop-m '/srv/auth/users'"]);
+    assert_eq!(commands, ["jaco secret set shop-m /srv/auth/users"]);
 }
 
 #[test]

@@ -524,16 +524,11 @@ fn duration(value: &Value) -> Option<Duration> {
 }
 
 fn seconds(key: &str, text: &str) -> Result<Duration, Error> {
-    let number = text
-        .strip_suffix('s')
-        .and_then(|number| number.parse().ok());
-    match number {
-        Some(seconds @ 1..=3600) => Ok(Duration::from_secs(seconds)),
-        _ => Err(invalid(
-            key,
-            format!("\"{text}\" is not between 1s and 3600s"),
-        )),
-    }
+    let allowed = Duration::from_secs(1)..=Duration::from_secs(3600);
+
+    settings::duration(text)
+        .filter(|duration| allowed.contains(duration))
+        .ok_or_else(|| invalid(key, format!("\"{text}\" is not between 1s and 3600s")))
 }
 
 fn invalid(key: &str, message: impl Into<String>) -> Error {

@@ -17,7 +17,7 @@ pub const TARGETS: [(&str, fn()); 5] = [
 fn each_text<'a>(seeds: impl IntoIterator<Item = &'a str>, mut take: impl FnMut(&str)) {
     let seeds: Vec<&[u8]> = seeds.into_iter().map(str::as_bytes).collect();
     each_of(1_000, &seeds, |bytes| {
-        let text = decode_text(bytes.to_vec());
+        let text = decode_text(bytes);
         take(&text.unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned()));
     });
 }

@@ -12,6 +12,7 @@ use jaco_core::hash::{hex, sha256_hex};
 use jaco_core::ports::{Clock, DnsProvider, DnsProviderError};
 use jaco_core::secret::Secret;
 use jaco_core::time::Timestamp;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::failure::{refused, unreadable_listing};
 use super::rest;
@@ -23,6 +24,12 @@ pub(super) const API: &str = "https://route53.amazonaws.com";
 /// Route 53 is a global service, whose requests are signed for this region.
 const REGION: &str = "us-east-1";
 const SIGNED_HEADERS: &str = "host;x-amz-date";
+/// The characters that a signed query must encode.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 pub(super) struct Route53 {
     pub(super) api: String,
@@ -200,16 +207,9 @@ fn next_query(page: &XmlElement) -> String {
         ("name", "NextRecordName"),
         ("type", "NextRecordType"),
     ];
-    let encode = |byte: u8| {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            char::from(byte).to_string()
-        } else {
-            format!("%{byte:02X}")
-        }
-    };
 
     let pairs = parameters.into_iter().filter_map(|(key, tag)| {
-        let value: String = page.text_of(tag)?.bytes().map(encode).collect();
+        let value = utf8_percent_encode(page.text_of(tag)?, RESERVED);
         Some(format!("{key}={value}"))
     });
     format!("?{}", Vec::from_iter(pairs).join("&"))

@@ -9,6 +9,7 @@ use aws_lc_rs::digest::{self, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue};
+use jaco_core::manifest::decode_text_lossy;
 use jaco_core::manifest::route_rules::BasicAuth;
 use jaco_core::manifest::spec::Content;
 use jaco_core::node::ingress::htpasswd::{self, PasswordEntry, StoredPassword};
@@ -71,7 +72,7 @@ fn credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
 }
 
 fn text(users: &Content) -> Cow<'_, str> {
-    String::from_utf8_lossy(users.bytes().unwrap_or_default())
+    decode_text_lossy(users.bytes().unwrap_or_default())
 }
 
 fn is_valid(users: &Content, name: &str, password: &[u8]) -> bool {

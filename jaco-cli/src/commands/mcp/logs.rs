@@ -30,9 +30,9 @@ pub(super) struct LogsTool {
     /// The number of lines. Default: 100.
     #[schemars(range(min = 1, max = MAX_LINES))]
     lines: Option<u32>,
-    /// An age such as `10m`, or a time in UTC. Includes removed containers.
+    /// An age such as `10m`, or an RFC 3339 time. Includes removed containers.
     since: Option<String>,
-    /// An age or a time in UTC. Includes removed containers.
+    /// An age or an RFC 3339 time. Includes removed containers.
     until: Option<String>,
     /// A regular expression that lines must match. Includes removed containers.
     grep: Option<String>,

@@ -6,6 +6,7 @@ mod remove;
 
 use std::time::{Duration, Instant};
 
+use jaco_client::files::read_ca;
 use jaco_client::messages;
 use jaco_core::view::cluster::{ClusterStatus, NodeInventory, NodeRow, Usage};
 use serde_json::json;
@@ -120,8 +121,7 @@ async fn issue(
 async fn join(context: &Context, peer: String, token: String) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let ca_cert = match &context.global.ca_cert {
-        Some(path) => std::fs::read_to_string(path)
-            .map_err(|error| crate::exit::file("read CA certificate", path, &error))?,
+        Some(path) => read_ca(path)?,
         None => String::new(),
     };
 

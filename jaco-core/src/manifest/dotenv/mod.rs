@@ -103,7 +103,7 @@ fn parse_entries<'v>(
 /// Parses an env file with `format: raw`, in which everything after the `=` is the value.
 pub fn parse_raw(text: &str) -> Result<Variables, DotenvError> {
     let mut variables = Variables::new();
-    for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
+    for (index, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;
@@ -116,6 +116,9 @@ pub fn parse_raw(text: &str) -> Result<Variables, DotenvError> {
     }
     Ok(variables)
 }
+
+/// The characters that end a line outside quotes.
+const LINE_ENDS: [char; 2] = ['\n', '\r'];
 
 /// The quoting style of a value.
 #[derive(Clone, Copy)]
@@ -141,7 +144,7 @@ struct Reader<'t> {
 impl<'t> Reader<'t> {
     fn new(text: &'t str) -> Self {
         Self {
-            text: text.strip_prefix('\u{feff}').unwrap_or(text),
+            text,
             here: 0,
             line: 1,
         }
@@ -171,7 +174,9 @@ impl<'t> Reader<'t> {
             .filter(|rest| rest.starts_with([' ', '\t']))
             .map_or(rest, |rest| rest.trim_start_matches([' ', '\t']));
         self.advance(rest.len() - exported.len());
-        let end = exported.find(['=', ':', '\n']).unwrap_or(exported.len());
+        let end = exported
+            .find(['=', ':', '\n', '\r'])
+            .unwrap_or(exported.len());
         let key = exported[..end].trim_end();
         let key = if exported[end..].starts_with(['=', ':']) {
             key
@@ -179,7 +184,10 @@ impl<'t> Reader<'t> {
             key.split(" #").next().unwrap_or(key).trim_end()
         };
         check_key(key, line)?;
-        let separator = exported[end..].chars().next().filter(|next| *next != '\n');
+        let separator = exported[end..]
+            .chars()
+            .next()
+            .filter(|next| !LINE_ENDS.contains(next));
         self.advance(end + usize::from(separator.is_some()));
         Ok(Some(DotenvKey {
             name: key.to_owned(),
@@ -196,7 +204,7 @@ impl<'t> Reader<'t> {
             if !self.rest().starts_with('#') {
                 return;
             }
-            self.advance(self.rest().find('\n').unwrap_or(self.rest().len()));
+            self.advance(self.rest().find(LINE_ENDS).unwrap_or(self.rest().len()));
         }
     }
 
@@ -213,7 +221,7 @@ impl<'t> Reader<'t> {
 
     fn unquoted(&mut self) -> String {
         let rest = self.rest();
-        let line = &rest[..rest.find('\n').unwrap_or(rest.len())];
+        let line = &rest[..rest.find(LINE_ENDS).unwrap_or(rest.len())];
         self.advance(line.len());
         let bytes = line.as_bytes();
         let comment =
@@ -235,7 +243,7 @@ impl<'t> Reader<'t> {
         };
         self.advance(blank + 1 + end + 1);
         let rest = self.rest();
-        let tail = &rest[..rest.find('\n').unwrap_or(rest.len())];
+        let tail = &rest[..rest.find(LINE_ENDS).unwrap_or(rest.len())];
         if !tail.trim().is_empty() && !tail.trim_start().starts_with('#') {
             let reason = "unexpected text after the closing quote".to_owned();
             return Err(DotenvError {

@@ -26,7 +26,7 @@ fn parses_plain_lines_comments_and_export() {
         &[("A", "1"), ("B", "1#kept"), ("C", "#kept")],
     );
     check("A: yaml\r\nB=crlf\r\n", &[("A", "yaml"), ("B", "crlf")]);
-    check("\u{feff}A=1", &[("A", "1")]);
+    check("# a\rA=1\rB='2'\r", &[("A", "1"), ("B", "2")]);
     check("export=1", &[("export", "1")]);
 }
 

@@ -62,13 +62,10 @@ impl EnvText {
             read => read.inspect_err(|error| report(error)).ok()?,
         };
         let size = Size::bytes(bytes.len());
-        let text = decode_text(bytes).inspect_err(|error| report(error));
+        let text = decode_text(&bytes).inspect_err(|error| report(error));
         findings.charge_budget(size, self.at)?;
-        let (mut text, copied) = (text.ok()?, Cell::new(0));
-        // Otherwise a file whose lines end in CR alone would be one long value.
-        if !text.contains('\n') {
-            text = text.replace('\r', "\n");
-        }
+        let text = text.ok()?;
+        let copied = Cell::new(0);
         findings.charge_budget(Size::items(text.lines().count()), self.at)?;
         let parsed = if self.is_raw {
             dotenv::parse_raw(&text)

@@ -72,7 +72,7 @@ impl<'a> Loader<'a> {
         let text = match self.files.read(&located) {
             Ok(bytes) => {
                 self.findings.charge_budget(Size::bytes(bytes.len()), at)?;
-                decode_text(bytes).map_err(|error| error.to_string())
+                decode_text(&bytes).map_err(|error| error.to_string())
             }
             Err(error) => Err(error.to_string()),
         };

@@ -360,7 +360,7 @@ pub(super) fn listed_sources(jaco: &YamlNode, findings: &Findings) -> Vec<Locate
 }
 
 fn read_quietly(files: &dyn ProjectFiles, path: &str) -> Option<dotenv::Variables> {
-    let text = decode_text(files.read(path).ok()?).ok()?;
+    let text = decode_text(&files.read(path).ok()?).ok()?;
     dotenv::parse(&text, &dotenv::Variables::new()).ok()
 }
 

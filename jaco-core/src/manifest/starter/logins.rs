@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::keys::ProxySetting;
 use super::text::{deployment_name, one_line};
+use crate::shell;
 
 /// The hashes that both the proxies and the ingress verify.
 const HASHES: [&str; 5] = ["$2a$", "$2b$", "$2y$", "$apr1$", "{SHA}"];
@@ -80,5 +81,5 @@ impl<'a> LoginSecrets<'a> {
 }
 
 fn shell_word(text: &str) -> String {
-    format!("'{}'", one_line(text).replace('\'', "'\\''"))
+    shell::quote(&one_line(text))
 }

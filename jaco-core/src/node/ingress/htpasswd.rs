@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::manifest::decode_text_lossy;
 use crate::manifest::spec::DeploymentSpec;
 
 /// Maximum bcrypt cost. Each step doubles the time of a check, which is about a second at 14.
@@ -121,7 +122,7 @@ pub fn notices_of(spec: &DeploymentSpec, blobs: &BTreeMap<String, Vec<u8>>) -> V
 
     let mut all = Vec::new();
     for (secret, bytes) in secrets {
-        let text = String::from_utf8_lossy(bytes);
+        let text = decode_text_lossy(bytes);
         let mut found = unusable_lines(&text);
         if entry_for(&text, "").is_none() && found.is_empty() {
             found.push("it lists no user, so every login fails".to_owned());
@@ -137,7 +138,7 @@ pub fn notices_of(spec: &DeploymentSpec, blobs: &BTreeMap<String, Vec<u8>>) -> V
 
 /// Returns the lines that are neither empty nor comments, with their numbers.
 fn content_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let lines = text.lines().map(str::trim);
     (1..)
         .zip(lines)
         .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))

@@ -3,6 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use resolv_conf::{Config, ParseError, ScopedIp};
+
 use crate::cluster::addresses::Pool;
 use crate::error::{Error, ErrorCode};
 
@@ -112,26 +114,28 @@ fn configured(forwarders: &[String], pool: Pool) -> Result<Upstreams, Error> {
 }
 
 fn from_resolv_conf(text: &str, pool: Pool) -> Upstreams {
+    let (config, errors) = Config::parse_with_errors(text.as_bytes());
     let mut upstreams = Upstreams::default();
-    for line in text.lines() {
-        let mut words = line.split_whitespace();
-        let (Some("nameserver"), Some(word)) = (words.next(), words.next()) else {
-            continue;
-        };
-        let warning = match word.parse() {
-            Ok(address) => match loops(address, pool) {
-                Some(what) => format!("{word} is {what}; {FORWARDING_LOOP}"),
-                None if upstreams.addresses.contains(&address) => continue,
-                None => {
-                    upstreams.add((address, DNS_PORT).into());
-                    continue;
-                }
-            },
-            Err(_) => format!("\"{word}\" is not an IP address"),
-        };
-        let warning = format!("dns: skipped a nameserver in /etc/resolv.conf: {warning}");
-        upstreams.warnings.push(warning);
+    let mut skipped = Vec::from_iter(errors.iter().filter_map(|error| match error {
+        ParseError::InvalidIp(index, _) => Some(format!("line {} has no IP address", index + 1)),
+        _ => None,
+    }));
+
+    for server in &config.nameservers {
+        let address = IpAddr::from(server);
+        if let ScopedIp::V6(_, Some(scope)) = server {
+            skipped.push(format!("{address}%{scope} is bound to an interface"));
+        } else if let Some(what) = loops(address, pool) {
+            skipped.push(format!("{address} is {what}; {FORWARDING_LOOP}"));
+        } else if !upstreams.addresses.contains(&address) {
+            upstreams.add((address, DNS_PORT).into());
+        }
     }
+
+    upstreams.warnings = skipped
+        .iter()
+        .map(|reason| format!("dns: skipped a nameserver in /etc/resolv.conf: {reason}"))
+        .collect();
     upstreams
 }
 

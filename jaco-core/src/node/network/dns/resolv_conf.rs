@@ -3,6 +3,8 @@
 //! Docker's embedded resolver would answer hostnames itself and, depending on its version and on
 //! `ndots`, would not forward service names.
 
+use resolv_conf::Config;
+
 use crate::manifest::spec::ContainerSpec;
 
 /// The path of the file in a container.
@@ -14,8 +16,12 @@ const NDOTS: &str = "ndots:0";
 /// Returns the file for a container. As with Docker, the search domains in the host's file `host`
 /// apply if the container sets none.
 pub fn text(spec: &ContainerSpec, host: &str) -> String {
+    let (host, _) = Config::parse_with_errors(host.as_bytes());
     let mut search: Vec<&str> = match spec.dns_search.as_slice() {
-        [] => search_domains(host),
+        [] => host
+            .get_last_search_or_domain()
+            .map(String::as_str)
+            .collect(),
         own => own.iter().map(String::as_str).collect(),
     };
     // A single dot means no search domains.
@@ -29,16 +35,6 @@ pub fn text(spec: &ContainerSpec, host: &str) -> String {
     let options = format!("options {}", options.join(" "));
     let lines = servers.chain(search).chain([options]);
     lines.map(|line| line + "\n").collect()
-}
-
-/// Returns the domains of the last `search` or `domain` line, as in resolv.conf(5).
-fn search_domains(text: &str) -> Vec<&str> {
-    let lines = text.lines().rev().map(str::split_whitespace);
-    let mut found = lines.filter_map(|mut words| {
-        let is_search = matches!(words.next(), Some("search" | "domain"));
-        is_search.then(|| words.collect())
-    });
-    found.next().unwrap_or_default()
 }
 
 #[cfg(test)]
