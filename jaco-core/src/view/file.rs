@@ -4,9 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::deployment::History;
-use crate::cluster::apply::file_users;
 use crate::cluster::deployment::RevisionCause;
-use crate::cluster::files::FileVersion;
+use crate::cluster::files::{FileVersion, users};
 use crate::cluster::state::ClusterState;
 use crate::cluster::variables;
 use crate::id::{DeploymentName, Identity};
@@ -53,7 +52,7 @@ pub fn list(state: &ClusterState, kind: FileKind) -> FileList {
         .filter(|file| file.kind == kind && !variables::is_reserved(&file.name));
     let files = files.map(|file| FileRow {
         name: file.name.clone(),
-        deployments: file_users(state, kind, &file.name),
+        deployments: users(state, kind, &file.name),
         versions: file.versions.iter().map(version).collect(),
     });
     FileList {

@@ -294,3 +294,51 @@ fn name_collision_names_only_a_deployment_of_the_token() {
         assert_eq!(refusal.message.contains("shop-eu"), is_named, "{refusal}");
     }
 }
+
+fn set_file(kind: FileKind, digit: &str) -> Command {
+    Command::FileSet {
+        kind,
+        name: "script".into(),
+        hash: digit.repeat(64),
+        size: 1,
+    }
+}
+
+#[test]
+fn new_cluster_file_needs_the_host_access_of_its_users() {
+    for (kind, key) in [(FileKind::Config, "configs"), (FileKind::Secret, "secrets")] {
+        let mut cluster = cluster(&[]);
+        let declared = format!("{key}: {{script: {{external: true}}}}");
+        let mounting = |more: &str| manifests(&format!("{key}: [script]\n    {more}"), &declared);
+        write(&mut cluster, "plain", set_file(kind, "1")).unwrap();
+        write(&mut cluster, "all", mounting("")).unwrap();
+        write(&mut cluster, "plain", set_file(kind, "2")).unwrap();
+
+        write(&mut cluster, "all", mounting("volumes: ['/etc:/host']")).unwrap();
+
+        let error = write(&mut cluster, "plain", set_file(kind, "3")).unwrap_err();
+        assert_eq!(error.details["right"], "host", "{error}");
+        write(&mut cluster, "all", set_file(kind, "3")).unwrap();
+    }
+}
+
+#[test]
+fn limited_token_cannot_take_a_withdrawn_config_back() {
+    let mut cluster = cluster(&[]);
+    let mounting = || manifests("configs: [script]", "configs: {script: {external: true}}");
+    write(&mut cluster, "all", set_file(FileKind::Config, "1")).unwrap();
+    write(&mut cluster, "all", mounting()).unwrap();
+    cluster.settle();
+    write(&mut cluster, "bound", mounting()).unwrap();
+
+    write(&mut cluster, "all", manifests("", "")).unwrap();
+
+    let rollback = Command::Rollback {
+        deployment: DeploymentName::new("shop"),
+        to: Some(1),
+    };
+    for command in [mounting(), rollback] {
+        let error = write(&mut cluster, "bound", command).unwrap_err();
+        assert_eq!(error.code, ErrorCode::PermissionDenied, "{error}");
+    }
+}

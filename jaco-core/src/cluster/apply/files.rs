@@ -7,7 +7,7 @@ use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::RevisionCause;
 use crate::cluster::event_kind::EventKind;
-use crate::cluster::files::{ClusterFile, FileVersion, KEPT_VERSIONS, bind, key, kind_name, used};
+use crate::cluster::files::{ClusterFile, FileVersion, KEPT_VERSIONS, bind, key, kind_name, users};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::DeploymentName;
@@ -19,13 +19,6 @@ fn event(kind: FileKind) -> EventType {
         FileKind::Secret => EventType::SecretSet,
         FileKind::Config | FileKind::Bind => EventType::ConfigSet,
     }
-}
-
-/// Returns the deployments that use a cluster secret or config.
-pub(crate) fn users(state: &ClusterState, kind: FileKind, name: &str) -> Vec<DeploymentName> {
-    let live = state.deployments.values().filter(|it| !it.deleting);
-    let users = live.filter(|it| used(it.spec()).any(|one| one == (kind, name)));
-    users.map(|deployment| deployment.name.clone()).collect()
 }
 
 /// Stores a new version, and creates a revision of each deployment that uses it.

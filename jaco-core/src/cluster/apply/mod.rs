@@ -122,7 +122,6 @@ pub use super::volume_users::{external_users, volume_users};
 pub(crate) use deploy::check_bind_kinds;
 pub use deploy::{admits, service_not_found};
 pub(crate) use detaching::{detach, make_drill};
-pub(crate) use files::users as file_users;
 pub(crate) use imports::require_unused;
 pub(crate) use keys::reseal;
 pub(crate) use membership::replace_all as replace_members;

@@ -237,15 +237,12 @@ fn check_shared_networks(state: &ClusterState, spec: &DeploymentSpec) -> Result<
         .with("network", network))
 }
 
-/// Rejects a cluster config that no kept revision has, as `apply` does for a new secret. It may be
-/// another team's.
+/// Rejects a cluster config that the current revision lacks, as `apply` does for a secret. It may
+/// be another team's, or an admin may have withdrawn it.
 fn check_configs(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
-    let granted: BTreeSet<(FileKind, &str)> = state
-        .deployments
-        .get(&spec.name)
+    let granted: BTreeSet<(FileKind, &str)> = current_spec(state, &spec.name)
         .into_iter()
-        .flat_map(|deployment| deployment.revisions.values())
-        .flat_map(|revision| files::mounted(&revision.spec))
+        .flat_map(files::mounted)
         .collect();
 
     let is_new = |file: &(FileKind, &str)| file.0 == FileKind::Config && !granted.contains(file);

@@ -105,20 +105,21 @@ fn check_operation(
         check_operation(state, caller, &Operation::SteerUpdate(&spec.name, action))?;
     }
 
+    let mut named = None;
     if let EntryRequirement::Role(role, deployment) = operation.need()
         && caller.rights.has(role, deployment)
     {
         version_skew::check_members(state, operation)?;
-        if let Some(name) = deployment {
-            reserved::check(name, operation)?;
-            check_readable(state, name, operation)?;
-            check_arguments(state, caller, operation)?;
-            reach::check(state, caller, name, operation)?;
-            return migrations::check(state, name, operation);
-        }
+        named = deployment;
+    }
+    if let Some(name) = named {
+        reserved::check(name, operation)?;
+        check_readable(state, name, operation)?;
     }
 
-    check_arguments(state, caller, operation)
+    check_arguments(state, caller, operation)?;
+    reach::check(state, caller, operation)?;
+    named.map_or(Ok(()), |name| migrations::check(state, name, operation))
 }
 
 /// Checks the rules that are particular to each operation.

@@ -3,11 +3,15 @@
 //! The services of a deployment share volumes and networks. Code in one of them can write a script
 //! that another runs, or call its proxy for Docker's socket. Host access therefore belongs to the
 //! entire deployment, and supplying code or data to any part of it needs that right.
+//!
+//! The check follows the effect, not the command: `jaco config set` names no deployment, but makes
+//! a revision of each one that uses the config.
 
 use std::collections::BTreeSet;
 
 use super::host::{missing_right, required_rights};
-use crate::access::{Caller, Rights};
+use crate::access::entry::EntryRequirement;
+use crate::access::{Caller, Rights, Role};
 use crate::cluster::command::Command;
 use crate::cluster::deployment::{Deployment, Revision};
 use crate::cluster::files;
@@ -20,17 +24,41 @@ use crate::id::DeploymentName;
 use crate::manifest::host_access::Granted;
 use crate::manifest::spec::FileKind;
 
-/// Checks an operation of a caller that may deploy `name`.
+/// Checks the caller's rights against each deployment that an operation changes.
 pub(super) fn check(
     state: &ClusterState,
     caller: &Caller,
-    name: &DeploymentName,
     operation: &Operation<'_>,
 ) -> Result<(), Error> {
-    let Some(deployment) = state.deployments.get(name) else {
-        return Ok(());
-    };
+    changed_deployments(state, &caller.rights, operation)
+        .iter()
+        .filter_map(|name| state.deployments.get(name))
+        .try_for_each(|deployment| check_deployment(state, caller, deployment, operation))
+}
 
+/// Returns the deployments that an operation changes. A missing role is left for `apply` to report.
+fn changed_deployments(
+    state: &ClusterState,
+    rights: &Rights,
+    operation: &Operation<'_>,
+) -> Vec<DeploymentName> {
+    match (operation, operation.need()) {
+        (Operation::Basic(Command::FileSet { kind, name, .. }), _) if rights.may_deploy_all() => {
+            files::users(state, *kind, name)
+        }
+        (_, EntryRequirement::Role(_, Some(name))) if rights.has(Role::Deploy, Some(name)) => {
+            vec![name.clone()]
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn check_deployment(
+    state: &ClusterState,
+    caller: &Caller,
+    deployment: &Deployment,
+    operation: &Operation<'_>,
+) -> Result<(), Error> {
     match operation {
         // These run only what is there already, or nothing.
         Operation::Basic(
@@ -40,7 +68,7 @@ pub(super) fn check(
         | Operation::SteerSource(..) => Ok(()),
         Operation::SteerUpdate(_, UpdateAction::Abort) => {
             check_host_access(state, &caller.rights, deployment)?;
-            check_withdrawn_secrets(caller, deployment)
+            check_withdrawn_files(caller, deployment)
         }
         _ => check_host_access(state, &caller.rights, deployment),
     }
@@ -77,8 +105,9 @@ fn check_host_access(
     Ok(())
 }
 
-/// Rejects a limited token's abort of an update in which another caller has removed a secret.
-fn check_withdrawn_secrets(caller: &Caller, deployment: &Deployment) -> Result<(), Error> {
+/// Rejects a limited token's abort of an update in which another caller has removed a secret or
+/// a config.
+fn check_withdrawn_files(caller: &Caller, deployment: &Deployment) -> Result<(), Error> {
     let targets = deployment.rollouts.values().map(|rollout| rollout.from);
     let Some(restored) = targets
         .max()
@@ -88,17 +117,19 @@ fn check_withdrawn_secrets(caller: &Caller, deployment: &Deployment) -> Result<(
         return Ok(());
     };
 
-    for secret in secrets(restored).difference(&secrets(deployment.revision())) {
+    for file in mounted(restored).difference(&mounted(deployment.revision())) {
         let newest_first = deployment.revisions.values().rev();
         let removal = newest_first
-            .take_while(|revision| !secrets(revision).contains(secret))
+            .take_while(|revision| !mounted(revision).contains(file))
             .last();
 
         if removal.is_some_and(|revision| revision.identity != caller.identity) {
+            let (kind, name) = *file;
             let message = format!(
-                "an abort would give \"{}\" the cluster secret \"{secret}\" back; granting it \
-                 requires a token for all deployments",
-                deployment.name
+                "an abort would give \"{}\" the cluster {} \"{name}\" back; granting it requires a \
+                 token for all deployments",
+                deployment.name,
+                files::kind_name(kind)
             );
             return Err(Error::new(ErrorCode::PermissionDenied, message)
                 .with("right", "deploy, all deployments"));
@@ -107,9 +138,6 @@ fn check_withdrawn_secrets(caller: &Caller, deployment: &Deployment) -> Result<(
     Ok(())
 }
 
-fn secrets(revision: &Revision) -> BTreeSet<&str> {
-    files::mounted(&revision.spec)
-        .filter(|(kind, _)| *kind == FileKind::Secret)
-        .map(|(_, name)| name)
-        .collect()
+fn mounted(revision: &Revision) -> BTreeSet<(FileKind, &str)> {
+    files::mounted(&revision.spec).collect()
 }
