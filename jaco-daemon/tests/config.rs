@@ -146,7 +146,8 @@ fn staging_is_used_for_lets_encrypt_only() {
 
 #[test]
 fn trusted_proxies_are_addresses_and_blocks() {
-    let text = "ingress: {trusted_proxies: [192.0.2.0/24, '2001:db8::1']}";
+    let text = "ingress: {trusted_proxies: [{from: 192.0.2.0/24, proxy: off}, \
+                {from: '2001:db8::1', proxy: off}]}";
     let trusted = parse(text, &environment()).unwrap().trusted_proxies;
     assert!(trusted.contains("192.0.2.7".parse().unwrap()));
     assert!(!trusted.contains("192.0.3.7".parse().unwrap()));
@@ -344,11 +345,10 @@ fn workload_and_isolation_settings_are_validated() {
 
 #[test]
 fn trusted_proxy_has_a_proxy_protocol_mode() {
-    let text = "ingress:\n  trusted_proxies:\n    - 192.0.2.1\n    \
+    let text = "ingress:\n  trusted_proxies:\n    \
                 - {from: 10.0.0.0/8, proxy: required}\n    - {from: 10.1.0.0/16, proxy: off}\n";
     let trusted = parse(text, &environment()).unwrap().trusted_proxies;
     let preamble = |address: &str| trusted.preamble(address.parse().unwrap());
-    assert_eq!(preamble("192.0.2.1"), Some(ProxyHeaderPolicy::Optional));
     assert_eq!(preamble("10.0.0.1"), Some(ProxyHeaderPolicy::Required));
     assert_eq!(preamble("10.1.0.1"), Some(ProxyHeaderPolicy::Off));
     for (entry, word) in [
@@ -356,6 +356,9 @@ fn trusted_proxy_has_a_proxy_protocol_mode() {
         ("{from: 10.0.0.0/8, port: 80}", "port"),
         ("{proxy: off}", "from"),
         ("{from: lb}", "lb"),
+        ("192.0.2.1", "proxy: required"),
+        ("{from: 192.0.2.1}", "proxy: required"),
+        ("{from: 192.0.2.1, proxy: optional}", "optional"),
     ] {
         let text = format!("ingress: {{trusted_proxies: [{entry}]}}");
         let report = parse(&text, &environment()).unwrap_err();
@@ -379,7 +382,7 @@ fn control_plane_allow_list_is_parsed() {
 
 #[test]
 fn containers_and_mesh_are_never_trusted_proxies() {
-    let text = "ingress: {trusted_proxies: [10.0.0.0/8]}";
+    let text = "ingress: {trusted_proxies: [{from: 10.0.0.0/8, proxy: off}]}";
     let trusted = parse(text, &environment()).unwrap().trusted_proxies;
     assert!(trusted.contains("10.1.2.3".parse().unwrap()));
     for inside in [
@@ -389,18 +392,5 @@ fn containers_and_mesh_are_never_trusted_proxies() {
         "::ffff:10.244.0.9",
     ] {
         assert!(!trusted.contains(inside.parse().unwrap()), "{inside}");
-    }
-}
-
-#[test]
-fn trusted_proxy_without_a_mode_is_detected() {
-    for (entry, is_optional) in [
-        ("192.0.2.1", true),
-        ("{from: 192.0.2.1, proxy: off}", false),
-    ] {
-        let text = format!("ingress: {{trusted_proxies: [{entry}]}}");
-        let trusted = parse(&text, &environment()).unwrap().trusted_proxies;
-
-        assert_eq!(trusted.has_optional_header(), is_optional, "{entry}");
     }
 }

@@ -1,7 +1,7 @@
 //! The PROXY protocol, versions 1 and 2: a header at the start of a connection that carries the
 //! client's address.
 //!
-//! The first bytes are peeked, not read, so that they remain available if there is no header.
+//! The first bytes are peeked, not read, so that those after the header remain available.
 
 use std::io;
 use std::net::SocketAddr;
@@ -54,17 +54,12 @@ pub(crate) fn beginning(bytes: &[u8]) -> ConnectionStart {
     }
 }
 
-/// Reads the header at the start of a connection, if there is one, and returns the client's
-/// address.
+/// Reads the header at the start of a connection, and returns the client's address.
 ///
 /// # Errors
 ///
-/// Fails if the connection is lost. Returns `InvalidData` if the header is malformed, or is
-/// required and missing.
-pub(crate) async fn take(
-    stream: &mut TcpStream,
-    is_required: bool,
-) -> io::Result<Option<SocketAddr>> {
+/// Fails if the connection is lost. Returns `InvalidData` if the header is malformed or missing.
+pub(crate) async fn take(stream: &mut TcpStream) -> io::Result<Option<SocketAddr>> {
     let mut peeked = [0; MAX_HEADER];
     loop {
         let ready = stream.ready(Interest::READABLE).await?;
@@ -83,7 +78,6 @@ pub(crate) async fn take(
                 stream.read_exact(&mut peeked[..length]).await?;
                 Ok(client)
             }
-            Ok(ConnectionStart::Payload | ConnectionStart::Incomplete) if !is_required => Ok(None),
             Ok(_) => Err(io::ErrorKind::InvalidData.into()),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
             Err(error) => Err(error),

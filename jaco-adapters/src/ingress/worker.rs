@@ -162,15 +162,10 @@ impl Worker {
             is_trusted: policy.is_some(),
         };
         match policy {
-            Some(policy @ (ProxyHeaderPolicy::Required | ProxyHeaderPolicy::Optional)) => {
-                let is_required = policy == ProxyHeaderPolicy::Required;
-                let worker = Rc::clone(self);
-                drop(spawn_local(worker.serve_balancer(
-                    kind,
-                    stream,
-                    peer,
-                    is_required,
-                )));
+            Some(ProxyHeaderPolicy::Required) => {
+                drop(spawn_local(
+                    Rc::clone(self).serve_balancer(kind, stream, peer),
+                ));
             }
             Some(ProxyHeaderPolicy::Off) | None if kind == ListenerKind::Https => {
                 let tls = Arc::clone(&self.tls);
@@ -182,16 +177,15 @@ impl Worker {
         }
     }
 
-    /// Serves a connection that may begin with a PROXY header.
+    /// Serves a connection that begins with a PROXY header.
     async fn serve_balancer(
         self: Rc<Self>,
         kind: ListenerKind,
         mut stream: LimitedStream<TcpStream>,
         balancer: ClientPeer,
-        is_required: bool,
     ) {
         let context = Rc::clone(&self.context);
-        let header = proxy_protocol::take(stream.get_mut(), is_required);
+        let header = proxy_protocol::take(stream.get_mut());
         let header = tokio::time::timeout(context.limits.header_read, header).await;
         let peer = match header.map_err(io::Error::from).flatten() {
             Ok(Some(client)) => ClientPeer {

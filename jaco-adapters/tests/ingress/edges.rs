@@ -12,11 +12,12 @@ use jaco_adapters::ingress::{IngressLimits, IngressSettings};
 use jaco_adapters::transport::any_issuer;
 use jaco_core::cluster::deployment::Maintenance;
 use jaco_core::node::ingress::Route;
-use jaco_core::node::ingress::trust::TrustedPeers;
+use jaco_core::node::ingress::trust::ProxyHeaderPolicy;
 use jaco_testkit::routes::policy;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
+use super::proxy_protocol::balancers;
 use super::rules::{blob, request, rig, with_policy};
 use super::support::{
     Authority, Rig, TlsClient, Upstream, Wire, get, ok, post, sealer, secure, speak,
@@ -181,7 +182,7 @@ fn port_of_the_host_is_kept() {
 fn real_ip_is_the_client_behind_a_trusted_balancer() {
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let rig = Rig::start(IngressSettings {
-        trusted: TrustedPeers::read(&["127.0.0.1".into()]).unwrap(),
+        trusted: balancers(&["127.0.0.1"], ProxyHeaderPolicy::Off),
         ..IngressSettings::new(any, any, Arc::new(sealer()))
     });
     let upstream = Upstream::text("ok");

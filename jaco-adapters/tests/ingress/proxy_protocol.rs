@@ -17,17 +17,33 @@ use super::support::{
 const V2: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\xc0\0\x02\x07\x0a\0\0\x01\x30\x39\0\x50";
 const V1: &[u8] = b"PROXY TCP4 192.0.2.7 10.0.0.1 12345 80\r\n";
 
-fn rig(trusted: &[&str], limits: IngressLimits) -> Rig {
-    let trusted: Vec<_> = trusted.iter().map(|text| (*text).into()).collect();
-    rig_of(&trusted, limits)
+pub(super) fn balancers(blocks: &[&str], proxy: ProxyHeaderPolicy) -> TrustedPeers {
+    let entry = |from: &&str| TrustedProxy {
+        from: (*from).to_owned(),
+        proxy: Some(proxy),
+    };
+    TrustedPeers::read(&Vec::from_iter(blocks.iter().map(entry))).unwrap()
 }
 
-fn rig_of(trusted: &[TrustedProxy], limits: IngressLimits) -> Rig {
+/// Starts an ingress behind balancers that send a PROXY header.
+fn rig(trusted: &[&str], limits: IngressLimits) -> Rig {
+    rig_of(balancers(trusted, ProxyHeaderPolicy::Required), limits)
+}
+
+/// Starts an ingress behind balancers that speak HTTP.
+fn http_rig(trusted: &[&str]) -> Rig {
+    rig_of(
+        balancers(trusted, ProxyHeaderPolicy::Off),
+        IngressLimits::default(),
+    )
+}
+
+fn rig_of(trusted: TrustedPeers, limits: IngressLimits) -> Rig {
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     Rig::start(IngressSettings {
         workers: 1,
         limits,
-        trusted: TrustedPeers::read(trusted).unwrap(),
+        trusted,
         ..IngressSettings::new(any, any, Arc::new(sealer()))
     })
 }
@@ -58,8 +74,6 @@ fn trusted_balancer_supplies_client_address() {
         // The balancer connects on its own behalf, for a health check.
         (local_v2, "127.0.0.1"),
         (b"PROXY UNKNOWN\r\n", "127.0.0.1"),
-        // The balancer sends no header.
-        (b"", "127.0.0.1"),
     ] {
         assert_eq!(forwarded_for(&rig, header, ""), address, "{header:?}");
     }
@@ -87,11 +101,12 @@ fn proxy_header_may_arrive_in_fragments() {
 #[test]
 fn forwarded_for_is_kept_only_from_trusted_balancer() {
     let before = "X-Forwarded-For: 1.2.3.4\r\nX-Forwarded-For: 5.6.7.8, 9.9.9.9\r\n";
-    let open = rig(&["127.0.0.1"], IngressLimits::default());
+    let open = http_rig(&["127.0.0.1"]);
     let chain = "1.2.3.4, 5.6.7.8, 9.9.9.9, 127.0.0.1";
     assert_eq!(forwarded_for(&open, b"", before), chain);
     // The client behind the balancer is not trusted.
-    assert_eq!(forwarded_for(&open, V1, before), "192.0.2.7");
+    let tcp = rig(&["127.0.0.1"], IngressLimits::default());
+    assert_eq!(forwarded_for(&tcp, V1, before), "192.0.2.7");
     let closed = rig(&["10.0.0.0/8"], IngressLimits::default());
     assert_eq!(forwarded_for(&closed, b"", before), "127.0.0.1");
 }
@@ -101,7 +116,7 @@ fn regression_tls_terminating_balancer_is_not_redirected() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
     let ask = |trusted: &[&str], proto: &str| {
-        let rig = rig(trusted, IngressLimits::default());
+        let rig = http_rig(trusted);
         rig.add("a.test", secure(&upstream));
         let served = Arc::new(authority.issue("a.test", 1));
         rig.change(|table| drop(table.certificates.insert(Domain::from("a.test"), served)));
@@ -151,11 +166,7 @@ fn proxy_headers_of_untrusted_peers_are_rejected() {
 fn proxy_protocol_mode_is_enforced() {
     let upstream = Upstream::text("one");
     let served = |proxy, header: &[u8]| {
-        let loopback = TrustedProxy {
-            proxy,
-            ..TrustedProxy::from("127.0.0.1")
-        };
-        let rig = rig_of(&[loopback], IngressLimits::default());
+        let rig = rig_of(balancers(&["127.0.0.1"], proxy), IngressLimits::default());
         rig.route("a.test", "", &[&upstream]);
         let mut client = rig.client();
         client.write(header).unwrap();
@@ -169,12 +180,7 @@ fn proxy_protocol_mode_is_enforced() {
     let by_itself = Some("1.2.3.4, 127.0.0.1".to_owned());
     let connect_after = Some("192.0.2.7".to_owned());
     for (proxy, with, without) in [
-        (ProxyHeaderPolicy::Required, connect_after.clone(), None),
-        (
-            ProxyHeaderPolicy::Optional,
-            connect_after,
-            by_itself.clone(),
-        ),
+        (ProxyHeaderPolicy::Required, connect_after, None),
         (ProxyHeaderPolicy::Off, None, by_itself),
     ] {
         assert_eq!(served(proxy, V1), with, "{proxy:?}");
@@ -196,7 +202,7 @@ fn member_address_is_never_trusted() {
         let requests = upstream.requests();
         requests.last().unwrap().header("x-forwarded-for").join("")
     };
-    assert_eq!(forwarded_for(b""), "1.2.3.4, 127.0.0.1");
+    assert_eq!(forwarded_for(b"PROXY UNKNOWN\r\n"), "1.2.3.4, 127.0.0.1");
     assert_eq!(forwarded_for(V1), "1.2.3.4, 192.0.2.7");
     // A member's containers share its address, even behind a balancer.
     let member: IpAddr = [192, 0, 2, 7].into();
@@ -235,7 +241,7 @@ fn proxy_header_precedes_tls_handshake() {
     let served = Arc::new(authority.issue("a.test", 1));
     rig.change(|table| drop(table.certificates.insert(Domain::from("a.test"), served)));
     let address = rig.ingress.https_address().unwrap();
-    for (header, expected) in [(V2, "192.0.2.7"), (&[], "127.0.0.1")] {
+    for (header, expected) in [(V2, "192.0.2.7"), (b"PROXY UNKNOWN\r\n", "127.0.0.1")] {
         let before = upstream.requests().len();
         let client = TlsClient::connect_after(address, "a.test", authority.client(&[]), header);
         let mut wire = client.unwrap().wire();

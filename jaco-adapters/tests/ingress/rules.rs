@@ -10,10 +10,11 @@ use jaco_core::cluster::deployment::Maintenance;
 use jaco_core::manifest::spec::Content;
 use jaco_core::node::ingress::Route;
 use jaco_core::node::ingress::route_rules::RoutePolicy;
-use jaco_core::node::ingress::trust::TrustedPeers;
+use jaco_core::node::ingress::trust::ProxyHeaderPolicy;
 use jaco_core::ports::IngressProxy;
 use jaco_testkit::routes::policy;
 
+use super::proxy_protocol::balancers;
 use super::support::{DEADLINE, Message, Rig, Upstream, addresses, post, route, sealer};
 
 const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\n";
@@ -64,13 +65,24 @@ fn forwarded_address_counts_only_from_trusted_proxies() {
 
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let balanced = Rig::start(IngressSettings {
-        trusted: TrustedPeers::read(&["127.0.0.1".into()]).unwrap(),
+        trusted: balancers(&["127.0.0.1"], ProxyHeaderPolicy::Off),
         ..IngressSettings::new(any, any, Arc::new(sealer()))
     });
     balanced.add("a.test", allowed());
     assert_eq!(status(&balanced, "203.0.113.5"), 200);
     assert_eq!(status(&balanced, "203.0.113.5, 198.51.100.1"), 403);
     assert_eq!(status(&balanced, "203.0.113.5, unknown"), 403);
+}
+
+#[test]
+fn unlisted_balancer_does_not_count_as_a_private_client() {
+    let rig = rig(&Upstream::text("inside"), policy("allow: [private]"));
+
+    assert_eq!(rig.ask(&request("")).status(), 200);
+    for name in ["X-Forwarded-For: ", "X-Real-IP: ", "Forwarded: for="] {
+        let forwarded = request(&format!("{name}203.0.113.5\r\n"));
+        assert_eq!(rig.ask(&forwarded).status(), 403, "{name}");
+    }
 }
 
 #[test]

@@ -109,13 +109,13 @@ fn tls_is_served_only_while_certificate_exists() {
     let rig = Rig::new();
     rig.add("a.test", secure(&upstream));
     assert_eq!(rig.ingress.https_address(), None);
-    // Plain HTTP is served while there is no usable certificate.
-    assert_eq!(rig.get("/").text(), "one");
+    // Without a usable certificate, no request reaches the service in clear text.
+    assert_eq!(rig.get("/").status(), 503);
     let mut broken = authority.issue("a.test", 1);
     broken.key_sealed = authority.issue("b.test", 1).key_sealed;
     show(&rig, "a.test", broken);
     assert_eq!(rig.ingress.https_address(), None);
-    assert_eq!(rig.get("/").text(), "one");
+    assert_eq!(rig.get("/").status(), 503);
     show(&rig, "a.test", authority.issue("a.test", 2));
     assert_eq!(ask(&rig, &authority, &get("a.test", "/")).text(), "one");
     assert_eq!(rig.get("/").status(), 308);
@@ -124,7 +124,7 @@ fn tls_is_served_only_while_certificate_exists() {
     until("TLS is no longer served", || {
         TcpStream::connect(address).is_err()
     });
-    assert_eq!(rig.get("/").text(), "one");
+    assert_eq!(rig.get("/").status(), 503);
 }
 
 #[test]

@@ -14,6 +14,7 @@ use super::read::schedule::schedule;
 use super::read::{
     Fields, View, boolean, choice, count, integer, list, located, map, non_empty, port, string,
 };
+use super::route_access;
 use super::route_keys;
 use super::route_rules::{OnDemand, RouteRules};
 use super::schedule::Schedule;
@@ -51,6 +52,10 @@ pub(crate) struct RouteEntry {
     pub(crate) response_timeout: Option<Duration>,
     pub(crate) aliases: Vec<Located<String>>,
     pub(crate) rules: RouteRules,
+    /// The value of `public`.
+    pub(crate) is_public: Option<bool>,
+    /// True if `rules` has an access rule of a route with a shorter path.
+    pub(crate) inherits: bool,
     /// The services that `rules` name.
     pub(crate) other_services: Vec<Located<String>>,
     /// The location of the entry itself.
@@ -134,6 +139,7 @@ pub(crate) fn jaco(view: View<'_>, contents: &dyn ContentSource) -> Option<Jaco>
         routes: fields.take_or_default("routes", |it| {
             let mut routes = list(|it| route(it, contents))(it.at_most(MAX_ROUTES)?)?;
             share_on_demand(&mut routes);
+            route_access::inherit(&mut routes);
             Some(routes)
         }),
         overrides: fields.take_or_default("services", services),
@@ -191,6 +197,7 @@ fn route(view: View<'_>, contents: &dyn ContentSource) -> Option<RouteEntry> {
     let response_timeout = fields.take("response_timeout", route_keys::timeout);
     let aliases = fields.take_or_default("aliases", |it| aliases(it, domain.as_deref()?));
     let rules = route_keys::rules(&mut fields, port.unwrap_or_default(), contents);
+    let is_public = fields.take("public", boolean);
     let other_services = other_services(&fields, &rules);
     fields.close_without_extensions();
     Some(RouteEntry {
@@ -203,6 +210,8 @@ fn route(view: View<'_>, contents: &dyn ContentSource) -> Option<RouteEntry> {
         response_timeout,
         aliases,
         rules,
+        is_public,
+        inherits: false,
         other_services,
         entry: located(|_| Some(()))(view)?,
     })

@@ -56,6 +56,7 @@ pub mod project_files;
 mod read;
 pub(crate) mod redact;
 pub mod resolve;
+pub(crate) mod route_access;
 mod route_keys;
 pub mod route_rules;
 pub mod schedule;

@@ -184,6 +184,14 @@ impl RouteRules {
         self.basic_auth.is_some() || self.forward_auth.is_some()
     }
 
+    /// Replaces the password and the login server by those of `other`.
+    pub(crate) fn take_login_of(&mut self, other: &Self) {
+        self.basic_auth.clone_from(&other.basic_auth);
+        self.forward_auth.clone_from(&other.forward_auth);
+        self.auth_client_headers
+            .clone_from(&other.auth_client_headers);
+    }
+
     /// Returns true if these rules reject a request that `other` may admit.
     pub(crate) fn is_stricter_than(&self, other: &Self) -> bool {
         let has_own_rate = self.rate_limit.is_some() && self.rate_limit != other.rate_limit;

@@ -486,6 +486,8 @@ pub struct DeployOptions {
     pub dry_run: bool,
     /// If true, image tags are resolved to digests again.
     pub pull: bool,
+    /// True if the files come from a revision or a backup, and not from the caller.
+    pub is_stored: bool,
 }
 
 /// A newly created cluster. Its token is shown only once.

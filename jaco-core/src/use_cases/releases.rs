@@ -503,6 +503,7 @@ impl EditedRelease {
         let options = DeployOptions {
             dry_run,
             pull: false,
+            is_stored: true,
         };
         plane.deploy(caller, self.bundle.clone(), options).await
     }

@@ -121,6 +121,9 @@ impl DeploymentCalls for LocalControlPlane {
         let seen = Arc::clone(&state);
         let arrange = move || {
             let notices = bind_layout::arrange(&seen, &mut bundle, &mut spec)?;
+            if options.is_stored {
+                precheck::keep_open_routes(&seen, &bundle, &mut spec);
+            }
             Ok((bundle, spec, notices))
         };
         let (mut bundle, mut spec, of_binds) = self.ports.compute.run(arrange).await?;

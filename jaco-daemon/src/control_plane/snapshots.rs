@@ -260,15 +260,19 @@ impl LocalControlPlane {
             }
         }
 
+        let options = DeployOptions {
+            is_stored: true,
+            ..DeployOptions::default()
+        };
         let dry_run = DeployOptions {
             dry_run: true,
-            pull: false,
+            ..options
         };
         self.deploy(&other, bundle.clone(), dry_run).await?;
 
         // The transfers come first, so that no container starts before its data is there.
         self.write(&other, Command::VolumeCopies(plan.step)).await?;
-        self.deploy(caller, bundle, DeployOptions::default())
+        self.deploy(caller, bundle, options)
             .await
             .map_err(Error::after_change)?;
         Ok(notices)

@@ -83,7 +83,6 @@ impl Reconciler for HeartbeatLoop {
             .problems(engine.is_some(), member.clock.now());
         problems.extend(self.host.problems.clone());
         problems.extend(self.engine.problem());
-        problems.extend(host::forgeable_addresses(&config.trusted_proxies));
 
         let network = self.network.borrow_and_update().clone();
         let report = NodeReport {

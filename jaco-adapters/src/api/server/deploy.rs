@@ -56,6 +56,7 @@ impl Deploy for Api {
         let options = DeployOptions {
             dry_run: request.dry_run,
             pull: request.pull,
+            is_stored: false,
         };
         let bundle = MANIFEST_PERMITS
             .run(move || decode_bundle(&request.bundle))

@@ -20,7 +20,7 @@ pub(super) enum ProxyError {
     NoUpstreamTls,
     /// The replica's response is malformed or too large.
     InvalidResponse,
-    /// The route has a login, but no certificate to protect it.
+    /// The route has TLS, but no certificate yet.
     NoCertificate,
     /// The replica did not begin to respond in time.
     Timeout,

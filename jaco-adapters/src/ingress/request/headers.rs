@@ -229,6 +229,13 @@ pub(super) fn lists(headers: &HeaderMap, name: HeaderName, token: &str) -> bool 
     lines.any(|line| has_token(line, token))
 }
 
+/// Returns true if a request has a header in which a proxy reports the address of its client.
+pub(super) fn names_client(headers: &HeaderMap) -> bool {
+    [X_FORWARDED_FOR, X_REAL_IP, hyper::header::FORWARDED]
+        .iter()
+        .any(|name| headers.contains_key(name))
+}
+
 /// Returns true if `X-Forwarded-Proto` shows that the original client used TLS.
 pub(super) fn is_forwarded_https(headers: &HeaderMap) -> bool {
     let schemes = headers.get(X_FORWARDED_PROTO);

@@ -160,6 +160,8 @@ async fn forward(
     if client.is_trusted {
         (address, origin) = reported_client(context, client, table, head);
         was_tls |= headers::is_forwarded_https(&head.headers);
+    } else if route.policy.is_some() && headers::names_client(&head.headers) {
+        address = trust::address_of_unlisted_proxy(client.ip);
     }
     if let Some(record) = &mut record {
         record.route = table.counts(route).cloned();

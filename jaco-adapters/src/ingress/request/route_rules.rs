@@ -34,7 +34,7 @@ pub(super) struct RoutedRequest<'a> {
     pub(super) context: &'a WorkerContext,
     pub(super) client: &'a ClientConnection,
     /// The address of the client, which may be behind trusted load balancers. `None` if they report
-    /// a malformed one.
+    /// a malformed one, or if the peer is a load balancer that is not trusted.
     pub(super) address: Option<IpAddr>,
     pub(super) head: &'a Parts,
     pub(super) upload: Option<&'a Upload>,
@@ -62,7 +62,7 @@ impl RoutedRequest<'_> {
     ) -> OwnResponse {
         let Some(policy) = &route.policy else {
             *rules = None;
-            return Ok(self.tls_redirect(table, route));
+            return self.require_tls(table, route);
         };
         let rules = rules.insert(Box::new(ResponseRules::new(
             policy,
@@ -96,12 +96,7 @@ impl RoutedRequest<'_> {
                 {
                     return Err(AMBIGUOUS_PATH);
                 }
-                RequestCheck::RedirectToTls => match self.tls_redirect(table, route) {
-                    None if route.tls && !self.was_tls && policy.rules.has_login() => {
-                        return Err(ProxyError::NoCertificate);
-                    }
-                    redirect => redirect,
-                },
+                RequestCheck::RedirectToTls => self.require_tls(table, route)?,
                 // A browser sends no credentials with a preflight.
                 RequestCheck::Password => {
                     match (self.preflight(policy), &policy.rules.basic_auth) {
@@ -167,19 +162,17 @@ impl RoutedRequest<'_> {
         Ok(())
     }
 
-    /// Returns a redirect to HTTPS if the route uses TLS and has a certificate, or may get one on
-    /// demand.
-    pub(super) fn tls_redirect(
-        &self,
-        table: &Table,
-        route: &Route,
-    ) -> Option<Response<ResponseBody>> {
-        let (host, port) = (self.host, self.context.https_port);
-        let is_due = route.tls
-            && !self.was_tls
-            && (table.certificate(host).is_some() || table.routes.is_on_demand(host));
+    /// Redirects a plain request to a route with TLS, or fails while the route has no certificate.
+    fn require_tls(&self, table: &Table, route: &Route) -> OwnResponse {
+        if !route.tls || self.was_tls {
+            return Ok(None);
+        }
+        if table.certificate(self.host).is_none() && !table.routes.is_on_demand(self.host) {
+            return Err(ProxyError::NoCertificate);
+        }
 
-        is_due.then(|| responses::redirect(target::with_tls(host, port, &self.head.uri)))
+        let location = target::with_tls(self.host, self.context.https_port, &self.head.uri);
+        Ok(Some(responses::redirect(location)))
     }
 
     /// Returns the first table in which the route no longer holds this request, or the newest one

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::env_files;
 use super::images::HexNames;
 use super::kept::{self, KeptSpecs};
-use super::{data, domains, host, images, shared_names, variables};
+use super::{data, domains, host, images, open_routes, shared_names, variables};
 use crate::access::{Rights, Role};
 use crate::cluster::command::Command;
 use crate::cluster::files;
@@ -189,7 +189,7 @@ fn check_limited(
     check_preview_logins(state, spec)
 }
 
-/// Checks the images and variables of an apply. The images of `spec` must have been pinned.
+/// Checks the routes, images and variables of an apply. The images of `spec` must have been pinned.
 ///
 /// # Errors
 ///
@@ -202,6 +202,7 @@ pub fn check_inputs(
     rights: &Rights,
 ) -> Result<(), Error> {
     env_files::check(state, bundle, spec)?;
+    open_routes::check(state, bundle, spec)?;
     images::check(state, bundle, spec, rights, HexNames::Refused)?;
     variables::check_apply(state, bundle, spec)
 }

@@ -11,6 +11,7 @@ mod host;
 mod images;
 mod kept;
 mod migrations;
+mod open_routes;
 mod reach;
 mod reserved;
 mod shared_names;
@@ -39,6 +40,7 @@ use crate::id::{DeploymentName, Identity, IdentityKind, NodeName, ServiceName};
 pub use deployments::{MAX_CLUSTER_PORTS, check_inputs, check_revision, may_publish_ports};
 pub(crate) use env_files::displaced_variables;
 pub(crate) use host::check_shared_network;
+pub use open_routes::keep_open_routes;
 
 /// Failed logins can fill at most one in this many entries of the audit log.
 const LOGIN_SHARE_DIVISOR: usize = 10;

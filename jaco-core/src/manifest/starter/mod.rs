@@ -149,6 +149,8 @@ pub(crate) fn write(
         routes = domain::guess(&services, domain);
     }
 
+    route::mark_public(&mut routes);
+
     let mut text = format!("# How JACO runs the compose file next to this one.\n{head}");
     if !routes.is_empty() {
         text += "routes:\n";

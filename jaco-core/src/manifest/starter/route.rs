@@ -1,5 +1,7 @@
 //! A route found by `jaco init`, and whether it is safe to publish.
 
+use std::collections::BTreeMap;
+
 use super::keys::{ProxySetting, RouteKeys};
 use super::service::StarterService;
 use super::text::{is_accepted, is_plain, one_line, scalar};
@@ -26,6 +28,8 @@ pub(super) struct StarterRoute<'a> {
     /// Set if the route is withheld, and certainly takes no requests from another in the proxy.
     pub(super) is_isolated: bool,
     pub(super) strip_path: bool,
+    /// Set if the route must not inherit the rules of another, which the proxy does not apply to it.
+    pub(super) is_public: bool,
     pub(super) keys: RouteKeys,
     pub(super) port: u16,
     /// Set if the proxy takes the port from the image, which `init` does not read.
@@ -61,6 +65,7 @@ impl<'a> StarterRoute<'a> {
             priority: 0,
             is_isolated: !is_valid && !host.is_empty(),
             strip_path: false,
+            is_public: false,
             keys: RouteKeys::default(),
             port,
             is_port_guessed: false,
@@ -131,6 +136,10 @@ impl<'a> StarterRoute<'a> {
         if !self.path.is_empty() {
             lines.push(format!("  path: {}", self.path));
             lines.extend((self.strip_path && !is_redirect).then(|| "  strip_path: true".into()));
+            lines.extend(
+                self.is_public
+                    .then(|| "  public: true # the proxy gives it only its own rules".into()),
+            );
         }
         lines.extend(self.keys.lines().iter().map(|line| format!("  {line}")));
         let mut indent = "  ";
@@ -139,5 +148,36 @@ impl<'a> StarterRoute<'a> {
             indent = "  # ";
         }
         lines.iter().flat_map(|line| [indent, line, "\n"]).collect()
+    }
+}
+
+/// Marks the routes that would otherwise need the rules of a guarded route of their domain.
+pub(super) fn mark_public(routes: &mut [StarterRoute<'_>]) {
+    let mut guarded: BTreeMap<Option<String>, Vec<StarterRoute<'_>>> = BTreeMap::new();
+    for route in routes
+        .iter()
+        .filter(|route| route.withheld.is_none() && route.keys.is_guarded())
+    {
+        guarded
+            .entry(route.domain.clone())
+            .or_default()
+            .push(route.clone());
+    }
+
+    for route in routes
+        .iter_mut()
+        .filter(|route| !route.keys.has("redirect"))
+    {
+        route.is_public = guarded
+            .get(&route.domain)
+            .into_iter()
+            .flatten()
+            .any(|other| {
+                let rest = route.path.strip_prefix(&other.path);
+                let is_reached = rest.is_some_and(|rest| rest.starts_with('/'))
+                    || route.strip_path && route.service == other.service;
+
+                is_reached && route.keys.missing_guard(&other.keys).is_some()
+            });
     }
 }

@@ -11,8 +11,6 @@ use crate::manifest::jaco::RouteEntry;
 use crate::manifest::route_rules::RouteRules;
 use crate::manifest::spec::NetworkMode;
 
-const NOT_INHERITED: &str = "a rule does not extend to longer paths";
-
 /// Checks that the services of `canary`, `forward_auth` and `on_demand` have an address on a
 /// cluster network. Unknown services are reported elsewhere.
 pub(super) fn check_other_services(
@@ -86,76 +84,40 @@ pub(super) fn check_prefix_redirects(routes: &[RouteEntry], findings: &Findings)
     }
 }
 
-/// Adds a notice for each route that reaches a protected path or service, and lacks its checks.
-pub(super) fn note_opened_paths(routes: &[RouteEntry], findings: &Findings) {
-    // The protected routes by domain and service, and then by path.
-    let mut protected: BTreeMap<(&str, &str), BTreeMap<&str, &RouteEntry>> = BTreeMap::new();
-    let mut by_path = BTreeMap::new();
+/// Rejects a route whose `strip_path` leads to the protected paths of another without their rules.
+pub(super) fn check_stripped_paths(routes: &[RouteEntry], findings: &Findings) {
+    if findings.is_for_bundle.get() {
+        return;
+    }
+
+    let mut protected: BTreeMap<(&str, &str, u16), Vec<&RouteEntry>> = BTreeMap::new();
     for route in routes.iter().filter(|route| route.rules.is_protected()) {
-        by_path.insert((&*route.domain, &*route.path), route);
         for service in services(route) {
-            let paths = protected.entry((&route.domain, service)).or_default();
-            paths.insert(&route.path, route);
+            let key = (&*route.domain, service, route.port);
+            protected.entry(key).or_default().push(route);
         }
     }
 
     for route in routes {
-        let mut guarded =
-            services(route).filter_map(|service| protected.get(&(&*route.domain, service)));
-        let of_service = guarded.find_map(|paths| opening(route, paths));
-        if let Some(message) = of_service.or_else(|| opened_path(route, &by_path)) {
-            findings.notice(route.entry.at, &route.entry.path, message);
+        if !route.strip_path || route.path.is_empty() || route.is_public == Some(true) {
+            continue;
+        }
+        let bypassed = services(route)
+            .filter_map(|service| protected.get(&(&*route.domain, service, route.port)))
+            .flatten()
+            .find_map(|other| Some((other, missing_check(&route.rules, &other.rules)?)));
+
+        if let Some((other, key)) = bypassed {
+            let message = format!(
+                "strip_path lets {domain}{} reach every path of its service without the {key} of \
+                 {domain}{}; repeat that rule here, or add `public: true`",
+                route.path,
+                other.path,
+                domain = route.domain,
+            );
+            findings.invalid(route.entry.at, &route.entry.path, message);
         }
     }
-}
-
-/// Describes how `route` opens a service that has the `protected` routes on the same domain.
-fn opening(route: &RouteEntry, protected: &BTreeMap<&str, &RouteEntry>) -> Option<String> {
-    let mut prefixes = route.path.rmatch_indices('/');
-    let outer = prefixes.find_map(|(end, _)| protected.get(&route.path[..end]));
-    let (other, reason) = match outer {
-        Some(outer) => (outer, NOT_INHERITED),
-        None if route.strip_path && !route.path.is_empty() => {
-            let mut others = protected.values().filter(|other| other.path != route.path);
-            let other = others.next().filter(|other| other.port == route.port)?;
-            (other, "strip_path lets it reach every path of the service")
-        }
-        None => return None,
-    };
-
-    describe_opening(route, other, reason)
-}
-
-/// Describes how `route` opens a path below one of the `protected` routes, whatever its service.
-fn opened_path(
-    route: &RouteEntry,
-    protected: &BTreeMap<(&str, &str), &RouteEntry>,
-) -> Option<String> {
-    let service = services(route).next()?;
-    let mut prefixes = route.path.rmatch_indices('/');
-    let outer = prefixes.find_map(|(end, _)| {
-        protected
-            .get(&(&*route.domain, &route.path[..end]))
-            .copied()
-    })?;
-
-    // The pages of the login server must be open.
-    let login = outer.rules.forward_auth.as_ref();
-    if login.is_some_and(|login| login.host == service) {
-        return None;
-    }
-    describe_opening(route, outer, NOT_INHERITED)
-}
-
-fn describe_opening(route: &RouteEntry, other: &RouteEntry, reason: &str) -> Option<String> {
-    let key = missing_check(&route.rules, &other.rules)?;
-    Some(format!(
-        "{domain}{} is served without the {key} of {domain}{}, because {reason}; repeat it unless \
-         this path is meant to be open",
-        route.path,
-        other.path,
-        domain = route.domain,
-    ))
 }
 
 fn services(route: &RouteEntry) -> impl Iterator<Item = &str> {

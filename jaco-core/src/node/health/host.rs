@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use crate::cluster::ClusterState;
 use crate::cluster::sources::SourceRecord;
 use crate::engine::Disk;
-use crate::node::ingress::trust::TrustedPeers;
 
 /// Minimum number of inotify instances. Each container that watches files uses one, as do many host
 /// programs.
@@ -124,16 +123,6 @@ pub fn missing_bridge_netfilter() -> (String, String) {
     let text = "the kernel module br_netfilter is not loaded, so a container that resolved a name \
                 once may lose its service in an update; run `modprobe br_netfilter`";
     ("bridge_netfilter".to_owned(), text.to_owned())
-}
-
-/// Returns the problem of a node that accepts a PROXY header without requiring it.
-pub fn forgeable_addresses(balancers: &TrustedPeers) -> Option<(String, String)> {
-    let text = "clients of a TCP load balancer can forge their address; set `proxy: required` or \
-                `proxy: off` for each entry of ingress.trusted_proxies";
-
-    balancers
-        .has_optional_header()
-        .then(|| ("proxy_header".to_owned(), text.to_owned()))
 }
 
 /// Returns the problem of a host that could not poll the git sources as the leader.

@@ -90,7 +90,7 @@ fn unusable(owner: &DeploymentSpec, route: &RouteSpec) -> Option<String> {
 
     Some(format!(
         "{domain}{path}, which forward_auth names, {reason}, so requests get 503; give that path \
-         a route to the login server, without protection"
+         a route to the login server, with `public: true` and without protection"
     ))
 }
 

@@ -7,41 +7,29 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use crate::cidr::Block;
+use crate::cidr::{self, Block};
 use crate::error::{Error, ErrorCode};
 
-/// An entry of `ingress.trusted_proxies`: an address or block, optionally with a PROXY header
-/// policy.
+/// An entry of `ingress.trusted_proxies`: an address or block with its PROXY header policy.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(remote = "Self", deny_unknown_fields)]
 pub struct TrustedProxy {
     /// An address, or a block like `10.0.0.0/8`.
     pub from: String,
-    /// The policy for PROXY headers on its connections.
+    /// The policy for its connections. [`TrustedPeers::read`] rejects `None`: a wrong guess in
+    /// either direction lets a client choose its own address.
     #[serde(default)]
-    pub proxy: ProxyHeaderPolicy,
+    pub proxy: Option<ProxyHeaderPolicy>,
 }
 
 /// The policy for PROXY protocol headers from a trusted load balancer.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProxyHeaderPolicy {
     /// Connections without a header are closed.
     Required,
-    /// A header is read if present.
-    #[default]
-    Optional,
     /// PROXY headers are not read, so sending one makes the request malformed.
     Off,
-}
-
-impl From<&str> for TrustedProxy {
-    fn from(from: &str) -> Self {
-        Self {
-            from: from.to_owned(),
-            proxy: ProxyHeaderPolicy::default(),
-        }
-    }
 }
 
 impl<'de> Deserialize<'de> for TrustedProxy {
@@ -51,11 +39,14 @@ impl<'de> Deserialize<'de> for TrustedProxy {
             type Value = TrustedProxy;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a block, or {from: <block>, proxy: required | optional | off}")
+                f.write_str("{from: <block>, proxy: required | off}")
             }
 
             fn visit_str<E>(self, text: &str) -> Result<TrustedProxy, E> {
-                Ok(text.into())
+                Ok(TrustedProxy {
+                    from: text.to_owned(),
+                    proxy: None,
+                })
             }
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<TrustedProxy, A::Error> {
@@ -79,17 +70,29 @@ impl TrustedPeers {
     ///
     /// # Errors
     ///
-    /// `config_invalid` for the first entry that is neither an address nor a block.
+    /// `config_invalid` for the first entry that is neither an address nor a block, or has no
+    /// policy.
     pub fn read(list: &[TrustedProxy]) -> Result<Self, Error> {
         let block = |(index, entry): (usize, &TrustedProxy)| -> Result<_, Error> {
             let text = &entry.from;
-            let block = Block::read(text).ok_or_else(|| {
+            let refusal = |problem: String| {
                 let key = format!("ingress.trusted_proxies[{index}]");
-                let message =
-                    format!("{key}: \"{text}\" is not an IP address or a block like 10.0.0.0/8");
-                Error::new(ErrorCode::ConfigInvalid, message).with("field", &key)
+                Error::new(ErrorCode::ConfigInvalid, format!("{key}: {problem}"))
+                    .with("field", &key)
+            };
+
+            let block = Block::read(text).ok_or_else(|| {
+                refusal(format!(
+                    "\"{text}\" is not an IP address or a block like 10.0.0.0/8"
+                ))
             })?;
-            Ok((block, entry.proxy))
+            let policy = entry.proxy.ok_or_else(|| {
+                refusal(format!(
+                    "write `{{from: \"{text}\", proxy: off}}` if this balancer speaks HTTP, or \
+                     `proxy: required` if it forwards TCP with a PROXY header"
+                ))
+            })?;
+            Ok((block, policy))
         };
         let blocks = list.iter().enumerate().map(block);
         Ok(Self {
@@ -118,13 +121,6 @@ impl TrustedPeers {
         smallest.map(|(_, preamble)| *preamble)
     }
 
-    /// Returns true if a peer may omit its PROXY header, so that its clients could send their own.
-    pub fn has_optional_header(&self) -> bool {
-        self.blocks
-            .iter()
-            .any(|(_, policy)| *policy == ProxyHeaderPolicy::Optional)
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         self.blocks.is_empty()
     }
@@ -133,6 +129,17 @@ impl TrustedPeers {
     pub fn contains(&self, address: IpAddr) -> bool {
         self.preamble(address).is_some()
     }
+}
+
+/// Returns the address of the client if an untrusted `peer` names another one in a header.
+///
+/// A private peer is then a load balancer that is not listed. Its address must not count, or
+/// `allow: [private]` would admit the entire Internet.
+pub fn address_of_unlisted_proxy(peer: IpAddr) -> Option<IpAddr> {
+    let peer = peer.to_canonical();
+    let is_private = cidr::private().any(|block| block.contains(peer));
+
+    (!is_private).then_some(peer)
 }
 
 /// Returns the address of the client behind a chain of proxies: the last one that is not trusted.

@@ -211,7 +211,7 @@ proptest! {
         differs in any::<u32>(),
     ) {
         let block = format!("{}/{length}", Ipv4Addr::from_bits(base));
-        let trusted = TrustedPeers::read(&[block.as_str().into()]).unwrap();
+        let trusted = TrustedPeers::read(&[balancer(&block)]).unwrap();
         let address = Ipv4Addr::from_bits(base ^ differs);
         let inside = length == 0 || differs >> (32 - length) == 0;
         prop_assert_eq!(trusted.contains(address.into()), inside);
@@ -264,10 +264,17 @@ fn grpc_is_detected_by_content_type() {
     }
 }
 
+fn balancer(from: &str) -> TrustedProxy {
+    TrustedProxy {
+        from: from.to_owned(),
+        proxy: Some(ProxyHeaderPolicy::Off),
+    }
+}
+
 #[test]
 fn invalid_trusted_proxy_is_rejected() {
     let read = |list: &[&str]| {
-        let list: Vec<TrustedProxy> = list.iter().map(|text| (*text).into()).collect();
+        let list: Vec<TrustedProxy> = list.iter().copied().map(balancer).collect();
         TrustedPeers::read(&list)
     };
     let trusted = read(&["192.0.2.1", "10.0.0.0/8", "2001:db8::/32"]).unwrap();
@@ -299,18 +306,18 @@ fn invalid_trusted_proxy_is_rejected() {
 #[test]
 fn most_specific_block_sets_proxy_header_policy() {
     let entry = |from: &str, proxy| TrustedProxy {
-        proxy,
-        ..from.into()
+        proxy: Some(proxy),
+        ..balancer(from)
     };
     let trusted = TrustedPeers::read(&[
-        entry("10.1.2.3", ProxyHeaderPolicy::Off),
+        entry("10.1.2.3", ProxyHeaderPolicy::Required),
         entry("10.0.0.0/8", ProxyHeaderPolicy::Required),
-        entry("10.1.0.0/16", ProxyHeaderPolicy::Optional),
+        entry("10.1.0.0/16", ProxyHeaderPolicy::Off),
     ]);
     let trusted = trusted.unwrap().without(&["10.244.0.0/16".to_owned()]);
     for (address, preamble) in [
-        ("10.1.2.3", Some(ProxyHeaderPolicy::Off)),
-        ("10.1.2.4", Some(ProxyHeaderPolicy::Optional)),
+        ("10.1.2.3", Some(ProxyHeaderPolicy::Required)),
+        ("10.1.2.4", Some(ProxyHeaderPolicy::Off)),
         ("10.2.0.1", Some(ProxyHeaderPolicy::Required)),
         ("10.244.0.1", None),
         ("11.0.0.1", None),

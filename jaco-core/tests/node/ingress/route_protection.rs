@@ -2,9 +2,11 @@
 
 use jaco_core::access::{Rights, Role};
 use jaco_core::cluster::Command;
-use jaco_core::cluster::precheck::check_revision;
+use jaco_core::cluster::precheck::{check_inputs, check_revision, keep_open_routes};
 use jaco_core::id::NodeName;
+use jaco_core::manifest::route_rules::RouteRules;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
+use jaco_core::manifest::{Bundle, parse};
 use jaco_core::node::ingress::redirect::PrefixedSite;
 use jaco_core::node::ingress::route_rules::is_forged_identity;
 use jaco_core::node::ingress::{htpasswd, login_servers, table};
@@ -165,38 +167,103 @@ fn other_spellings_cannot_avoid_a_limit() {
     }
 }
 
-#[test]
-fn longer_path_without_the_protection_gets_a_notice() {
-    let notices = |inner: &str| {
-        let routes = ["domain: a.test, WEB, basic_auth: users", inner];
-        let resolved = Project::default().resolve(&jaco(&routes), COMPOSE);
-        String::from_iter(resolved.notices.iter().map(ToString::to_string))
-    };
-
-    let opened = notices("domain: a.test, WEB, path: /api/v1");
-    assert!(
-        opened.contains("a.test/api/v1 is served without the basic_auth"),
-        "{opened}"
-    );
-    assert_eq!(
-        notices("domain: a.test, WEB, path: /api, basic_auth: others"),
-        ""
-    );
-
-    let other = notices("domain: a.test, service: auth, port: 80, path: /api");
-    assert!(other.contains("served without the basic_auth"), "{other}");
+/// Returns the rules of the last route.
+fn nested_rules(routes: &[&str]) -> RouteRules {
+    spec(routes).routes.pop().unwrap().rules
 }
 
 #[test]
-fn open_pages_of_the_login_server_get_no_notice() {
-    let routes = [
-        "domain: a.test, WEB, forward_auth: 'http://auth:80/'",
-        "domain: a.test, service: auth, port: 80, path: /oauth2",
-    ];
-    let resolved = Project::default().resolve(&jaco(&routes), COMPOSE);
+fn nested_route_inherits_access_rules() {
+    let parent = "domain: a.test, WEB, basic_auth: users, allow: private, deny: 10.9.0.0/16";
+    let between = "domain: a.test, path: /api, redirect: 'https://b.test'";
+    let below = |keys: &str| {
+        let route = format!("domain: a.test, service: auth, port: 80, path: /api/v1, {keys}");
+        nested_rules(&[parent, between, &route])
+    };
 
-    assert!(resolved.report.is_empty());
-    assert!(resolved.notices.is_empty(), "{:?}", resolved.notices);
+    assert!(below("response_timeout: 5m").admits_same_clients(&nested_rules(&[parent])));
+    assert!(!below("public: true").is_protected());
+
+    let own = below("basic_auth: others, allow: 192.0.2.1, deny: 10.8.0.1");
+    assert_eq!(own.basic_auth.unwrap().secret, "others");
+    assert_eq!((own.allow.len(), own.deny.len()), (1, 2));
+}
+
+#[test]
+fn inheritance_ends_at_a_public_route_and_at_a_segment() {
+    let parent = "domain: a.test, WEB, path: /app, basic_auth: users";
+    let public = "domain: a.test, WEB, path: /app/hooks, public: true";
+
+    for open in ["path: /app/hooks/github", "path: /apple"] {
+        let route = format!("domain: a.test, WEB, {open}");
+        assert!(
+            !nested_rules(&[parent, public, &route]).is_protected(),
+            "{open}"
+        );
+    }
+}
+
+#[test]
+fn pages_of_a_separate_login_server_stay_open() {
+    for (url, service, is_open) in [
+        ("http://auth:80/", "auth", true),
+        ("https://a.test/oauth2/auth", "auth", true),
+        ("http://web:80/check", "web", false),
+    ] {
+        let parent = format!("domain: a.test, WEB, forward_auth: '{url}'");
+        let pages = format!("domain: a.test, service: {service}, port: 80, path: /oauth2");
+
+        assert_eq!(
+            nested_rules(&[&parent, &pages]).has_login(),
+            !is_open,
+            "{url}"
+        );
+    }
+}
+
+#[test]
+fn stripped_path_cannot_bypass_a_protected_route() {
+    let admin = "domain: a.test, WEB, path: /admin, basic_auth: users";
+    let stripped = "domain: a.test, WEB, path: /v1, strip_path: true";
+
+    let refused = Project::default().refused(&jaco(&[admin, stripped]), COMPOSE);
+    assert!(refused.contains("public: true"), "{refused}");
+    spec(&[admin, &format!("{stripped}, public: true")]);
+}
+
+#[test]
+fn route_that_runs_open_is_closed_only_on_request() {
+    let files = |keys: &str| {
+        let hook = format!("domain: a.test, WEB, path: /hook, {keys}");
+        let bundle = Bundle {
+            jaco: jaco(&["domain: a.test, WEB, allow: private", &hook]),
+            compose: COMPOSE.to_owned(),
+            ..Bundle::default()
+        };
+        let spec = parse(&bundle).unwrap();
+        (bundle, spec)
+    };
+    let (bundle, mut spec) = files("");
+    let mut cluster = Cluster::of(1);
+    cluster.must(Command::Apply {
+        bundle: bundle.clone().into(),
+        spec: files("public: true").1.into(),
+        privileged: false,
+    });
+    let check = |bundle: &Bundle, spec: &DeploymentSpec| {
+        check_inputs(&cluster.state, bundle, spec, &Rights::every())
+    };
+
+    let error = check(&bundle, &spec).unwrap_err();
+    assert!(error.message.contains("public: true"), "{error}");
+    for keys in ["public: true", "public: false"] {
+        let (bundle, spec) = files(keys);
+        check(&bundle, &spec).unwrap();
+    }
+
+    keep_open_routes(&cluster.state, &bundle, &mut spec);
+    assert!(!spec.routes[1].rules.is_protected());
+    check(&bundle, &spec).unwrap();
 }
 
 #[test]

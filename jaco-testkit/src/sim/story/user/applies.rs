@@ -35,6 +35,7 @@ impl UserSession<'_> {
         let options = DeployOptions {
             dry_run: action == UserAction::ApplyDryRun,
             pull: action == UserAction::ApplyPull,
+            is_stored: false,
         };
         self.deploy(bundle, options).await
     }
@@ -58,8 +59,8 @@ impl UserSession<'_> {
             .deploy(
                 bundle,
                 DeployOptions {
-                    dry_run: false,
                     pull: true,
+                    ..DeployOptions::default()
                 },
             )
             .await?;
