@@ -4,6 +4,7 @@ use std::io::{IsTerminal, Write};
 
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
 use jaco_core::error::Error;
+use jaco_core::text::{is_display_control, without_controls};
 use serde::{Serialize, Serializer};
 
 use crate::args::{Format, Global};
@@ -54,9 +55,11 @@ impl Printer {
     ) -> Result<(), Failure> {
         match self.format {
             Format::Table | Format::Markdown => out(&plain(&table(value))),
-            Format::Json => out(&(serde_json::to_string_pretty(&PrintedDocument(value))
-                .map_err(Error::internal)?
-                + "\n")),
+            Format::Json => {
+                let json = serde_json::to_string_pretty(&PrintedDocument(value))
+                    .map_err(Error::internal)?;
+                out(&(escape_controls(&json) + "\n"))
+            }
             Format::Yaml => {
                 out(&serde_saphyr::to_string(&PrintedDocument(value)).map_err(Error::internal)?)
             }
@@ -71,9 +74,11 @@ impl Printer {
     ) -> Result<(), Failure> {
         match self.format {
             Format::Table | Format::Markdown => out(&plain(&line(value))),
-            Format::Json => out(&(serde_json::to_string(&PrintedDocument(value))
-                .map_err(Error::internal)?
-                + "\n")),
+            Format::Json => {
+                let json =
+                    serde_json::to_string(&PrintedDocument(value)).map_err(Error::internal)?;
+                out(&(escape_controls(&json) + "\n"))
+            }
             Format::Yaml => {
                 let yaml =
                     serde_saphyr::to_string(&PrintedDocument(value)).map_err(Error::internal)?;
@@ -218,8 +223,21 @@ fn layout(
 /// Removes control characters other than newline and tab. Text from a container, an image or a
 /// registry could otherwise manipulate the terminal.
 pub(crate) fn plain(text: &str) -> String {
-    let harmless = |c: &char| !c.is_control() || matches!(c, '\n' | '\t');
-    text.chars().filter(harmless).collect()
+    without_controls(text)
+}
+
+/// Escapes the control characters that JSON allows in a string, and a terminal would obey.
+fn escape_controls(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len() + 1);
+
+    for letter in json.chars() {
+        if letter != '\n' && is_display_control(letter) {
+            escaped += &format!("\\u{:04x}", u32::from(letter));
+        } else {
+            escaped.push(letter);
+        }
+    }
+    escaped
 }
 
 /// Formats a state in upper case for a table.
@@ -231,6 +249,15 @@ pub(crate) fn upper<T: Serialize>(state: &T) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn json_has_no_raw_control_characters() {
+        let text = "a\u{9b}31m\u{202e}é\n";
+        let json = escape_controls(&serde_json::to_string(text).unwrap());
+
+        assert_eq!(json, r#""a\u009b31m\u202eé\n""#);
+        assert_eq!(serde_json::from_str::<String>(&json).unwrap(), text);
+    }
 
     #[test]
     fn table_does_not_wrap_when_width_is_unknown() {

@@ -37,6 +37,7 @@ mod serde_text;
 pub mod shell;
 #[doc(hidden)]
 pub mod sources;
+pub mod text;
 pub mod time;
 pub mod trace;
 pub mod typed_time;

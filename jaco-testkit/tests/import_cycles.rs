@@ -24,7 +24,7 @@ const CRATES: [&str; 9] = [
 const LAYERS: [(&str, &str); 7] = [
     (
         "values",
-        "backoff cidr error hash id images::reference path_spellings random release secret \
+        "backoff cidr error hash id images::reference path_spellings random release secret text \
          serde_text shell time trace typed_time web_url codec::file_keys codec::names \
          codec::payload",
     ),

@@ -125,12 +125,22 @@ async fn tail(
     mut output: impl futures::Stream<Item = Result<LogOutput, Error>> + Unpin,
 ) -> Result<String, Error> {
     let mut kept = Vec::new();
+    let mut is_cut = false;
     while let Some(chunk) = output.next().await {
         kept.extend_from_slice(&chunk?.into_bytes());
         let excess = kept.len().saturating_sub(MAX_QUOTED_CHARS);
         kept.drain(..excess);
+        is_cut |= excess > 0;
     }
-    Ok(String::from_utf8_lossy(&kept).into_owned())
+
+    // The first word may be the rest of a secret, which redaction would not recognize.
+    let words = kept.iter().position(u8::is_ascii_whitespace);
+    let start = if is_cut {
+        words.unwrap_or(kept.len())
+    } else {
+        0
+    };
+    Ok(String::from_utf8_lossy(&kept[start..]).into_owned())
 }
 
 fn name(hook: &Hook) -> String {

@@ -90,6 +90,7 @@ pub(crate) mod restore_options;
 pub(crate) mod retention;
 pub mod rollout;
 pub(crate) mod running_migrations;
+mod secret_values;
 pub(crate) mod service_names;
 pub mod sources;
 pub mod state;

@@ -63,7 +63,5 @@ impl Identity {
 
 /// Returns true for a character with which a name could fake or hide the issuer after it.
 fn could_mislead(letter: char) -> bool {
-    let changes_direction = matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-
-    letter.is_control() || changes_direction || matches!(letter, '(' | ')')
+    crate::text::is_display_control(letter) || matches!(letter, '(' | ')')
 }

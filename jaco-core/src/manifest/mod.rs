@@ -83,7 +83,7 @@ pub use document::Document;
 pub use encoding::{TextError, decode_text, decode_text_lossy};
 pub use findings::Notice;
 pub use paths::is_same_path;
-pub use redact::{redact_message, redacted, unredacted};
+pub use redact::{SecretValues, redacted, unredacted};
 pub use resolve::{
     Build, Builds, ResolveRequest, Resolved, ServiceBuild, Source, builds, compose_files, resolve,
     service_builds, starter,

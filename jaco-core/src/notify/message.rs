@@ -8,6 +8,7 @@ use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{Incident, NotifiedState, ReceiverKind};
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
+use crate::text::without_controls;
 use crate::time::{Timestamp, format_duration};
 
 /// Maximum number of characters of the first incident in an email's subject.
@@ -115,20 +116,16 @@ fn body(
 ) -> String {
     let cluster = state.cluster.as_ref();
     let name = cluster.map_or("", |cluster| &cluster.name);
-    let (lines, more) = (text, text.lines().count().saturating_sub(1));
+    let lines = without_controls(text);
+    let more = lines.lines().count().saturating_sub(1);
     let text = match more {
-        0 => format!("Cluster {name}: {text}"),
-        _ => format!("Cluster {name}:\n{text}"),
+        0 => format!("Cluster {name}: {lines}"),
+        _ => format!("Cluster {name}:\n{lines}"),
     };
     match kind {
-        ReceiverKind::Slack => {
-            // Escape Slack's three control characters, as its documentation requires.
-            let text = text.replace('&', "&amp;");
-            let text = text.replace('<', "&lt;").replace('>', "&gt;");
-            json!({ "text": text }).to_string()
-        }
+        ReceiverKind::Slack => json!({ "text": without_markup(&text) }).to_string(),
         ReceiverKind::Email => {
-            let first = headline.lines().next().unwrap_or_default();
+            let first = without_controls(headline.lines().next().unwrap_or_default());
             let first: String = first.chars().take(MAX_SUBJECT).collect();
             let more = match more {
                 0 => String::new(),
@@ -148,6 +145,29 @@ fn body(
             serde_json::to_string(&message).expect("strings and numbers always serialize")
         }
     }
+}
+
+/// Keeps text from a commit or a container from becoming a mention or a disguised link in a chat.
+///
+/// Slack needs its three control characters escaped. Mattermost and Rocket.Chat also read Markdown
+/// and `@name`, and have no escape in common with Slack, so an invisible space breaks those up.
+fn without_markup(text: &str) -> String {
+    let mut escaped = String::new();
+    let mut previous = ' ';
+
+    for letter in text.chars() {
+        match letter {
+            '&' => escaped.push_str("&amp;"),
+            '<' => escaped.push_str("&lt;"),
+            '>' => escaped.push_str("&gt;"),
+            // `root@host` is no mention, and must stay usable in a command.
+            '@' if !previous.is_ascii_alphanumeric() => escaped.push_str("@\u{200b}"),
+            '(' if previous == ']' => escaped.push_str("\u{200b}("),
+            _ => escaped.push(letter),
+        }
+        previous = letter;
+    }
+    escaped
 }
 
 pub(super) fn line(incident: &Incident) -> String {
@@ -172,5 +192,31 @@ fn headline(incident: &Incident) -> String {
             let lasted = format_duration(at.since(incident.began_at));
             format!("RESOLVED after {lasted}: {problem}")
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chat_message_has_no_mention_link_or_control() {
+        let text = "@channel [a](https://b.test) <!here> \u{202e}root@host";
+        let state = ClusterState::default();
+
+        let sent = body(
+            &state,
+            ReceiverKind::Slack,
+            text,
+            text,
+            Vec::new(),
+            &[],
+            Timestamp(0),
+        );
+
+        for markup in ["@channel", "](", "<!", "\u{202e}"] {
+            assert!(!sent.contains(markup), "{sent}");
+        }
+        assert!(sent.contains("root@host"), "{sent}");
     }
 }

@@ -67,7 +67,7 @@ pub fn detail(
     } else {
         crate::manifest::redacted(bundle, contents)
     };
-    let [settings] = RedactedSettings::of([&**bundle], contents);
+    let settings = RedactedSettings::of(bundle);
     let jaco = if show_secrets || !settings.has_secrets() {
         bundle.jaco.clone()
     } else {

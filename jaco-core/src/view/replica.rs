@@ -18,7 +18,6 @@ use crate::cluster::stranded::{is_stranded, without_stranded};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName, SpecHash};
 use crate::images::PinnedImage;
-use crate::manifest::redact_message;
 use crate::manifest::spec::Placement;
 use crate::node::containers::gates;
 use crate::scheduler::placement::Rejection;
@@ -429,10 +428,12 @@ fn check_output(deployment: &Deployment, replica: &Replica) -> Option<String> {
         .failed_runs
         .iter()
         .rfind(|run| run.replica == replica.id && run.at >= replica.placed_at)?;
-    let revision = deployment.revisions.get(&run.revision)?;
 
-    // Redact first, since the rest of a secret that is cut would not be recognized.
-    let output = redact_message(&revision.bundle, &revision.spec, run.check_output()?);
+    // The node has redacted the output, unless it ran an earlier version. Redact before the cut,
+    // after which the rest of a value would not be recognized.
+    let output = deployment
+        .secret_values(&BTreeMap::new())
+        .mask(run.check_output()?);
     let excess = output.chars().count().saturating_sub(MAX_CHECK_OUTPUT);
     let end: String = output.chars().skip(excess).collect();
 

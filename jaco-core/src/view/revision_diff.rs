@@ -88,7 +88,7 @@ pub fn diff(
     let mut jaco = bundles.map(|bundle| Value::from(bundle.jaco.as_str()));
     let mut compose = bundles.map(unredacted);
     if !show_secrets {
-        let [old, mut new] = RedactedSettings::of(bundles, blobs);
+        let [old, mut new] = bundles.map(RedactedSettings::of);
         if old.has_secrets() || new.has_secrets() {
             mark_new_values(&mut new.shown, &old.plain, &new.plain);
             jaco = [old, new].map(|settings| settings.text().into());

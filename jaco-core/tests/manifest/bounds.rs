@@ -273,7 +273,6 @@ fn environment_values_are_redacted_everywhere() {
     let web = &shown["services"]["web"];
     assert_eq!(web["environment"]["DB_PASSWORD"], "[redacted]");
     assert_eq!(web["environment"]["DEBUG"], "[redacted]");
-    assert_eq!(web["command"][0], "serve");
     assert_eq!(web["command"][2], "[redacted]");
     assert_eq!(web["image"], "hunter2hunter2/web");
     let text = shown.to_string().replace("hunter2hunter2/web", "");

@@ -232,7 +232,7 @@ fn later_file_replaces_the_command_of_a_secret() {
 
 #[test]
 fn values_are_redacted_outside_the_environment() {
-    let compose = service("command: [serve, '--password=$C', '--key=$B']");
+    let compose = service("dns_search: [serve, 'a.$C', 'b.$B']");
     let bundle = printing("C=hunter2")
         .resolve(WITH_SOURCES, &compose)
         .bundle

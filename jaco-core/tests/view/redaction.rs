@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jaco_core::manifest::{Bundle, redacted};
-use jaco_core::node::containers::desired;
-use jaco_core::ports::RuntimeError;
 use jaco_core::view::deployment::detail;
 use jaco_core::view::revision_diff::{RevisionRange, diff};
 use jaco_testkit::builders::Cluster;
@@ -38,7 +36,7 @@ fn interpolated_values_of_files_are_redacted() {
             "services: {db: {image: db, command: [$C]}}",
         );
     let compose = "include: [db/compose.yaml]\nservices:\n  \
-                   web: {image: 'app:$TAG', command: [listen, $A], label_file: labels}\n  \
+                   web: {image: 'app:$TAG', hostname: listen, domainname: $A, label_file: labels}\n  \
                    tool: {image: tool, profiles: [tools], command: [$OFF]}";
     let bundle = project
         .resolve("deployment: shop\nenvironment: .env", compose)
@@ -48,25 +46,29 @@ fn interpolated_values_of_files_are_redacted() {
     let shown = redacted(&bundle, &BTreeMap::new());
     assert!(!shown.to_string().contains("hush"), "{shown}");
     assert_eq!(shown["services"]["web"]["image"], "app:release-7");
-    assert_eq!(shown["services"]["web"]["command"][0], "listen");
+    assert_eq!(shown["services"]["web"]["hostname"], "listen");
     assert!(!json!(bundle).to_string().contains("never-sent"));
 }
 
 #[test]
-fn credentials_are_redacted_without_a_record() {
+fn free_text_is_hidden_whatever_it_contains() {
     for web in [
-        json!({"command": ["redis-server", "--requirepass", "hush"]}),
-        json!({"command": "redis-server --requirepass 'hush-one'", "x-probe": "cli -a hush-one"}),
-        json!({"command": ["--api-key=hush"]}),
-        json!({"command": ["postgres://app:hush@db/shop"]}),
-        json!({"command": "curl -H 'Authorization: Bearer hush'"}),
-        json!({"build": {"args": {"NPM_TOKEN": "hush"}}}),
+        json!({"command": ["serve", "app:hush@tcp(db)/shop"]}),
+        json!({"entrypoint": "mongo --auth hush"}),
+        json!({"healthcheck": {"test": ["CMD", "ping", "hush"]}}),
+        json!({"post_start": [{"command": "login hush"}]}),
+        json!({"labels": {"users": "ada:hush", "image": "hush"}}),
+        json!({"deploy": {"labels": ["users=ada:hush"]}}),
+        json!({"logging": {"options": {"splunk-token": "hush"}}}),
+        json!({"build": {"args": {"NPM": "hush"}}}),
+        json!({"x-probe": "cli hush"}),
     ] {
         assert!(!shown(&web).to_string().contains("hush"), "{web}");
     }
 
-    let harmless = json!({"command": ["--no-password", "--token-file", "/key", "http://db:80/@a"]});
-    assert_eq!(shown(&harmless), harmless);
+    let web = shown(&json!({"labels": ["team=shop"], "healthcheck": {"interval": "5s"}}));
+    assert_eq!(web["labels"][0], "team=[redacted]");
+    assert_eq!(web["healthcheck"]["interval"], "5s");
 }
 
 #[test]
@@ -123,13 +125,38 @@ fn commands_and_anchors_repeat_no_secret() {
 fn error_of_the_engine_keeps_all_but_the_secrets() {
     let keys = r#"environment: {A: 'hush"one', B: 'one-hush'}"#;
     let cluster = shop::running("", &service(keys));
-    let replica = shop::only(&cluster, "web");
-    let wanted = &desired(&cluster.state, &replica.node)[&replica.id];
+    let secrets = cluster.state.deployments["shop"].secret_values(&BTreeMap::new());
 
-    let error = RuntimeError::Refused(r#"exec: "migrate hush\"one-hush": not found"#.to_owned());
     assert_eq!(
-        wanted.redact(error).to_string(),
+        secrets.mask(r#"exec: "migrate hush\"one-hush": not found"#),
         r#"exec: "migrate [redacted]": not found"#
+    );
+}
+
+#[test]
+fn message_has_no_line_of_a_variable_or_secret() {
+    let compose = r#"
+        services:
+          web:
+            image: web
+            environment: {KEY: "hush-first\nhush-second"}
+            command: [migrate, --verbose, --auth, hush-argument]
+            secrets: [key]
+        secrets: {key: {file: key.txt}}"#;
+    let secret = "hush-in-a-file\nhush-next-line\n";
+    let project = Project::default().file("key.txt", secret);
+    let mut cluster = Cluster::of(1);
+    cluster
+        .deploy(project.spec("deployment: shop", compose))
+        .unwrap();
+    let deployment = &cluster.state.deployments["shop"];
+
+    let hashes = deployment.secret_blobs().into_iter();
+    let secrets = deployment.secret_values(&hashes.map(|hash| (hash, secret.into())).collect());
+
+    assert_eq!(
+        secrets.mask("migrate --verbose: hush-second, hush-next-line, hush-argument"),
+        "migrate --verbose: [redacted], [redacted], [redacted]"
     );
 }
 
@@ -137,13 +164,13 @@ fn error_of_the_engine_keeps_all_but_the_secrets() {
 #[expect(clippy::disallowed_methods, reason = "the deadline needs a thread")]
 fn many_values_are_redacted_within_a_deadline() {
     let numbered = |text| Vec::from_iter((0..40_000).map(|number| format!("{text}{number:05}")));
-    let web = json!({"environment": numbered("A=hush"), "command": numbered("word-of-command")});
+    let web = json!({"environment": numbered("A=hush"), "dns_search": numbered("word-of-command")});
 
     // Searching each word for each value takes minutes.
     let (sender, receiver) = std::sync::mpsc::channel();
     std::thread::spawn(move || sender.send(shown(&web)));
     let web = receiver.recv_timeout(Duration::from_secs(20)).unwrap();
-    assert_eq!(web["command"][7], "word-of-command00007");
+    assert_eq!(web["dns_search"][7], "word-of-command00007");
 }
 
 proptest! {
@@ -153,8 +180,8 @@ proptest! {
         text in "[aé]{0,16}",
     ) {
         let environment = Vec::from_iter(values.iter().map(|value| format!("A={value}")));
-        let web = shown(&json!({"environment": environment, "command": text}));
+        let web = shown(&json!({"environment": environment, "hostname": text}));
 
-        prop_assert_eq!(web["command"] != text, values.iter().any(|value| text.contains(value)));
+        prop_assert_eq!(web["hostname"] != text, values.iter().any(|value| text.contains(value)));
     }
 }

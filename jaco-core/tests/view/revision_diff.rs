@@ -59,7 +59,7 @@ fn changed_secret_is_marked_but_not_shown() {
     let web = &compose.versions.as_ref().unwrap()[1]["services"]["web"];
     let (new, same) = ("[redacted] (new value)", "[redacted]");
     assert_eq!(web["environment"], json!({"PASSWORD": new, "USER": same}));
-    assert_eq!(web["command"], json!(["serve", new, same]));
+    assert_eq!(web["command"], json!([same, new, same]));
     assert!(key.path.ends_with("key.txt") && key.versions.is_none());
 }
 

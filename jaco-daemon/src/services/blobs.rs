@@ -9,12 +9,15 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jaco_core::cluster::ClusterState;
+use jaco_core::cluster::deployment::Deployment;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, Identity};
+use jaco_core::manifest::SecretValues;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::spec::{Content, DeploymentSpec};
 use jaco_core::node::containers::blobs::{StoredContent, is_safe, may_upload, named_by, plan};
+use jaco_core::ports::RuntimeError;
 use jaco_core::ports::node_api::Dial;
 use jaco_core::ports::{BlobStore, ConsensusError, DataDisk, NodeError, NodeStorage};
 use jaco_core::time::Timestamp;
@@ -146,6 +149,23 @@ impl BlobService {
             }
         }
         found
+    }
+
+    /// Returns the values that no message about a deployment may contain.
+    pub(crate) async fn secret_values(&self, deployment: &Deployment) -> SecretValues {
+        deployment.secret_values(&self.read(deployment.secret_blobs()).await)
+    }
+
+    /// Removes the secret values of a deployment from an error of the engine or of a hook.
+    pub(crate) async fn redact(
+        &self,
+        deployment: &Deployment,
+        mut error: RuntimeError,
+    ) -> RuntimeError {
+        if let RuntimeError::Refused(message) | RuntimeError::Denied(message) = &mut error {
+            *message = self.secret_values(deployment).await.mask(message);
+        }
+        error
     }
 
     /// Stores a blob on a majority of members and returns its hash.

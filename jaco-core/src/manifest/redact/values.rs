@@ -1,6 +1,9 @@
-//! A set of secret values, and the search for them in other text.
+//! The set of a deployment's secret values, and the search for them in other text.
 
 use std::collections::BTreeSet;
+
+use crate::manifest::bundle::Bundle;
+use crate::manifest::spec::{DeploymentSpec, Healthcheck};
 
 /// The placeholder for a redacted value.
 pub(crate) const REDACTED: &str = "[redacted]";
@@ -20,9 +23,10 @@ const PLAIN: [&str; 6] = [
     "enabled",
 ];
 
-/// The values to redact wherever they occur.
+/// The values to redact wherever they occur: variables, secrets, the lines of both, and the
+/// arguments of commands.
 #[derive(Default)]
-pub(super) struct SecretValues(BTreeSet<String>);
+pub struct SecretValues(BTreeSet<String>);
 
 /// The sorted starts of all values. None begins with another, so only the last start that sorts
 /// before a text can match it, and each position costs one binary search. An automaton would need
@@ -39,9 +43,61 @@ pub(crate) fn is_distinctive(value: &str) -> bool {
 }
 
 impl SecretValues {
-    pub(super) fn add(&mut self, value: &str) {
+    /// Adds a value, and each of its lines, since a program may print only one.
+    pub(crate) fn add(&mut self, value: &str) {
+        self.add_complete(value);
+        for line in value.lines() {
+            self.add_complete(line.trim());
+        }
+    }
+
+    pub(super) fn add_complete(&mut self, value: &str) {
         if is_distinctive(value) {
             self.0.insert(value.to_owned());
+        }
+    }
+
+    /// Adds all values of a revision except its secrets, which are blobs.
+    pub(crate) fn add_revision(&mut self, bundle: &Bundle, spec: &DeploymentSpec) {
+        for value in bundle.secret_values() {
+            self.add(&value);
+        }
+
+        for service in spec.services.values() {
+            let container = &service.container;
+            let steps = service.extras().pre_start;
+            let hooks = steps
+                .iter()
+                .map(|step| &step.process)
+                .chain(&container.post_start)
+                .chain(&container.pre_stop);
+
+            let of_hooks = hooks.clone().flat_map(|hook| hook.environment.values());
+            for value in container.environment.values().chain(of_hooks) {
+                self.add(value);
+            }
+
+            let commands = hooks
+                .map(|hook| &hook.command)
+                .chain(&container.entrypoint)
+                .chain(&container.command);
+            for command in commands {
+                self.add_arguments(command);
+            }
+            // A test begins with `CMD` or `CMD-SHELL`.
+            if let Some(Healthcheck::Test { test, .. }) = &container.healthcheck {
+                self.add_arguments(test.get(1..).unwrap_or_default());
+            }
+        }
+    }
+
+    /// Adds the words of a command. An error must still be able to name the program or an option.
+    fn add_arguments(&mut self, command: &[String]) {
+        for (index, word) in command.iter().enumerate() {
+            let is_name = (index == 0 || word.starts_with("--")) && !word.contains([' ', '=']);
+            if !is_name {
+                self.add_complete(word);
+            }
         }
     }
 
@@ -57,7 +113,7 @@ impl SecretValues {
     }
 
     /// Replaces each value in a message, and cuts a long message off.
-    pub(super) fn mask(&self, message: &str) -> String {
+    pub fn mask(&self, message: &str) -> String {
         let mut is_secret = vec![false; message.len().min(MAX_MESSAGE)];
 
         for value in &self.0 {

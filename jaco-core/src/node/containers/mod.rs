@@ -53,11 +53,10 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::without_stranded;
 use crate::cluster::written_binds;
 use crate::engine::{
-    ContainerNetwork, ContainerRequest, ContainerStatus, Endpoint, ObservedContainer, RuntimeError,
+    ContainerNetwork, ContainerRequest, ContainerStatus, Endpoint, ObservedContainer,
 };
 use crate::id::{ClusterId, DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::labels::without_reserved;
-use crate::manifest::redact_message;
 use crate::manifest::spec::{MountSource, NetworkMode, ServiceSpec, VolumeSpec};
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
@@ -89,17 +88,6 @@ impl DesiredReplica {
             .filter(|path| written_binds::was_data(&self.deployment, self.replica.revision, path))
             .map(|path| written_binds::data_volume_name(&self.deployment.name, path))
             .collect()
-    }
-
-    /// Removes the secrets of the replica's revision from the error of its start.
-    pub fn redact(&self, mut error: RuntimeError) -> RuntimeError {
-        if let RuntimeError::Refused(message) | RuntimeError::Denied(message) = &mut error
-            && let Some(revision) = self.deployment.revisions.get(&self.replica.revision)
-        {
-            *message = redact_message(&revision.bundle, &revision.spec, message);
-        }
-
-        error
     }
 
     /// Returns true for a hook that has had a container. It never gets a second one.

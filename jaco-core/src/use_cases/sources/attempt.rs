@@ -13,7 +13,7 @@ use crate::cluster::files::bind;
 use crate::cluster::sources::{SourceFailure, SourceRecord};
 use crate::cluster::{ClusterState, Command, precheck};
 use crate::error::{Error, ErrorCode};
-use crate::manifest::redact::{REDACTED, is_distinctive};
+use crate::manifest::SecretValues;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{Builds, Bundle, ServiceBuild};
 use crate::ports::ControlPlane;
@@ -216,17 +216,11 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
 
     /// Removes the values of the stored variables from a text.
     pub(super) fn redact(&self, text: &str) -> String {
-        let mut secrets: Vec<&str> = self
-            .values
-            .values()
-            .flat_map(|value| value.lines())
-            .collect();
-        secrets.retain(|secret| is_distinctive(secret));
-        secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-
-        secrets.iter().fold(text.to_owned(), |text, secret| {
-            text.replace(secret, REDACTED)
-        })
+        let mut secrets = SecretValues::default();
+        for value in self.values.values() {
+            secrets.add(value);
+        }
+        secrets.mask(text)
     }
 
     async fn resolve(&self) -> Result<ResolvedCommit, Error> {

@@ -9,38 +9,39 @@ use jaco_core::cluster::command::Observed;
 use jaco_core::cluster::failed_run::{KEPT_LINES, LastLine, last_lines};
 use jaco_core::id::ReplicaId;
 use jaco_core::node::containers::{DesiredReplica, report};
-use jaco_core::ports::ContainerLogs;
 use jaco_core::ports::container_logs::LogOptions;
 
-use crate::member::LocalMember;
+use super::tasks::ReplicaTasks;
 
 /// Maximum time to wait for a log, so that a slow engine does not delay the report.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Attaches the last log lines to the observations of containers that have just failed.
 pub(super) async fn add(
-    logs: &dyn ContainerLogs,
+    tasks: &ReplicaTasks,
     desired: &BTreeMap<ReplicaId, DesiredReplica>,
     changes: &mut [Observed],
 ) {
     let failed = changes
         .iter_mut()
         .filter(|seen| report::has_failed(desired, seen));
-    let reads = failed.map(async |seen| seen.last_lines = read(logs, &seen.replica).await);
+    let reads = failed.map(async |seen| seen.last_lines = read(tasks, &seen.replica).await);
     join_all(reads).await;
 }
 
 /// Reports the last lines of a container that never became healthy and is about to be removed.
-pub(super) async fn save(member: &LocalMember, logs: &dyn ContainerLogs, mut seen: Observed) {
-    seen.last_lines = read(logs, &seen.replica).await;
+pub(super) async fn save(tasks: &ReplicaTasks, mut seen: Observed) {
+    seen.last_lines = read(tasks, &seen.replica).await;
     if !seen.last_lines.is_empty() {
+        let member = &tasks.member;
         let node = member.name.clone();
         let observations = vec![seen];
         member.write(Command::Observe { node, observations }).await;
     }
 }
 
-async fn read(logs: &dyn ContainerLogs, replica: &ReplicaId) -> Vec<LastLine> {
+async fn read(tasks: &ReplicaTasks, replica: &ReplicaId) -> Vec<LastLine> {
+    let logs = &tasks.logs;
     let options = LogOptions {
         tail: Some(KEPT_LINES),
         ..LogOptions::default()
@@ -58,8 +59,15 @@ async fn read(logs: &dyn ContainerLogs, replica: &ReplicaId) -> Vec<LastLine> {
             });
         }
 
-        let output = logs.failed_check(replica).await?;
-        lines.extend(output.as_ref().map(LastLine::of_check));
+        // Unlike the log, this output appears in `jaco why`.
+        let state = tasks.member.state();
+        let mut owners = state.deployments.values();
+        if let Some(mut output) = logs.failed_check(replica).await?
+            && let Some(owner) = owners.find(|owner| owner.replicas.contains_key(replica))
+        {
+            output.text = tasks.blobs.secret_values(owner).await.mask(&output.text);
+            lines.push(LastLine::of_check(&output));
+        }
         Ok::<_, jaco_core::ports::RuntimeError>(())
     };
 

@@ -112,7 +112,7 @@ impl ReplicaTasks {
         unhealthy: Option<Observed>,
     ) {
         if let Some(seen) = unhealthy {
-            last_lines::save(&self.member, &*self.logs, seen).await;
+            last_lines::save(&self, seen).await;
         }
 
         tracing::info!(subsystem = "runtime", %replica, "removing container");
@@ -143,10 +143,10 @@ impl ReplicaTasks {
             None => Span::none(),
         };
         let started = self.try_start(&desired, &replica, existing.as_deref());
-        let outcome = started
-            .instrument(span)
-            .await
-            .map_err(|error| wanted.redact(error));
+        let outcome = match started.instrument(span).await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(self.blobs.redact(&wanted.deployment, error).await),
+        };
 
         let mut local = self.shared.local.lock();
         local.work.remove(&replica);
@@ -291,7 +291,8 @@ impl ReplicaTasks {
         // No deadline: the container may have to stop first.
         match without_deadline(self.runtime.restart(container, request)).await {
             Err(RuntimeError::Refused(error)) => {
-                let error = wanted.redact(RuntimeError::Refused(error));
+                let error = RuntimeError::Refused(error);
+                let error = self.blobs.redact(&wanted.deployment, error).await;
                 tracing::warn!(subsystem = "runtime", container, %error, "failed to restart");
                 return without_deadline(self.runtime.remove(container)).await;
             }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::id::DeploymentName;
-use jaco_core::manifest::redact_message;
 use jaco_core::node::health::intervals::LOCK_INTERVAL;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_exec::{
@@ -20,6 +19,9 @@ use crate::services::copy_error::CopyError;
 
 /// Number of bytes from the end of a failed command's error output that are reported.
 const LAST_BYTES: usize = 400;
+/// Number of bytes that are redacted before that cut, after which the rest of a secret would not
+/// be recognized.
+const READ_BYTES: usize = 2_000;
 /// Maximum time to wait for a killed command to end.
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -74,8 +76,9 @@ impl Copier {
             };
 
             let (code, errors) = ended?;
-            let errors = self.redact(owner, &String::from_utf8_lossy(&errors));
-            check_exit(key, code, &errors)?;
+            let errors = self.redact(owner, &String::from_utf8_lossy(&errors)).await;
+            let start = errors.ceil_char_boundary(errors.len().saturating_sub(LAST_BYTES));
+            check_exit(key, code, &errors[start..])?;
         }
         Ok(())
     }
@@ -127,33 +130,29 @@ impl Copier {
         check.image = self.images.find(&check.image).await?.unwrap_or(check.image);
 
         let ended = self.helpers.check(volume, &check).await;
-        self.redact_outcome(owner, ended)
+        self.redact_outcome(owner, ended).await
     }
 
     /// Removes the secrets of `owner` from the output or the error of a helper's command.
-    pub(super) fn redact_outcome(
+    pub(super) async fn redact_outcome(
         &self,
         owner: &DeploymentName,
         ended: Result<(i64, String), RuntimeError>,
     ) -> Result<(i64, String), RuntimeError> {
         match ended {
-            Ok((code, output)) => Ok((code, self.redact(owner, &output))),
+            Ok((code, output)) => Ok((code, self.redact(owner, &output).await)),
             Err(RuntimeError::Refused(reason)) => {
-                Err(RuntimeError::Refused(self.redact(owner, &reason)))
+                Err(RuntimeError::Refused(self.redact(owner, &reason).await))
             }
             Err(error) => Err(error),
         }
     }
 
-    fn redact(&self, owner: &DeploymentName, message: &str) -> String {
-        let state = self.member.state();
-
-        state
-            .deployments
-            .get(owner)
-            .map_or_else(String::new, |deployment| {
-                redact_message(&deployment.revision().bundle, deployment.spec(), message)
-            })
+    async fn redact(&self, owner: &DeploymentName, message: &str) -> String {
+        match self.member.state().deployments.get(owner) {
+            Some(deployment) => self.blobs.secret_values(deployment).await.mask(message),
+            None => String::new(),
+        }
     }
 
     async fn start_command(
@@ -182,7 +181,7 @@ async fn wait_for_exit(outputs: &mut dyn ExecOutputs) -> Result<(i64, Vec<u8>), 
             ExecOutput::Stdout(_) => {}
             ExecOutput::Stderr(bytes) => {
                 errors.extend(bytes);
-                errors.drain(..errors.len().saturating_sub(LAST_BYTES));
+                errors.drain(..errors.len().saturating_sub(READ_BYTES));
             }
             ExecOutput::Exit(code) => return Ok((code, errors)),
         }

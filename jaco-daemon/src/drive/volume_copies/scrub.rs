@@ -66,7 +66,7 @@ impl Copier {
                     let filled =
                         self.helpers
                             .derive_volume(&volume, &scrub, &input.engine_name, path);
-                    self.redact_outcome(&parent, filled.await)?
+                    self.redact_outcome(&parent, filled.await).await?
                 }
                 None => self.run_check(&parent, &volume, &scrub).await?,
             };
