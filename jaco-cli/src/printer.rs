@@ -1,6 +1,7 @@
 //! Command output. Data goes to standard output and everything else to standard error.
 
 use std::io::{IsTerminal, Write};
+use std::path::Path;
 
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
 use jaco_core::error::Error;
@@ -8,7 +9,7 @@ use jaco_core::text::{is_display_control, without_controls};
 use serde::{Serialize, Serializer};
 
 use crate::args::{Format, Global};
-use crate::exit::{Failure, unreachable_hint};
+use crate::exit::{self, Failure, unreachable_hint};
 use crate::go_output;
 
 /// Hint for when a command stops waiting for a rollout.
@@ -146,15 +147,19 @@ fn explain(error: &Error) {
     eprintln!("hint: {}", error.code.hint());
 }
 
-/// Writes to standard output. A broken pipe ends the command without an error.
+/// Writes text to standard output, like [`out_bytes`].
 pub(crate) fn out(text: &str) -> Result<(), Failure> {
+    out_bytes(text.as_bytes())
+}
+
+/// Writes to standard output. A broken pipe ends the command without an error.
+pub(crate) fn out_bytes(bytes: &[u8]) -> Result<(), Failure> {
     let mut stdout = std::io::stdout().lock();
-    let written = stdout
-        .write_all(text.as_bytes())
-        .and_then(|()| stdout.flush());
+    let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
+
     written.map_err(|error| match error.kind() {
         std::io::ErrorKind::BrokenPipe => Failure::Silent(0),
-        _ => Failure::Error(Error::internal(error)),
+        _ => exit::file("write", Path::new("standard output"), &error),
     })
 }
 

@@ -62,6 +62,39 @@ exec-has-the-settings:
     docker-init
     code 4
 
+exec-waits-for-slow-input:
+  compose:
+    services:
+      app: {}
+  steps: |
+    up
+    (sleep 3; echo late) | inside app cat
+  outcome: late
+
+lost-output-fails-the-command:
+  compose:
+    services:
+      app: {}
+  steps: |
+    up
+    fill() { "$@" seq 100000 >/dev/full; }
+    succeeds fill inside app
+  outcome: "no"
+
+copy-reaches-every-replica:
+  compose:
+    services:
+      app: {scale: 2}
+  steps: |
+    up
+    await_containers app 2
+    echo copied >file
+    copy file app:/tmp/file
+    for container in $(containers app); do docker exec "$container" cat /tmp/file; done
+  outcome: |
+    copied
+    copied
+
 logs-have-both-streams:
   compose:
     services:

@@ -16,6 +16,7 @@ project=$(basename "$PWD")
 #   scale <service> <count>
 #   inside <service> <command>...    runs a command in the service's container
 #   one_off <service> <command>...   runs a command in a new container
+#   copy <path> <service>:<path>
 #   logs <service>
 #   containers <service>             prints the IDs of the running containers
 if [ "$1" = compose ]; then
@@ -27,6 +28,7 @@ if [ "$1" = compose ]; then
     scale() { compose scale "$1=$2" >&2; }
     inside() { compose exec -T "$@"; }
     one_off() { compose run --rm -T "$@"; }
+    copy() { compose cp "$1" "$2" >&2; }
     logs() { compose logs --no-log-prefix "$1"; }
     state() { compose ps --all; }
     labels=(com.docker.compose.project com.docker.compose.service)
@@ -36,8 +38,9 @@ else
     down() { jaco delete "$project" --yes >&2; }
     restart() { jaco restart --in-place "$project/$1" >&2; }
     scale() { jaco scale "$project/$1=$2" >&2; }
-    inside() { jaco exec --stdin "$project/$1" -- "${@:2}"; }
-    one_off() { timeout 150 jaco run --stdin "$project/$1" -- "${@:2}"; }
+    inside() { jaco exec "$project/$1" -- "${@:2}"; }
+    one_off() { timeout 150 jaco run "$project/$1" -- "${@:2}"; }
+    copy() { jaco cp "$1" "$project/$2" >&2; }
     logs() { jaco logs "$project/$1"; }
     state() { jaco status "$project"; }
     labels=(jaco.deployment jaco.service)

@@ -160,7 +160,7 @@ pub fn shell(
     input: Option<&[u8]>,
 ) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_jaco"));
-    command.args(words).args(input.map(|_| "--stdin"));
+    command.args(words);
     command.args(["--", "sh", "-c", line]);
     command.envs(host.environment());
     command.stdin(Stdio::piped());

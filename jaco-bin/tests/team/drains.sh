@@ -30,6 +30,9 @@ service_that_fails_elsewhere_returns() {
     deploy_on_first_node host 8098 'network_mode: host'
     deploy_on_first_node port 8099 'ports: [{target: 8099, published: 8099, mode: host}]'
 
+    expect 4 'still runs replicas with data: host-web.*--move-volumes' jaco node drain node-1
+    jaco node undrain node-1
+
     expect 4 'is cancelled.*host runs again.*port runs again' jaco node drain node-1 --move-volumes
     prints host row 8098
     eventually prints port row 8099

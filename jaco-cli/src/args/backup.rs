@@ -103,15 +103,9 @@ pub(crate) struct BackupScheduleArgs {
     /// Directory where each node stores its backups, or s3://<bucket>/<folder> for a single copy in
     /// an S3-compatible store (default: show the schedule)
     pub(crate) destination: Option<String>,
-    /// Interval between backups, such as 12h or 7d
-    #[arg(
-        long,
-        value_name = "TIME",
-        default_value = "24h",
-        value_parser = seconds,
-        requires = "destination"
-    )]
-    pub(crate) every: u64,
+    /// Interval between backups, such as 12h or 7d (default: unchanged, or 24h)
+    #[arg(long, value_name = "TIME", value_parser = seconds, requires = "destination")]
+    pub(crate) every: Option<u64>,
     /// Cron expression in UTC to use instead of an interval, such as "30 3 * * *"
     #[arg(
         long,
@@ -120,14 +114,9 @@ pub(crate) struct BackupScheduleArgs {
         requires = "destination"
     )]
     pub(crate) cron: Option<String>,
-    /// Number of backups to keep on each node or in the store
-    #[arg(
-        long,
-        value_name = "NUMBER",
-        default_value_t = 7,
-        requires = "destination"
-    )]
-    pub(crate) keep: u32,
+    /// Number of backups to keep on each node or in the store (default: unchanged, or 7)
+    #[arg(long, value_name = "NUMBER", requires = "destination")]
+    pub(crate) keep: Option<u32>,
     #[command(flatten)]
     pub(crate) bucket: BucketArgs,
     #[command(subcommand)]

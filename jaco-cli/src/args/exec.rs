@@ -1,17 +1,14 @@
 //! Arguments of `jaco exec`, `jaco run`, `jaco cp` and `jaco forward`.
 
-use clap::Args;
+use clap::{Arg, Args};
 
 use super::values::{implied, ports, variable};
 
 #[derive(Debug, Args)]
-#[command(arg = implied("tty").short('t'))]
+#[command(args = [implied("tty").short('t'), implied_stdin()])]
 pub(crate) struct Exec {
     /// Replica ID, or <deployment>/<service> for one of its replicas
     pub(crate) target: String,
-    /// Forward standard input even if it is not a terminal
-    #[arg(short = 'i', visible_short_alias = 'T', long)]
-    pub(crate) stdin: bool,
     /// User to run the command as
     #[arg(short, long)]
     pub(crate) user: Option<String>,
@@ -24,16 +21,13 @@ pub(crate) struct Exec {
 }
 
 #[derive(Debug, Args)]
-#[command(args = [implied("tty").short('t'), implied("rm")])]
+#[command(args = [implied("tty").short('t'), implied_stdin(), implied("rm")])]
 pub(crate) struct RunArgs {
     /// <deployment>/<service>
     pub(crate) target: String,
     /// Start a run of a scheduled service now and return immediately
     #[arg(long, conflicts_with_all = ["stdin", "user", "command"])]
     pub(crate) now: bool,
-    /// Forward standard input even if it is not a terminal
-    #[arg(short = 'i', visible_short_alias = 'T', long)]
-    pub(crate) stdin: bool,
     /// User to run the command as
     #[arg(short, long)]
     pub(crate) user: Option<String>,
@@ -60,9 +54,14 @@ pub(crate) struct Forward {
 pub(crate) struct CopyArgs {
     /// Local path, or <deployment>/<service>:<path> or <replica>:<path>
     pub(crate) source: String,
-    /// Path on the other side; if it is a folder, the source is copied into it
+    /// Path on the other side; if it is a folder, the source is copied into it; a service stands for
+    /// all of its replicas
     pub(crate) destination: String,
     /// User to read or write the files as
     #[arg(short, long)]
     pub(crate) user: Option<String>,
+}
+
+fn implied_stdin() -> Arg {
+    implied("stdin").short('i').short_alias('T')
 }

@@ -21,6 +21,11 @@ use crate::connection::{client, with_retries};
 use crate::printer::{plain, row, table};
 use crate::{Context, Failure, go_output};
 
+/// The interval of a new schedule of state backups.
+const DEFAULT_INTERVAL_SECONDS: u64 = 24 * 3_600;
+/// The number of backups that a new schedule keeps.
+const DEFAULT_KEEP: u32 = 7;
+
 pub(crate) async fn run(context: &Context, args: args::BackupArgs) -> Result<(), Failure> {
     if args.output.is_some() && args.command.is_some() {
         let message = "--output cannot be combined with a subcommand";
@@ -139,17 +144,26 @@ async fn schedule(context: &Context, args: BackupScheduleArgs) -> Result<(), Fai
         return context.printer.document(&done, |_| line.to_owned());
     }
 
+    let consistent = context.global.consistent || args.destination.is_some();
+    let request = messages::ReadRequest { consistent };
+    let shown: ScheduledBackups = with_retries(|| client.backup_schedule(request)).await?;
     let Some(destination) = args.destination else {
-        let consistent = context.global.consistent;
-        let request = messages::ReadRequest { consistent };
-        let shown: ScheduledBackups = with_retries(|| client.backup_schedule(request)).await?;
         return context.printer.document(&shown, render);
     };
 
+    let current = shown.schedule.as_ref();
+    let (every, cron) = match current {
+        Some(row) if args.every.is_none() && args.cron.is_none() => {
+            (row.every_seconds, row.cron.clone())
+        }
+        _ => (args.every, args.cron),
+    };
+    let keep = args.keep.or(current.map(|row| row.keep));
+
     let request = messages::ScheduleBackupsRequest {
-        every_seconds: args.every,
-        cron: args.cron.unwrap_or_default(),
-        keep: args.keep,
+        every_seconds: every.unwrap_or(DEFAULT_INTERVAL_SECONDS),
+        cron: cron.unwrap_or_default(),
+        keep: keep.unwrap_or(DEFAULT_KEEP),
         ..store_request(context, destination, args.bucket)?
     };
     let done = with_retries(|| client.schedule_backups(request.clone())).await?;

@@ -9,13 +9,14 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::StreamExt;
 use jaco_client::messages;
+use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::ports::container_exec::{ExecInput, ExecInputs};
 use jaco_core::ports::container_runtime::Archive;
 use parking_lot::Mutex;
 use serde_json::json;
 
-use super::target;
+use super::{target, waiting};
 use crate::args::CopyArgs;
 use crate::connection::client;
 use crate::{Context, Failure, archive, exit};
@@ -58,12 +59,10 @@ const OVERWRITE: &str = r#"[ -f "$1" ] && cat <"$2" >"$1.old" || exit
 const PATHS_PER_COMMAND: usize = 200;
 
 pub(crate) async fn run(context: &Context, args: &CopyArgs) -> Result<(), Failure> {
-    let container = async |text: &str| {
-        Ok::<_, Failure>(CopyContainer {
-            context,
-            target: target::container(context, text).await?,
-            user: args.user.clone().unwrap_or_default(),
-        })
+    let container = |target: String| CopyContainer {
+        context,
+        target,
+        user: args.user.clone().unwrap_or_default(),
     };
 
     if args.source == "-" || args.destination == "-" {
@@ -74,12 +73,14 @@ pub(crate) async fn run(context: &Context, args: &CopyArgs) -> Result<(), Failur
 
     let copied = match (remote(&args.source), remote(&args.destination)) {
         (Some((target, path)), None) => {
-            container(target)
-                .await?
+            container(target::container(context, target).await?)
                 .download(path, Path::new(&args.destination))
                 .await
         }
-        (None, Some((target, path))) => container(target).await?.upload(&args.source, path).await,
+        (None, Some((target, path))) => {
+            let replicas = replicas(context, target).await?;
+            upload(replicas.into_iter().map(container), &args.source, path).await
+        }
         _ => Err(invalid(
             "exactly one path must be in a container, such as shop/web:/etc/hosts; start a local \
              path that has a colon with ./",
@@ -89,6 +90,50 @@ pub(crate) async fn run(context: &Context, args: &CopyArgs) -> Result<(), Failur
 
     let receipt = json!({"source": args.source, "destination": args.destination});
     context.printer.document(&receipt, |_| String::new())
+}
+
+/// Returns the replicas of a service that have a container, or else the target itself.
+async fn replicas(context: &Context, text: &str) -> Result<Vec<String>, Failure> {
+    let target = target::container(context, text).await?;
+    let Some((deployment, service)) = target.split_once('/') else {
+        return Ok(vec![target]);
+    };
+
+    let rows = waiting::read(context, deployment).await?.status.replicas;
+    let ids: Vec<String> = rows
+        .iter()
+        .filter(|row| row.service.as_str() == service && !row.one_off && !row.outgoing)
+        .filter(|row| row.container_id.is_some() && row.state != ReplicaState::Completed)
+        .map(|row| row.id.to_string())
+        .collect();
+
+    Ok(if ids.is_empty() { vec![target] } else { ids })
+}
+
+/// Copies a local file or folder into each container.
+async fn upload(
+    containers: impl Iterator<Item = CopyContainer<'_>>,
+    source: &str,
+    path: &str,
+) -> Result<(), Failure> {
+    let local = Path::new(source);
+    fs::symlink_metadata(local).map_err(|error| exit::file("read", local, &error))?;
+
+    // On a shared volume, the first copy could create the folder into which the next would go.
+    let mut destinations = Vec::new();
+    for container in containers {
+        let destination = container.destination(source, path).await?;
+        destinations.push((container, destination));
+    }
+
+    for (container, (folder, name)) in destinations {
+        if local.is_dir() {
+            container.merge_folder(source, &folder, name).await?;
+        } else {
+            container.replace_file(source, &folder, &name).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Splits `<target>:<path>`. A local path with a colon must start with `.` or be absolute.
@@ -173,10 +218,9 @@ impl CopyContainer<'_> {
         staging.unpack(name, &destination).map_err(failed)
     }
 
-    async fn upload(&self, source: &str, path: &str) -> Result<(), Failure> {
-        let local = PathBuf::from(source);
-        fs::symlink_metadata(&local).map_err(|error| exit::file("read", &local, &error))?;
-
+    /// Returns the folder in the container that gets `source`, and the name that it has there.
+    async fn destination(&self, source: &str, path: &str) -> Result<(String, PathBuf), Failure> {
+        let local = Path::new(source);
         let is_folder = self.test("-d", path).await?;
         let path = &if !is_folder && self.test("-L", path).await? {
             self.link_target(path).await?
@@ -194,11 +238,7 @@ impl CopyContainer<'_> {
             _ => (path.as_str(), PathBuf::new()),
         };
 
-        if local.is_dir() {
-            self.merge_folder(source, folder, name).await
-        } else {
-            self.replace_file(source, folder, &name).await
-        }
+        Ok((folder.to_owned(), name))
     }
 
     /// Uploads a file next to its destination and renames it, so that a failure keeps the old one.

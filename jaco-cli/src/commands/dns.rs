@@ -80,8 +80,9 @@ pub(super) async fn wait_for_withdrawal(context: &Context, hostname: &str) -> Re
     let node: NodeName = hostname.into();
     let began = Instant::now();
 
-    // The drain has succeeded even if the daemon is too old to list zones.
-    while let Ok(list) = with_retries(|| client.dns_zones(ReadRequest { consistent: true })).await {
+    loop {
+        let list = with_retries(|| client.dns_zones(ReadRequest { consistent: true })).await?;
+
         if !list.is_withdrawing(&node) || began.elapsed() >= WITHDRAWAL_TIMEOUT {
             for warning in list.drain_warnings(&node) {
                 context.printer.note(&format!("warning: {warning}"));
@@ -91,11 +92,10 @@ pub(super) async fn wait_for_withdrawal(context: &Context, hostname: &str) -> Re
                     "DNS records still lead to {node}; keep it running, and repeat this command"
                 )));
             }
-            break;
+            return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Ok(())
 }
 
 /// Waits for the leader's first attempt. `judge` returns `None` for an unrelated zone, and

@@ -1,6 +1,7 @@
 //! `jaco exec` and `jaco run`: run a command in a container, with or without a terminal.
 
 use std::io::{self, IsTerminal, Read, Write};
+use std::path::Path;
 
 use async_trait::async_trait;
 use crossterm::terminal;
@@ -8,12 +9,12 @@ use futures::StreamExt;
 use jaco_client::{messages, platform};
 use jaco_core::error::Error;
 use jaco_core::ports::container_exec::{ExecInput, ExecInputs, TerminalSize};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::target;
 use crate::args::{Exec, RunArgs};
 use crate::connection::{client, with_retries};
-use crate::{Context, Failure};
+use crate::{Context, Failure, exit, printer};
 
 /// Maximum number of bytes per read from standard input.
 const CHUNK_BYTES: usize = 32 << 10;
@@ -51,7 +52,7 @@ pub(crate) async fn exec(context: &Context, args: Exec) -> Result<(), Failure> {
         user: args.user.unwrap_or_default(),
         ..messages::ExecStart::default()
     };
-    attach(context, start, args.stdin).await
+    attach(context, start).await
 }
 
 pub(crate) async fn run(context: &Context, args: RunArgs) -> Result<(), Failure> {
@@ -67,7 +68,7 @@ pub(crate) async fn run(context: &Context, args: RunArgs) -> Result<(), Failure>
         one_off: true,
         ..messages::ExecStart::default()
     };
-    attach(context, start, args.stdin).await
+    attach(context, start).await
 }
 
 /// Runs the command through `env`, which works with nodes of every version.
@@ -95,13 +96,8 @@ async fn run_now(context: &Context, target: &str) -> Result<(), Failure> {
 }
 
 /// Starts a command, attaches to it and exits with its exit code.
-async fn attach(
-    context: &Context,
-    mut start: messages::ExecStart,
-    has_input: bool,
-) -> Result<(), Failure> {
-    let is_interactive = io::stdin().is_terminal();
-    let has_terminal = is_interactive && io::stdout().is_terminal();
+async fn attach(context: &Context, mut start: messages::ExecStart) -> Result<(), Failure> {
+    let has_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
     let (sender, inputs) = mpsc::channel(1);
     let size = has_terminal.then(size).flatten();
     start.terminal = size.map(|size| messages::TerminalSize {
@@ -115,9 +111,7 @@ async fn attach(
 
     // Read input only once the command is running. Earlier input may be a passphrase for `ssh`, or
     // Ctrl-C during a long pull.
-    if is_interactive || has_input {
-        read_input(sender.clone());
-    }
+    let mut read_error = read_input(sender.clone());
     if has_terminal {
         follow_size(sender)?;
     } else {
@@ -131,15 +125,9 @@ async fn attach(
         if let Some(code) = part.exit_code {
             drop(raw);
 
-            // Forwarding by default would consume the input of a loop or a script around `jaco`.
-            #[cfg(unix)]
-            if !is_interactive
-                && !has_input
-                && rustix::io::ioctl_fionread(io::stdin()).is_ok_and(|bytes| bytes > 0)
-            {
-                context
-                    .printer
-                    .note("notice: the command got no input; pass -i to forward standard input");
+            // The command has taken the failure for the end of its input.
+            if let Ok(error) = read_error.try_recv() {
+                return Err(exit::file("read", Path::new("standard input"), &error));
             }
 
             return match u8::try_from(code) {
@@ -149,34 +137,38 @@ async fn attach(
             };
         }
 
-        let written = if part.stderr {
-            write(&mut io::stderr(), &part.data)
+        if part.stderr {
+            // The output must be complete even if nothing reads the messages.
+            let _ = io::stderr().write_all(&part.data);
         } else {
-            write(&mut io::stdout(), &part.data)
-        };
-        written.map_err(|_| Failure::Silent(0))?;
+            printer::out_bytes(&part.data)?;
+        }
         next = output.next().await;
     }
 
     Err(Error::internal("the command finished without an exit code").into())
 }
 
-fn write(to: &mut impl Write, data: &[u8]) -> io::Result<()> {
-    to.write_all(data)?;
-    to.flush()
-}
+/// Reads standard input on a detached thread, because a blocking read cannot be cancelled. Returns
+/// the receiver of the error that ends the input early.
+fn read_input(sender: mpsc::Sender<ExecInput>) -> oneshot::Receiver<io::Error> {
+    let (failed, read_error) = oneshot::channel();
 
-/// Reads standard input on a detached thread, because a blocking read cannot be cancelled.
-fn read_input(sender: mpsc::Sender<ExecInput>) {
     std::thread::spawn(move || {
         let mut chunk = vec![0; CHUNK_BYTES];
-        while let Ok(count @ 1..) = io::stdin().read(&mut chunk) {
-            let data = chunk[..count].to_vec();
+        loop {
+            let data = match io::stdin().read(&mut chunk) {
+                Ok(0) => return,
+                Ok(count) => chunk[..count].to_vec(),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => return drop(failed.send(error)),
+            };
             if sender.blocking_send(ExecInput::Data(data)).is_err() {
                 return;
             }
         }
     });
+    read_error
 }
 
 fn follow_size(sender: mpsc::Sender<ExecInput>) -> Result<(), Failure> {

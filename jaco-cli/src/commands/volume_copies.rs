@@ -1,6 +1,7 @@
 //! The commands that show, begin and wait for copies and transfers of volumes.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::time::Duration;
 
 use jaco_client::messages;
@@ -22,6 +23,8 @@ use crate::{Context, Failure, archive};
 
 /// Interval between polls of work in progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Time after which a backup that has not finished leads to a check of the store.
+const FIRST_STORE_CHECK: Duration = Duration::from_secs(10);
 
 /// Converts an `--at` value to the text of a request.
 pub(super) fn time_argument(text: Option<&str>) -> Result<String, Failure> {
@@ -220,7 +223,10 @@ pub(super) async fn snapshot(context: &Context, args: CreateBackupArgs) -> Resul
     let keys = busy(&status, |row| {
         row.is_requested && is_named(row, &request.volume)
     });
-    let status = wait(context, status, &keys, is_done).await?;
+    let status = tokio::select! {
+        status = wait(context, status, &keys, is_done) => status?,
+        never = report_outages(context, &request.deployment) => match never {},
+    };
 
     report(context, &status, |row| match &row.backup {
         Some(backup) if !row.is_requested => format!(
@@ -231,6 +237,33 @@ pub(super) async fn snapshot(context: &Context, args: CreateBackupArgs) -> Resul
         ),
         _ => format!("Backing up {}", row.name()),
     })
+}
+
+/// Prints the cause while the store cannot be read. A node retries for minutes before it reports a
+/// failed backup.
+async fn report_outages(context: &Context, deployment: &str) -> Infallible {
+    let request = messages::SnapshotRequest {
+        deployment: deployment.to_owned(),
+        ..Default::default()
+    };
+    let list = async || {
+        let client = client(&context.global)?;
+        with_retries(|| client.snapshots(request.clone())).await
+    };
+
+    // A listing is costly, and a large backup takes hours.
+    let mut delay = FIRST_STORE_CHECK;
+    loop {
+        tokio::time::sleep(delay).await;
+        delay *= 2;
+
+        if let Err(Failure::Error(error)) = list().await
+            && error.code == ErrorCode::VolumeCopyFailed
+        {
+            let progress = format!("Waiting for the store: {}", error.message);
+            context.printer.note(&progress);
+        }
+    }
 }
 
 fn report(

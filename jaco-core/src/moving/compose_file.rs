@@ -108,10 +108,14 @@ fn remove_key(service: &mut Value, key: &str) {
     }
 }
 
-/// Pins the image that has written the data. The new host may have an older one under its tag.
+/// Pins the image that has written the data, or has it built again. The new host may have an older
+/// one under its tag.
 fn set_image(service: &mut Value, settings: &ServiceSpec, digest: Option<&Digest>) {
     let image = &settings.container.image;
 
+    if service.get("build").is_some() {
+        service["pull_policy"] = json!("build");
+    }
     if image == ASSUMED_IMAGE {
         remove_key(service, "image");
     } else if let Some(Digest::Index(digest)) = digest

@@ -6,11 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::cluster::InventoryRow;
 use super::replica::ReplicaRow;
 use super::status::StatusReport;
 use super::verdict::{ChangeState, ConditionKind, DeploymentCondition};
 use super::volume::{VolumeList, VolumeRow};
 use super::volume_copies::CopyRow;
+use crate::cluster::deployment::ReplicaState;
 use crate::id::DeploymentName;
 
 /// The progress of moving all volumes off a node.
@@ -147,6 +149,30 @@ pub fn displaced<'a>(
         .map(|verdict| &verdict.deployment)
         .filter(|name| was_well(name) && left.iter().any(|row| row.deployment == **name))
         .collect()
+}
+
+/// Describes the replicas whose data keeps them running on a draining node, with the remedy.
+/// Previews and runs that have ended do not count.
+pub fn describe_staying(row: &InventoryRow, report: &StatusReport) -> Option<String> {
+    let node = &row.node.hostname;
+    let staying = &row.node.drain.as_ref()?.staying;
+
+    let ids: Vec<&str> = report
+        .status
+        .replicas
+        .iter()
+        .filter(|replica| staying.contains(&replica.id) && !replica.deployment.is_preview())
+        .filter(|replica| !replica.one_off || replica.state == ReplicaState::Running)
+        .map(|replica| replica.id.as_str())
+        .collect();
+
+    (!ids.is_empty()).then(|| {
+        format!(
+            "{node} still runs replicas with data: {}; move them with `jaco node drain {node} \
+             --move-volumes`, stop their services, or end the drain with `jaco node undrain {node}`",
+            ids.join(", ")
+        )
+    })
 }
 
 /// Returns the condition of a published port that a deployment cannot open.

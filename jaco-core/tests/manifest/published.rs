@@ -279,6 +279,25 @@ fn byte_order_mark_names_the_encoding() {
 }
 
 #[test]
+fn backslashes_of_a_command_are_read_as_by_compose() {
+    let keys = r#"command: echo "a\nb\.c" \t 'd\n'"#;
+    let web = Project::default().web(JACO, &service(keys));
+    assert_eq!(
+        web.container.command.unwrap(),
+        ["echo", "a\nb.c", "\t", r"d\n"]
+    );
+
+    let stored = jaco_core::manifest::Bundle {
+        jaco: JACO.to_owned(),
+        compose: service(keys),
+        ..Default::default()
+    };
+    let spec = jaco_core::manifest::parse(&stored).unwrap();
+    let command = spec.services["web"].container.command.clone();
+    assert_eq!(command.unwrap(), ["echo", r"a\nb\.c", "t", r"d\n"]);
+}
+
+#[test]
 fn env_file_accepts_cr_line_endings() {
     let project = Project::default().file("a.env", "A=1\rB=2\r");
     let web = project.web(JACO, &service("env_file: a.env"));

@@ -5,7 +5,9 @@ use std::time::Duration;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::node::containers::report::{LocalReportInputs, changes};
 use jaco_core::node::containers::{desired, diff};
+use jaco_core::ports::container_runtime::{ContainerStatus, ObservedContainer};
 use jaco_core::view::commits::history;
 use jaco_core::view::rollout::{report, unstoppable_steps};
 use jaco_core::view::status::WaitOutcome;
@@ -214,6 +216,46 @@ fn failed_verify_rolls_back() {
     end_hook(&mut cluster, Failed);
     assert_eq!(serving(&cluster, "web"), ["app:1"]);
     assert!(hooks(&cluster).is_empty());
+}
+
+#[test]
+fn verify_that_hangs_is_rolled_back_by_default() {
+    for (limit, image) in [("", "app:1"), (", hook_timeout: 1h", "app:2")] {
+        let settings = format!("services: [{{name: web, verify: ./smoke.sh{limit}}}]");
+        let compose = "services: {web: {image: 'app:TAG'}}";
+        let mut cluster = deployed(&settings, compose);
+        update(&mut cluster, &settings, compose, 2);
+
+        let [hook] = hooks(&cluster).try_into().unwrap();
+        let container = ObservedContainer {
+            id: "verify".to_owned(),
+            replica: hook.id.clone(),
+            spec_hash: hook.spec_hash.to_string(),
+            generation: hook.generation,
+            status: ContainerStatus::Running,
+            health: None,
+            started_at: Some(cluster.now),
+            finished_at: None,
+            exit_code: 0,
+            oom_killed: false,
+            error: String::new(),
+        };
+        let local = LocalReportInputs {
+            containers: [(hook.id.clone(), container)].into(),
+            ..LocalReportInputs::default()
+        };
+
+        cluster.now = cluster.now + Duration::from_secs(120);
+        let mut desired = desired(&cluster.state, &hook.node);
+        desired.retain(|id, _| *id == hook.id);
+        cluster.must(Command::Observe {
+            node: hook.node.clone(),
+            observations: changes(&desired, &local, cluster.now),
+        });
+        run(&mut cluster);
+
+        assert_eq!(serving(&cluster, "web"), [image]);
+    }
 }
 
 #[test]

@@ -183,7 +183,7 @@ impl Volume for Api {
         let archive = self.control_plane.read_volume(&caller, &wanted, options);
         let archive = archive.await.map_err(refuse)?;
         let chunk = |data| proto::VolumePiece { volume: None, data };
-        Ok(self.stream_archive(caller, archive, ErrorCode::DockerError, chunk))
+        Ok(self.stream_archive(caller, archive, ErrorCode::VolumeCopyFailed, chunk))
     }
 
     async fn restore(

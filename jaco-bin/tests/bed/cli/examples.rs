@@ -124,7 +124,8 @@ fn relative_binds_need_only_jaco_init() {
     jaco(&["apply", "jaco.yaml", "--wait"]);
     assert_eq!(starts(), 2);
     for node in bed.hosts() {
-        jaco(&["node", "drain", &node.name()]);
+        // The drain of the node with the database fails.
+        let _ = host.jaco_text(&["node", "drain", &node.name()]);
         jaco(&["node", "undrain", &node.name()]);
     }
     jaco(&["restart", "wordpress-like/db"]);

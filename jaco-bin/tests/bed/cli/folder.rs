@@ -82,7 +82,15 @@ node-1$ test ! -e shop/jaco.yaml
 node-1$ ! jaco rm web
   is a service
 node-1$ echo piped | jaco exec web cat
-  pass -i
+  piped
+node-1$ ! jaco exec web cat </
+  read standard input
+node-1$ ! jaco exec web seq 100000 >/dev/full
+  write standard output
+node-1$ ! false | jaco secret set key
+  got no value
+node-1$ ! yes | jaco secret set key
+  at most 1048576 bytes
 node-1$ echo piped | jaco exec -T web cat
   piped
 

@@ -112,6 +112,18 @@ fn keeps_scheduled_backups(bed: &Bed, directory: &str) {
     assert!(status.contains("last backup "), "{status}");
     let refused = refusal(host, &["backup", "schedule", "/proc/backups"]);
     assert_eq!(refused["code"], "validation_failed", "{refused}");
+
+    // A new interval must not reset the number of backups to keep.
+    let kept = host.jaco_json(&["backup", "schedule"]).unwrap()["schedule"].take();
+    let directory = kept["destination"].as_str().unwrap();
+    host.jaco_text(&["backup", "schedule", directory, "--every", "12h"])
+        .unwrap();
+    let changed = host
+        .jaco_json(&["backup", "schedule", "--consistent"])
+        .unwrap();
+    assert_eq!(changed["schedule"]["keep"], 1);
+    assert_eq!(changed["schedule"]["every_seconds"], 12 * 3_600);
+
     host.jaco_text(&["backup", "schedule", "remove"]).unwrap();
 }
 

@@ -6,7 +6,7 @@ use jaco_client::messages;
 use jaco_core::cluster::node::NodeStatus;
 use jaco_core::scheduler::drain::DRAIN_TIMEOUT;
 use jaco_core::view::cluster::{InventoryRow, NodeInventory};
-use jaco_core::view::evacuation::displaced;
+use jaco_core::view::evacuation::{describe_staying, displaced};
 use jaco_core::view::receipt::NodeDraining;
 use jaco_core::view::status::StatusReport;
 
@@ -32,7 +32,7 @@ pub(super) async fn run(
     }
     if waits {
         wait(context, &hostname, &before).await?;
-        dns::wait_for_withdrawal(context, &hostname).await?;
+        require_empty(context, &hostname).await?;
     }
 
     let message = if waits {
@@ -99,8 +99,19 @@ pub(super) async fn status(
         .map(|row| row.node.status))
 }
 
-/// Waits until the node is empty, and its replicas run elsewhere. `before` is the status of the
-/// cluster from before the drain.
+/// Fails while a service needs the node, so that success means that the host can be switched off.
+async fn require_empty(context: &Context, hostname: &str) -> Result<(), Failure> {
+    let node = find_node(context, hostname).await?;
+    let report = waiting::read(context, "").await?;
+
+    match node.and_then(|row| describe_staying(&row, &report)) {
+        Some(reason) => Err(Failure::NotConverged(reason)),
+        None => Ok(()),
+    }
+}
+
+/// Waits until the movable replicas run elsewhere, and managed DNS records omit the node. `before`
+/// is the status of the cluster from before the drain.
 pub(super) async fn wait(
     context: &Context,
     hostname: &str,
@@ -123,7 +134,8 @@ pub(super) async fn wait(
             other => other,
         })?;
     }
-    Ok(())
+
+    dns::wait_for_withdrawal(context, hostname).await
 }
 
 /// Waits until all movable replicas and floating addresses have left the node.
@@ -142,10 +154,6 @@ async fn wait_until_empty(context: &Context, hostname: &str) -> Result<(), Failu
         if drain.remaining.is_empty() && !row.handing_over {
             for address in &row.floating_addresses {
                 let note = format!("{address} stays on {hostname}: no other node can serve it");
-                context.printer.note(&note);
-            }
-            for replica in &drain.staying {
-                let note = format!("{replica} is pinned to its data");
                 context.printer.note(&note);
             }
             return Ok(());

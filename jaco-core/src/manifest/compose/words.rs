@@ -1,14 +1,36 @@
-//! Decodes commands: a list of words, or a string that is split as a shell would.
+//! Decodes commands: a list of words, or a string that is split into words.
+//!
+//! docker compose reads backslashes unlike a shell. The client therefore resolves a compose file's
+//! string with a backslash to a list, and the strings of stored bundles keep their meaning.
 
 use crate::manifest::read::{View, list, string};
 use crate::manifest::size::Size;
 use crate::manifest::yaml::Value;
 
+/// The meaning of a backslash outside single quotes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Backslashes {
+    /// It quotes the next character. In double quotes, it is literal before most characters.
+    Shell,
+    /// It quotes the next character, except that `\n` is a newline and `\t` a tab.
+    Compose,
+}
+
+impl Backslashes {
+    fn unescape(self, character: char) -> char {
+        match (self, character) {
+            (Self::Compose, 'n') => '\n',
+            (Self::Compose, 't') => '\t',
+            _ => character,
+        }
+    }
+}
+
 /// Decodes `command`, `entrypoint` or the command of a hook.
 pub(crate) fn command(view: View<'_>) -> Option<Vec<String>> {
     match &view.node.value {
         Value::Scalar(_) => {
-            let words = split(&string(view)?)
+            let words = split(&string(view)?, Backslashes::Shell)
                 .or_else(|| view.invalid(format!("{} has an unclosed quote", view.name())))?;
             view.findings
                 .charge_budget(Size::items(words.len()), view.at())?;
@@ -19,7 +41,7 @@ pub(crate) fn command(view: View<'_>) -> Option<Vec<String>> {
 }
 
 /// Splits at whitespace outside quotes. Returns `None` for an unclosed quote or trailing backslash.
-fn split(text: &str) -> Option<Vec<String>> {
+pub(crate) fn split(text: &str, backslashes: Backslashes) -> Option<Vec<String>> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut characters = text.chars();
@@ -40,15 +62,20 @@ fn split(text: &str) -> Option<Vec<String>> {
                 loop {
                     match characters.next()? {
                         '"' => break,
-                        '\\' => match characters.next()? {
-                            escaped @ ('"' | '\\' | '$' | '`') => word.push(escaped),
-                            other => word.extend(['\\', other]),
-                        },
+                        '\\' => {
+                            let next = characters.next()?;
+                            if backslashes == Backslashes::Shell && !"\"\\$`".contains(next) {
+                                word.push('\\');
+                            }
+                            word.push(backslashes.unescape(next));
+                        }
                         inner => word.push(inner),
                     }
                 }
             }
-            '\\' => word.get_or_insert_default().push(characters.next()?),
+            '\\' => word
+                .get_or_insert_default()
+                .push(backslashes.unescape(characters.next()?)),
             other => word.get_or_insert_default().push(other),
         }
     }
@@ -58,7 +85,11 @@ fn split(text: &str) -> Option<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
-    use super::split;
+    use super::Backslashes;
+
+    fn split(text: &str) -> Option<Vec<String>> {
+        super::split(text, Backslashes::Shell)
+    }
 
     #[test]
     fn words_are_split_like_a_shell() {

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use crate::manifest::compose::words::{Backslashes, split};
 use crate::manifest::findings::Findings;
 use crate::manifest::merge::volume_target;
 use crate::manifest::read::Path;
+use crate::manifest::size::Size;
 use crate::manifest::yaml::{Value, YamlEntry, YamlNode, to_value};
 
-/// Keeps one mount per target, and rewrites `container:<name>` references to `service:<name>`.
+/// Keeps one mount per target, rewrites `container:<name>` references to `service:<name>`, and
+/// resolves the backslashes of commands.
 pub(super) fn normalize(document: &mut YamlNode, findings: &Findings) {
     let containers = document.section("services").iter().filter_map(|entry| {
         let name = entry.value.get("container_name")?.as_text()?;
@@ -27,6 +30,32 @@ pub(super) fn normalize(document: &mut YamlNode, findings: &Findings) {
         if let Some(Value::Sequence(volumes)) = value.get_mut("volumes").map(|it| &mut it.value) {
             let service = Path::Key(&services, key);
             keep_last_mounts(volumes, &Path::Key(&service, "volumes"), findings);
+        }
+
+        resolve_backslashes(value, findings);
+        for key in ["pre_start", "post_start", "pre_stop"] {
+            if let Some(Value::Sequence(hooks)) = value.get_mut(key).map(|node| &mut node.value) {
+                for hook in hooks {
+                    resolve_backslashes(hook, findings);
+                }
+            }
+        }
+    }
+}
+
+/// Splits a command as docker compose does, if a shell would get other words.
+fn resolve_backslashes(container: &mut YamlNode, findings: &Findings) {
+    for key in ["command", "entrypoint"] {
+        if let Some(node) = container.get_mut(key)
+            && let Some(text) = node.as_text().filter(|text| text.contains('\\'))
+            && let Some(words) = split(text, Backslashes::Compose)
+            && split(text, Backslashes::Shell).as_ref() != Some(&words)
+            && findings
+                .charge_budget(Size::items(words.len()), node.at)
+                .is_some()
+        {
+            let items = words.into_iter().map(|word| YamlNode::text(word, node.at));
+            node.value = Value::Sequence(items.collect());
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::cluster::command::Observed;
 use crate::cluster::deployment::{
     AWAITED_VOLUME, Cause, Observation, Phase, Replacement, Replica, ReplicaState,
 };
+use crate::cluster::one_off::HookKind;
 use crate::codec::messages::HOST_RESTARTED;
 use crate::engine::{ContainerStatus, ObservedContainer, PullProgress, RuntimeError};
 use crate::error::ErrorCode;
@@ -21,6 +22,9 @@ use crate::time::Timestamp;
 
 /// The number of consecutive starts without Docker's response that count as one failure.
 const MAX_UNANSWERED_STARTS: u32 = 3;
+
+/// The time for which `verify` may run by default. A version that hangs serves until then.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The operation that the node is currently performing for a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -299,7 +303,12 @@ fn observe(
                 return Some(exited_unobserved(seen));
             }
         }
-        return Some(seen);
+        let is_overdue = verify_deadline(wanted, container).is_some_and(|at| at <= now);
+        return Some(if is_overdue {
+            timed_out(seen, now)
+        } else {
+            seen
+        });
     }
     if wanted.has_used_its_attempt() {
         let cause = Cause::plain("its container was removed, so its outcome is unknown");
@@ -322,6 +331,30 @@ fn observe(
         None => gated(wanted),
     };
     Some(plain(replica, ReplicaState::Pending, cause, now))
+}
+
+/// Returns the time at which a running `verify` has failed, unless `hook_timeout` sets that. The
+/// node reports this like any other failure, so that the log needs no rule for it.
+fn verify_deadline(wanted: &DesiredReplica, container: &ObservedContainer) -> Option<Timestamp> {
+    let is_limited = wanted.replica.service.hook_kind() == Some(HookKind::Verify)
+        && container.status == ContainerStatus::Running
+        && wanted.deployment.hook_deadline(&wanted.replica).is_none();
+
+    Some(container.started_at.filter(|_| is_limited)? + VERIFY_TIMEOUT)
+}
+
+fn timed_out(seen: Observation, now: Timestamp) -> Observation {
+    let message = format!(
+        "it did not end within {} s; `hook_timeout` in jaco.yaml sets another limit",
+        VERIFY_TIMEOUT.as_secs()
+    );
+
+    Observation {
+        state: ReplicaState::Failed,
+        since: Some(now),
+        cause: Some(Cause::plain(&message)),
+        ..seen
+    }
 }
 
 /// Returns true for a service that may be long-running even though exit code 0 completes it.
@@ -469,7 +502,11 @@ pub fn next_check(
     let silent = |wanted: &DesiredReplica| !wanted.replica.observed.silent_ports().is_empty();
     let silent = desired.values().any(silent);
     let ask_again = silent.then_some(readiness::SILENT_PORT_PROBE_INTERVAL);
-    let due = retry.into_iter().chain(ask_again);
+    let checks = desired.values().filter_map(|wanted| {
+        let deadline = verify_deadline(wanted, local.containers.get(&wanted.replica.id)?)?;
+        (deadline > now).then(|| deadline.since(now))
+    });
+    let due = retry.into_iter().chain(ask_again).chain(checks);
     due.fold(RESYNC_INTERVAL, Duration::min)
 }
 
