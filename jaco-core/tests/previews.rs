@@ -31,8 +31,9 @@ const HOUR: Duration = Duration::from_secs(3_600);
 const POLICY: &str = "previews: {domain: '{name}.preview.test', ttl: 2h, max: 2}\n";
 const TWO_DOMAINS: &str = "routes:\n- {domain: shop.test, service: db, port: 80}\n\
     - {domain: api.shop.test, service: db, port: 80, cors: {origins: ['https://shop.test']}}\n";
-const WITH_DATA: &str =
-    "backup: '0 3 * * *'\npreviews: {domain: '{name}.preview.test', data: {db: {scrub: wipe}}}\n";
+const WITH_DATA: &str = "backup: '0 3 * * *'\npreviews: {domain: '{name}.preview.test', \
+    data: {db: {scrub: wipe, scrub_from: /copy}}}\n";
+const SCRUB: &str = "wipe, scrub_from: /copy";
 
 fn limited_to(entry: &str) -> Rights {
     Rights {
@@ -532,33 +533,42 @@ fn late_build_does_not_open_a_closed_preview() {
 
 #[test]
 fn only_the_parent_chooses_scrub_from() {
-    let separate = WITH_DATA.replace("wipe", "wipe, scrub_from: /copy/");
+    let (mut cluster, node) = with_store(WITH_DATA, COMPOSE);
+    back_up(&mut cluster, &node);
+    let branch = WITH_DATA.replace("/copy", "/other");
+    cluster.must(command(&cluster, "pr-1", &branch, COMPOSE).unwrap());
 
-    for (parent, branch, expected) in [
-        (separate.as_str(), WITH_DATA, Some("/copy")),
-        (WITH_DATA, separate.as_str(), None),
-    ] {
-        let (mut cluster, node) = with_store(parent, COMPOSE);
-        back_up(&mut cluster, &node);
-        cluster.must(command(&cluster, "pr-1", branch, COMPOSE).unwrap());
+    let (_, transfer) = transfer(&cluster).unwrap();
+    let (volume, _) = scrubs(&cluster.state, &transfer).unwrap().remove(0);
+    assert_eq!(scrub_sources(&cluster.state, &transfer)[&volume], "/copy");
+}
 
-        let (_, transfer) = transfer(&cluster).unwrap();
-        let (volume, _) = scrubs(&cluster.state, &transfer).unwrap().remove(0);
-        let paths = scrub_sources(&cluster.state, &transfer);
-        assert_eq!(paths.get(&volume).map(String::as_str), expected);
-    }
+#[test]
+fn stored_scrub_without_scrub_from_fills_no_preview() {
+    let (mut cluster, node) = with_store(WITH_DATA, COMPOSE);
+    back_up(&mut cluster, &node);
+    let stored = Bundle {
+        jaco: format!("{JACO}{}", WITH_DATA.replace(SCRUB, "wipe")),
+        compose: COMPOSE.to_owned(),
+        ..Bundle::default()
+    };
+    cluster.deploy(parse(&stored).unwrap()).unwrap();
+
+    let error = up(&mut cluster, "pr-1").unwrap_err();
+    assert!(error.message.contains("scrub_from: /copy"), "{error}");
 }
 
 #[test]
 fn scrub_from_needs_a_command_and_a_separate_path() {
     for (keys, reason) in [
+        ("wipe", "add `scrub_from: /copy`"),
         ("none, scrub_from: /copy", "needs a `scrub` command"),
         ("wipe, scrub_from: copy", "an absolute path"),
         ("wipe, scrub_from: /", "overlaps the mount"),
         ("wipe, scrub_from: /x/../db", "overlaps the mount"),
         ("wipe, scrub_from: /db/old", "overlaps the mount"),
     ] {
-        let jaco = format!("{JACO}{}", WITH_DATA.replace("wipe", keys));
+        let jaco = format!("{JACO}{}", WITH_DATA.replace(SCRUB, keys));
         let report = Project::default().refused(&jaco, COMPOSE);
 
         assert!(report.contains(reason), "{keys}: {report}");
@@ -581,7 +591,7 @@ fn data_is_locked_until_the_parent_has_scrubbed_it() {
         command(
             &cluster,
             "pr-1",
-            &WITH_DATA.replace("wipe", "none"),
+            &WITH_DATA.replace(SCRUB, "none"),
             &hostile,
         )
         .unwrap(),
@@ -860,6 +870,19 @@ fn preview_queries_only_servers_that_it_may_reach() {
         let preview = &cluster.state.deployments["shop.pr-1"];
         let replica = preview.replicas.values().next().unwrap();
         let zones = dns::zones(&cluster.state, &replica.node);
-        assert_eq!(zones.upstreams(replica.address().unwrap()).len(), expected);
+        let client = replica.address().unwrap();
+        assert_eq!(zones.upstreams(client).len(), expected);
+
+        let question = Question {
+            name: "stolen-data.example.com",
+            kind: QueryKind::A,
+        };
+        let server = jaco_core::cluster::addresses::gateway(client);
+        let answer = zones.answer(server, client, &question, 0);
+        assert_eq!(answer == DnsAnswer::Forward, expected > 0);
+        assert_eq!(
+            zones.is_public_name(server, client, question.name),
+            expected > 0
+        );
     }
 }

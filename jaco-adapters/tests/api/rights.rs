@@ -239,6 +239,7 @@ fn request(rpc: &Rpc) -> Vec<u8> {
         .encode_to_vec(),
         "Token/Issue" => proto::IssueTokenRequest {
             name: "another".to_owned(),
+            all_deployments: true,
             ..proto::IssueTokenRequest::default()
         }
         .encode_to_vec(),

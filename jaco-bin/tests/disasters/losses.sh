@@ -24,6 +24,7 @@ total_loss() {
     write_shop 'backup: "0 0 1 1 *"'
     add_built_service
     jaco env set shop WORD=kept
+    jaco token issue before-the-loss --all
     jaco deploy
     put saved
     jaco volume snapshot shop
@@ -46,7 +47,7 @@ total_loss() {
     prints built jaco exec shop/app -- cat /origin
     prints kept jaco env list shop --show-secrets
 
-    fails 'with its tokens' jaco restore "$store" --password-file store-password --revoke-tokens
+    omits before-the-loss jaco token list
     fails 'another --at' jaco restore "$store" --password-file store-password --at 2099-01-01
     put later
     follow 'Everything is lost'

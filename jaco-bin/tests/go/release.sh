@@ -4,7 +4,7 @@ set -eux
 
 jaco version | grep -x '[0-9.]*'
 # shellcheck disable=SC2034 # The caller has exported it.
-JACO_TOKEN=$(jaco token issue --server "$LEADER" --name pipeline | awk '/^Token for pipeline/ { print $NF }')
+JACO_TOKEN=$(jaco token issue --all --server "$LEADER" --name pipeline | awk '/^Token for pipeline/ { print $NF }')
 jaco node list --server "$LEADER" | grep node-2
 jaco validate --jaco hello/jaco.yaml --compose hello/docker-compose.yml
 jaco apply --server "$LEADER" hello/jaco.yaml | grep 'Applied revision: 2'

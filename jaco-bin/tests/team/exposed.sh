@@ -93,7 +93,7 @@ link_works_once() {
 
 link_cannot_be_derived_from_its_write_id() {
     local token link
-    token=$(jaco token issue --name pipeline)
+    token=$(jaco token issue --all --name pipeline)
     link=$(link_with_id "$token")
     prints "$link" link_with_id "$token"
 
@@ -165,7 +165,7 @@ conform() {
     expose
     deploy_with_backup
     jaco api expose ops.example.com --console
-    JACO_TOKEN=$(jaco token issue --name schemathesis)
+    JACO_TOKEN=$(jaco token issue --all --name schemathesis)
     export JACO_TOKEN PYTHONPATH=~/python
 
     SCHEMATHESIS_HOOKS=$tests/team/existing_names.py PYTHONDONTWRITEBYTECODE=1 \

@@ -5,7 +5,7 @@ main() {
     write_shop
     echo '    ports: ["8080:80"]' >>compose.yaml
     guide previews yaml 1 >>jaco.yaml
-    echo '  data: {data: {scrub: "cat /data/index.html; exit 3"}}' >>jaco.yaml
+    echo '  data: {data: {scrub_from: /copy, scrub: "cat /copy/index.html; exit 3"}}' >>jaco.yaml
     touch .env.preview
     deploy_with_backup
     token=$(follow previews 4)
@@ -30,11 +30,12 @@ failed_scrub_removes_the_preview() {
 }
 
 data_is_scrubbed() {
-    sed -i 's|scrub: ".*"|scrub: "sed -i s/private-person/someone/ /data/index.html"|' jaco.yaml
+    local scrub='sed s/private-person/someone/ /copy/index.html >/data/index.html'
+    sed -i "s|scrub: \".*\"|scrub: \"$scrub\"|" jaco.yaml
     jaco apply jaco.yaml --wait
 
     # The pull request's own rules do not count.
-    sed 's/scrub: ".*"/scrub: none/' jaco.yaml >branch.yaml
+    sed 's/scrub_from: .*"/scrub: none/' jaco.yaml >branch.yaml
     prints https://pr-12.preview.example.com/ as "$token" preview up pr-12 --jaco branch.yaml
     eventually prints 'noindex.*orders of someone' get --include https://pr-12.preview.example.com/
     eventually prints private-person get https://shop.example.com/
@@ -101,7 +102,7 @@ END
 }
 
 preview_has_only_what_the_scrub_wrote() {
-    local rule='scrub_from: /copy, scrub: "cut -c-6 /copy/index.html >/data/new"'
+    local rule='scrub: "cut -c-6 /copy/index.html >/data/new"'
     sed -i "s|scrub: \".*\"|$rule|" jaco.yaml
     jaco apply jaco.yaml --wait
 

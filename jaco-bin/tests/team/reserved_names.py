@@ -215,12 +215,12 @@ def command_line():
     # Some of the names are valid for these, and then mean nothing else.
     with only({"secret_set", "token_issue"}):
         for name in NAMES:
-            for command in (["secret", "set", name], ["token", "issue", "--name", name]):
+            for command in (["secret", "set", name], ["token", "issue", "--all", "--name", name]):
                 assert not accepts(*command) or not set(name) & set("/:= "), command
 
 
 def json_api():
-    token = run("jaco", "token", "issue", "--name", "lead").stdout.strip()
+    token = run("jaco", "token", "issue", "--all", "--name", "lead").stdout.strip()
     client = Browser({"Authorization": f"Bearer {token}"})
     document = json.loads(run("curl", "--fail", f"https://{DOMAIN}/v1/openapi.json").stdout)
     ordinary = {"deployment": "shop", "service": "web", "replicas": 2}

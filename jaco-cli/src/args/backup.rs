@@ -162,12 +162,8 @@ pub(crate) struct RestoreArgs {
         hide = true
     )]
     pub(crate) name: Option<String>,
-    /// Revoke all tokens in the backup; otherwise, tokens revoked after the backup become valid
-    /// again
-    #[arg(long)]
-    pub(crate) revoke_tokens: bool,
-    /// Keep the file's tokens valid, even those that were revoked after it was written
-    #[arg(long, conflicts_with_all = ["destination", "revoke_tokens"], hide = true)]
+    /// Keep the backup's tokens valid, even those that were revoked after it was written
+    #[arg(long, conflicts_with_all = ["drill", "at"])]
     pub(crate) keep_tokens: bool,
     /// Configuration file of jacod
     #[arg(long, env = "JACO_CONFIG", value_name = "FILE", hide = true)]
@@ -213,11 +209,7 @@ mod tests {
 
     #[test]
     fn restore_of_a_file_keeps_tokens_only_on_request() {
-        for (flag, keeps_tokens) in [
-            (None, false),
-            (Some("--revoke-tokens"), false),
-            (Some("--keep-tokens"), true),
-        ] {
+        for (flag, keeps_tokens) in [(None, false), (Some("--keep-tokens"), true)] {
             let words = ["restore", "--input", "file"].into_iter().chain(flag);
             let command = RestoreArgs::augment_args(Command::new("restore"));
             let matches = command.try_get_matches_from(words).unwrap();

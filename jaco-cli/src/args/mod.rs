@@ -568,10 +568,13 @@ pub(crate) struct IssueToken {
     /// Same as NAME
     #[arg(long, hide = true)]
     pub(crate) name: Option<String>,
-    /// Role of the token; each role includes the rights of the roles before it
-    #[arg(long, default_value = "deploy", value_parser = ["read", "deploy", "admin"])]
-    pub(crate) role: String,
-    /// Limit the token to these deployments, comma-separated (default: all)
+    /// Role of the token; each role includes the rights of the roles before it (default: deploy)
+    #[arg(long, value_parser = ["read", "deploy", "admin"])]
+    pub(crate) role: Option<String>,
+    /// Let the token cover all deployments
+    #[arg(long, conflicts_with_all = ["deployments", "previews_of"])]
+    pub(crate) all: bool,
+    /// Limit the token to these deployments, comma-separated
     #[arg(long = "deployment", value_delimiter = ',')]
     pub(crate) deployments: Vec<String>,
     /// Limit the token to the previews of these deployments, comma-separated

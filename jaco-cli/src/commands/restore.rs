@@ -22,7 +22,7 @@ pub(crate) async fn run(context: &Context, args: RestoreArgs) -> Result<(), Fail
     request.epoch = args.epoch.unwrap_or_default();
     request.drill = args.drill;
     request.allow_empty = args.allow_empty;
-    request.revoke_tokens = args.revoke_tokens;
+    request.keep_tokens = args.keep_tokens;
 
     let started = Instant::now();
     let client = client(&context.global)?;

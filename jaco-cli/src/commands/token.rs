@@ -72,7 +72,8 @@ pub(super) async fn issue(
         // clap requires one of them.
         name: args.holder.or(args.name).unwrap_or_default(),
         allow_privileged: args.allow_privileged,
-        role: args.role,
+        role: args.role.unwrap_or_default(),
+        all_deployments: args.all,
         deployments: args
             .deployments
             .into_iter()

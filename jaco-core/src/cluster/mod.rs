@@ -99,6 +99,7 @@ pub(crate) mod store_record;
 pub(crate) mod stranded;
 pub mod succession;
 pub mod token;
+pub mod token_request;
 pub mod traffic;
 pub(crate) mod update;
 pub mod update_action;

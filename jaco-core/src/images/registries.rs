@@ -243,25 +243,16 @@ pub fn with_login_hint(image: &str, reason: &str) -> String {
 /// The former name of [`with_login_hint`].
 pub use with_login_hint as explained;
 
-/// Selects the credentials for an image: those with the longest matching registry prefix, or else
-/// the only ones for its host.
+/// Selects the credentials for an image: those with the longest matching registry prefix.
 pub fn credential<'a>(
     all: &'a RegistryCredentials,
     image: &str,
 ) -> Option<(&'a RegistryName, &'a RegistryCredential)> {
     let repository = RegistryName::of_image(image);
-    let on_host = || {
-        all.iter()
-            .filter(|(name, _)| name.host() == repository.host())
-    };
-    let longest = on_host()
+
+    all.iter()
         .filter(|(name, _)| name.has(&repository))
-        .max_by_key(|(name, _)| name.0.len());
-    let only = || {
-        let mut all = on_host();
-        all.next().filter(|_| all.next().is_none())
-    };
-    longest.or_else(only)
+        .max_by_key(|(name, _)| name.0.len())
 }
 
 #[cfg(test)]
@@ -333,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn longest_prefix_or_only_login_on_host_is_used() {
+    fn login_serves_only_its_prefix_and_the_longest_wins() {
         let credentials = |names: &[&str]| -> RegistryCredentials {
             let one = |name: &&str| {
                 let credential = RegistryCredential {
@@ -365,11 +356,8 @@ mod tests {
             assert_eq!(chosen(&all, image), None, "{image}");
         }
         let lone = ["r.example/team", "docker.io/us"];
-        assert_eq!(
-            chosen(&lone, "r.example/x").as_deref(),
-            Some("r.example/team")
-        );
-        assert_eq!(chosen(&lone, "web:1").as_deref(), Some("docker.io/us"));
+        assert_eq!(chosen(&lone, "r.example/x"), None);
+        assert_eq!(chosen(&lone, "web:1"), None);
         let two = ["r.example/a", "r.example/b"];
         assert_eq!(chosen(&two, "r.example/c/x"), None);
         assert_eq!(

@@ -105,7 +105,7 @@ pub struct PreviewData {
     /// The service whose image runs it, or `None` for the only one that mounts the volume.
     pub service: Option<ServiceName>,
     /// The path at which `scrub` finds the copy, while it fills a new volume for the preview.
-    /// With `None`, it edits the copy in place, and the preview gets that.
+    /// A command without it can only come from an earlier version, and is refused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scrub_from: Option<String>,
 }

@@ -104,7 +104,7 @@ impl PreviewKey {
             if let Some(message) = mistake(spec, &key, &entry.value) {
                 findings.invalid(entry.at, &entry.path, message);
             } else if !findings.is_for_bundle.get()
-                && let Err(error) = entry.value.check_coverage(spec, &key)
+                && let Err(error) = entry.value.check_scrub(spec, &key)
             {
                 findings.invalid(entry.at, &entry.path, error.message);
             }
@@ -120,14 +120,24 @@ impl PreviewKey {
 }
 
 impl PreviewData {
-    /// Checks that `scrub` sees the entire volume, since a preview can mount any part of it.
-    pub(crate) fn check_coverage(&self, spec: &DeploymentSpec, key: &str) -> Result<(), Error> {
+    /// Checks that `scrub` fills a new volume, so that no file reaches the preview by oversight.
+    /// It must see the entire volume, since a preview can mount any part of it.
+    pub(crate) fn check_scrub(&self, spec: &DeploymentSpec, key: &str) -> Result<(), Error> {
         let Some(service) = self
             .scrub_service(spec, key)
             .filter(|_| !self.scrub.is_empty())
         else {
             return Ok(());
         };
+
+        if self.scrub_from.is_none() {
+            let message = format!(
+                "in {}, add `scrub_from: /copy` for volume {key:?}, and let `scrub` copy from \
+                 there only what a preview may have; its own volume starts empty",
+                spec.name
+            );
+            return Err(Error::invalid("data", message));
+        }
 
         let mut entire = None;
         let mut targets = Vec::new();

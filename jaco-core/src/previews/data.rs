@@ -41,7 +41,7 @@ pub(super) fn transfers(
     let mut snapshots = BTreeMap::new();
     for (key, volume) in &spec.volumes {
         if let Some(data) = policy.and_then(|policy| policy.data.get(key)) {
-            data.check_coverage(parent, key)?;
+            data.check_scrub(parent, key)?;
         }
 
         let is_wanted = policy.is_none_or(|policy| policy.data.contains_key(key));
@@ -129,8 +129,7 @@ fn newest_backup<'a>(
 }
 
 /// Returns the commands that must succeed before a transfer ends, each with the Docker name of its
-/// volume. They come from the parent, as do their images. Those of [`scrub_sources`] must run on
-/// an empty volume.
+/// volume. They come from the parent, as do their images, and must run on an empty volume.
 ///
 /// # Errors
 ///
@@ -155,14 +154,12 @@ pub fn scrubs(
         }
 
         let data = policy.data.get(key).ok_or_else(withdrawn)?;
-        data.check_coverage(parent, key)?;
+        data.check_scrub(parent, key)?;
         if !data.scrub.is_empty() {
             let service = data.scrub_service(parent, key).ok_or_else(withdrawn)?;
             let mut scrub = check_in(service, key, &data.scrub);
-            if data.scrub_from.is_some() {
-                // Docker cannot mount a subpath of an empty volume.
-                scrub.mounts.retain(|(_, subpath)| subpath.is_none());
-            }
+            // Docker cannot mount a subpath of an empty volume.
+            scrub.mounts.retain(|(_, subpath)| subpath.is_none());
             scrubs.push((volume.engine_name.clone(), scrub));
         }
     }

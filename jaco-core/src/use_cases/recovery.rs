@@ -74,8 +74,9 @@ pub fn is_imported(
              backup with `jaco backup restore`",
         ),
         (
-            earlier.has_dropped_tokens || !order.revokes_tokens,
-            "this cluster was restored with its tokens; revoke them with `jaco token revoke`",
+            earlier.has_dropped_tokens || order.keeps_tokens,
+            "this cluster was restored with its tokens; repeat --keep-tokens, and revoke them with \
+             `jaco token revoke`",
         ),
     ];
     Error::unless_all_hold("cluster", &rules).map(|()| true)
@@ -102,8 +103,8 @@ pub fn import_commands(
     let mut epoch = EpochRecord::after(&state, saved.epoch.clone(), now);
     epoch.restored_from = Some((saved.epoch.clone(), saved.meta.taken_at));
     epoch.returned_to = order.at;
-    // Production may have revoked a token since an earlier state, or may do so during a drill.
-    epoch.has_dropped_tokens = order.revokes_tokens || order.is_drill || order.at.is_some();
+    // A token may have been revoked since the state was saved, or may be during a drill.
+    epoch.has_dropped_tokens = !order.keeps_tokens || order.is_drill || order.at.is_some();
     state.store_record(OF_CLUSTER, &epoch);
 
     if order.is_drill {
@@ -114,7 +115,7 @@ pub fn import_commands(
         }
     } else if order.at.is_some() {
         pause_sources(&mut state);
-        notices.push("git sources are paused, and earlier tokens are not restored".to_owned());
+        notices.push("git sources are paused".to_owned());
     }
 
     if epoch.has_dropped_tokens {

@@ -178,10 +178,7 @@ fn locked_out_groups(state: &ClusterState) -> impl Iterator<Item = Finding> {
                 "the group \"{group}\" cannot sign in to the console: its token \"{token}\" has \
                  expired or was revoked"
             ),
-            advice: format!(
-                "run `jaco token issue {token}` with the --role and --deployment that \
-                 `jaco token list` shows for it: without them, the group can deploy everything"
-            ),
+            advice: format!("run `jaco token issue {token}`, which keeps its limits"),
         })
 }
 

@@ -32,7 +32,8 @@ pub struct RestoreOrder {
     pub is_drill: bool,
     /// If true, services start without the data that has no backup.
     pub allows_empty: bool,
-    pub revokes_tokens: bool,
+    /// If true, the saved tokens stay valid, although some may have been revoked since.
+    pub keeps_tokens: bool,
 }
 
 impl RestoreOrder {
@@ -44,7 +45,7 @@ impl RestoreOrder {
             at: None,
             is_drill: false,
             allows_empty: false,
-            revokes_tokens: false,
+            keeps_tokens: false,
         }
     }
 }

@@ -4,5 +4,6 @@ mod access_props;
 mod foreign_names_props;
 mod image_rights;
 mod sessions;
+mod token_requests;
 mod variable_rights;
 mod workload_rights;

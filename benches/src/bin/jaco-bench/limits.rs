@@ -20,7 +20,9 @@ pub(crate) fn main() -> Result<()> {
     let bed = Bed::builder().name("blimits").hosts(1).build()?;
     bed.form_cluster()?;
     let host = bed.host(1);
-    let issued = host.jaco_json(&["token", "issue", "--name", "reader", "--role", "read"])?;
+    let issued = host.jaco_json(&[
+        "token", "issue", "--all", "--name", "reader", "--role", "read",
+    ])?;
     let identity: Value =
         serde_json::from_slice(&fs::read(host.daemon().data().join("node.json"))?)?;
     let node = Node {

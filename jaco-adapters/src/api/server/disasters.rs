@@ -37,7 +37,7 @@ impl Disasters for Api {
         order.at = request.at_ms.map(Timestamp);
         order.is_drill = request.drill;
         order.allows_empty = request.allow_empty;
-        order.revokes_tokens = request.revoke_tokens;
+        order.keeps_tokens = request.keep_tokens;
 
         let restore = self.control_plane.restore_cluster(&caller, order);
         answer(&restore.await.map_err(refuse)?)

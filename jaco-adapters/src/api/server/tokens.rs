@@ -1,8 +1,9 @@
 //! The `Token` service: manages operator tokens.
 
 use jaco_client::transport::convert::{JsonReply, answer, invalid};
-use jaco_core::access::{Rights, Role, limits};
+use jaco_core::access::{Role, limits};
 use jaco_core::cluster::Command;
+use jaco_core::cluster::token_request::{RequestedScope, TokenRequest};
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, Identity};
 use jaco_core::view;
@@ -17,22 +18,31 @@ use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::token_server::Token;
 
 #[allow(clippy::result_large_err)] // the generated traits return `Status`
-fn rights(request: &proto::IssueTokenRequest) -> Result<Rights, Status> {
+fn token_request(request: &proto::IssueTokenRequest) -> Result<TokenRequest, Status> {
     let role = match request.role.as_str() {
-        "" => Role::default(),
-        text => Role::parse(text).ok_or_else(|| {
+        "" => None,
+        text => Some(Role::parse(text).ok_or_else(|| {
             invalid(
                 "role",
                 format!("\"{text}\" is not one of read, deploy, admin"),
             )
-        })?,
+        })?),
     };
-    let names = request.deployments.iter().map(DeploymentName::new);
-    Ok(Rights {
+    let scope = if request.deployments.is_empty() {
+        request.all_deployments.then_some(RequestedScope::All)
+    } else {
+        let names = request.deployments.iter().map(DeploymentName::new);
+        Some(RequestedScope::Limited(names.collect()))
+    };
+    let ttl = request.ttl_seconds.map(limits::token_ttl);
+
+    Ok(TokenRequest {
+        name: Identity::new(&request.name),
         role,
-        deployments: (!request.deployments.is_empty()).then(|| names.collect()),
+        scope,
         allow_host: request.allow_host,
         allow_privileged: request.allow_privileged,
+        ttl: ttl.transpose().map_err(refuse)?,
     })
 }
 
@@ -43,18 +53,13 @@ impl Token for Api {
         request: Request<proto::IssueTokenRequest>,
     ) -> Reply<proto::IssueTokenAnswer> {
         let (caller, request) = self.authenticated(request)?;
-        let rights = rights(&request)?;
+        let wanted = token_request(&request)?;
         let token = caller.secret(&SystemIds);
-        let command = Command::TokenIssue {
-            hash: sha256_hex(token.as_bytes()),
-            name: Identity::new(&request.name),
-            rights,
-            ttl: request
-                .ttl_seconds
-                .map(limits::token_ttl)
-                .transpose()
-                .map_err(refuse)?,
-        };
+
+        let state = self.control_plane.state(false).await.map_err(refuse)?;
+        let command = wanted
+            .into_command(&state, sha256_hex(token.as_bytes()))
+            .map_err(refuse)?;
         self.write(&caller, command).await?;
         Ok(Response::new(proto::IssueTokenAnswer {
             name: request.name,

@@ -105,7 +105,9 @@ fn check_console_rights(host: &Host, project: &Project) {
         poll_until(SOON, "the console has scaled", has_scaled).unwrap();
     }
 
-    let issue = ["token", "issue", "--name", "looker", "--role", "read"];
+    let issue = [
+        "token", "issue", "--all", "--name", "looker", "--role", "read",
+    ];
     let issued = host.jaco_json(&issue).unwrap();
     let flags = remote_flags(host, project, issued["token"].as_str().unwrap());
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
@@ -151,7 +153,7 @@ fn rejected_commands_report_their_code_and_change_nothing(bed: &Bed) {
         (&["token", "revoke", "nobody"], "token_invalid"),
         (&["token", "revoke", "bootstrap"], "validation_failed"),
         (
-            &["token", "issue", "--name", "bootstrap"],
+            &["token", "issue", "--all", "--name", "bootstrap"],
             "validation_failed",
         ),
         (&["audit", "--type", "nonsense"], "validation_failed"),
@@ -175,7 +177,7 @@ fn rejected_commands_report_their_code_and_change_nothing(bed: &Bed) {
 fn remote_callers_need_a_valid_token(bed: &Bed) {
     let host = bed.host(1);
     let issued = host
-        .jaco_json(&["token", "issue", "--name", "dev"])
+        .jaco_json(&["token", "issue", "--all", "--name", "dev"])
         .unwrap();
     let token = issued["token"].as_str().unwrap().to_owned();
     let project = Project::new("remote").unwrap();

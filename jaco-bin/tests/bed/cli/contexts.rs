@@ -45,7 +45,7 @@ pub(in crate::bed) fn exported_context_grants_its_tokens_rights(bed: &Bed) {
     }
 
     // The context is stored under the cluster's name, readable only by its owner.
-    let dev = line(bed, &["dev"]);
+    let dev = line(bed, &["dev", "--all"]);
     let added = laptop.json(&["context", "add"], &dev);
     assert_eq!(added["current"], true, "{added}");
     let name = added["name"].as_str().unwrap();
@@ -82,7 +82,7 @@ pub(in crate::bed) fn exported_context_grants_its_tokens_rights(bed: &Bed) {
     );
 
     // A second context has its own token, rights and name.
-    let reader = line(bed, &["reader", "--role", "read"]);
+    let reader = line(bed, &["reader", "--all", "--role", "read"]);
     laptop.json(&["context", "add", &reader, "--name", "look"], "");
     assert_eq!(
         contexts(&laptop),

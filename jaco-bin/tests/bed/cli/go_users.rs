@@ -46,7 +46,7 @@ fn go_troubleshooting_page_applies() {
     // The page's instructions for starting over leave the state key in place.
     let host = bed.host(1);
     host.stop_daemon().unwrap();
-    let without_voters = "node-2~ ! jaco token issue --name late\n  quorum_lost\n\
+    let without_voters = "node-2~ ! jaco token issue --all --name late\n  quorum_lost\n\
                           node-2$ jaco status\nnode-1$ rm -rf ${DATA:?}/*";
     transcript::run(&bed, &project, without_voters);
     host.start_daemon().unwrap();

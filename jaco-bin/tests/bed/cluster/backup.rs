@@ -38,7 +38,8 @@ fn refused(host: &Host, input: &str, words: &[&str]) -> String {
 }
 
 fn issue_token(host: &Host, name: &str) {
-    host.jaco_text(&["token", "issue", "--name", name]).unwrap();
+    host.jaco_text(&["token", "issue", "--all", "--name", name])
+        .unwrap();
 }
 
 /// Returns the names of the tokens in a host's state.

@@ -84,7 +84,9 @@ fn regression_write_during_an_election() {
         let follower = follower(&bed);
         bed.host(leading).kill_daemon().unwrap();
         let name = format!("round-{round}");
-        let output = follower.jaco(&["token", "issue", "--name", &name]).unwrap();
+        let output = follower
+            .jaco(&["token", "issue", "--all", "--name", &name])
+            .unwrap();
         let printed = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(output.status.success(), "{printed}");
         waited |= printed.contains("no leader, retrying");
@@ -115,7 +117,8 @@ fn regression_minority_side_of_a_partition() {
         let name = format!("by-{}", alone.name());
         // The outcome of a write that was in flight during the partition is unknown.
         poll_until(SOON, "writes are refused", || {
-            let code = refusal(alone, &["token", "issue", "--name", &name])["code"].clone();
+            let code =
+                refusal(alone, &["token", "issue", "--all", "--name", &name])["code"].clone();
             is_unknown |= code == "outcome_unknown";
             code == "quorum_lost"
         })
@@ -125,13 +128,13 @@ fn regression_minority_side_of_a_partition() {
         let answer = alone.http_get("web.example.com", "127.0.0.1:80", "/");
         assert_eq!(answer.unwrap().status, 200);
         other
-            .jaco_text(&["token", "issue", "--name", &name])
+            .jaco_text(&["token", "issue", "--all", "--name", &name])
             .unwrap();
         bed.heal().unwrap();
         poll_until(SOON, "the host writes again", || {
             let name = format!("{name}-again");
             alone
-                .jaco_text(&["token", "issue", "--name", &name])
+                .jaco_text(&["token", "issue", "--all", "--name", &name])
                 .is_ok()
         })
         .unwrap();

@@ -46,7 +46,7 @@ fn cluster_survives_leader_loss_and_full_restart() {
     // The cluster accepts writes again soon after it loses its leader.
     bed.host(leading).kill_daemon().unwrap();
     follower
-        .jaco_text(&["token", "issue", "--name", "after-the-kill"])
+        .jaco_text(&["token", "issue", "--all", "--name", "after-the-kill"])
         .unwrap();
     bed.host(leading).start_daemon().unwrap();
     poll_until(SOON, "all nodes agree", || {

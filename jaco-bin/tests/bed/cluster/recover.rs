@@ -60,7 +60,7 @@ fn recover_continues_with_one_member() {
         host.stop_engine().unwrap();
     }
     poll_until(SOON, "the majority is lost", || {
-        let words = ["token", "issue", "--name", "late", "-o", "json"];
+        let words = ["token", "issue", "--all", "--name", "late", "-o", "json"];
         let output = first.jaco(&words).unwrap();
         String::from_utf8_lossy(&output.stdout).contains("quorum_lost")
     })

@@ -125,10 +125,17 @@ fn token_rights_are_enforced() {
     let web = Project::new("web").unwrap();
     deploy_web(&bed, &web, 1);
     apply(host, &web);
-    let dev = Holder::of(host, &web, &["--name", "dev"]);
+    let dev = Holder::of(host, &web, &["--all", "--name", "dev"]);
     // The token cannot issue tokens, add members or remove nodes.
     for words in [
-        &["token", "issue", "--name", "root", "--allow-privileged"][..],
+        &[
+            "token",
+            "issue",
+            "--all",
+            "--name",
+            "root",
+            "--allow-privileged",
+        ][..],
         &["token", "revoke", "bootstrap"],
         &["node", "issue-join-token"],
         &["node", "remove", "node-2", "--force"],
@@ -192,7 +199,7 @@ fn token_rights_are_enforced() {
     );
     assert_healthy(&bed, 1);
     // A token with the right can, and the node checks it again.
-    let ops = Holder::of(host, &web, &["--name", "ops", "--allow-host"]);
+    let ops = Holder::of(host, &web, &["--all", "--name", "ops", "--allow-host"]);
     let bind = project(&bed, "bind", "volumes: [\"/opt:/host:ro\"]", "");
     ops.can(&["apply", &bind.path("jaco.yaml"), "--wait"]);
     assert_eq!(dev.refused(&["scale", "bind/web=2"]), "permission_denied");
@@ -210,7 +217,7 @@ fn token_rights_are_enforced() {
     let reader = Holder::of(
         host,
         &web,
-        &["--name", "reader", "--role", "read", "--ttl", "1d"],
+        &["--all", "--name", "reader", "--role", "read", "--ttl", "1d"],
     );
     reader.can(&["status"]);
     assert_eq!(reader.refused(&["restart", "web"]), "permission_denied");
@@ -248,7 +255,7 @@ fn assert_commands_end_with_their_token(bed: &Bed, web: &Project) {
     };
 
     for host in bed.hosts() {
-        let holder = Holder::of(host, web, &["--name", "shell"]);
+        let holder = Holder::of(host, web, &["--all", "--name", "shell"]);
         let mut words = holder.words(&["exec", "web/web"]);
         words.extend([
             "--",
@@ -326,7 +333,7 @@ fn unauthenticated_load_does_not_exhaust_the_daemon() {
     let (host, web) = (bed.host(1), Project::new("web").unwrap());
     deploy_web(&bed, &web, 1);
     apply(host, &web);
-    let dev = Holder::of(host, &web, &["--name", "dev"]);
+    let dev = Holder::of(host, &web, &["--all", "--name", "dev"]);
     let before = host.jaco_json(&["cluster", "status"]).unwrap()["raft_term"].clone();
     // Open idle connections from the switch, which is not a member.
     let address = host.address();

@@ -119,7 +119,7 @@ impl Copier {
         let _ = timeout(KILL_TIMEOUT, killed).await;
     }
 
-    /// Runs a `check` or `scrub` of `owner`. Its output and errors have none of that one's secrets.
+    /// Runs a `check` of `owner`. Its output and errors have none of that one's secrets.
     pub(super) async fn run_check(
         &self,
         owner: &DeploymentName,

@@ -1,8 +1,7 @@
 //! Removes private data from the volumes of a new preview, before any of its containers starts.
 //!
-//! With `scrub_from`, production's data is never in the preview's volume. The snapshot goes to a
-//! scratch volume, and the command fills an empty volume from it. Otherwise the snapshot goes to
-//! the preview's volume, and the command edits it in place.
+//! Production's data is never in the preview's volume. The snapshot goes to a scratch volume, and
+//! the command fills an empty volume from it.
 
 use std::collections::BTreeMap;
 
@@ -48,10 +47,12 @@ impl Copier {
         let paths = previews::scrub_sources(&state, transfer);
         drop(state);
 
+        let changed = || {
+            let reason = "`scrub_from` changed during the restore; run `jaco preview up` again";
+            CopyError::Failed(reason.to_owned())
+        };
         if paths.keys().ne(inputs.keys()) {
-            return Err(CopyError::Failed(
-                "`scrub_from` changed during the restore; run `jaco preview up` again".to_owned(),
-            ));
+            return Err(changed());
         }
 
         for (volume, mut scrub) in scrubs {
@@ -60,16 +61,15 @@ impl Copier {
                 None => self.images.pull(&scrub.image, None, &|_| {}).await?,
             }
 
-            let (code, output) = match inputs.get(&volume).zip(paths.get(&volume)) {
-                Some((input, path)) => {
-                    self.create_empty(task, id, &volume).await?;
-                    let filled =
-                        self.helpers
-                            .derive_volume(&volume, &scrub, &input.engine_name, path);
-                    self.redact_outcome(&parent, filled.await).await?
-                }
-                None => self.run_check(&parent, &volume, &scrub).await?,
-            };
+            let (input, path) = inputs
+                .get(&volume)
+                .zip(paths.get(&volume))
+                .ok_or_else(changed)?;
+            self.create_empty(task, id, &volume).await?;
+            let filled = self
+                .helpers
+                .derive_volume(&volume, &scrub, &input.engine_name, path);
+            let (code, output) = self.redact_outcome(&parent, filled.await).await?;
             if code != 0 {
                 // The output may quote production's data, and the preview's token reads the error.
                 tracing::warn!(

@@ -113,12 +113,25 @@ impl VolumeHelpers for HostAccess {
         volume: &str,
         check: &VolumeCheck,
     ) -> Result<(i64, String), RuntimeError> {
-        let Some(guest) = &self.cluster.guest else {
+        if self.cluster.guest.is_none() {
             return self.query(self.runtime().check(volume, check)).await;
-        };
+        }
 
         self.delay(500..2_000).await;
-        guest.scrub(&self.host, volume);
+        Ok((0, String::new()))
+    }
+
+    async fn derive_volume(
+        &self,
+        volume: &str,
+        _: &VolumeCheck,
+        source: &str,
+        _: &str,
+    ) -> Result<(i64, String), RuntimeError> {
+        self.delay(500..2_000).await;
+        if let Some(guest) = &self.cluster.guest {
+            guest.scrub(&self.host, source, volume);
+        }
         Ok((0, String::new()))
     }
 

@@ -13,6 +13,6 @@ pub(crate) trait Guest: GitClient + Webhook {
     /// Starts the program of a container that the engine has just started.
     fn launch(self: Arc<Self>, host: &Arc<SimHost>, id: &str, container: &ContainerRequest);
 
-    /// Removes the private data from a volume.
-    fn scrub(&self, host: &SimHost, volume: &str);
+    /// Fills `volume` from `source`, without the private data.
+    fn scrub(&self, host: &SimHost, source: &str, volume: &str);
 }

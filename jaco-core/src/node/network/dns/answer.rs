@@ -61,6 +61,19 @@ impl Zones {
         question: &Question<'_>,
         random: u64,
     ) -> DnsAnswer<'_> {
+        match self.look_up(gateway, client, question, random) {
+            DnsAnswer::Forward if !self.may_forward(client) => DnsAnswer::NxDomain,
+            answer => answer,
+        }
+    }
+
+    fn look_up(
+        &self,
+        gateway: Ipv4Addr,
+        client: Ipv4Addr,
+        question: &Question<'_>,
+        random: u64,
+    ) -> DnsAnswer<'_> {
         let zones = self.visible(gateway, client);
         let name = lower(question.name);
         if question.kind == QueryKind::Ptr
@@ -89,8 +102,9 @@ impl Zones {
         let name = lower(name);
         let zones = self.visible(gateway, client);
         let is_qualified = zones.iter().any(|zone| name.ends_with(&zone.suffix));
+        let is_internal = name == DOMAIN || below_domain(&name).is_some() || is_qualified;
 
-        name.contains('.') && name != DOMAIN && below_domain(&name).is_none() && !is_qualified
+        name.contains('.') && !is_internal && self.may_forward(client)
     }
 
     /// Leads with the client's address if `name` is its own, so that it can listen on that name.

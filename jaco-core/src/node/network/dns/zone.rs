@@ -36,6 +36,8 @@ pub struct Zones {
     pub(super) pool: Option<Pool>,
     /// The gateways of all subnets, including those from earlier pools.
     pub(super) subnets: BTreeSet<Ipv4Addr>,
+    /// The gateways of the subnets whose queries never leave the cluster.
+    confined: BTreeSet<Ipv4Addr>,
 }
 
 /// The names under which a container always finds itself, and those that only it has for others.
@@ -75,6 +77,12 @@ impl Zones {
     /// upstreams.
     pub fn upstreams(&self, client: Ipv4Addr) -> &[IpAddr] {
         self.upstreams.get(&client).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns false for a client in a drill, or in a preview without `egress`. The names that it
+    /// asks for could carry data out of the cluster.
+    pub(super) fn may_forward(&self, client: Ipv4Addr) -> bool {
+        !self.confined.contains(&gateway(client))
     }
 
     /// Removes upstreams that containers are not allowed to reach, since the node sends these
@@ -143,7 +151,12 @@ pub fn zones(state: &ClusterState, node: &NodeName) -> Zones {
             networks.push((scope.network, subnet.gateway()));
         }
     }
+    let confined = state
+        .subnets
+        .iter()
+        .filter(|(scope, _)| is_confined(state, &scope.deployment));
     let mut zones = Zones {
+        confined: confined.map(|(_, subnet)| subnet.gateway()).collect(),
         pool: state.cluster.as_ref().map(|cluster| cluster.ipam_pool),
         subnets: state.subnets.values().map(|s| s.gateway()).collect(),
         ..Zones::default()
@@ -442,7 +455,7 @@ fn may_query(
         let declared = deployment.spec().networks.get(network);
         !network.is_shared() && declared.is_some_and(|declared| declared.internal)
     };
-    if state.is_drill() || replica.addresses.keys().all(is_internal) {
+    if is_confined(state, &deployment.name) || replica.addresses.keys().all(is_internal) {
         return false;
     }
     if !deployment.name.is_preview() {
@@ -452,7 +465,14 @@ fn may_query(
     let is_node = state.nodes.values().any(|node| {
         server == IpAddr::V4(node.mesh_address) || node.addresses().any(|own| own == server)
     });
-    !is_node && previews::policy(state, &deployment.name).is_some_and(|policy| policy.egress)
+    !is_node
+}
+
+/// Returns true if the containers of a deployment may reach nothing outside the cluster.
+fn is_confined(state: &ClusterState, name: &DeploymentName) -> bool {
+    let has_egress = || previews::policy(state, name).is_some_and(|policy| policy.egress);
+
+    state.is_drill() || name.is_preview() && !has_egress()
 }
 
 /// Returns the names of a service in a network. A one-off container has only its own.

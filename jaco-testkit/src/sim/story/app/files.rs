@@ -157,7 +157,7 @@ impl AppFiles<'_> {
             previews["basic_auth"] = json!("users");
         }
         if self.has(Backup) {
-            previews["data"][self.volume()]["scrub"] = json!("scrub");
+            previews["data"][self.volume()] = json!({"scrub": "scrub", "scrub_from": "/copy"});
         }
         previews
     }

@@ -61,8 +61,8 @@ impl Guest for StoryApp {
         host.kernel().start(program.run());
     }
 
-    fn scrub(&self, host: &SimHost, volume: &str) {
-        let mut file = state::load(host, volume);
+    fn scrub(&self, host: &SimHost, source: &str, volume: &str) {
+        let mut file = state::load(host, source);
         file.last_row = None;
         state::store(host, volume, file);
     }
