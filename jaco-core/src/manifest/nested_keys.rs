@@ -120,6 +120,8 @@ pub const SECTIONS: &[Section] = &[
 ];
 
 const OWN_NETWORK: &str = "JACO creates the network and assigns its subnet";
+pub(crate) const NETWORK_OPTIONS: &str =
+    "only host_binding_ipv4 has an effect, and other options that restrict access are refused";
 
 pub(crate) const ATTACHMENT: Section = Section {
     paths: &["services.*.networks.*"],
@@ -214,7 +216,7 @@ pub(crate) const NETWORK: Section = Section {
     ignored: &[
         ("name", "only an external network keeps its name"),
         ("driver", OWN_NETWORK),
-        ("driver_opts", OWN_NETWORK),
+        ("driver_opts", NETWORK_OPTIONS),
         ("ipam", OWN_NETWORK),
         ("attachable", OWN_NETWORK),
         ("enable_ipv4", OWN_NETWORK),

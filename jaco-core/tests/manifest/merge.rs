@@ -140,10 +140,9 @@ fn regression_empty_values_count_as_absent() {
 fn regression_wildcard_ports_open_on_every_node() {
     for entry in [
         "':9000:80/udp'",
-        "'0.0.0.0:9000:80/Udp'",
-        "'[::]:9000:80/UDP'",
+        "'0.0.0.0:9000:80/Udp', '[::]:9000:80/UDP'",
         "{target: 80, published: 9000, protocol: UDP, host_ip: ''}",
-        "{target: 80, published: 9000, protocol: udp, host_ip: 0.0.0.0}",
+        "{target: 80, published: 9000, protocol: udp, host_ip: 0.0.0.0}, 9000:80/udp",
     ] {
         let web = Project::default().web(JACO, &service(&format!("ports: [{entry}]")));
         let opened = web
@@ -240,8 +239,7 @@ fn loopback_address_keeps_port_local_to_each_node() {
     for text in [
         "'9000:80'",
         "':9000:80'",
-        "'0.0.0.0:9000:80'",
-        "'[::]:9000:80'",
+        "'0.0.0.0:9000:80', '[::]:9000:80'",
     ] {
         assert!(!port(text)[0].is_local, "{text}");
     }

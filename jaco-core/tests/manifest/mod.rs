@@ -14,6 +14,7 @@ mod manifest_props;
 mod merge;
 mod pages;
 mod parity_keys;
+mod port_addresses;
 mod print;
 mod published;
 mod real_world;

@@ -1,8 +1,9 @@
 //! Decodes the top-level `networks`, `volumes`, `secrets` and `configs`.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::network_options;
 use crate::manifest::blob_source::ContentSource;
 use crate::manifest::bounds::{MAX_SERVICES, is_name, is_volume_name};
 use crate::manifest::nested_keys;
@@ -17,6 +18,8 @@ const MAX_DECLARED: usize = 4 * MAX_SERVICES;
 /// The top-level declarations that services can refer to by name.
 pub(crate) struct Declared<'a> {
     pub(crate) networks: BTreeMap<String, NetworkSpec>,
+    /// The networks whose `driver_opts` keep published ports on loopback.
+    loopback_networks: BTreeSet<String>,
     pub(crate) volumes: BTreeMap<String, VolumeSpec>,
     pub(crate) secrets: BTreeMap<String, FileSource>,
     pub(crate) configs: BTreeMap<String, FileSource>,
@@ -27,6 +30,13 @@ pub(crate) struct Declared<'a> {
     pub(super) read_only_empty_folders: RefCell<Vec<Positioned<String>>>,
     /// The number of host ports published by the services decoded so far.
     pub(super) ports: Cell<usize>,
+}
+
+/// An entry of `networks`.
+#[derive(Default)]
+struct DeclaredNetwork {
+    spec: NetworkSpec,
+    binds_loopback: bool,
 }
 
 /// The declared source of a secret or config.
@@ -57,8 +67,17 @@ impl<'a> Declared<'a> {
             fields.take_or_default("volumes", nullable_map("volume", volume));
         let names = volumes.iter().filter(|(_, it)| it.engine_name.is_empty());
         let names = names.map(|(key, _)| (key.clone(), key.clone())).collect();
+        let networks: BTreeMap<String, DeclaredNetwork> =
+            fields.take_or_default("networks", nullable_map("network", network));
+        let on_loopback = networks
+            .iter()
+            .filter(|(_, network)| network.binds_loopback);
         Self {
-            networks: fields.take_or_default("networks", nullable_map("network", network)),
+            loopback_networks: on_loopback.map(|(name, _)| name.clone()).collect(),
+            networks: networks
+                .into_iter()
+                .map(|(name, network)| (name, network.spec))
+                .collect(),
             volumes,
             volume_names: RefCell::new(names),
             read_only_empty_folders: RefCell::default(),
@@ -67,6 +86,14 @@ impl<'a> Declared<'a> {
             configs: fields.take_or_default("configs", file_sources("config")),
             contents,
         }
+    }
+
+    /// Returns true if one of a service's networks keeps its published ports on loopback.
+    pub(super) fn binds_loopback<T>(&self, networks: &[Positioned<T>]) -> bool {
+        let is_listed = |name: &str| self.loopback_networks.contains(name);
+
+        networks.is_empty() && is_listed("default")
+            || networks.iter().any(|network| is_listed(&network.name))
     }
 }
 
@@ -111,7 +138,7 @@ fn named<T>(
     }
 }
 
-fn network(view: View<'_>) -> Option<NetworkSpec> {
+fn network(view: View<'_>) -> Option<DeclaredNetwork> {
     let mut fields = view.fields()?;
     let name = |view: View<'_>| {
         let name = non_empty(view)?;
@@ -121,14 +148,18 @@ fn network(view: View<'_>) -> Option<NetworkSpec> {
             view.expected("the name of a network created with `jaco network create`")
         }
     };
-    let network = NetworkSpec {
+    let spec = NetworkSpec {
         // Without a name, `assemble` uses the key.
         shared: external(&mut fields, name).map(Option::unwrap_or_default),
         internal: fields.take_or_default("internal", boolean),
         labels: fields.take_or_default("labels", key_values),
     };
+    let binds_loopback = fields.take_or_default("driver_opts", network_options::binds_loopback);
     fields.close_section(&nested_keys::NETWORK);
-    Some(network)
+    Some(DeclaredNetwork {
+        spec,
+        binds_loopback,
+    })
 }
 
 fn volume(view: View<'_>) -> Option<VolumeSpec> {

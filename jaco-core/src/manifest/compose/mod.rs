@@ -9,6 +9,7 @@ mod file_mounts;
 mod health;
 mod mount_request;
 mod mounts;
+mod network_options;
 pub(super) mod parts;
 mod ports;
 mod pre_start;
@@ -38,6 +39,7 @@ pub(crate) use container::ALLOW_PRIVILEGED;
 
 pub(crate) use declared::Declared;
 pub(crate) use deploy::{DeploySection, default_rollback};
+pub(crate) use network_options::BINDING_OPTION;
 pub(crate) use parts::platform_architecture;
 pub(crate) use ports::{
     in_host_mode, is_loopback_port, port_identity, public_port, reserved_for, tcp_port, web_port,
@@ -174,6 +176,8 @@ fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Compos
         container::unlabelled_privilege(name, &fields, &container, &declared.volumes);
     let network_mode_at = fields.at("network_mode");
     let network_mode = fields.take("network_mode", attach::network_mode);
+    let networks: Vec<_> = fields.take_or_default("networks", attach::networks);
+    let binds_loopback = declared.binds_loopback(&networks);
     let mut host_ports = BTreeSet::new();
     let service = ComposeService {
         name: ServiceName::new(name),
@@ -182,9 +186,9 @@ fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Compos
         unlabelled_privilege,
         network_mode_at: network_mode.as_ref().map(|_| network_mode_at),
         network_mode: network_mode.unwrap_or(NetworkMode::Networks),
-        networks: fields.take_or_default("networks", attach::networks),
+        networks,
         ports: fields.take_or_default("ports", |view| {
-            ports::ports(name, view, &declared.ports, &mut host_ports)
+            ports::ports(name, view, binds_loopback, &declared.ports, &mut host_ports)
         }),
         host_ports,
         depends_on: fields.take_or_default("depends_on", attach::depends_on),

@@ -19,23 +19,32 @@ use crate::manifest::yaml::YamlNode;
 /// Returns the host ports that a service publishes. A bare container port publishes nothing.
 ///
 /// `count` is the deployment's running total of ports. A range is counted before it is expanded.
-/// `host_ports` gets those with `mode: host`.
+/// `host_ports` gets those with `mode: host`. With `binds_loopback`, an entry without an address is
+/// on loopback.
 pub(super) fn ports(
     service: &str,
     view: View<'_>,
+    binds_loopback: bool,
     count: &Cell<usize>,
     host_ports: &mut BTreeSet<(u16, Protocol)>,
 ) -> Option<Vec<Positioned<PublishedPort>>> {
     let mut ports: IndexMap<String, Vec<Positioned<PublishedPort>>> = IndexMap::new();
+    let mut families = PortFamilies::default();
     view.each_item(|item| {
-        let Some((entry, host)) = entry(item).and_then(|it| it.host.map(|host| (it, host))) else {
+        let Some((mut entry, host)) = entry(item).and_then(|it| it.host.map(|host| (it, host)))
+        else {
             return;
         };
+        if binds_loopback && entry.address == HostAddress::Unset {
+            entry.address = HostAddress::Loopback;
+        }
+
         // The same port on an IPv4 and an IPv6 address is one published port.
         let identity = short_form(entry.host, entry.container, entry.protocol);
+        families.add(&identity, &entry, item);
         match ports.get(&identity) {
-            Some(known) if known.first().is_some_and(|it| it.value.is_local) && !entry.is_local => {
-            }
+            Some(known)
+                if known.first().is_some_and(|it| it.value.is_local) && !entry.is_local() => {}
             Some(_) => return,
             None => count.set(count.get() + host.len()),
         }
@@ -52,7 +61,59 @@ pub(super) fn ports(
         }
         ports.insert(identity, entry.publish(host, service, item));
     })?;
+
+    families.check(view.findings);
     Some(ports.into_values().flatten().collect())
+}
+
+/// The IP versions for which the entries of a service publish each port.
+#[derive(Default)]
+struct PortFamilies {
+    /// The entries on `0.0.0.0` or `[::]`, each with its port in short form as the name.
+    single: Vec<Positioned<HostAddress>>,
+    all: BTreeSet<(String, HostAddress)>,
+}
+
+impl PortFamilies {
+    fn add(&mut self, identity: &str, entry: &PortEntry, view: View<'_>) {
+        self.all.insert((identity.to_owned(), entry.address));
+
+        if matches!(entry.address, HostAddress::AllIpv4 | HostAddress::AllIpv6) {
+            self.single.push(Positioned {
+                name: identity.to_owned(),
+                path: view.path.to_string(),
+                at: view.at(),
+                value: entry.address,
+            });
+        }
+    }
+
+    /// Rejects a port for one IP version. A node would open it for both, and a firewall rule for
+    /// one version does not cover the other.
+    fn check(&self, findings: &Findings) {
+        if findings.is_for_bundle.get() {
+            return;
+        }
+
+        for entry in &self.single {
+            let port = &entry.name;
+            let has = |address| self.all.contains(&(port.clone(), address));
+            if has(HostAddress::Unset) || has(HostAddress::AllIpv4) && has(HostAddress::AllIpv6) {
+                continue;
+            }
+
+            let version = if entry.value == HostAddress::AllIpv4 {
+                4
+            } else {
+                6
+            };
+            let message = format!(
+                "this port is only for IPv{version}, but JACO would open it for IPv4 and IPv6; write \
+                 \"{port}\" to accept both, or \"127.0.0.1:{port}\" for the loopback of each node"
+            );
+            findings.invalid(entry.at, &entry.path, message);
+        }
+    }
 }
 
 fn entry(view: View<'_>) -> Option<PortEntry> {
@@ -89,7 +150,7 @@ pub(crate) fn tcp_port(node: &YamlNode) -> Option<u16> {
 
 /// Returns true if an entry publishes only on a loopback address.
 pub(crate) fn is_loopback_port(node: &YamlNode) -> bool {
-    readable_entry(node).is_some_and(|entry| entry.is_local)
+    readable_entry(node).is_some_and(|entry| entry.is_local())
 }
 
 /// Returns the host port if an entry publishes the TCP port `container` on all addresses.
@@ -104,7 +165,7 @@ pub(crate) fn public_port(node: &YamlNode, container: u16) -> Option<u16> {
     // An empty address comes from a variable, which may be set where the file runs.
     let has_empty_address = entry.text.starts_with(':')
         || (node.get("host_ip")).is_some_and(|address| address.as_text().is_none_or(str::is_empty));
-    let is_public = !findings.has_violations() && !entry.is_local && !has_empty_address;
+    let is_public = !findings.has_violations() && !entry.is_local() && !has_empty_address;
     let Range { first, last } = entry.container;
 
     let host = entry
@@ -120,8 +181,9 @@ pub(crate) fn public_port(node: &YamlNode, container: u16) -> Option<u16> {
 pub(crate) fn in_host_mode(node: &YamlNode) -> Option<Value> {
     const MAIL_AND_DNS: [u16; 9] = [25, 53, 110, 143, 465, 587, 853, 993, 995];
 
-    let entry = readable_entry(node)
-        .filter(|entry| !entry.is_local && !entry.proxy_protocol && entry.is_host_mode.is_none())?;
+    let entry = readable_entry(node).filter(|entry| {
+        !entry.is_local() && !entry.proxy_protocol && entry.is_host_mode.is_none()
+    })?;
     let host = entry.host.filter(|host| host.len() == 1)?;
 
     // An address of the host may come from a variable, and must not be dropped.
@@ -152,9 +214,19 @@ struct PortEntry {
     container: Range,
     protocol: Protocol,
     proxy_protocol: bool,
-    is_local: bool,
+    address: HostAddress,
     /// `None` if the entry has no `mode`.
     is_host_mode: Option<bool>,
+}
+
+/// The host address of a `ports` entry.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum HostAddress {
+    #[default]
+    Unset,
+    Loopback,
+    AllIpv4,
+    AllIpv6,
 }
 
 /// An inclusive range of ports.
@@ -181,6 +253,10 @@ impl fmt::Display for Range {
 }
 
 impl PortEntry {
+    fn is_local(&self) -> bool {
+        self.address == HostAddress::Loopback
+    }
+
     fn publish(
         &self,
         host: Range,
@@ -203,7 +279,7 @@ impl PortEntry {
                     container,
                     protocol: self.protocol,
                     proxy_protocol: self.proxy_protocol,
-                    is_local: self.is_local,
+                    is_local: self.is_local(),
                 },
             })
             .collect()
@@ -251,7 +327,7 @@ fn short(view: View<'_>) -> Option<PortEntry> {
         .next()
         .filter(|host| !matches!(*host, "" | "0"))
         .map(range);
-    let is_local = is_local(parts.next().unwrap_or_default(), view)?;
+    let address = host_address(parts.next().unwrap_or_default(), view)?;
     match (host, container) {
         (Some(None), _) | (_, None) => view.invalid(format!(
             "port {text:?} is not [HOST:]CONTAINER[/PROTOCOL] with ports from 1 to 65535"
@@ -261,7 +337,7 @@ fn short(view: View<'_>) -> Option<PortEntry> {
             container,
             protocol,
             proxy_protocol: false,
-            is_local,
+            address,
             is_host_mode: None,
             text,
         }),
@@ -277,14 +353,14 @@ fn protocol(text: &str, view: View<'_>) -> Option<Protocol> {
     }
 }
 
-/// Returns true for a loopback address. Host-specific addresses are rejected, because a port is
-/// published on every node.
-fn is_local(text: &str, view: View<'_>) -> Option<bool> {
+/// Decodes a host address. That of one host is rejected, because a port is published on every node.
+fn host_address(text: &str, view: View<'_>) -> Option<HostAddress> {
     let bare = text.trim_start_matches('[').trim_end_matches(']');
     match bare.parse::<IpAddr>() {
-        Ok(address) if address.is_loopback() => Some(true),
-        Ok(address) if address.is_unspecified() => Some(false),
-        Err(_) if text.is_empty() => Some(false),
+        Ok(address) if address.is_loopback() => Some(HostAddress::Loopback),
+        Ok(IpAddr::V4(address)) if address.is_unspecified() => Some(HostAddress::AllIpv4),
+        Ok(IpAddr::V6(address)) if address.is_unspecified() => Some(HostAddress::AllIpv6),
+        Err(_) if text.is_empty() => Some(HostAddress::Unset),
         _ => view.invalid(format!(
             "{text:?} is an address of one host, but JACO publishes a port on every node; omit \
              it, or use 127.0.0.1 for the loopback of each node"
@@ -314,7 +390,7 @@ fn long(view: View<'_>) -> Option<PortEntry> {
     });
     let protocol = fields.take("protocol", |view| protocol(&string(view)?, view));
     let proxy_protocol = proxy_protocol(&mut fields, protocol);
-    let is_local = fields.take_or_default("host_ip", |view| is_local(&string(view)?, view));
+    let address = fields.take_or_default("host_ip", |view| host_address(&string(view)?, view));
     let is_host_mode = fields.take("mode", choice(&[("ingress", false), ("host", true)]));
     fields.take("name", string);
     fields.take("app_protocol", string);
@@ -330,7 +406,7 @@ fn long(view: View<'_>) -> Option<PortEntry> {
         container,
         protocol,
         proxy_protocol,
-        is_local,
+        address,
         is_host_mode,
     })
 }

@@ -2,13 +2,12 @@
 
 use super::route::{StarterRoute, Withheld};
 use super::service::StarterService;
+use crate::manifest::compose::BINDING_OPTION;
 use crate::manifest::compose::public_port;
 use crate::manifest::merge::volume_source;
 use crate::manifest::merge::volume_target;
 use crate::manifest::yaml::{YamlNode, to_value};
 
-/// The option of a network that limits its published ports to one address.
-const BINDING_OPTION: &str = "com.docker.network.bridge.host_binding_ipv4";
 /// The keys whose effect is not visible. The files are read only for a service whose profile is on.
 const UNREAD_KEYS: [&str; 3] = ["env_file", "label_file", "volumes_from"];
 

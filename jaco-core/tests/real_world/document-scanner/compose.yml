@@ -31,6 +31,7 @@ services:
         consistency: cached
     ports:
       - "0.0.0.0:8000:8000"
+      - "[::]:8000:8000"
     depends_on:
       - broker
       - office
