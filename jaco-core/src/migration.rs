@@ -10,6 +10,7 @@ use crate::error::Report;
 use crate::id::ServiceName;
 use crate::manifest::host_access::{Allowed, demands};
 use crate::manifest::spec::{DeploymentSpec, Placement};
+use crate::shell::Suggestion;
 use crate::volumes::ownership::split_name;
 
 const HOST: &str = "host";
@@ -80,7 +81,12 @@ impl Migration {
         if let Some(directory) = &host.state_directory {
             let change =
                 format!("{directory} has the Go version's state, which cannot be imported");
-            let advice = format!("stop its daemon, then `mv {directory} {directory}.go`");
+            let advice = format!(
+                "stop its daemon, then {mv}",
+                mv = Suggestion::new("mv")
+                    .arg(directory)
+                    .arg(format!("{directory}.go"))
+            );
             self.require(HOST, change, &advice);
         }
         if !host.containers.is_empty() {

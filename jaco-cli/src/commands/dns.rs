@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use jaco_client::messages::{AdoptNameRequest, ManageZoneRequest, NameRequest, ReadRequest};
 use jaco_core::dns_records::DnsNameState;
 use jaco_core::id::{Domain, NodeName};
+use jaco_core::shell::Suggestion;
 use jaco_core::view::dns_records::{DnsZoneList, DnsZoneRow};
 
 use crate::args::DnsCommand;
@@ -152,10 +153,8 @@ fn print(context: &Context, list: &DnsZoneList) -> Result<(), Failure> {
 
     let mut names = list.zones.iter().flat_map(|zone| &zone.names);
     if let Some(row) = names.find(|row| row.state == DnsNameState::Foreign) {
-        let hint = format!(
-            "To replace foreign records, run `jaco dns adopt '{}'`.",
-            row.name
-        );
+        let adopt = Suggestion::new("jaco dns adopt").arg(&row.name);
+        let hint = format!("To replace foreign records, run {adopt}.");
         context.printer.note(&hint);
     }
     Ok(())

@@ -12,6 +12,7 @@ use super::state::ClusterState;
 use crate::id::{DeploymentName, NodeName};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::manifest::storage::overlaps;
+use crate::shell::Suggestion;
 
 /// The nodes of each path or external volume, with the log index of its last use there.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,7 +119,8 @@ pub(crate) fn obstacle(
 /// Returns the steps that move host data to another node.
 pub(crate) fn advice(deployment: &DeploymentName, path: &str) -> String {
     format!(
-        "to use it elsewhere, stop its services, copy it, run `jaco volume forget \
-         {deployment}/{path}`, and apply a constraint for that node"
+        "to use it elsewhere, stop its services, copy it, run {forget}, and apply a constraint \
+         for that node",
+        forget = Suggestion::new("jaco volume forget").arg(format!("{deployment}/{path}"))
     )
 }

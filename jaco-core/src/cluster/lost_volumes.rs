@@ -11,6 +11,7 @@ use super::{generations, written_binds};
 use crate::cluster::volume_users::mounts_volume;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
+use crate::shell::Suggestion;
 
 /// Returns the lost volumes of a deployment, by their keys in [`super::volumes::VolumeNodes`], each
 /// with the node that had it. A volume that is being restored or is in use does not count.
@@ -134,7 +135,8 @@ pub(crate) fn describe(
     if let Some(copy) = standby {
         let at = copy.snapshot.at;
         remedies.push(format!(
-            "continue from the standby copy of {at} with `jaco volume promote {target}`"
+            "continue from the standby copy of {at} with {promote}",
+            promote = Suggestion::new("jaco volume promote").arg(&target)
         ));
     }
     if is_backed_up {
@@ -144,23 +146,26 @@ pub(crate) fn describe(
         let position = remedies.len() - usize::from(is_newer);
         remedies.insert(
             position,
-            format!("restore it{from} with `jaco backup restore {target}`"),
+            format!(
+                "restore it{from} with {restore}",
+                restore = Suggestion::new("jaco backup restore").arg(&target)
+            ),
         );
     } else if is_named && !is_outdated && standby.is_none() {
         let has_others = state.holders(&deployment.name, volume).count() > 1;
-        let place = if is_on_member && has_others {
-            format!(" --node {node}")
-        } else {
-            String::new()
-        };
-        remedies.push(format!(
-            "fill it from an archive with `jaco backup import {target} <file>{place}`"
-        ));
+        let mut import = Suggestion::new("jaco backup import")
+            .arg(&target)
+            .literal("<file>");
+        if is_on_member && has_others {
+            import = import.option("--node", node);
+        }
+        remedies.push(format!("fill it from an archive with {import}"));
     }
 
     if is_outdated {
         remedies.push(format!(
-            "give up the newer writes with `jaco volume adopt {target}`"
+            "give up the newer writes with {adopt}",
+            adopt = Suggestion::new("jaco volume adopt").arg(&target)
         ));
     } else {
         if !is_on_member {
@@ -172,11 +177,15 @@ pub(crate) fn describe(
             };
             remedies.insert(
                 position,
-                format!("take it from a node that has it with `jaco volume adopt {target}`"),
+                format!(
+                    "take it from a node that has it with {adopt}",
+                    adopt = Suggestion::new("jaco volume adopt").arg(&target)
+                ),
             );
         }
         remedies.push(format!(
-            "start without its data with `jaco volume remove {target}`"
+            "start without its data with {remove}",
+            remove = Suggestion::new("jaco volume remove").arg(&target)
         ));
     }
 

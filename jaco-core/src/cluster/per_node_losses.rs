@@ -12,6 +12,7 @@ use super::lost_volumes::{self, display_key, is_mounted};
 use super::state::ClusterState;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{Placement, ServiceSpec};
+use crate::shell::Suggestion;
 
 /// The nodes on which each volume of a deployment is missing, with the log index of its last use.
 ///
@@ -117,10 +118,16 @@ pub(crate) fn describe(
     (
         format!("volume {target} is missing on {node}"),
         format!(
-            "mount its disk again and restart Docker, or fill it from an archive with `jaco backup \
-             import {target} <file> --node {node}`, or start that replica without its data with \
-             `jaco volume remove {target} --node {node}`{}",
-            lost_volumes::unnamed_caveat(state, deployment, volume)
+            "mount its disk again and restart Docker, or fill it from an archive with {import}, \
+             or start that replica without its data with {remove}{}",
+            lost_volumes::unnamed_caveat(state, deployment, volume),
+            import = Suggestion::new("jaco backup import")
+                .arg(&target)
+                .literal("<file>")
+                .option("--node", node),
+            remove = Suggestion::new("jaco volume remove")
+                .arg(&target)
+                .option("--node", node)
         ),
     )
 }

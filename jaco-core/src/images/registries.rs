@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, ErrorCode};
 use crate::id::Identity;
+use crate::shell::Suggestion;
 use crate::time::Timestamp;
 
 /// The default registry for images without a registry host.
@@ -231,10 +232,8 @@ pub fn with_login_hint(image: &str, reason: &str) -> String {
     let message = reason.to_ascii_lowercase();
     if PRIVATE.iter().any(|words| message.contains(words)) {
         let repository = RegistryName::of_image(image);
-        format!(
-            "{reason}; if it is private: `jaco registry login {}`",
-            repository.host()
-        )
+        let login = Suggestion::new("jaco registry login").arg(repository.host());
+        format!("{reason}; if it is private: {login}")
     } else {
         reason.to_owned()
     }

@@ -12,6 +12,7 @@ use crate::manifest::bind_mounts::{self, BindMount};
 use crate::manifest::bundle::Bundle;
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec};
 use crate::manifest::storage::{is_inside, is_socket, overlaps};
+use crate::shell::Suggestion;
 
 const ALIGN_FILES: &str = "to use the stack's own files, set `environment` in jaco.yaml to its env \
     file, and put COMPOSE_FILE and the variables from your shell into that; quote numbers such as \
@@ -296,8 +297,10 @@ fn former_folder(container: &ComposeContainer, spec: &DeploymentSpec) -> Option<
     (container.is_running && service.container.image == container.image).then(|| {
         format!(
             "{name} was started in {folder}, which no longer exists: if it belongs to this \
-             project, run `docker compose -p {project} up -d --force-recreate` here, and \
-             otherwise stop it during the move"
+             project, run {compose} here, and otherwise stop it during the move",
+            compose = Suggestion::new("docker compose")
+                .option("-p", project)
+                .literal("up -d --force-recreate")
         )
     })
 }

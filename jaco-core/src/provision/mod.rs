@@ -18,6 +18,7 @@ mod upgrade;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::ClusterId;
+use crate::shell::Suggestion;
 use crate::time::Timestamp;
 use crate::view::doctor::{Diagnosis, Finding};
 
@@ -125,8 +126,8 @@ pub fn examine(
             // Existing members are not checked here; `jaco doctor` reports their problems.
             (Some(own), Some(first)) if Some(own) != first.cluster() => {
                 let problem = format!("it belongs to a different cluster than {}", first.target);
-                let down = format!("omit it, or run `jaco cluster down {}` first", visit.target);
-                report(problem, &down);
+                let down = Suggestion::new("jaco cluster down").arg(&visit.target);
+                report(problem, &format!("omit it, or run {down} first"));
             }
             (Some(_), _) => {}
             (None, _) => facts.report_missing_requirements(package, takes_public, &mut report),
@@ -157,8 +158,10 @@ pub fn unreachable_finding(visit: &InspectedHost) -> Option<Finding> {
         HostInspection::Unreachable(reason) => (
             format!("cannot log in: {reason}"),
             format!(
-                "`ssh {} true` must succeed without a prompt",
-                ssh_argument(&visit.target)
+                "{} must succeed without a prompt",
+                Suggestion::new("ssh")
+                    .arg(ssh_argument(&visit.target))
+                    .literal("true")
             ),
         ),
         HostInspection::NotRoot => (

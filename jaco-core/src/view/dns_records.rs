@@ -17,6 +17,7 @@ use crate::cluster::incidents::Topic;
 use crate::cluster::node::Node;
 use crate::cluster::port_reach::PortReach;
 use crate::id::{Domain, NodeName};
+use crate::shell::Suggestion;
 
 /// The output of `jaco dns list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -160,8 +161,9 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
                     IncidentKind::DnsConflict.topic(name.as_str()),
                     format!("the records of {name} do not follow the nodes: {reason}"),
                     format!(
-                        "leave them with `jaco dns release '{name}'`, or point them at this \
-                         cluster with `jaco dns adopt '{name}'`"
+                        "leave them with {release}, or point them at this cluster with {adopt}",
+                        release = Suggestion::new("jaco dns release").arg(name),
+                        adopt = Suggestion::new("jaco dns adopt").arg(name)
                     ),
                 ));
             } else if status.state == DnsNameState::WildcardMx
@@ -171,8 +173,9 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
                     IncidentKind::DnsConflict.topic(name.as_str()),
                     format!("{name} gets no records: {reason}"),
                     format!(
-                        "copy the MX records to the name at the provider, or run \
-                         `jaco dns adopt '{name}'` if it receives no mail"
+                        "copy the MX records to the name at the provider, or run {adopt} if it \
+                         receives no mail",
+                        adopt = Suggestion::new("jaco dns adopt").arg(name)
                     ),
                 ));
             } else if let Some(reason) = closed_port(state, &zone, name) {
@@ -180,8 +183,11 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
                     IncidentKind::DnsConflict.topic(name.as_str()),
                     format!("clients of {name} may be refused: {reason}"),
                     format!(
-                        "name the port that they use with `jaco dns adopt '{name}' --port <port>`, \
-                         and check its service with `jaco status`"
+                        "name the port that they use with {adopt}, and check its service with \
+                         `jaco status`",
+                        adopt = Suggestion::new("jaco dns adopt")
+                            .arg(name)
+                            .literal("--port <port>")
                     ),
                 ));
             }

@@ -27,6 +27,7 @@ use crate::codec::messages::host_problem;
 use crate::id::{DeploymentKind, DeploymentName, Domain, NodeName};
 use crate::node::health::host;
 use crate::node::network::round_trip;
+use crate::shell::Suggestion;
 use crate::time::format_duration;
 
 /// Maximum age of the last backup if no schedule is set.
@@ -545,10 +546,13 @@ fn certificates(state: &ClusterState) -> impl Iterator<Item = Problem> {
             // A wildcard is reported once, not for every domain that it covers.
             Some(name) if name != row.domain.as_str() => return None,
             Some(name) => format!(
-                "import a new one with `jaco cert import`, or return to ACME with `jaco cert \
-                 remove '{name}'`"
+                "import a new one with `jaco cert import`, or return to ACME with {remove}",
+                remove = Suggestion::new("jaco cert remove").arg(name)
             ),
-            None => format!("fix the cause, then run `jaco cert renew {}`", row.domain),
+            None => {
+                let renew = Suggestion::new("jaco cert renew").arg(&row.domain);
+                format!("fix the cause, then run {renew}")
+            }
         };
         let reason = row.warning.or(row.last_error)?;
         let domain = row.domain;

@@ -19,6 +19,7 @@ use crate::cluster::volume_copies::{
 };
 use crate::cluster::volume_users::mounts_volume;
 use crate::id::{DeploymentName, NodeName};
+use crate::shell::Suggestion;
 use crate::time::{Timestamp, format_duration};
 use crate::volumes::group::VolumeGroup;
 pub use crate::volumes::snapshots::SnapshotList;
@@ -220,11 +221,10 @@ fn newer_backup(row: &CopyRow) -> Option<(String, String)> {
         "volume {name} continued from a copy of {data_at}, but there is a newer backup of {}",
         backup.at
     );
-    let advice = format!(
-        "to use it instead of what was written since, run `jaco backup restore {name} --snapshot \
-         {:.8}`",
-        backup.id
-    );
+    let restore = Suggestion::new("jaco backup restore")
+        .arg(&name)
+        .option("--snapshot", format!("{:.8}", backup.id));
+    let advice = format!("to use it instead of what was written since, run {restore}");
     Some((problem, advice))
 }
 
@@ -339,7 +339,10 @@ pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<
                     (Some((to, at)), _) => {
                         let when = match row.promote_after_seconds.map(Duration::from_secs) {
                             Some(after) if is_recent => format!("after {}", format_duration(after)),
-                            _ => format!("with `jaco volume promote {name}`"),
+                            _ => format!(
+                                "with {promote}",
+                                promote = Suggestion::new("jaco volume promote").arg(&name)
+                            ),
                         };
                         let newer = row.backup.as_ref().filter(|backup| backup.at > at);
                         let newer = newer
@@ -351,9 +354,9 @@ pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<
                         )
                     }
                     (None, Some(at)) => format!(
-                        "can be restored from a backup that is {} old, with \
-                         `jaco backup restore {name}`",
-                        age(at)
+                        "can be restored from a backup that is {} old, with {restore}",
+                        age(at),
+                        restore = Suggestion::new("jaco backup restore").arg(&name)
                     ),
                     (None, None) => "has no standby copy and no backup".to_owned(),
                 };
@@ -434,7 +437,10 @@ pub(super) fn problems(
                 Some(it) => format!("the last backup of volume {name} is {} old", age(it.at)),
                 None => format!("volume {name} has no backup"),
             };
-            let advice = format!("run `jaco backup create {name}` to take one now");
+            let advice = format!(
+                "run {create} to take one now",
+                create = Suggestion::new("jaco backup create").arg(&name)
+            );
             report(ProblemKind::BackupOld, problem, &advice);
         }
         let allowed = row
@@ -446,7 +452,10 @@ pub(super) fn problems(
             report(ProblemKind::StandbyOld, problem, retried);
         } else if let Some(at) = row.standby_at.filter(is_old) {
             let problem = format!("the standby copy of volume {name} is {} old", age(at));
-            let advice = format!("if its node is lost, run `jaco volume promote {name}`");
+            let advice = format!(
+                "if its node is lost, run {promote}",
+                promote = Suggestion::new("jaco volume promote").arg(&name)
+            );
             report(ProblemKind::StandbyOld, problem, &advice);
         } else if is_unguarded(state, deployment, &row) {
             let problem = format!("volume {name} would not be promoted automatically");
@@ -489,11 +498,22 @@ fn set_aside(
     };
 
     let advice = if lost_volumes::all(state, deployment).any(|(lost, _)| lost == volume) {
-        format!("it may be the last copy; use it with `jaco volume adopt {name} --node {node}`")
+        format!(
+            "it may be the last copy; use it with {adopt}",
+            adopt = Suggestion::new("jaco volume adopt")
+                .arg(&name)
+                .option("--node", node)
+        )
     } else {
         format!(
-            "save it with `jaco backup export {name} <file> --node {node}`, then run `jaco volume \
-             remove {name} --node {node}`"
+            "save it with {export}, then run {remove}",
+            export = Suggestion::new("jaco backup export")
+                .arg(&name)
+                .literal("<file>")
+                .option("--node", node),
+            remove = Suggestion::new("jaco volume remove")
+                .arg(&name)
+                .option("--node", node)
         )
     };
     Some((problem, advice))

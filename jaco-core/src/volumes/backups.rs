@@ -13,6 +13,7 @@ use crate::cluster::volume_copies::{CopyKind, CopyStep, TransferKind, VolumeSnap
 use crate::error::Error;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::volume_policy::COMMAND_TIMEOUT;
+use crate::shell::Suggestion;
 
 /// The contents that the repository of a volume must have before a backup is written to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,8 +153,9 @@ pub fn earlier_backups(spec: &DeploymentSpec, volume: &str) -> String {
     let target = format!("{}/{}", spec.name, display_key(spec, volume));
     format!(
         "the store has backups of an earlier volume {target}, so its schedule is on hold; restore \
-         them with `jaco backup restore {target}`, or back up the new contents \
-         with `jaco backup create {target}`"
+         them with {restore}, or back up the new contents with {create}",
+        restore = Suggestion::new("jaco backup restore").arg(&target),
+        create = Suggestion::new("jaco backup create").arg(&target)
     )
 }
 

@@ -15,6 +15,7 @@ use crate::manifest::bind_mounts::{self, BindMount};
 use crate::manifest::bundle::{Bundle, parse};
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
 use crate::scheduler::placement::common_copy;
+use crate::shell::Suggestion;
 
 /// Maximum number of mounts that nested binds add to a deployment.
 const MAX_NESTED_MOUNTS: usize = 1_000;
@@ -288,8 +289,11 @@ pub(crate) fn empty_start(
 
     (is_new(&volume.engine_name) && is_new(&volume_name(name, path))).then(|| {
         format!(
-            "{path} is a volume that starts without the files of that folder; `jaco volume \
-             import {name}/{path} {path}` fills an empty one"
+            "{path} is a volume that starts without the files of that folder; {import} fills an \
+             empty one",
+            import = Suggestion::new("jaco volume import")
+                .arg(format!("{name}/{path}"))
+                .arg(path)
         )
     })
 }

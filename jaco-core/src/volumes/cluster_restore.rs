@@ -17,6 +17,7 @@ use crate::cluster::{ClusterState, Command};
 use crate::error::Error;
 use crate::id::NodeName;
 use crate::manifest::storage::overlaps;
+use crate::shell::Suggestion;
 use crate::time::Timestamp;
 use crate::view::volume::VolumeRow;
 
@@ -127,10 +128,10 @@ pub(crate) fn require_no_survivor(
         .iter()
         .filter(|row| row.deployment == deployment.name && lost.contains(&*row.id().volume))
         .map(|row| {
-            format!(
-                "`jaco volume adopt {}/{} --node {}`",
-                row.deployment, row.volume, row.node
-            )
+            Suggestion::new("jaco volume adopt")
+                .arg(format!("{}/{}", row.deployment, row.volume))
+                .option("--node", &row.node)
+                .to_string()
         })
         .collect();
     if commands.is_empty() {

@@ -15,6 +15,7 @@ use crate::manifest::bundle::Bundle;
 use crate::manifest::paths::file_name;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::storage::is_inside;
+use crate::shell::Suggestion;
 
 /// Checks new files, whose binds are `mounts`, against the current revision, or the last one of a
 /// deleted deployment.
@@ -237,8 +238,8 @@ fn lacks_writes(spec: &DeploymentSpec, new: &str, old: &str) -> Error {
     let message = format!(
         "{new} lacks the writes to {old}, which are in a volume of the cluster; keep the former \
          mount, or else save the current files with `jaco cp`, put them into {new}, stop the \
-         service, and run `jaco volume remove {}/{old}`",
-        spec.name
+         service, and run {}",
+        Suggestion::new("jaco volume remove").arg(format!("{}/{old}", spec.name))
     );
     Error::invalid("volumes", message)
 }

@@ -15,6 +15,7 @@ use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec, VolumeSpec};
 use crate::manifest::volume_policy::{MAX_COPIED_VOLUMES, VolumePolicy};
 use crate::scheduler::placement::static_rejection;
+use crate::shell::Suggestion;
 
 /// The volumes that are connected by the services that mount them.
 #[derive(Clone, Debug)]
@@ -216,7 +217,10 @@ impl<'a> VolumeGroup<'a> {
             let key = self.volumes.keys().next().copied().unwrap_or_default();
             format!(
                 "{node} has a volume of the same name; save what you need from it, then remove it \
-                 with `jaco volume remove {deployment}/{key} --node {node}`"
+                 with {remove}",
+                remove = Suggestion::new("jaco volume remove")
+                    .arg(format!("{deployment}/{key}"))
+                    .option("--node", node)
             )
         })
     }

@@ -11,6 +11,7 @@ use crate::cluster::{ClusterState, lost_volumes, per_node_losses};
 use crate::error::Error;
 use crate::id::NodeName;
 use crate::manifest::is_same_path;
+use crate::shell::Suggestion;
 use crate::view::volume::{VolumeList, VolumeRow};
 
 /// The meaning of one `jaco volume remove`.
@@ -104,11 +105,14 @@ fn check_other_nodes(
         .find(|node| Some(*node) != missing_on && !is_set_aside(*node));
 
     other.map_or(Ok(()), |node| {
-        let target = format!("{name}/{} --node {node}", wanted.key);
+        let target = format!("{name}/{}", wanted.key);
+        let there = |command| Suggestion::new(command).arg(&target).option("--node", node);
         let message = format!(
-            "{node} still has a volume {}; continue with its data with `jaco volume adopt \
-             {target}`, or delete it first with `jaco volume remove {target}`",
-            wanted.key
+            "{node} still has a volume {}; continue with its data with {}, or delete it first \
+             with {}",
+            wanted.key,
+            there("jaco volume adopt"),
+            there("jaco volume remove")
         );
         Err(Error::invalid("node", message))
     })

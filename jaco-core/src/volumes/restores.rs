@@ -15,6 +15,7 @@ use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSna
 use crate::cluster::volumes::unnamed_key;
 use crate::error::Error;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
+use crate::shell::Suggestion;
 
 pub use crate::cluster::restore_options::RestoreOptions;
 
@@ -336,7 +337,8 @@ pub fn newer_standby(
     (copied_at > restore.data_at?).then(|| {
         format!(
             "the standby copy of {copied_at} is newer than this backup, and would be lost; run \
-             `jaco volume promote {target}` first"
+             {promote} first",
+            promote = Suggestion::new("jaco volume promote").arg(&target)
         )
     })
 }
@@ -355,9 +357,11 @@ pub fn check_import(state: &ClusterState, (name, volume): &OwnedVolume) -> Resul
     {
         let target = format!("{name}/{}", display_key(deployment.spec(), volume));
         return Err(refused(format!(
-            "the standby copy of {} would be lost; continue from it with `jaco volume promote \
-             {target}`, or delete it with `jaco volume remove {target}`",
-            copy.snapshot.at
+            "the standby copy of {} would be lost; continue from it with {promote}, or delete it \
+             with {remove}",
+            copy.snapshot.at,
+            promote = Suggestion::new("jaco volume promote").arg(&target),
+            remove = Suggestion::new("jaco volume remove").arg(&target)
         )));
     }
     Ok(())

@@ -4,6 +4,7 @@
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::id::DeploymentName;
 use jaco_core::ports::volume_copies::{FileCall, FileListing, RepositoryFiles};
+use jaco_core::shell::Suggestion;
 use jaco_core::volumes::store::{SETTINGS_FILE, StoreSettings, TestResult};
 use jaco_core::volumes::{OwnedVolume, backups};
 
@@ -55,10 +56,13 @@ impl StoreFiles<'_> {
             }
         }
 
-        let flag = if recorded.is_empty() { "" } else { " --new" };
+        let mut replace = Suggestion::new("jaco backup store").arg(&destination);
+        if !recorded.is_empty() {
+            replace = replace.literal("--new");
+        }
         Err(CopyError::Failed(format!(
             "{} does not see the store in {destination}; mount it there. If it is gone for good, \
-             run `jaco backup store {destination}{flag}`",
+             run {replace}",
             member.name
         )))
     }

@@ -38,6 +38,11 @@ fn store_brings_everything_back_and_a_drill_changes_nothing() {
 }
 
 #[test]
+fn commands_that_errors_and_doctor_suggest_work() {
+    run("advice", 1, "advice", "suggested_commands");
+}
+
+#[test]
 fn images_and_addresses_follow_the_nodes() {
     run("grown", 3, "losses", "grown_cluster");
 }

@@ -7,6 +7,7 @@ use jaco_client::messages;
 use jaco_core::error::ErrorCode;
 use jaco_core::id::DeploymentName;
 use jaco_core::node::health::intervals::REPORT_INTERVAL;
+use jaco_core::shell::Suggestion;
 use jaco_core::view::evacuation::{Evacuation, closed_port};
 use jaco_core::view::volume::VolumeList;
 use jaco_core::view::volume_copies::CopyRow;
@@ -116,9 +117,11 @@ async fn report_unused(context: &Context, evacuation: &Evacuation) -> Result<(),
     for row in evacuation.unused(&list, &rows) {
         let name = format!("{}/{}", row.deployment, row.volume);
         context.printer.note(&format!(
-            "{name} stays on {}, because no service mounts it; `jaco backup export {name} <file>` \
-             saves it",
-            row.node
+            "{name} stays on {}, because no service mounts it; {export} saves it",
+            row.node,
+            export = Suggestion::new("jaco backup export")
+                .arg(&name)
+                .literal("<file>")
         ));
     }
     Ok(())
@@ -129,8 +132,10 @@ pub(super) async fn move_back(context: &Context, node: &str, volumes: &[CopyRow]
     for row in volumes {
         if let Err(failure) = move_group(context, row, Some(node)).await {
             context.printer.note(&format!(
-                "notice: {failure}; to try again, run `jaco volume move {} --to {node}`",
-                row.name()
+                "notice: {failure}; to try again, run {}",
+                Suggestion::new("jaco volume move")
+                    .arg(row.name())
+                    .option("--to", node)
             ));
         }
     }

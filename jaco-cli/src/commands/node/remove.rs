@@ -3,6 +3,7 @@
 use jaco_client::messages;
 use jaco_core::cluster::node::NodeStatus;
 use jaco_core::error::ErrorCode;
+use jaco_core::shell::Suggestion;
 use jaco_core::view::keys::NodeExposure;
 
 use super::drain;
@@ -155,8 +156,9 @@ fn advice(exposure: &NodeExposure, volume_store: Option<String>) -> String {
     }
     if let Some(store) = &exposed.backup_store {
         text += &format!(
-            "It had access to the secret key for {store}: create a new key, then run `jaco backup \
-             schedule {store}`.\n"
+            "It had access to the secret key for {store}: create a new key, then run \
+             {schedule}.\n",
+            schedule = Suggestion::new("jaco backup schedule").arg(store)
         );
     }
     if let Some(store) = volume_store {

@@ -16,6 +16,7 @@ use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Domain, Identity};
+use crate::shell::Suggestion;
 
 /// Updates the certificates of a deployment to match its routes.
 ///
@@ -208,7 +209,8 @@ pub(super) fn renew(state: &mut ClusterState, domain: &Domain) -> Applied {
     if let Some((name, _)) = covering(state, domain) {
         let message = format!(
             "{domain} uses an imported certificate; replace it with `jaco cert import`, or return \
-             to ACME with `jaco cert remove '{name}'`"
+             to ACME with {remove}",
+            remove = Suggestion::new("jaco cert remove").arg(name)
         );
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "domain"));
     }
@@ -260,7 +262,8 @@ pub(super) fn remove(state: &mut ClusterState, identity: &Identity, name: &Domai
     let removed = match covering(state, name) {
         Some((found, certificate)) if found == name => Ok(certificate.clone()),
         Some((wildcard, _)) => Err(format!(
-            "{name} uses the certificate for {wildcard}; run `jaco cert remove '{wildcard}'`"
+            "{name} uses the certificate for {wildcard}; run {remove}",
+            remove = Suggestion::new("jaco cert remove").arg(wildcard)
         )),
         None => Err(format!(
             "no imported certificate or certificate on demand has the name \"{name}\"; see `jaco \

@@ -12,6 +12,7 @@ use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, MountSource, Placement, ServiceSpec};
 use crate::manifest::storage::MountStorage;
 use crate::scheduler::placement::{excluded, static_rejection};
+use crate::shell::Suggestion;
 use crate::volumes::group::VolumeGroup;
 
 pub(super) fn check_revision(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
@@ -68,8 +69,14 @@ pub(super) fn check_adoption(
             let other = display_key(group.spec, other);
             let message = format!(
                 "volume {target} is mounted with {other}, which is on {home}; adopt it there, or \
-                 copy it with `jaco backup export {target} <file> --node {node}` and \
-                 `jaco backup import {target} <file>`"
+                 copy it with {export} and {import}",
+                export = Suggestion::new("jaco backup export")
+                    .arg(&target)
+                    .literal("<file>")
+                    .option("--node", node),
+                import = Suggestion::new("jaco backup import")
+                    .arg(&target)
+                    .literal("<file>")
             );
             return Err(Error::invalid("node", message));
         }
@@ -119,9 +126,17 @@ fn excluded_home(
                 .get(key)
                 .is_some_and(|volume| volume.is_plain())
             {
-                format!("allow both nodes, then run `jaco volume move {deployment}/{key}`")
+                format!(
+                    "allow both nodes, then run {relocate}",
+                    relocate =
+                        Suggestion::new("jaco volume move").arg(format!("{deployment}/{key}"))
+                )
             } else {
-                format!("it cannot move; `jaco volume remove {deployment}/{key}` gives it up")
+                format!(
+                    "it cannot move; {remove} gives it up",
+                    remove =
+                        Suggestion::new("jaco volume remove").arg(format!("{deployment}/{key}"))
+                )
             };
             describe(key, node, advice)
         })
@@ -140,8 +155,9 @@ fn excluded_home(
                     format!("first apply this: {}", written_binds::advice(path))
                 } else if state.holders(deployment, &volume).next().is_none() {
                     format!(
-                        "first apply `binds` with both nodes allowed, then run `jaco volume move \
-                         {deployment}/{path}`"
+                        "first apply `binds` with both nodes allowed, then run {relocate}",
+                        relocate =
+                            Suggestion::new("jaco volume move").arg(format!("{deployment}/{path}"))
                     )
                 } else {
                     return None;
@@ -206,7 +222,10 @@ fn scattered_data(
         let there = nodes.keys().next()?;
         Some(format!(
             "{name} mounts {key}, which is on {here}, and {other}, which is on {there}; first run \
-             `jaco volume move {deployment}/{key} --to {there}`"
+             {relocate}",
+            relocate = Suggestion::new("jaco volume move")
+                .arg(format!("{deployment}/{key}"))
+                .option("--to", there)
         ))
     })
 }

@@ -24,6 +24,7 @@ use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::bind_facts::{FileAccess, FileOwners};
 use crate::manifest::spec::VolumeSpec;
+use crate::shell::Suggestion;
 use crate::time::Timestamp;
 use crate::volumes::OwnedVolume;
 use crate::volumes::bind_layout::below;
@@ -552,9 +553,10 @@ impl BindCopy {
             deployment, path, ..
         } = self;
 
+        let remove = Suggestion::new("jaco volume remove").arg(format!("{deployment}/{path}"));
         RuntimeError::Refused(format!(
             "{path} has been written, and {reason}; to start with the project's files, stop the \
-             service and run `jaco volume remove {deployment}/{path}`"
+             service and run {remove}"
         ))
     }
 

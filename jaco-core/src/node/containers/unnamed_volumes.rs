@@ -20,6 +20,7 @@ use crate::hash::sha256_hex;
 use crate::id::{ClusterId, DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{Mount, MountSource, ServiceSpec, VolumeSpec};
 use crate::node::containers;
+use crate::shell::Suggestion;
 use crate::time::Timestamp;
 use crate::volumes::OwnedVolume;
 
@@ -256,11 +257,13 @@ impl UnnamedVolumes {
             .filter_map(|volume| {
                 let key = self.listed_key(&volume.engine_name)?;
                 let target = format!("{}/{key}", replica.deployment);
+                let node = &replica.node;
                 let message = format!(
                     "its volume {target} is missing on {node}; mount its disk again, or to start \
-                     without its data, stop the service and run `jaco volume remove {target} \
-                     --node {node}`",
-                    node = replica.node
+                     without its data, stop the service and run {remove}",
+                    remove = Suggestion::new("jaco volume remove")
+                        .arg(&target)
+                        .option("--node", node)
                 );
                 Some((volume.clone(), RuntimeError::Refused(message)))
             })

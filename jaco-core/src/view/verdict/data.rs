@@ -12,6 +12,7 @@ use crate::cluster::{lost_volumes, per_node_losses};
 use crate::id::ServiceName;
 use crate::manifest::spec::{ServiceKind, ServiceSpec};
 use crate::scheduler::placement::bind_home;
+use crate::shell::Suggestion;
 use crate::view::volume_copies::{self, CopyRow};
 
 pub(super) fn conditions(
@@ -90,7 +91,10 @@ fn failing_transfers(state: &ClusterState, deployment: &Deployment) -> Vec<Deplo
             let alternative = if transfer.is_in_place() {
                 "restore another snapshot".to_owned()
             } else {
-                format!("run `jaco volume cancel {name}` to choose other data")
+                format!(
+                    "run {cancel} to choose other data",
+                    cancel = Suggestion::new("jaco volume cancel").arg(&name)
+                )
             };
             let advice = format!("fix the cause and wait for the next attempt, or {alternative}");
 
@@ -161,7 +165,12 @@ fn split(
             "{target} is in use on {home}, and has other writes on {}",
             others.join(" and ")
         ),
-        format!("after `jaco backup export`, run `jaco volume remove {target} --node {first}`"),
+        format!(
+            "after `jaco backup export`, run {remove}",
+            remove = Suggestion::new("jaco volume remove")
+                .arg(target)
+                .option("--node", first)
+        ),
     ))
 }
 

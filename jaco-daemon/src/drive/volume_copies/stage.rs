@@ -14,6 +14,7 @@ use jaco_core::node::containers::labels::VOLUME_LABEL;
 use jaco_core::node::health::intervals::LOCK_INTERVAL;
 use jaco_core::ports::volume_copies::WorkerMounts;
 use jaco_core::ports::volume_worker::WorkerJob;
+use jaco_core::shell::Suggestion;
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::presence::mark_created;
 use jaco_core::volumes::restores::{RestoreOptions, newer_standby};
@@ -363,15 +364,24 @@ impl Copier {
         let target = format!("{}/{key}", id.0);
         if transfer.kind != TransferKind::Move {
             return Err(CopyError::Failed(format!(
-                "{node} has other data in volume {target}; run `jaco volume cancel {target}`, then \
-                 take that data with `jaco volume adopt {target} --node {node}`, or restore a \
-                 backup with another --node"
+                "{node} has other data in volume {target}; run {cancel}, then take that data with \
+                 {adopt}, or restore a backup with another --node",
+                cancel = Suggestion::new("jaco volume cancel").arg(&target),
+                adopt = Suggestion::new("jaco volume adopt")
+                    .arg(&target)
+                    .option("--node", node)
             )));
         }
 
         Err(CopyError::Failed(format!(
-            "{node} has other data in volume {target}; save it with `jaco backup export {target} \
-             <file> --node {node}`, then run `jaco volume remove {target} --node {node}`"
+            "{node} has other data in volume {target}; save it with {export}, then run {remove}",
+            export = Suggestion::new("jaco backup export")
+                .arg(&target)
+                .literal("<file>")
+                .option("--node", node),
+            remove = Suggestion::new("jaco volume remove")
+                .arg(&target)
+                .option("--node", node)
         )))
     }
 
