@@ -181,7 +181,7 @@ fn pids(bed: &Bed) -> Vec<Option<i32>> {
 }
 
 #[test]
-fn regression_plain_http_is_served_while_acme_fails() {
+fn route_answers_503_while_acme_fails() {
     let bed = cluster("certfail", &[]);
     let (host, address) = (bed.host(1), bed.host(3).address());
     let [lost, unseen, late] = ["lost.test", "unseen.test", "late.test"].map(str::to_owned);
@@ -222,7 +222,7 @@ fn regression_plain_http_is_served_while_acme_fails() {
         let row = wait_for(host, domain, "failed");
         assert_eq!(row["code"], "cert_failed", "{row}");
         assert!(row["next_attempt_at"].is_string(), "{row}");
-        assert_eq!(plain(host, address, domain), 200);
+        assert_eq!(plain(host, address, domain), 503);
         assert_eq!(shown(host, address, domain), "");
     }
     // A failed preflight is retried within seconds, so count only the failures of the CA.

@@ -128,6 +128,8 @@ impl<'a> StarterRoute<'a> {
         }
         if domain.ends_with(TRIAL) {
             lines.push("  tls: off # a trial domain gets no certificate".into());
+        } else if domain.ends_with(".localhost") {
+            lines.push("  tls: off # this name never leaves the machine".into());
         } else if is_address(domain) {
             lines.push("  # Only this node serves its address. A domain can have several.".into());
         } else if domain.starts_with('*') {
