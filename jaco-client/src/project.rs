@@ -358,6 +358,17 @@ impl Manifests {
         starter(&self.request(profiles, false), domain, &self.files())
     }
 
+    /// Returns the name that docker compose gives this project, whose files resolve to `bundle`.
+    pub fn compose_project(&self, bundle: &Bundle) -> String {
+        let directory = Path::new(".")
+            .join(self.directory())
+            .canonicalize()
+            .unwrap_or_default();
+        let folder = directory.file_name().unwrap_or_default().to_string_lossy();
+
+        jaco_core::manifest::compose_project(&self.jaco, &self.files(), bundle, &folder)
+    }
+
     /// Returns the directory of `jaco.yaml`.
     pub fn directory(&self) -> PathBuf {
         LocalFiles::in_directory_of(&self.jaco.name).project

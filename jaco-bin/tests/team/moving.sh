@@ -16,6 +16,11 @@ services:
 volumes: {db: {}}
 END
 
+    docker volume create --label $project=live --label com.docker.compose.volume=db live_db
+    fails 'no volume db.*COMPOSE_PROJECT_NAME=live' jaco deploy --move-in
+    fails 'copy volume db.*--move-in' env COMPOSE_PROJECT_NAME=live jaco deploy
+    docker volume rm live_db
+
     docker volume create --label $project=shop --label com.docker.compose.volume=db shop_db
     docker run --detach --name shop-db-1 --network none --stop-signal KILL \
         --volume shop_db:/var/lib/mysql --restart on-failure:3 \

@@ -97,7 +97,7 @@ pub(super) async fn apply(
     };
 
     let (bundle, _) = project.resolve(args.flags.strict, &images)?;
-    let Some(mut stack) = StackMove::plan(context, &bundle, args).await? else {
+    let Some(mut stack) = StackMove::plan(context, manifests, &bundle, args).await? else {
         return submit(context, args, bundle).await;
     };
 

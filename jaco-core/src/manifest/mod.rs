@@ -84,6 +84,7 @@ pub use encoding::{TextError, decode_text, decode_text_lossy};
 pub use findings::Notice;
 pub use paths::is_same_path;
 pub use redact::{SecretValues, redacted, unredacted};
+pub use resolve::project_name::compose_project;
 pub use resolve::{
     Build, Builds, ResolveRequest, Resolved, ServiceBuild, Source, builds, compose_files, resolve,
     service_builds, starter,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::comparison::Comparison;
 use super::destination::node_for;
 use super::stack::{ComposeContainer, ComposeStack, PlannedImport};
+use super::unmounted;
 use crate::cluster::audit::{Event, EventType};
 use crate::cluster::volumes::{sibling_key, split_sibling, unnamed_key};
 use crate::error::Error;
@@ -15,6 +16,7 @@ use crate::manifest::bundle::Bundle;
 use crate::manifest::spec::{DeploymentSpec, MountSource, Placement, ServiceSpec, VolumeSpec};
 use crate::manifest::{BindKind, is_same_path};
 use crate::release::Version;
+use crate::shell;
 use crate::view::cluster::NodeInventory;
 use crate::view::status::DeployedParts;
 use crate::view::volume::VolumeList;
@@ -29,6 +31,8 @@ pub struct MoveIn {
     pub stops: Vec<Vec<ComposeContainer>>,
     /// The effects of the move that the user may not expect.
     pub notices: Vec<String>,
+    /// The files that the move leaves behind, with the remedies. The user must accept this loss.
+    pub unmounted_files: Option<String>,
     origin: ComposeOrigin,
     /// The images that the containers run.
     images: BTreeMap<ServiceName, Digest>,
@@ -118,8 +122,27 @@ pub fn plan(
     existing: &VolumeList,
     is_requested: bool,
 ) -> Result<MoveIn, Error> {
+    let name = &spec.name;
+    let is_in_cluster = |key: &str| {
+        existing.volumes.iter().any(|row| {
+            row.deployment == *name
+                && is_same_path(split_sibling(&row.volume).0, split_sibling(key).0)
+        })
+    };
+
     let mut obstacles = Vec::new();
     let sources = sources(bundle, spec, stack, &mut obstacles);
+    for key in named_volumes(bundle, spec, stack) {
+        let is_expected = is_requested
+            || stack
+                .other_projects
+                .get(key)
+                .is_some_and(|others| others.contains(name.as_str()));
+        if is_expected && !sources.contains_key(key) && !is_in_cluster(key) {
+            obstacles.push(no_source(key, stack));
+        }
+    }
+
     let has_host_data = stack
         .containers
         .iter()
@@ -127,7 +150,7 @@ pub fn plan(
         .any(|service| {
             spec.host_mounts(service).next().is_some() || !spec.device_volumes(service).is_empty()
         });
-    if sources.is_empty() && !has_host_data && !is_requested {
+    if sources.is_empty() && obstacles.is_empty() && !has_host_data && !is_requested {
         return Ok(MoveIn::default());
     }
     if has_host_data && stack.node.is_none() {
@@ -138,17 +161,10 @@ pub fn plan(
         );
     }
 
-    let name = &spec.name;
     let is_running = stack
         .containers
         .iter()
         .any(|container| container.is_running);
-    let is_in_cluster = |key: &str| {
-        existing.volumes.iter().any(|row| {
-            row.deployment == *name
-                && is_same_path(split_sibling(&row.volume).0, split_sibling(key).0)
-        })
-    };
 
     // A small bind is not imported, but an earlier deployment may have left writes to it.
     for row in existing
@@ -200,8 +216,7 @@ pub fn plan(
 
     if !obstacles.is_empty() {
         let message = format!(
-            "{name} has data on this machine, and cannot move in: {}; or pass --start-empty to \
-             copy nothing",
+            "{name} cannot move in: {}; or pass --start-empty to copy nothing",
             obstacles.join("; ")
         );
         return Err(Error::invalid("volumes", message));
@@ -210,6 +225,7 @@ pub fn plan(
         imports,
         stops: stack.stop_order(spec),
         notices: Vec::from_iter(comparison.notices),
+        unmounted_files: unmounted::describe(spec, stack),
         images: stack.images(spec),
         origin: ComposeOrigin {
             volume_names: spec
@@ -228,6 +244,40 @@ pub fn plan(
             ..stack.hostnames()
         },
     })
+}
+
+/// Returns the keys of the volumes that docker compose creates, and that the deployment lacks.
+fn named_volumes<'a>(
+    bundle: &Bundle,
+    spec: &'a DeploymentSpec,
+    stack: &ComposeStack,
+) -> Vec<&'a String> {
+    spec.volumes
+        .iter()
+        .filter(|(key, volume)| volume.is_plain() && spec.mounting(key).next().is_some())
+        .map(|(key, _)| key)
+        .filter(|key| !bundle.binds.contains_key(*key) && !stack.deployed.volumes.contains(*key))
+        .collect()
+}
+
+fn no_source(key: &str, stack: &ComposeStack) -> String {
+    let others = stack.other_projects.get(key).into_iter().flatten();
+    let settings = Vec::from_iter(
+        others.map(|project| format!("COMPOSE_PROJECT_NAME={}", shell::quote(project))),
+    );
+
+    let remedy = if settings.is_empty() {
+        "run this on the host that has it".to_owned()
+    } else {
+        format!(
+            "if it had another name, put {} before this command",
+            settings.join(" or ")
+        )
+    };
+    format!(
+        "the project has no volume {key} on this machine: {remedy}, or run `docker compose create` \
+         if that volume is new"
+    )
 }
 
 fn second_history(spec: &DeploymentSpec, key: &str) -> String {

@@ -8,3 +8,4 @@ pub mod inbound;
 pub mod leftovers;
 pub mod outbound;
 pub mod stack;
+mod unmounted;

@@ -21,6 +21,8 @@ pub struct ComposeStack {
     pub others: Vec<ComposeContainer>,
     /// The Docker name of each volume, by its key in the compose file.
     pub volumes: BTreeMap<String, String>,
+    /// The other projects that have a volume, by its key.
+    pub other_projects: BTreeMap<String, BTreeSet<String>>,
     /// The Docker networks that the project has created.
     pub networks: BTreeSet<String>,
     /// The node that the client's machine is, if it is one.
@@ -63,6 +65,8 @@ pub struct ComposeContainer {
     /// Those of them that it publishes only on a loopback address.
     pub loopback_ports: BTreeSet<u16>,
     pub mounts: Vec<ComposeMount>,
+    /// The output of `docker diff`: the paths that differ from its image.
+    pub changes: String,
     /// The names of its Docker networks.
     pub networks: BTreeSet<String>,
     pub environment: BTreeMap<String, String>,

@@ -1,7 +1,9 @@
 //! The volumes that a drain moves, returns and leaves.
 
+use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState;
-use jaco_core::view::evacuation::Evacuation;
+use jaco_core::view::cluster::inventory;
+use jaco_core::view::evacuation::{Evacuation, describe_staying};
 use jaco_core::view::status::{StatusReport, report};
 use jaco_core::view::volume::{VolumeList, VolumeRow};
 use jaco_core::view::volume_copies;
@@ -80,4 +82,21 @@ fn unfinished_drain_names_what_stays_and_how_to_end_it() {
              drain"
         )
     );
+}
+
+#[test]
+fn node_with_a_database_is_not_drained() {
+    let mut cluster = shop::running("", COMPOSE);
+    let replica = shop::only(&cluster, "app");
+    cluster.must(Command::NodeDrain {
+        node: replica.node.clone(),
+        drain: true,
+    });
+
+    for row in inventory(&cluster.state).nodes {
+        let reason = describe_staying(&row, &shop_report(&cluster)).unwrap_or_default();
+        let is_named = reason.contains(replica.id.as_str()) && reason.contains("--move-volumes");
+
+        assert_eq!(is_named, row.node.hostname == replica.node, "{reason}");
+    }
 }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::volumes::{VolumeId, split_sibling};
 use jaco_core::error::Error;
-use jaco_core::manifest::Bundle;
 use jaco_core::manifest::bind_facts::FileAccess;
 use jaco_core::manifest::spec::{DeploymentSpec, MountSource};
+use jaco_core::manifest::{Bundle, Source, compose_project};
 use jaco_core::moving::inbound::{self, MoveIn};
 use jaco_core::moving::leftovers::second_writers;
 use jaco_core::moving::outbound;
@@ -113,6 +113,84 @@ fn name_of_a_volume_means_its_copy_in_later_applies() {
             "jaco_shop_db"
         );
     }
+}
+
+#[test]
+fn volume_without_a_source_is_refused() {
+    let mut stack = stack([]);
+    let refusal = plan(NAMED, &stack).unwrap_err().message;
+    assert!(refusal.contains("has no volume db"), "{refusal}");
+
+    stack.other_projects = [("db".to_owned(), ["live".to_owned()].into())].into();
+    let refusal = plan(NAMED, &stack).unwrap_err().message;
+    assert!(refusal.contains("COMPOSE_PROJECT_NAME=live"), "{refusal}");
+
+    stack.volumes = [("db".to_owned(), "my-db".to_owned())].into();
+    assert_eq!(plan(NAMED, &stack).unwrap().imports.len(), 1);
+}
+
+#[test]
+fn project_has_the_name_that_compose_gives_it() {
+    let jaco = Source {
+        name: "jaco.yaml".to_owned(),
+        text: "deployment: shop\nenvironment: .env".to_owned(),
+    };
+
+    for (variables, key, expected) in [
+        ("", "", "myshop_2"),
+        ("", "name: named\n", "named"),
+        (
+            "export COMPOSE_PROJECT_NAME=p2 # live",
+            "name: named\n",
+            "p2",
+        ),
+        (
+            "COMPOSE_PROJECT_NAME=a\nB=b\nCOMPOSE_PROJECT_NAME=$B",
+            "",
+            "b",
+        ),
+    ] {
+        let project = Project::default().file(".env", variables);
+        let (bundle, _) = files(&format!("{key}{NAMED}"));
+
+        assert_eq!(
+            compose_project(&jaco, &project, &bundle, "_My.Shop_2+"),
+            expected
+        );
+    }
+}
+
+#[test]
+fn files_outside_mounts_are_a_loss() {
+    let loss = |changes: &str| {
+        let mut old = container("app", "my-db");
+        old.changes = changes.to_owned();
+        plan(NAMED, &stack([old])).unwrap().unmounted_files
+    };
+
+    let scratch = "A /d\nC /etc\nC /etc/app.conf\nC /tmp\nA /tmp/a\nC /app\nA /app/__pycache__\n\
+                   A /app/__pycache__/a.pyc\nD /app/old\n";
+    assert_eq!(loss(scratch), None);
+
+    let loss = loss(&format!(
+        "{scratch}A /app/uploads\nA /app/uploads/a b\nC /app/db"
+    ))
+    .unwrap();
+    assert!(
+        loss.contains("app has /app/db, /app/uploads/a b."),
+        "{loss}"
+    );
+}
+
+#[test]
+fn built_image_is_built_again_after_a_move_out() {
+    let (_, spec) = files("services: {app: {image: app}}");
+    let mut document = serde_json::json!({"services": {"app": {"image": "app", "build": "."}}});
+    let report = view::status::report(&Cluster::of(1).state, &Default::default(), None, None);
+
+    outbound::adapt(&mut document, &spec, &[], &report.unwrap(), "/srv/shop");
+
+    assert_eq!(document["services"]["app"]["pull_policy"], "build");
 }
 
 #[test]

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use jaco_client::platform;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::manifest::Bundle;
 use jaco_core::manifest::bind_facts::FileAccess;
 use jaco_core::moving::stack::{ComposeContainer, ComposeMount, ComposeStack};
 use jaco_core::node::containers::labels::{ContainerRole, DEPLOYMENT_LABEL, HELPER_IMAGE};
@@ -17,6 +16,8 @@ use serde_json::Value;
 use tokio::process::Command;
 
 use crate::Failure;
+
+const PROJECT_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 const FOLDER_LABEL: &str = "com.docker.compose.project.working_dir";
@@ -36,8 +37,12 @@ pub(in crate::commands) async fn running() -> Vec<ComposeContainer> {
     }
 }
 
-/// Returns the stack of the project in the current folder.
-pub(super) async fn find(deployment: &str, bundle: &Bundle) -> Result<ComposeStack, Failure> {
+/// Returns the stack of the project in the current folder. `name` is the name that its files give
+/// it, which counts if neither the shell nor a container has another.
+pub(super) async fn find(name: String) -> Result<ComposeStack, Failure> {
+    let chosen = env::var(PROJECT_VARIABLE)
+        .ok()
+        .filter(|name| !name.is_empty());
     let folder = env::current_dir()
         .and_then(|folder| folder.canonicalize())
         .map_err(Error::internal)?;
@@ -46,7 +51,10 @@ pub(super) async fn find(deployment: &str, bundle: &Bundle) -> Result<ComposeSta
     let (mut containers, others): (Vec<_>, Vec<_>) = inspect("container", &["--all"])
         .await?
         .into_iter()
-        .partition(|container| is_of_folder(container, &folder));
+        .partition(|container| {
+            let project = label(container, PROJECT_LABEL);
+            is_of_folder(container, &folder) && chosen.as_ref().is_none_or(|name| *name == project)
+        });
     containers.retain(|container| label(container, ONE_OFF_LABEL) != "True");
 
     let mut projects = BTreeSet::from_iter(
@@ -55,7 +63,7 @@ pub(super) async fn find(deployment: &str, bundle: &Bundle) -> Result<ComposeSta
             .map(|container| label(container, PROJECT_LABEL)),
     );
     if projects.is_empty() {
-        projects = usual_names(&folder, deployment, bundle);
+        projects.insert(chosen.unwrap_or(name));
     }
 
     let mut stack = ComposeStack::default();
@@ -74,18 +82,27 @@ pub(super) async fn find(deployment: &str, bundle: &Bundle) -> Result<ComposeSta
     for inspected in &containers {
         let mut container = describe(inspected);
         add_image(&mut container, &text(&inspected["Image"])).await?;
+        container.changes = docker(&["diff", &container.id]).await?;
         stack.containers.push(container);
     }
 
-    for project in projects {
-        let filter = format!("label={PROJECT_LABEL}={project}");
-        for volume in inspect("volume", &["--filter", &filter]).await? {
-            stack.volumes.extend(key_and_name(&volume));
+    let filter = format!("label={PROJECT_LABEL}");
+    for volume in inspect("volume", &["--filter", &filter]).await? {
+        let project = text(&volume["Labels"][PROJECT_LABEL]);
+        let Some((key, name)) = key_and_name(&volume) else {
+            continue;
+        };
+
+        if projects.contains(&project) {
+            stack.volumes.insert(key, name);
+        } else {
+            stack.other_projects.entry(key).or_default().insert(project);
         }
-        if !containers.is_empty() {
-            for network in inspect("network", &["--filter", &filter]).await? {
-                stack.networks.insert(text(&network["Name"]));
-            }
+    }
+    for project in projects.iter().filter(|_| !containers.is_empty()) {
+        let filter = format!("label={PROJECT_LABEL}={project}");
+        for network in inspect("network", &["--filter", &filter]).await? {
+            stack.networks.insert(text(&network["Name"]));
         }
     }
     Ok(stack)
@@ -126,34 +143,6 @@ fn key_and_name(volume: &Value) -> Option<(String, String)> {
     labels[DEPLOYMENT_LABEL]
         .is_null()
         .then(|| (text(&labels[VOLUME_LABEL]), text(&volume["Name"])))
-}
-
-/// Returns the names that the project may have had before `docker compose down`.
-fn usual_names(folder: &Path, deployment: &str, bundle: &Bundle) -> BTreeSet<String> {
-    let document: Value = serde_json::from_str(&bundle.compose).unwrap_or_default();
-    let dotenv = std::fs::read_to_string(".env").unwrap_or_default();
-
-    let chosen = env::var("COMPOSE_PROJECT_NAME").ok().or_else(|| {
-        let in_dotenv = dotenv
-            .lines()
-            .find_map(|line| line.strip_prefix("COMPOSE_PROJECT_NAME="));
-        Some(
-            in_dotenv
-                .or(document["name"].as_str())?
-                .trim_matches(['"', '\'', ' '])
-                .to_owned(),
-        )
-    });
-    let of_folder = folder.file_name().unwrap_or_default().to_string_lossy();
-
-    match chosen {
-        Some(name) => [name].into(),
-        None => [
-            of_folder.to_lowercase().replace(['.', ' '], ""),
-            deployment.to_owned(),
-        ]
-        .into(),
-    }
 }
 
 fn describe(inspected: &Value) -> ComposeContainer {

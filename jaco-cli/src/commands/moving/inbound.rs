@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use jaco_client::Client;
 use jaco_client::messages::{AuditRequest, NameRequest, ReadRequest, VolumeRequest};
-use jaco_client::project::expand_home;
+use jaco_client::project::{Manifests, expand_home};
 use jaco_core::cluster::audit::Event;
 use jaco_core::cluster::volumes::split_sibling;
 use jaco_core::error::{Error, ErrorCode};
@@ -24,7 +24,7 @@ use tokio::sync::Notify;
 use super::journal::MoveJournal;
 use super::{compose, dry_run, sender};
 use crate::args::{Apply, ProjectData, WaitArgs};
-use crate::commands::confirm::{confirm, is_asking};
+use crate::commands::confirm::{confirm, confirm_loss, is_asking};
 use crate::commands::target::find_deployment;
 use crate::commands::waiting::{self, for_deletion};
 use crate::connection::{client, with_retries};
@@ -48,6 +48,7 @@ impl<'a> StackMove<'a> {
     /// Returns the move to which the user has agreed, or `None` if the apply needs none.
     pub(in crate::commands) async fn plan(
         context: &'a Context,
+        manifests: &Manifests,
         bundle: &Bundle,
         args: &Apply,
     ) -> Result<Option<Self>, Failure> {
@@ -78,7 +79,7 @@ impl<'a> StackMove<'a> {
             }
         }
 
-        let mut stack = match compose::find(&name, bundle).await {
+        let mut stack = match compose::find(manifests.compose_project(bundle)).await {
             Ok(stack) => stack,
             Err(_) if compose::docker(&["--version"]).await.is_err() => ComposeStack::default(),
             Err(failure) if is_requested => return Err(failure),
@@ -133,6 +134,9 @@ impl<'a> StackMove<'a> {
             let is_supported =
                 inbound::supports_streams(&nodes) && context.ports.folder_sender().is_some();
             this.require_consent(args, is_supported)?;
+            if let Some(loss) = &this.plan.unmounted_files {
+                confirm_loss(context, loss, false)?;
+            }
         }
         this.journal.lock()?;
         Ok(Some(this))

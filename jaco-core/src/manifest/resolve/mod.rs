@@ -20,6 +20,7 @@ mod normalize;
 mod overlay;
 mod preview_secrets;
 mod profiles;
+pub(super) mod project_name;
 mod reading;
 mod rebase;
 mod recording;
