@@ -85,7 +85,7 @@ up_one() {
     fi
     "$root/examples/image.sh" docker -H "unix://$socket"
     say "Applying examples/hello"
-    show jaco apply "$root/examples/hello/jaco.yaml" --wait
+    show jaco apply "$root/examples/hello/jaco.yaml"
     show jaco status
     say "Fetching http://$domain/ through the ingress"
     wait_for "the route" fetch $http
@@ -116,7 +116,7 @@ up_many() {
     say "The cluster"
     on 1 jaco cluster status
     say "Applying examples/hello on node-2"
-    on 2 jaco apply "$root/examples/hello/jaco.yaml" --wait
+    on 2 jaco apply "$root/examples/hello/jaco.yaml"
     on 1 jaco status
     say "Fetching http://$domain/ through each node"
     for n in $(seq "$nodes"); do

@@ -11,7 +11,7 @@ cat <<NOTES
 
     curl -fsSL $2/install.sh | sh
 
-Before you upgrade a cluster, read docs/operations/upgrades.md.
+Before you upgrade a cluster, read CHANGELOG.md and docs/operations/upgrades.md.
 NOTES
 if [ -n "$previous" ]; then
     printf '\n## Changes since %s\n\n' "$previous"

@@ -7,6 +7,6 @@ routes:
     tls: off # this name never leaves the machine
 services:
   - name: web
-    ports: [] # without 80 and 443, which JACO's ingress uses
+    ports: [] # replaces the compose file's: without 80 and 443, which JACO's ingress uses
   - name: db
     volumes: shared # between its replicas, as in compose; or per-node

@@ -25,8 +25,16 @@ pub(crate) async fn commit_id(project: &Path) -> Result<Option<String>, Error> {
     Err(Error::new(ErrorCode::ValidationFailed, message).with("field", VARIABLE))
 }
 
+/// Returns the commit of a project's files, or `None` outside a repository.
+pub(crate) async fn commit(project: &Path) -> Result<Option<SourceCommit>, Error> {
+    Ok(match commit_id(project).await? {
+        Some(id) => Some(describe(project, id).await),
+        None => None,
+    })
+}
+
 /// Adds the repository and the state of the working tree to the ID of a commit.
-pub(crate) async fn describe(project: &Path, id: String) -> SourceCommit {
+async fn describe(project: &Path, id: String) -> SourceCommit {
     let changes = git(
         project,
         &["status", "--porcelain", "--untracked-files=no", "."],

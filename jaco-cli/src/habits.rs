@@ -1,5 +1,6 @@
 //! Advice for commands of docker compose that `jaco` lacks, or that mean something else here.
 
+use jaco_core::notice::Notice;
 use std::ffi::OsString;
 
 use clap::CommandFactory;
@@ -44,7 +45,7 @@ pub(crate) fn note(context: &Context, command: &str, hosts: &[String]) {
         && project::read_for_init(&[]).is_ok()
         && let Some(advice) = advice(command)
     {
-        context.printer.note(&format!("notice: {advice}"));
+        context.printer.notice(&Notice::ComposeHabit { advice });
     }
 }
 

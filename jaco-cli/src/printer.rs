@@ -5,6 +5,7 @@ use std::path::Path;
 
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
 use jaco_core::error::Error;
+use jaco_core::notice::Notice;
 use jaco_core::text::{is_display_control, without_controls};
 use serde::{Serialize, Serializer};
 
@@ -19,6 +20,11 @@ const STILL_CONVERGING_HINT: &str =
 /// Converts a response to JSON, with the keys of all objects in alphabetical order.
 pub(crate) fn sorted(answer: &impl Serialize) -> Result<serde_json::Value, Failure> {
     Ok(serde_json::to_value(answer).map_err(Error::internal)?)
+}
+
+/// Formats a notice as a line of text, without the line end.
+pub(crate) fn notice_line(notice: &Notice) -> String {
+    format!("notice: {notice}")
 }
 
 /// Prints output in the requested format.
@@ -99,6 +105,17 @@ impl Printer {
         if !self.quiet {
             // The command continues even if the reader of a pipe is gone.
             let _ = writeln!(std::io::stderr(), "{}", plain(text));
+        }
+    }
+
+    /// Prints a notice to standard error, unless `--quiet` is set.
+    pub(crate) fn notice(self, notice: &Notice) {
+        self.note(&notice_line(notice));
+    }
+
+    pub(crate) fn notices(self, notices: &[Notice]) {
+        for notice in notices {
+            self.notice(notice);
         }
     }
 

@@ -17,6 +17,9 @@ use crate::platform;
 pub(crate) fn read_file(path: &Path, max_bytes: usize) -> std::io::Result<Vec<u8>> {
     let file = platform::open_without_waiting(path)?;
     let metadata = file.metadata()?;
+    if metadata.is_dir() {
+        return Err(ErrorKind::IsADirectory.into());
+    }
     if !metadata.is_file() {
         return Err(std::io::Error::other("not a regular file"));
     }
@@ -305,6 +308,7 @@ fn reason(error: &std::io::Error) -> FileError {
     match error.kind() {
         ErrorKind::NotFound => FileError::NotFound,
         ErrorKind::PermissionDenied => FileError::PermissionDenied,
+        ErrorKind::IsADirectory => FileError::Directory,
         _ => FileError::Other(error.to_string()),
     }
 }

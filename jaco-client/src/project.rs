@@ -1,6 +1,7 @@
 //! Finds and reads a project's manifests and the files that they refer to.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io::Read;
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 
@@ -121,15 +122,9 @@ pub fn read_for_init(compose: &[PathBuf]) -> Result<Manifests, Error> {
 
 /// Returns a minimal `jaco.yaml` to use in place of a missing one.
 fn minimal_jaco(name: &str) -> Source {
-    let has_variables = Path::new(".env").is_file();
-    let environment = if has_variables {
-        "environment: .env\n"
-    } else {
-        ""
-    };
     Source {
         name: JACO.to_owned(),
-        text: format!("deployment: {name}\n{environment}"),
+        text: format!("deployment: {name}\n"),
     }
 }
 
@@ -215,6 +210,10 @@ fn with_compose(
 ) -> Result<Manifests, Error> {
     let mut inputs = with_overlay(jaco, environment)?;
     inputs.is_strict = is_strict;
+
+    let unicode =
+        |(name, value): (OsString, OsString)| name.into_string().ok().zip(value.into_string().ok());
+    inputs.shell = Some(std::env::vars_os().filter_map(unicode).collect());
 
     with_inputs(jaco_source, jaco, compose, environment, inputs)
 }
@@ -367,6 +366,11 @@ impl Manifests {
         let folder = directory.file_name().unwrap_or_default().to_string_lossy();
 
         jaco_core::manifest::compose_project(&self.jaco, &self.files(), bundle, &folder)
+    }
+
+    /// Returns the name of the deployment.
+    pub fn deployment(&self) -> Result<String, Report> {
+        named_deployment(&self.jaco, &self.files())
     }
 
     /// Returns the directory of `jaco.yaml`.

@@ -58,7 +58,7 @@ impl Client {
         let request = |dry_run| ApplyRequest {
             bundle: json.clone(),
             dry_run,
-            pull: false,
+            ..ApplyRequest::default()
         };
 
         // The dry run rejects a bad bundle before any file is uploaded.
@@ -74,13 +74,17 @@ impl Client {
         with_retries(commit, self.on_retry).await
     }
 
-    /// Sends the `request` for a bundle through a call that enforces the bundle's conditions.
+    /// Sends the `request` for a bundle with the losses that it accepts, through a call that
+    /// enforces its conditions.
     #[doc(hidden)]
     pub async fn apply_for(
         &self,
         bundle: &Bundle,
-        request: ApplyRequest,
+        mut request: ApplyRequest,
     ) -> Result<AppliedRevision, CallError> {
+        request.accept_loss = Vec::from_iter(bundle.accepted.subjects.iter().cloned());
+        request.start_empty = bundle.accepted.data;
+
         if bundle.needs_checked_apply() {
             self.apply_checked(request).await
         } else {

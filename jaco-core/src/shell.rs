@@ -13,7 +13,7 @@ use std::fmt;
 /// let remove = Suggestion::new("jaco volume remove").arg("shop/./my data");
 /// assert_eq!(remove.to_string(), "`jaco volume remove 'shop/./my data'`");
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[must_use]
 pub struct Suggestion(String);
 
@@ -23,7 +23,7 @@ impl Suggestion {
         Self(command.to_owned())
     }
 
-    /// Appends one argument.
+    /// Appends an argument, which is quoted when printed.
     pub fn arg(self, value: impl fmt::Display) -> Self {
         Self(format!("{} {}", self.0, quote(&value.to_string())))
     }

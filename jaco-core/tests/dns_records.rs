@@ -21,6 +21,7 @@ use jaco_core::view::{dns_records, doctor, status};
 use jaco_testkit::builders::{Cluster, capacity, new_node, node_report};
 
 use crate::support::shop;
+use crate::support::texts;
 
 const NAME: &str = "shop.example.com";
 const ROUTE: &str = "routes: [{domain: shop.example.com, service: web, port: 80}]\n";
@@ -602,7 +603,7 @@ fn drain_and_status_report_a_provider_that_is_down() {
     assert!(!site.list().is_withdrawing(&node));
     assert!(site.list().awaits_provider(&node));
     assert_eq!(
-        site.list().drain_warnings(&node),
+        texts(&site.list().drain_warnings(&node)),
         ["shop.example.com still leads to n3: no response"]
     );
     let report = status::report(&site.cluster.state, &ConsensusStatus::default(), None, None);

@@ -11,6 +11,7 @@ mod embed;
 mod embed_props;
 mod error_pages;
 mod images;
+mod losses;
 mod manifest;
 mod migration;
 mod node;

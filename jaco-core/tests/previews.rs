@@ -25,6 +25,7 @@ use jaco_core::{use_cases, view};
 use jaco_testkit::builders::{Cluster, new_node};
 
 use crate::support::copies::{COMPOSE, back_up, complete, transfer, with_store};
+use crate::support::texts;
 use crate::support::{JACO, Project, lines, shop};
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -205,7 +206,11 @@ fn protected_route_needs_the_users_for_previews() {
 fn parent_gets_a_notice_until_the_users_are_set() {
     let mut cluster = shop::running(&POLICY.replace("max: 2", "basic_auth: reviewers"), COMPOSE);
     let spec = Arc::clone(cluster.state.deployments["shop"].spec());
-    assert!(parent_notices(&cluster.state, &spec)[0].contains("jaco secret set reviewers"));
+    assert!(
+        parent_notices(&cluster.state, &spec)[0]
+            .to_string()
+            .contains("jaco secret set reviewers")
+    );
 
     set_secret(&mut cluster, "reviewers");
     assert!(parent_notices(&cluster.state, &spec).is_empty());
@@ -417,11 +422,15 @@ fn rehearsal_names_what_it_cannot_reproduce() {
 
     let unchanged = rehearse(COMPOSE).unwrap();
     assert_eq!(unchanged.len(), 1, "{unchanged:?}");
-    assert!(unchanged[0].starts_with("volume db gets the backup"));
+    assert!(
+        unchanged[0]
+            .to_string()
+            .starts_with("volume db gets the backup")
+    );
 
     let compose = "services: {db: {image: db, volumes: ['db:/a', 'new:/b']}, \
         once: {image: m, restart: 'no'}}\nvolumes: {db: {}, new: {}}\n";
-    let notices = rehearse(compose).unwrap().join("\n");
+    let notices = texts(&rehearse(compose).unwrap()).join("\n");
     assert!(notices.contains("volume new is new"), "{notices}");
     assert!(
         notices.contains("the end of once is not awaited"),
@@ -717,7 +726,11 @@ fn rollback_names_the_previews_that_it_ends() {
         Some(1),
         RollbackScope::Release,
     );
-    assert!(plan.unwrap().notices.concat().contains("shop.pr-1 ends"));
+    assert!(
+        texts(&plan.unwrap().notices)
+            .concat()
+            .contains("shop.pr-1 ends")
+    );
 }
 
 #[test]
@@ -782,7 +795,7 @@ fn own_domain_leads_to_the_ingress_on_the_gateway() {
         answer("pr-1--api.preview.test"),
         DnsAnswer::Addresses(vec![gateway])
     );
-    assert_eq!(answer("shop.test"), DnsAnswer::Forward);
+    assert_eq!(answer("shop.test"), DnsAnswer::NxDomain);
 
     let basis = FirewallBasis::of(state, &Default::default(), |_| None).unwrap();
     let closed = basis.table();

@@ -16,6 +16,7 @@ use jaco_core::images::push::PushedImage;
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::schedule::{Concurrency, Schedule};
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
+use jaco_core::notice::Notice;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
@@ -30,6 +31,7 @@ use jaco_testkit::builders::{Cluster, deployment, service};
 
 use crate::dns_records::Site;
 use crate::support::Project;
+use crate::support::texts;
 
 const FROM_CLUSTER: &str = "deployment: shop\nenvironment: [cluster]";
 const COMPOSE: &str = "services: {web: {image: nginx, deploy: {replicas: 2}}}";
@@ -114,7 +116,9 @@ fn rollback_picks_its_target_from_the_leaders_state() {
     node.scale_web(2);
     node.scale_web(3);
     *node.local.lock().unwrap() = stale;
-    let applied = ready(node.rollback(&root(), &shop(), None)).unwrap();
+    let error = ready(node.rollback(&root(), &shop(), None)).unwrap_err();
+    assert_eq!(error.details["revisions"], "1, 2, 3");
+    let applied = ready(node.rollback(&root(), &shop(), Some(2))).unwrap();
     assert_eq!(applied.changes[0].replicas, Some([3, 2]));
     let applied = ready(node.rollback(&root(), &shop(), Some(1))).unwrap();
     assert_eq!(applied.changes[0].replicas, Some([2, 1]));
@@ -161,7 +165,7 @@ fn plan_offloads_its_work_and_writes_nothing() {
     let index = node.last_index();
     let forecast = ready(node.plan(&root(), blog(), &executor)).unwrap();
     assert_eq!((forecast.revision, forecast.placed.len()), (Some(1), 2));
-    assert_eq!(forecast.notices, ["pinned"]);
+    assert_eq!(texts(&forecast.notices), ["pinned"]);
     assert_eq!(*executor.0.lock().unwrap(), 2, "parsing and predicting");
     assert_eq!(node.last_index(), index);
 }
@@ -178,7 +182,7 @@ fn plan_places_nothing_after_the_loss_of_the_majority() {
 
         assert_eq!(forecast.placed.is_empty(), !has_majority);
         assert_eq!(
-            forecast.notices.concat().contains("no majority"),
+            texts(&forecast.notices).concat().contains("no majority"),
             !has_majority
         );
     }
@@ -571,7 +575,7 @@ impl DeploymentCalls for Follower {
         _: &ClusterState,
         _: &mut DeploymentSpec,
         _: bool,
-    ) -> Vec<String> {
-        vec!["pinned".to_owned()]
+    ) -> Vec<Notice> {
+        vec![Notice::Rendered("pinned".to_owned())]
     }
 }

@@ -9,6 +9,7 @@ use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::variables::VariableChange;
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
+use jaco_core::notice::Notice;
 use jaco_core::ports::control_plane::DeployOptions;
 use jaco_core::use_cases::{UseCases, releases};
 use jaco_core::view::rollback::{RollbackScope, plan};
@@ -137,7 +138,7 @@ impl Incident {
             .await
             .unwrap();
         pass_a_minute().await;
-        applied.notices
+        applied.notices.iter().map(Notice::to_string).collect()
     }
 
     async fn roll_back_to(&self, revision: u64) {
@@ -217,7 +218,9 @@ async fn new_variables_do_not_displace_the_previous_code() {
     assert_eq!(planned(None).to, 1);
     assert_eq!(
         planned(None).notices,
-        ["these variables keep their current values: KEY"]
+        [Notice::VariablesKept {
+            names: "KEY".to_owned()
+        }]
     );
 }
 
@@ -267,7 +270,7 @@ services:
 }
 
 #[tokio::test(start_paused = true)]
-async fn password_does_not_fall_back_to_its_default() {
+async fn variable_does_not_fall_back_to_its_default() {
     let incident = Incident::after_update("", WEB).await;
     let api = incident.daemon.control_plane();
     let compose = "services: {web: {image: 'web:2', command: '${DB_PASS:-admin} ${LEVEL:-info}'}}";
@@ -285,13 +288,12 @@ async fn password_does_not_fall_back_to_its_default() {
     };
     deploy("DB_PASS=strong\nLEVEL=debug").await.unwrap();
 
-    for variables in ["LEVEL=debug", "DB_PASS="] {
+    for (variables, lost) in [("LEVEL=debug", "DB_PASS"), ("DB_PASS=admin", "LEVEL")] {
         let error = deploy(variables).await.unwrap_err();
-        assert!(error.message.contains("values of DB_PASS;"), "{error}");
+        assert_eq!(error.details["accept_loss"], lost, "{error}");
     }
 
-    let notices = deploy("DB_PASS=admin").await.unwrap().notices.concat();
-    assert!(notices.contains("values of LEVEL"), "{notices}");
+    deploy("DB_PASS=admin\nLEVEL=info").await.unwrap();
     deploy("").await.unwrap();
 }
 

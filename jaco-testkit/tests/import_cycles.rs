@@ -24,7 +24,7 @@ const CRATES: [&str; 9] = [
 const LAYERS: [(&str, &str); 7] = [
     (
         "values",
-        "backoff cidr error hash id images::reference path_spellings random release secret text \
+        "backoff cidr error hash id images::reference notice path_spellings random release secret text \
          serde_text shell time trace typed_time web_url codec::file_keys codec::names \
          codec::payload",
     ),
@@ -41,7 +41,7 @@ const LAYERS: [(&str, &str); 7] = [
     ),
     (
         "decisions",
-        "images node notify previews scheduler sources view codec::messages::checks \
+        "images losses node notify previews scheduler sources view codec::messages::checks \
          codec::messages::status dns_records",
     ),
     (

@@ -150,7 +150,10 @@ async fn truncated_response_is_a_brief_failure() {
     make_certificates(dir.path());
     let leaf = CertificateDer::from_pem_file(dir.path().join("cert.pem")).unwrap();
     let key = PrivateKeyDer::from_pem_file(dir.path().join("key.pem")).unwrap();
-    let config = ServerConfig::builder()
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    let config = ServerConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_no_client_auth()
         .with_single_cert(vec![leaf], key);
     let session = ServerConnection::new(Arc::new(config.unwrap())).unwrap();

@@ -14,6 +14,7 @@ use jaco_core::images::push::PushedImage;
 use jaco_core::images::registries::RegistryName;
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
+use jaco_core::notice::Notice;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
@@ -228,7 +229,7 @@ impl DeploymentCalls for Daemon {
         _: &ClusterState,
         _: &mut DeploymentSpec,
         _: bool,
-    ) -> Vec<String> {
+    ) -> Vec<Notice> {
         Vec::new()
     }
 }

@@ -327,7 +327,10 @@ fn client_without_a_server_name_gets_a_certificate() {
 fn replica_with_a_self_signed_certificate_is_reached_over_tls() {
     let generated = rcgen::generate_simple_self_signed(["other.test".to_owned()]).unwrap();
     let key = PrivatePkcs8KeyDer::from(generated.signing_key.serialize_der());
-    let config = ServerConfig::builder()
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    let config = ServerConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_no_client_auth()
         .with_single_cert(vec![generated.cert.der().clone()], key.into());
     let config = Arc::new(config.unwrap());

@@ -61,6 +61,7 @@ update-overlaps-two-versions:
     services:
       app:
         command: [sh, -c, "trap 'note stop; exit' TERM; note start $$VERSION; idle & wait"]
+      client: {command: [sleep, "600"], stop_signal: SIGKILL, depends_on: [app]}
   steps: |
     up
     await 'start 1'
@@ -75,6 +76,23 @@ update-overlaps-two-versions:
   outcome_with_jaco: |
     start 2
     stop
+
+update-stops-a-single-worker-first:
+  compose:
+    services:
+      app:
+        command: [sh, -c, "trap 'note stop; exit' TERM; note start $$VERSION; idle & wait"]
+  steps: |
+    up
+    await 'start 1'
+    define TAG 2
+    up
+    await 'start 2'
+    await stop
+    tail -n 2 journal
+  outcome: |
+    stop
+    start 2
 
 update-stops-a-writer-first:
   compose:

@@ -19,8 +19,8 @@ suggested_commands() {
     jaco backup store "$store" --save-password ~/store-password
     write_project
 
-    obey 'jaco network create' jaco deploy
     obey 'jaco secret set' jaco deploy <<<hush-value
+    obey 'jaco network create' jaco deploy
     jaco deploy
     obey 'jaco run --now' jaco restart shop/report
 

@@ -122,7 +122,7 @@ connection_outlasts_a_daemon_and_an_update() {
     prints "$own" client greet 1 2000
     daemon start 1
 
-    eventually jaco restart shop
+    eventually jaco restart shop --no-wait
     eventually prints 'mirror-1 +DRAINING' jaco status shop
     # Without clients, a draining replica would stop after at most 2 s.
     sleep 4

@@ -24,10 +24,10 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use jaco_testkit::bed::{Bed, BedBuilder, Host, cluster_status};
+use jaco_testkit::bed::{Acme, Bed, BedBuilder, Host, cluster_status};
 use jaco_testkit::project::Project;
 pub use jaco_testkit::{debian_image, postgres};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Builds a test cluster that runs the binaries under test, or those in `$JACO_BIN_DIR`.
 pub fn bed(name: &str, hosts: usize) -> Bed {
@@ -176,4 +176,21 @@ pub fn shell(
         text(done.stdout),
         text(done.stderr),
     )
+}
+
+/// Starts the test CA, and configures the daemons to order their certificates there.
+pub fn use_test_ca(bed: &Bed) -> &Acme {
+    let acme = bed.acme();
+    acme.start(&[]).unwrap();
+
+    for host in bed.hosts() {
+        host.write_config(&[
+            ("acme_ca", json!(acme.directory_url())),
+            ("acme_ca_root", json!(acme.root_file())),
+            ("acme_email", json!("ops@example.com")),
+            ("dns", json!({"forwarders": [acme.resolver()]})),
+        ])
+        .unwrap();
+    }
+    acme
 }

@@ -5,7 +5,6 @@ use std::process::Command;
 
 use jaco_testkit::bed::{Bed, Host, SOON, poll_until};
 use jaco_testkit::project::Project;
-use serde_json::json;
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/team");
 /// The names below `example.com` that lead to the first host.
@@ -25,17 +24,7 @@ pub struct Team {
 
 impl Team {
     pub fn form(bed: Bed) -> Self {
-        let acme = bed.acme();
-        acme.start(&[]).unwrap();
-        for host in bed.hosts() {
-            host.write_config(&[
-                ("acme_ca", json!(acme.directory_url())),
-                ("acme_ca_root", json!(acme.root_file())),
-                ("acme_email", json!("ops@example.com")),
-                ("dns", json!({"forwarders": [acme.resolver()]})),
-            ])
-            .unwrap();
-        }
+        let acme = super::use_test_ca(&bed);
         bed.form_cluster().unwrap();
 
         let address = bed.host(1).address();

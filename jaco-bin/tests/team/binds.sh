@@ -90,7 +90,7 @@ rollback_keeps_the_data_volume() {
     apply
 
     echo 'services: [{name: app, binds: {./notes: data}}]' >>jaco.yaml
-    apply
+    jaco apply jaco.yaml --start-empty
     jaco exec notes/app -- sh -c 'echo mine >/notes/changed'
 
     jaco rollback notes --wait

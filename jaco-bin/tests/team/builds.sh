@@ -55,6 +55,10 @@ END
     apply
     prints 11 jaco exec shop/web -- cat /length
 
+    sed -i s/^API/FORMER_API/ .env
+    fails 'variable API loses its value' apply
+    sed -i s/^FORMER_// .env
+
     sed -i 's/^environment: .env/environment: [.env, cluster]/' jaco.yaml
     refused_after 'variables have changed' jaco env set shop TOKEN=rotated
     refused_after 'web was stopped' jaco stop shop/web
@@ -63,6 +67,34 @@ END
     echo 'deployment: shop' >../colleague/jaco.yaml
     echo "services: {web: {image: '$REGISTRY/sleep:1'}}" >../colleague/compose.yaml
     refused_after 'has deployed revision' jaco apply ~/colleague/jaco.yaml
+
+    rebuilt_tag_is_not_passed_over
+}
+
+# shellcheck disable=SC2016 # JACO expands the variable.
+rebuilt_tag_is_not_passed_over() {
+    local image=$REGISTRY/blog:latest
+    mkdir ~/blog
+    cd ~/blog || return
+    echo 'deployment: blog' >jaco.yaml
+    echo "services: {web: {image: '$image', stop_signal: SIGKILL}}" >compose.yaml
+
+    for version in old new; do
+        printf 'FROM %s/sleep:1\nENV VERSION=%s\n' "$REGISTRY" $version | docker build --quiet --tag "$image" -
+        docker push --quiet "$image"
+        [[ $version == new ]] || jaco deploy
+    done
+    fails 'web would keep the old version.*--pull' jaco deploy
+    jaco deploy --pull
+    prints '\(unchanged\)' jaco deploy
+    prints VERSION=new jaco exec web -- env
+
+    jaco env set blog KEY=stored
+    echo 'services: {web: {environment: ["KEY=${KEY:-default}"]}}' >compose.override.yaml
+    fails 'environment: \[cluster\]' jaco deploy
+    echo 'environment: [cluster]' >>jaco.yaml
+    jaco deploy
+    prints KEY=stored jaco exec web -- env
 }
 
 # Runs a command in the middle of a build: refused_after <pattern> <command>...

@@ -40,7 +40,7 @@ END
     prints 'rows.*picture' inside 'cat /var/lib/mysql/table; head -c 7 /uploads/file'
     prints '^no$' docker inspect --format '{{.HostConfig.RestartPolicy.Name}}' shop-db-1_compose
 
-    fails 'db is a database' jaco scale shop/db=2
+    fails 'db is a database' jaco scale shop/db=2 --yes
     jaco restart --wait
     prints shop-db-2 docker ps
     prints "^$name\$" inside hostname

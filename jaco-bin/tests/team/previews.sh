@@ -98,7 +98,7 @@ END
 
     omits 'shop.example.com|"shop"' as "$token" status -o json
     fails 'is a preview' as "$token" volume backup shop.pr-12/data ~/data.tar.gz
-    fails 'is a preview' as "$token" scale shop.pr-12/web=2
+    fails 'is a preview' as "$token" scale shop.pr-12/web=2 --yes
 }
 
 preview_has_only_what_the_scrub_wrote() {

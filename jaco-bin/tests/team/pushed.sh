@@ -83,17 +83,13 @@ stored_variables_apply_alone() {
     fails 'part of a build' jaco env set shop PASSWORD=other --apply
 
     sed -i 's/env_file: .env/env_file: [{path: local.env, required: false}]/' compose.yaml
-    fails 'would lose MODE, PASSWORD' jaco apply jaco.yaml
+    fails 'stored MODE no longer reaches.*accept-loss MODE,PASSWORD' jaco apply jaco.yaml
     git checkout --quiet compose.yaml
 
     printf 'MODE=fast\nPASSWORD=development\n' >.env
-    fails 'in place of the stored PASSWORD' jaco apply jaco.yaml
-    push accident 'HELD.*in place of the stored PASSWORD'
+    fails 'replaces the stored PASSWORD' jaco apply jaco.yaml
+    push accident 'HELD.*replaces the stored PASSWORD'
     undo
-
-    sed -i 's/env_file: .env/environment: [MODE=default, PASSWORD]/' compose.yaml
-    prints 'no longer read the stored MODE' jaco plan
-    git checkout --quiet compose.yaml
 }
 
 # Expects the failure of a build step: exceeds <step> <reason> <flag>...
@@ -124,14 +120,14 @@ losses_are_held() {
     undo
 
     echo "  stats: {image: '$REGISTRY/sleep:1', env_file: stats.env}" >>compose.yaml
-    push stats 'HELD.*stats gets all stored variables'
+    push stats 'FAILED.*stats.env'
     undo
 
     jaco exec shop/web -- touch /data/orders
     sed -i 's/data:/renamed:/; /env_file/d' compose.yaml
-    prints 'starts empty.*loses the variables MODE, PASSWORD' jaco plan
+    fails 'web no longer has its data at /data' jaco plan
 
-    push rename 'HELD.*starts empty.*loses the variables'
+    push rename 'HELD.*web no longer has its data at /data'
     fails 'jaco source approve shop' jaco doctor
     expect 4 'is held' jaco source sync shop
     prints orders jaco exec shop/web -- ls /data

@@ -194,7 +194,7 @@ def image_label():
     with only(DEPLOYING):
         own = run("docker", "run", "--detach", "--network=none", "labelled:1").stdout.strip()
         write_project("blog", image="labelled:1", pull_policy="never", scale=1)
-        run("jaco", "apply", "jaco.yaml", "--wait")
+        run("jaco", "apply", "jaco.yaml", "--accept-loss", "blog")
 
     assert own in run("docker", "ps", "--quiet", "--no-trunc").stdout
 

@@ -165,7 +165,7 @@ END
     commit blog
     jaco deploy -f compose.yaml -f compose.live.yaml --profile jobs
 
-    expect 4 'is held.*compose.live.yaml.*worker would be removed' \
+    expect 4 'is held.*worker is removed.*compose.live.yaml' \
         jaco source add blog $url --branch production
     jaco env set blog COMPOSE_FILE=compose.yaml:compose.live.yaml COMPOSE_PROFILES=jobs
     prints APPLIED jaco source sync blog

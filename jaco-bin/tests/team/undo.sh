@@ -64,8 +64,7 @@ main() {
     omits shop-worker docker ps
     jaco restart shop/web --wait
     jaco scale shop/web=2 --wait
-    prints 'the release stays the same' jaco rollback shop --wait
-    prints 'web:2.* -> .*web:1.*worker stays stopped' jaco rollback shop --previous
+    prints 'web:2.* -> .*web:1.*worker stays stopped' jaco rollback shop
     prints '5 .served.' jaco history shop
 
     jaco delete shop --wait
@@ -74,7 +73,7 @@ main() {
     # A failed apply in between does not replace the history.
     sed -i 's/command: "true"/command: "false"/' ~/shop/compose.yaml
     expect 4 pre_start jaco apply ~/shop/jaco.yaml --wait
-    fails 'jaco delete shop --wait' jaco undelete shop
+    fails 'jaco delete shop' jaco undelete shop
     jaco delete shop --wait
 
     jaco undelete shop

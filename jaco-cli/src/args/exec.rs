@@ -3,6 +3,7 @@
 use clap::{Arg, Args};
 
 use super::values::{implied, ports, variable};
+use super::waiting::WaitArgs;
 
 #[derive(Debug, Args)]
 #[command(args = [implied("tty").short('t'), implied_stdin()])]
@@ -22,12 +23,15 @@ pub(crate) struct Exec {
 
 #[derive(Debug, Args)]
 #[command(args = [implied("tty").short('t'), implied_stdin(), implied("rm")])]
+#[command(mut_group("WaitArgs", |group| group.requires("now")))]
 pub(crate) struct RunArgs {
     /// <deployment>/<service>
     pub(crate) target: String,
-    /// Start a run of a scheduled service now and return immediately
+    /// Run a scheduled service now, as its schedule would, and wait for the result
     #[arg(long, conflicts_with_all = ["stdin", "user", "command"])]
     pub(crate) now: bool,
+    #[command(flatten)]
+    pub(crate) waiting: WaitArgs,
     /// User to run the command as
     #[arg(short, long)]
     pub(crate) user: Option<String>,
@@ -54,8 +58,8 @@ pub(crate) struct Forward {
 pub(crate) struct CopyArgs {
     /// Local path, or <deployment>/<service>:<path> or <replica>:<path>
     pub(crate) source: String,
-    /// Path on the other side; if it is a folder, the source is copied into it; a service stands for
-    /// all of its replicas
+    /// Path on the other side; if it is a folder, the source is copied into it; a service stands
+    /// for all of its replicas
     pub(crate) destination: String,
     /// User to read or write the files as
     #[arg(short, long)]

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use jaco_core::manifest::bundle::AcceptedLosses;
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct InputArgs {
@@ -15,6 +16,18 @@ pub(crate) struct InputArgs {
     /// Fail unless the deployment is at this revision; 0 means that it must not exist
     #[arg(long, value_name = "REVISION")]
     pub(crate) if_revision: Option<u64>,
+    /// Accept what this service, variable or deployment would lose; the error lists the names
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    pub(crate) accept_loss: Vec<String>,
+}
+
+impl InputArgs {
+    pub(crate) fn accepted_losses(&self) -> AcceptedLosses {
+        AcceptedLosses {
+            subjects: self.accept_loss.iter().cloned().collect(),
+            data: false,
+        }
+    }
 }
 
 #[derive(Debug, Default, Args)]

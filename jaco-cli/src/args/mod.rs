@@ -41,9 +41,7 @@ pub(crate) use help::overview;
 pub(crate) use inputs::{ComposeFiles, InputArgs};
 pub(crate) use past::{Audit, HistoryArgs, Logs};
 pub(crate) use preview::{PreviewCommand, PreviewUp};
-pub(crate) use project::{
-    Apply, ApplyFlags, DeployArgs, Init, MoveOutArgs, PlanArgs, ProjectData, Validate,
-};
+pub(crate) use project::{Apply, ApplyFlags, DeployArgs, Init, MoveOutArgs, PlanArgs, Validate};
 pub(crate) use rollout::{RollbackArgs, RolloutCommand};
 pub(crate) use source::{AddSource, FollowedSource, SourceCommand};
 pub(crate) use store::{BucketArgs, StoreAccessArgs, VolumeStoreArgs};
@@ -300,6 +298,8 @@ pub(crate) enum CertCommand {
     Renew {
         /// Domain of the certificate
         domain: String,
+        #[command(flatten)]
+        waiting: WaitArgs,
     },
     /// Serve your own certificate for every domain that it covers, instead of using ACME
     Import {

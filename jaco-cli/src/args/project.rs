@@ -19,6 +19,9 @@ pub(crate) struct Init {
     /// Use a node's public IP address, or else a temporary domain over plain HTTP
     #[arg(long = "try", conflicts_with = "domain")]
     pub(crate) is_trial: bool,
+    /// Use this name although the cluster has such a deployment, whose data the project then gets
+    #[arg(long, value_name = "DEPLOYMENT")]
+    pub(crate) accept_loss: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -34,10 +37,8 @@ pub(crate) struct DeployArgs {
     /// Build nothing, and keep the images of the last build
     #[arg(long, conflicts_with_all = ["on", "no_cache"])]
     pub(crate) no_build: bool,
-    /// Deploy for the first time without the data that the project has on this machine
-    #[arg(long)]
-    pub(crate) start_empty: bool,
-    /// Copy that data to the cluster and stop its docker compose stack, without asking
+    /// Copy the project's data on this machine to the cluster and stop its docker compose stack,
+    /// without asking
     #[arg(long, conflicts_with_all = ["start_empty", "no_wait", "dry_run"])]
     pub(crate) move_in: bool,
     #[command(flatten)]
@@ -57,6 +58,9 @@ pub(crate) struct ApplyFlags {
     /// Resolve image tags again and update to the images that they now point to
     #[arg(long, conflicts_with = "images_from")]
     pub(crate) pull: bool,
+    /// Leave behind the data that the project has on this machine, or that services no longer mount
+    #[arg(long)]
+    pub(crate) start_empty: bool,
     /// Show what would change, and build and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
@@ -81,15 +85,6 @@ pub(crate) struct MoveOutArgs {
     pub(crate) yes: bool,
 }
 
-/// The treatment of the data that a new deployment's project has on this machine.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum ProjectData {
-    #[default]
-    Ignore,
-    Ask,
-    MoveIn,
-}
-
 #[derive(Debug, Args)]
 #[command(mut_arg("on", |flag| flag.requires("build")))]
 #[command(mut_arg("no_cache", |flag| flag.requires("build")))]
@@ -105,7 +100,7 @@ pub(crate) struct Apply {
     #[arg(skip)]
     pub(crate) keeps_builds: bool,
     #[arg(skip)]
-    pub(crate) project_data: ProjectData,
+    pub(crate) move_in: bool,
     #[command(flatten)]
     pub(crate) flags: ApplyFlags,
 }

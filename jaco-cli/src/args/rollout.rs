@@ -11,14 +11,14 @@ pub(crate) struct RollbackArgs {
     /// Deployment name (default: the deployment of ./jaco.yaml)
     pub(crate) deployment: Option<String>,
     /// Return to the release that served before this one, and keep scales and stops. Repeat it to
-    /// go further back. The question on a terminal offers this by default
+    /// go further back (the default)
     #[arg(long, conflicts_with_all = ["to", "data"])]
-    pub(crate) previous: bool,
+    previous: bool,
     /// Show the target and the changes, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Revision to restore (default: the previous healthy revision, or with --data the latest
-    /// whose data was saved)
+    /// Revision to restore with its numbers of replicas (default with --data: the latest whose
+    /// data was saved)
     #[arg(long)]
     pub(crate) to: Option<u64>,
     /// Also restore the volumes as they were when that revision was replaced

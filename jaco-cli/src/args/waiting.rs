@@ -6,13 +6,13 @@ use super::values::seconds;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct WaitArgs {
-    /// Wait until the change runs, and exit with 4 if it does not
+    /// Wait until the change runs, and exit with 4 if it does not (the default)
     #[arg(long, overrides_with = "no_wait")]
     wait: bool,
     /// Return as soon as the cluster has accepted the change
     #[arg(long)]
     no_wait: bool,
-    /// Maximum time to wait for the services, such as 90s or 10m
+    /// Maximum time to wait, such as 90s or 10m
     #[arg(long, default_value = "10m", value_parser = seconds)]
     pub(crate) timeout: u64,
 }
@@ -25,20 +25,7 @@ impl WaitArgs {
         timeout: 120,
     };
 
-    /// Returns the flags of a command that also waits without a terminal.
-    pub(crate) fn by_default(self) -> Self {
-        Self {
-            wait: !self.no_wait,
-            ..self
-        }
-    }
-
-    /// Returns the choice of `--wait` or `--no-wait`, if there is one.
-    pub(crate) fn choice(self) -> Option<bool> {
-        (self.wait || self.no_wait).then_some(self.wait)
-    }
-
     pub(crate) fn is_declined(self) -> bool {
-        self.no_wait
+        self.no_wait && !self.wait
     }
 }

@@ -1,6 +1,6 @@
 //! `jaco apply`: resolves the manifests, shows the changes, commits them and waits for the rollout.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jaco_client::messages;
 use jaco_client::project::{self, Manifests};
@@ -8,18 +8,18 @@ use jaco_core::error::Error;
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::moving::inbound::keep_imported_kinds;
+use jaco_core::notice::Notice;
 use jaco_core::view::changes::{AppliedRevision, Change, ChangeAction};
 use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::status::Status;
 use jaco_core::view::verdict::ConditionKind;
 
 use super::build::{self, BuildSettings, ImageReuse};
-use super::build_guard::{BuildGuard, confirm_stale_checkout};
+use super::build_guard::{BuildGuard, refuse_rebuilt_images, refuse_stale_checkout};
 use super::change_line::describe;
-use super::confirm::confirm;
-use super::inputs::{BundlePurpose, LoadedProject, print_notices};
+use super::inputs::{BundlePurpose, LoadedProject};
 use super::moving::inbound::StackMove;
-use super::project_path;
+use super::project_path::require_manifest;
 use super::waiting::conclude;
 use crate::args::Apply;
 use crate::connection::{client, with_retries};
@@ -27,13 +27,7 @@ use crate::printer::Printer;
 use crate::{Context, Failure};
 
 pub(crate) async fn run(context: &Context, args: &Apply) -> Result<(), Failure> {
-    if project_path::warn(context, &args.jaco) {
-        confirm(
-            context,
-            "This ignores every setting of jaco.yaml.",
-            args.flags.dry_run,
-        )?;
-    }
+    require_manifest(&args.jaco)?;
 
     let manifests = read_manifests(context, args)?;
     apply(context, args, manifests).await.map(drop)
@@ -54,7 +48,7 @@ pub(super) async fn apply(
     args: &Apply,
     manifests: Manifests,
 ) -> Result<AppliedRevision, Failure> {
-    let project = LoadedProject::load(
+    let mut project = LoadedProject::load(
         context,
         manifests,
         &args.flags.files,
@@ -62,7 +56,8 @@ pub(super) async fn apply(
         BundlePurpose::Apply,
     )
     .await?;
-    confirm_stale_checkout(context, &project, &args.flags).await?;
+    project.accepted.data = args.flags.start_empty;
+    refuse_stale_checkout(context, &project, &args.flags).await?;
 
     let manifests = &project.manifests;
     let profiles = &args.flags.files.profiles;
@@ -98,7 +93,7 @@ pub(super) async fn apply(
 
     let (bundle, _) = project.resolve(args.flags.strict, &images)?;
     let Some(mut stack) = StackMove::plan(context, manifests, &bundle, args).await? else {
-        return submit(context, args, bundle).await;
+        return submit(context, args, bundle, &images).await;
     };
 
     let plan = stack.plan.clone();
@@ -107,7 +102,7 @@ pub(super) async fn apply(
         let (mut last, _) = project.resolve(args.flags.strict, &images)?;
         keep_imported_kinds(&bundle, &mut last);
         plan.annotate(&mut last);
-        submit(context, args, last).await
+        submit(context, args, last, &images).await
     };
     stack.run(deploy).await
 }
@@ -116,6 +111,7 @@ async fn submit(
     context: &Context,
     args: &Apply,
     mut bundle: Bundle,
+    built: &BTreeMap<String, String>,
 ) -> Result<AppliedRevision, Failure> {
     let client = client(&context.global)?;
     let contents = take_bytes(&mut bundle.contents);
@@ -124,10 +120,12 @@ async fn submit(
         bundle: bytes.clone(),
         dry_run,
         pull: args.flags.pull,
+        ..messages::ApplyRequest::default()
     };
 
     let planned: AppliedRevision =
         with_retries(|| client.apply_for(&bundle, request(true))).await?;
+    refuse_rebuilt_images(context, &planned, built).await?;
     print_changes(context, &planned);
 
     if args.flags.dry_run {
@@ -139,15 +137,6 @@ async fn submit(
             }
         })?;
         return Ok(planned);
-    }
-
-    if planned.changes.iter().any(|change| {
-        change.action == ChangeAction::Removed
-            && change.kind == "service"
-            && bundle.inactive.contains(change.name.as_str())
-    }) {
-        let consequence = "This removes the services whose profiles are off; --profile keeps them.";
-        confirm(context, consequence, false)?;
     }
 
     let name = planned.deployment.as_str();
@@ -173,9 +162,9 @@ async fn submit(
                 condition.kind,
                 ConditionKind::Maintenance | ConditionKind::AwaitsPromotion
             ) {
-                context
-                    .printer
-                    .note(&format!("notice: {}", condition.sentence()));
+                context.printer.notice(&Notice::Condition {
+                    problem: condition.sentence(),
+                });
             }
         }
     }
@@ -187,7 +176,7 @@ pub(super) fn print_changes(context: &Context, applied: &AppliedRevision) {
     for change in &applied.changes {
         context.printer.note(&describe(change));
     }
-    print_notices(context, &applied.notices);
+    context.printer.notices(&applied.notices);
 }
 
 pub(super) fn revision_line(applied: &AppliedRevision) -> String {
@@ -233,11 +222,11 @@ fn print_implicit_volumes(context: &Context, changes: &[Change], status: &Status
     for row in status.replicas.iter().filter(is_new) {
         for path in &row.volumes {
             if reported.insert((&row.service, path)) {
-                context.printer.note(&format!(
-                    "notice: service \"{}\" stores {path} in a volume on {}; if you do not need \
-                     that data, list it under `disposable` in jaco.yaml",
-                    row.service, row.host
-                ));
+                context.printer.notice(&Notice::ImageVolume {
+                    service: row.service.to_string(),
+                    path: path.to_string(),
+                    node: row.host.to_string(),
+                });
             }
         }
     }

@@ -13,10 +13,10 @@ use jaco_core::images::building::{BuildOptions, NodeBuild, check_for_node, rank_
 use jaco_core::images::push::built_name;
 use jaco_core::images::short;
 use jaco_core::manifest::{Build, Builds, ServiceBuild};
+use jaco_core::notice::Notice;
 use jaco_core::view::deployment::RevisionRow;
 use jaco_core::view::image_transfer::ImageEvent;
 
-use super::inputs::print_notices;
 use super::{push, source_commits};
 use crate::args::ComposeFiles;
 use crate::build_context::{BuildContext, read_dockerfile};
@@ -139,8 +139,7 @@ pub(super) async fn images(
         let name = match (earlier, on_node.remove(&build.service)) {
             (Some(name), _) => name.clone(),
             (None, Some((node, files))) => {
-                let notice = service.check_env_files(&spec.name, &files.read_by(None))?;
-                print_notices(context, notice.as_slice());
+                service.check_env_files(&spec.name, &files.read_by(None))?;
                 build_on_node(context, &spec.name, build, options, node, files).await?
             }
             (None, None) => build_and_publish(context, &spec.name, service, &options).await?,
@@ -189,9 +188,10 @@ pub(super) async fn current_images(
 
         if let Some(current) = running.filter(|current| is_built(&current.image)) {
             let image = &current.image;
-            context.printer.note(&format!(
-                "notice: {service} keeps its image {image}; `jaco deploy` builds a new one"
-            ));
+            context.printer.notice(&Notice::ImageNotRebuilt {
+                service: service.to_string(),
+                image: image.to_string(),
+            });
             images.insert(build.service, image.clone());
         } else if reuse.assumes_build(&build) {
             images.insert(build.service, built_name(&spec.name, &service, UNBUILT));
@@ -249,8 +249,7 @@ async fn build_and_publish(
     docker::untag(&temporary);
 
     if let Some(files) = &files {
-        let notice = definition.check_env_files(deployment, &files.read_by(trace.as_ref()))?;
-        print_notices(context, notice.as_slice());
+        definition.check_env_files(deployment, &files.read_by(trace.as_ref()))?;
     }
 
     let named = |hash: &str| match build.repository() {
@@ -318,7 +317,7 @@ async fn build_on_node(
     files: BuildContext,
 ) -> Result<String, Failure> {
     if let Some(notice) = options.notice_for_node() {
-        context.printer.note(&format!("notice: {notice}"));
+        context.printer.notice(&notice);
     }
 
     let request = NodeBuild {

@@ -1,16 +1,20 @@
 //! Keeps a deploy from undoing what operators have done since its commit, or while its images were
 //! being built.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use jaco_core::error::Error;
+use futures::future::join_all;
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::images::rebuilt::kept_images;
 use jaco_core::manifest::Builds;
 use jaco_core::manifest::annotations::SourceCommit;
+use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::commits::CommitHistory;
 
-use super::confirm::confirm;
 use super::history;
 use super::inputs::{LoadedProject, stored_variables};
+use super::moving::compose;
 use crate::args::ApplyFlags;
 use crate::{Context, Failure, git};
 
@@ -76,13 +80,15 @@ impl<'a> BuildGuard<'a> {
     }
 }
 
-/// Warns if the project's commit is older than the running commit, and asks on a terminal.
-pub(super) async fn confirm_stale_checkout(
+/// Fails if the project's commit is older than the running commit, as in a pipeline that runs late.
+pub(super) async fn refuse_stale_checkout(
     context: &Context,
     project: &LoadedProject<'_>,
     flags: &ApplyFlags,
 ) -> Result<(), Failure> {
-    let Some(own) = &project.commit else {
+    // With --if-revision, the caller has already chosen the revision to replace.
+    let is_settled = flags.inputs.if_revision.is_some();
+    let Some(own) = project.commit.as_ref().filter(|_| !is_settled) else {
         return Ok(());
     };
     let manifests = &project.manifests;
@@ -97,20 +103,51 @@ pub(super) async fn confirm_stale_checkout(
         Err(Failure::Error(_)) => None,
         found => found?,
     };
-    let Some(running) = found.as_ref().and_then(|all| all.commit_replaced_by(own)) else {
-        return Ok(());
-    };
-    let Some(reason) = staleness(&manifests.directory(), own, running).await else {
+    let Some((history, running)) = found
+        .as_ref()
+        .and_then(|all| Some((all, all.commit_replaced_by(own)?)))
+    else {
         return Ok(());
     };
 
-    context.printer.note(&format!(
-        "warning: {name} runs commit {running}, {reason}; run `git pull` to keep its changes"
-    ));
-    // With --if-revision, the caller has already chosen the revision to replace.
-    let is_settled = flags.dry_run || flags.inputs.if_revision.is_some();
-    let consequence = format!("This replaces commit {running} with {own}.");
-    confirm(context, &consequence, is_settled)
+    // A shallow clone cannot compare commits, but the cluster's history may have both.
+    let reason = staleness(&manifests.directory(), own, running).await;
+    let is_superseded = history.has_superseded(own)
+        && !git::contains(&manifests.directory(), &own.id, &running.id).await;
+    let Some(reason) = reason.or(is_superseded.then_some("which was deployed after this one"))
+    else {
+        return Ok(());
+    };
+    if project.accepted.subjects.contains(name) {
+        return Ok(());
+    }
+
+    let message = format!(
+        "{name} runs commit {running}, {reason}; run `git pull` to keep its changes, or go back \
+         with `jaco rollback`; to replace it with {own}, pass --if-revision {}",
+        history.current_revision()
+    );
+    Err(Error::new(ErrorCode::LossNotAccepted, message).into())
+}
+
+/// Fails if this machine has a newer build of an image whose old digest the deploy would keep.
+/// `built` has the services whose images JACO builds itself.
+pub(super) async fn refuse_rebuilt_images(
+    context: &Context,
+    planned: &AppliedRevision,
+    built: &BTreeMap<String, String>,
+) -> Result<(), Failure> {
+    let Some(found) = history::find(context, planned.deployment.as_str()).await? else {
+        return Ok(());
+    };
+    let mut kept = kept_images(&found.history, &planned.changes);
+    kept.retain(|image| !built.contains_key(image.service.as_str()));
+
+    let inspections = join_all(kept.iter().map(|image| compose::local_image(&image.name))).await;
+    for (image, inspection) in kept.iter().zip(inspections) {
+        image.check_local(&inspection.unwrap_or_default())?;
+    }
+    Ok(())
 }
 
 /// Returns the evidence that a checkout at `own` is behind the different commit `running`.

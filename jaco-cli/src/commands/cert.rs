@@ -9,9 +9,12 @@ use jaco_client::{GetQuery, messages};
 use jaco_core::certs::import::MAX_PEM_BYTES;
 use jaco_core::cluster::certs::Environment;
 use jaco_core::id::Domain;
-use jaco_core::view::cert::{CertList, CertRow};
+use jaco_core::notice::Notice;
+use jaco_core::view::cert::{CertList, CertRow, RenewalOutcome};
+use tokio::time::sleep;
 
-use crate::args::CertCommand;
+use super::waiting::{POLL_INTERVAL, within};
+use crate::args::{CertCommand, WaitArgs};
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table, upper};
 use crate::{Context, Failure, exit};
@@ -32,15 +35,7 @@ pub(crate) async fn run(context: &Context, command: CertCommand) -> Result<(), F
                     _ => render(&list.certs),
                 })
         }
-        CertCommand::Renew { domain } => {
-            let request = messages::RenewCertificateRequest {
-                domain: domain.clone(),
-            };
-            let answer = with_retries(|| client.renew_certificate(request.clone())).await?;
-            context.printer.document(&answer, |_| {
-                format!("Ordering a certificate for {domain}\n")
-            })
-        }
+        CertCommand::Renew { domain, waiting } => renew(context, &domain, waiting).await,
         CertCommand::Import { chain, key } => {
             let request = messages::ImportCertificateRequest {
                 chain: read_pem(&chain)?,
@@ -48,10 +43,9 @@ pub(crate) async fn run(context: &Context, command: CertCommand) -> Result<(), F
             };
             let done = with_retries(|| client.import_certificate(request.clone())).await?;
             if let Some(issuer) = missing_issuer(&request.chain) {
-                context.printer.note(&format!(
-                    "notice: the chain lacks the certificate of its issuer, {issuer}. Unless \
-                     clients trust that as a root, append it to the file and import again"
-                ));
+                context.printer.notice(&Notice::IssuerMissing {
+                    issuer: issuer.to_string(),
+                });
             }
 
             context.printer.document(&done, |done| {
@@ -72,6 +66,40 @@ pub(crate) async fn run(context: &Context, command: CertCommand) -> Result<(), F
             })
         }
     }
+}
+
+async fn renew(context: &Context, domain: &str, args: WaitArgs) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let read = async || {
+        let query = GetQuery {
+            consistent: true,
+            ..GetQuery::default()
+        };
+        let list: CertList = with_retries(|| client.get_certs(query.clone())).await?;
+        let mut rows = list.certs.into_iter();
+        Ok::<_, Failure>(rows.find(|row| row.domain.as_str().eq_ignore_ascii_case(domain)))
+    };
+
+    let before = read().await?;
+    let request = messages::RenewCertificateRequest {
+        domain: domain.to_owned(),
+    };
+    let answer = with_retries(|| client.renew_certificate(request.clone())).await?;
+    let line = format!("Ordering a certificate for {domain}\n");
+    context.printer.document(&answer, |_| line)?;
+
+    let poll = async {
+        loop {
+            let rows = read().await?.zip(before.as_ref());
+            match rows.map(|(now, before)| now.renewal_since(before)) {
+                Some(RenewalOutcome::Pending) => sleep(POLL_INTERVAL).await,
+                Some(RenewalOutcome::Issued) => return Ok(()),
+                Some(RenewalOutcome::Failed(reason)) => return Err(Failure::NotConverged(reason)),
+                None => return Err(Failure::NotConverged(format!("{domain} has no route"))),
+            }
+        }
+    };
+    within(args, "the certificate is not issued yet", poll).await
 }
 
 /// Reads at most one byte more than the daemon accepts, so that it rejects an oversized file. Bytes

@@ -1,7 +1,12 @@
-//! Asks for confirmation before a command deletes data.
+//! Asks for confirmation before a loss.
+//!
+//! A script is never asked. It passes if its command names the loss, as `jaco volume remove` does,
+//! and is refused otherwise, so that it does nothing that a person could have declined unawares.
 
 use std::io::{self, IsTerminal};
 use std::path::Path;
+
+use jaco_core::error::{Error, ErrorCode};
 
 use crate::printer::plain;
 use crate::{Context, Failure, exit};
@@ -9,8 +14,7 @@ use crate::{Context, Failure, exit};
 /// Exit code when the user declines.
 const NOT_CONFIRMED: u8 = 1;
 
-/// Shows `consequence` and fails unless the user agrees. Does nothing if `--yes` is set or standard
-/// input is not a terminal, so scripts never wait.
+/// Confirms a loss that the command itself names. Does nothing with `--yes` or in a script.
 pub(super) fn confirm(context: &Context, consequence: &str, yes: bool) -> Result<(), Failure> {
     if !is_asking(yes) {
         return Ok(());
@@ -23,10 +27,15 @@ pub(super) fn confirm(context: &Context, consequence: &str, yes: bool) -> Result
     Err(Failure::Silent(NOT_CONFIRMED))
 }
 
-/// Confirms a loss of data. Unlike [`confirm`], it also shows `consequence` if it does not ask.
-pub(super) fn confirm_loss(context: &Context, consequence: &str, yes: bool) -> Result<(), Failure> {
-    if !is_asking(yes) {
-        context.printer.note(consequence);
+/// Confirms a loss that the command does not name. A script needs `--yes`.
+pub(super) fn require_consent(
+    context: &Context,
+    consequence: &str,
+    yes: bool,
+) -> Result<(), Failure> {
+    if !yes && !io::stdin().is_terminal() {
+        let message = format!("{consequence} If this is intended, pass --yes");
+        return Err(Error::new(ErrorCode::LossNotAccepted, message).into());
     }
     confirm(context, consequence, yes)
 }

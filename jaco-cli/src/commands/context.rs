@@ -64,7 +64,7 @@ async fn export(context: &Context, args: IssueToken) -> Result<(), Failure> {
     let read = messages::ReadRequest { consistent: true };
     let status: ClusterStatus = with_retries(|| client.status_of_member(read)).await?;
 
-    let answer = token::issue(&client, args).await?;
+    let answer = token::issue(context, &client, args).await?;
     let remote = exported(&status, answer.token)?;
     let line = remote.line();
 

@@ -4,15 +4,12 @@ use std::path::{Path, PathBuf};
 
 use jaco_client::project::{self, JACO, Manifests};
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Builds, DomainChoice};
-use jaco_core::view::losses;
+use jaco_core::shell::Suggestion;
 
-use super::confirm::confirm;
 use super::project_path::require_manifest;
-use super::target::find_deployment;
-use super::{apply, init, waiting};
-use crate::args::{Apply, DeployArgs, ProjectData};
+use super::{apply, init};
+use crate::args::{Apply, DeployArgs};
 use crate::{Context, Failure, exit};
 
 pub(crate) async fn run(context: &Context, mut args: DeployArgs) -> Result<(), Failure> {
@@ -28,19 +25,11 @@ pub(crate) async fn run(context: &Context, mut args: DeployArgs) -> Result<(), F
         check_domain(context, &args, domain)?;
     }
 
-    let project_data = if args.move_in {
-        ProjectData::MoveIn
-    } else if args.start_empty || args.flags.dry_run || context.environment.is_some() {
-        ProjectData::Ignore
-    } else {
-        ProjectData::Ask
-    };
-    args.flags.waiting = args.flags.waiting.by_default();
     let apply = Apply {
         jaco: args.jaco,
         build: !args.no_build,
         keeps_builds: args.no_build,
-        project_data,
+        move_in: args.move_in,
         flags: args.flags,
     };
     let manifests = match generated {
@@ -144,13 +133,22 @@ async fn create_jaco_yaml(context: &Context, args: &DeployArgs) -> Result<Manife
         starter = init::generate(context, &manifests, profiles, Some(&domain))?;
     }
 
+    if let Some(domain) = domain
+        .and_then(DomainChoice::parse)
+        .map(DomainChoice::domain)
+        && !starter.routes(domain)
+    {
+        let message = format!(
+            "the compose file does not show which route {domain} can safely get; pass --domain \
+             {domain}=<service>:<port>, or run {} and choose among the routes that it writes",
+            Suggestion::new("jaco init --domain").arg(domain)
+        );
+        return Err(Error::invalid("--domain", message).into());
+    }
+
     // Once the file exists, a repeated command would pass for an update.
     manifests.set_jaco_text(starter.text.clone());
-    manifests.inputs_mut().is_offline = true;
-    if let Some(spec) = manifests.resolve(profiles, false, Builds::Assumed).spec {
-        check_name(context, &spec, args.flags.dry_run).await?;
-    }
-    manifests.inputs_mut().is_offline = false;
+    init::check_name(context, &manifests, &args.flags.inputs.accepted_losses()).await?;
 
     if args.flags.dry_run {
         context.printer.note(&format!("Would write {JACO}."));
@@ -158,30 +156,8 @@ async fn create_jaco_yaml(context: &Context, args: &DeployArgs) -> Result<Manife
     }
 
     init::write(context, &starter)?;
-    init::report_unused_domain(context, &starter, domain);
 
     let note = format!("Wrote {JACO}. You can edit it and run `jaco deploy` again at any time.");
     context.printer.note(&note);
     Ok(manifests)
-}
-
-/// Keeps a new project from replacing another whose folder has the same name.
-async fn check_name(
-    context: &Context,
-    spec: &DeploymentSpec,
-    dry_run: bool,
-) -> Result<(), Failure> {
-    let name = spec.name.as_str();
-    let Some(existing) = find_deployment(context, name).await? else {
-        return Ok(());
-    };
-    let report = waiting::read(context, name).await?;
-
-    let notice = losses::check_takeover(&existing, &report.status, spec)?;
-    context.printer.note(&format!("notice: {notice}"));
-    confirm(
-        context,
-        "This replaces it, and takes over its volumes.",
-        dry_run,
-    )
 }

@@ -86,7 +86,7 @@ pub(super) async fn wait_for_withdrawal(context: &Context, hostname: &str) -> Re
 
         if !list.is_withdrawing(&node) || began.elapsed() >= WITHDRAWAL_TIMEOUT {
             for warning in list.drain_warnings(&node) {
-                context.printer.note(&format!("warning: {warning}"));
+                context.printer.notice(&warning);
             }
             if list.awaits_provider(&node) {
                 return Err(Failure::NotConverged(format!(

@@ -9,6 +9,7 @@ use jaco_core::cluster::variables::is_deployment_name;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::variable_sources::parse_variables;
+use jaco_core::notice::Notice;
 use jaco_core::view::variables::VariableList;
 
 use super::apply::revision_line;
@@ -113,9 +114,9 @@ async fn change(
         let owner = parent
             .as_ref()
             .map_or(deployment.as_str(), DeploymentName::as_str);
-        context
-            .printer
-            .note(&format!("notice: {owner} is not deployed"));
+        context.printer.notice(&Notice::NotDeployed {
+            owner: owner.to_string(),
+        });
     }
 
     let (command, key) = match parent {
@@ -137,7 +138,7 @@ async fn apply(
     let applied = with_retries(|| client.apply_variables(request.clone())).await?;
 
     let line = revision_line(&applied);
-    finish(context, applied, waiting.by_default(), line).await
+    finish(context, applied, waiting, line).await
 }
 
 /// Removes and returns the first word if it can name a deployment, or else returns the folder's.

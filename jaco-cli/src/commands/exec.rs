@@ -11,8 +11,8 @@ use jaco_core::error::Error;
 use jaco_core::ports::container_exec::{ExecInput, ExecInputs, TerminalSize};
 use tokio::sync::{mpsc, oneshot};
 
-use super::target;
-use crate::args::{Exec, RunArgs};
+use super::{target, waiting};
+use crate::args::{Exec, RunArgs, WaitArgs};
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure, exit, printer};
 
@@ -58,7 +58,7 @@ pub(crate) async fn exec(context: &Context, args: Exec) -> Result<(), Failure> {
 pub(crate) async fn run(context: &Context, args: RunArgs) -> Result<(), Failure> {
     let target = target::container(context, &args.target).await?;
     if args.now {
-        return run_now(context, &target).await;
+        return run_now(context, &target, args.waiting).await;
     }
 
     let start = messages::ExecStart {
@@ -80,7 +80,7 @@ fn with_variables(variables: Vec<String>, command: Vec<String>) -> Vec<String> {
     [vec!["env".to_owned()], variables, command].concat()
 }
 
-async fn run_now(context: &Context, target: &str) -> Result<(), Failure> {
+async fn run_now(context: &Context, target: &str, wait: WaitArgs) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let (deployment, service) = target.split_once('/').unwrap_or((target, ""));
     let request = messages::RestartRequest {
@@ -92,7 +92,8 @@ async fn run_now(context: &Context, target: &str) -> Result<(), Failure> {
     let id = &started.replica;
     context
         .printer
-        .document(&started, |_| format!("Started {id}\n"))
+        .document(&started, |_| format!("Started {id}\n"))?;
+    waiting::for_run(context, deployment, id, wait).await
 }
 
 /// Starts a command, attaches to it and exits with its exit code.

@@ -47,9 +47,9 @@ pub(crate) async fn run(
                 name: name.clone(),
             };
             if kind == FileKind::Secret {
-                for notice in htpasswd::notices(&decode_text_lossy(&change.data)) {
-                    context.printer.note(&format!("notice: {notice}"));
-                }
+                context
+                    .printer
+                    .notices(&htpasswd::notices(&decode_text_lossy(&change.data)));
             }
 
             let set = with_retries(|| client.set_file(change.clone())).await?;

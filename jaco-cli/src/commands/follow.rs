@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use jaco_client::{Client, RolloutError, messages};
 use jaco_core::cluster::rollout::RolloutStatus;
+use jaco_core::notice::Notice;
 use jaco_core::view::brief::brief;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::progress::RolloutProgress;
@@ -61,11 +62,9 @@ pub(super) async fn require_converged(
     .await;
 
     if !matches!(result, Ok(Ok(_))) && is_updating(&latest.status, applied) {
-        context.printer.note(&format!(
-            "notice: the update is still open, and continues when it can; `jaco rollout abort {}` \
-             ends it",
-            applied.deployment
-        ));
+        context.printer.notice(&Notice::UpdateStillOpen {
+            deployment: applied.deployment.clone(),
+        });
     }
 
     let reason = match result {
@@ -131,10 +130,10 @@ async fn print_report(
         .first()
         .filter(|saved| saved.revision + 1 == applied.revision)
     {
-        printer.note(&format!(
-            "notice: the data of {} was saved for `jaco rollback {name} --data`",
-            saved.at
-        ));
+        printer.notice(&Notice::DataSaved {
+            at: saved.at,
+            name: name.to_string(),
+        });
     }
 }
 
@@ -142,7 +141,11 @@ async fn print_report(
 fn print_replica_notices(printer: Printer, status: &Status) {
     for row in status.replicas.iter().filter(|row| row.hook().is_none()) {
         if let Some((code, message)) = row.code.as_ref().zip(row.message.as_ref()) {
-            printer.note(&format!("notice: {}: {code}: {}", row.id, brief(message)));
+            printer.notice(&Notice::ReplicaTrouble {
+                replica: row.id.to_string(),
+                code: code.to_string(),
+                message: brief(message).to_string(),
+            });
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use jaco_client::messages;
 use jaco_core::images::short;
+use jaco_core::notice::Notice;
 use jaco_core::view::image::{ImageList, ImagePush, ImageRow, PushOutcome};
 use jaco_core::view::image_updates::TagList;
 
@@ -44,7 +45,10 @@ pub(crate) async fn run(context: &Context, command: ImageCommand) -> Result<(), 
     };
 
     for (node, reason) in &list.silent {
-        context.printer.note(&format!("notice: {node}: {reason}"));
+        context.printer.notice(&Notice::NodeSilent {
+            node: node.to_string(),
+            reason: reason.to_string(),
+        });
     }
     context.printer.document(&list, |list| match command {
         ImageCommand::List => render(&list.images),
@@ -68,13 +72,11 @@ async fn update(
     let client = client(&context.global)?;
     let mut applied = with_retries(|| client.update_image(request.clone())).await?;
     if !request.image.is_empty() {
-        applied
-            .notices
-            .push("change the image in the project too, or its next deploy goes back".to_owned());
+        applied.notices.push(Notice::ImageIsTemporary);
     }
 
     let line = revision_line(&applied);
-    finish(context, applied, waiting.by_default(), line).await
+    finish(context, applied, waiting, line).await
 }
 
 fn render_tags(list: &TagList) -> String {

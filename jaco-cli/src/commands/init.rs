@@ -4,20 +4,29 @@ use std::fs::OpenOptions;
 use std::io::{self, IsTerminal, Write};
 use std::net::IpAddr;
 use std::path::Path;
+use std::time::Duration;
 
 use jaco_client::project::{self, JACO, Manifests};
 use jaco_client::{GetQuery, messages};
 use jaco_core::context::addresses;
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::losses::check_new_project;
+use jaco_core::manifest::bundle::AcceptedLosses;
 use jaco_core::manifest::{
     DomainChoice, Starter, StarterSecret, is_private, trial_address, trial_domain,
 };
+use jaco_core::notice::Notice;
 use jaco_core::view::cluster::ClusterStatus;
 use serde_json::json;
+use tokio::time::timeout;
 
+use super::history;
 use crate::args::{self, Init};
 use crate::connection::{client, with_retries};
-use crate::{Context, Failure, diagnostics, exit};
+use crate::{Context, Failure, diagnostics, exit, git};
+
+/// Maximum time for which `jaco init` waits for a cluster.
+const NAME_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn run(context: &Context, args: &Init) -> Result<(), Failure> {
     let path = Path::new(JACO);
@@ -26,7 +35,7 @@ pub(crate) async fn run(context: &Context, args: &Init) -> Result<(), Failure> {
         return Err(Error::new(ErrorCode::ValidationFailed, message).into());
     }
 
-    let manifests = project::read_for_init(&args.files.compose)?;
+    let mut manifests = project::read_for_init(&args.files.compose)?;
     let profiles = &args.files.profiles;
     let mut starter = generate(context, &manifests, profiles, args.domain.as_deref())?;
     if !starter.without_domain.is_empty() {
@@ -38,6 +47,19 @@ pub(crate) async fn run(context: &Context, args: &Init) -> Result<(), Failure> {
         if domain.is_some() {
             starter = generate(context, &manifests, profiles, domain.as_deref())?;
         }
+    }
+
+    // This command also works without a cluster. The deploy then compares the services and domains.
+    let accepted = AcceptedLosses {
+        subjects: args.accept_loss.iter().cloned().collect(),
+        data: false,
+    };
+    manifests.set_jaco_text(starter.text.clone());
+    let checked = check_name(context, &manifests, &accepted);
+    if let Ok(Err(Failure::Error(error))) = timeout(NAME_CHECK_TIMEOUT, checked).await
+        && error.code == ErrorCode::LossNotAccepted
+    {
+        return Err(error.into());
     }
 
     write(context, &starter)?;
@@ -65,6 +87,27 @@ pub(crate) async fn run(context: &Context, args: &Init) -> Result<(), Failure> {
     })
 }
 
+/// Keeps a new project from replacing another whose folder has the same name.
+pub(super) async fn check_name(
+    context: &Context,
+    manifests: &Manifests,
+    accepted: &AcceptedLosses,
+) -> Result<(), Failure> {
+    let name = manifests.deployment().map_err(Failure::Manifests)?;
+    let Some(existing) = history::find(context, &name).await? else {
+        return Ok(());
+    };
+
+    let own = git::commit(&manifests.directory()).await?;
+    let running = existing.current_commit();
+    Ok(check_new_project(
+        &name.into(),
+        running,
+        own.as_ref(),
+        accepted,
+    )?)
+}
+
 /// Generates the content of `jaco.yaml`, using `domain` where the compose file specifies none.
 pub(super) fn generate(
     context: &Context,
@@ -77,19 +120,16 @@ pub(super) fn generate(
 }
 
 /// Prints a notice if the value of `--domain` did not result in a route.
-pub(super) fn report_unused_domain(context: &Context, starter: &Starter, text: Option<&str>) {
+fn report_unused_domain(context: &Context, starter: &Starter, text: Option<&str>) {
     let Some(domain) = text.and_then(DomainChoice::parse).map(DomainChoice::domain) else {
         return;
     };
 
     // With a service and a port, the route is in the file, and states why it is commented out.
     if text == Some(domain) && !starter.routes(domain) {
-        context.printer.note(&format!(
-            "notice: {domain} has no route, because the compose file does not show which service \
-             and port should get it. Add this under `routes:` in {JACO}:\n  \
-             - {{domain: {domain}, service: <service>, port: <port>}}\n\
-             Or remove {JACO}, and pass --domain {domain}=<service>:<port>"
-        ));
+        context.printer.notice(&Notice::RouteUnknown {
+            domain: domain.to_string(),
+        });
     }
 }
 
@@ -144,14 +184,15 @@ pub(super) async fn choose_trial_domain(context: &Context) -> Result<String, Fai
 
 pub(super) fn write(context: &Context, starter: &Starter) -> Result<(), Failure> {
     for reason in starter.withheld_routes() {
-        context
-            .printer
-            .note(&format!("notice: {reason} It is commented out in {JACO}."));
+        context.printer.notice(&Notice::RouteWithheld {
+            reason: reason.to_string(),
+        });
     }
     for StarterSecret { name, command } in &starter.secrets {
-        context.printer.note(&format!(
-            "notice: `basic_auth` needs the secret {name}. Before you deploy, run:\n  {command}"
-        ));
+        context.printer.notice(&Notice::LoginSecretNeeded {
+            name: name.to_string(),
+            command: command.to_string(),
+        });
     }
 
     let path = Path::new(JACO);

@@ -7,8 +7,10 @@ use jaco_client::messages;
 use jaco_client::project::Manifests;
 use jaco_core::error::ErrorCode;
 use jaco_core::manifest::annotations::SourceCommit;
+use jaco_core::manifest::bundle::AcceptedLosses;
 use jaco_core::manifest::inputs::ProjectInputs;
 use jaco_core::manifest::{Builds, Bundle};
+use jaco_core::notice::Notice;
 use jaco_core::view::promotion::RunningImages;
 use jaco_core::view::variables::VariableList;
 
@@ -33,6 +35,7 @@ pub(super) struct LoadedProject<'a> {
     context: &'a Context,
     profiles: &'a [String],
     expected_revision: Option<u64>,
+    pub(super) accepted: AcceptedLosses,
     /// The commit that `jaco history` shows.
     pub(super) commit: Option<SourceCommit>,
     promoted: Option<RunningImages>,
@@ -48,11 +51,7 @@ impl<'a> LoadedProject<'a> {
         args: &InputArgs,
         purpose: BundlePurpose,
     ) -> Result<Self, Failure> {
-        let directory = manifests.directory();
-        let commit = match git::commit_id(&directory).await? {
-            Some(id) => Some(git::describe(&directory, id).await),
-            None => None,
-        };
+        let commit = git::commit(&manifests.directory()).await?;
         manifests.inputs_mut().commit = commit.as_ref().map(|commit| commit.id.clone());
 
         let required = manifests
@@ -87,6 +86,7 @@ impl<'a> LoadedProject<'a> {
             context,
             profiles: &files.profiles,
             expected_revision: args.if_revision,
+            accepted: args.accepted_losses(),
             commit,
             promoted,
             stored,
@@ -112,12 +112,12 @@ impl<'a> LoadedProject<'a> {
         &self,
         strict: bool,
         built_images: &BTreeMap<String, String>,
-    ) -> Result<(Bundle, Vec<String>), Failure> {
+    ) -> Result<(Bundle, Vec<Notice>), Failure> {
         let resolved = self
             .manifests
             .resolve(self.profiles, strict, Builds::Done(built_images));
-        let mut notices: Vec<String> = resolved.notices.iter().map(ToString::to_string).collect();
-        print_notices(self.context, &notices);
+        let mut notices: Vec<Notice> = resolved.notices.iter().map(Notice::from).collect();
+        self.context.printer.notices(&notices);
 
         let Some((mut bundle, spec)) = resolved.bundle.zip(resolved.spec) else {
             return Err(diagnostics::refused(
@@ -126,6 +126,7 @@ impl<'a> LoadedProject<'a> {
                 resolved.report,
             ));
         };
+        bundle.accepted = self.accepted.clone();
         if let Some(revision) = self.expected_revision {
             bundle.expect_revision(revision);
         }
@@ -134,17 +135,11 @@ impl<'a> LoadedProject<'a> {
         }
         if let Some(promoted) = &self.promoted {
             let of_images = promoted.promote(&spec, &mut bundle)?;
-            print_notices(self.context, &of_images);
+            self.context.printer.notices(&of_images);
             notices.extend(of_images);
         }
 
         Ok((bundle, notices))
-    }
-}
-
-pub(super) fn print_notices(context: &Context, notices: &[String]) {
-    for notice in notices {
-        context.printer.note(&format!("notice: {notice}"));
     }
 }
 
@@ -174,8 +169,10 @@ async fn fetch_variables(
     };
 
     if list.variables.is_empty() {
-        let notice = format!("the cluster has no variables for {deployment}; see `jaco env set`");
-        print_notices(context, &[notice]);
+        let notice = Notice::NoStoredVariables {
+            deployment: deployment.to_string(),
+        };
+        context.printer.notice(&notice);
     }
     inputs.cluster = Some(list.into_values());
     Ok(())

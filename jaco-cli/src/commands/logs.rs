@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::stream::{self, Stream, StreamExt};
 use jaco_client::messages;
 use jaco_core::id::DeploymentName;
+use jaco_core::notice::Notice;
 use jaco_core::time::Timestamp;
 use serde_json::{Value, json};
 
@@ -66,11 +67,12 @@ pub(crate) async fn run(context: &Context, args: &Logs) -> Result<(), Failure> {
         if line.is_missing {
             let replica = &line.replica;
             let host = &line.host;
-            let text = format!(
-                "notice: the log of {replica}@{host} is unavailable: {}",
-                line.text
-            );
-            context.printer.note(&text);
+            let text = Notice::LogUnavailable {
+                replica: replica.to_string(),
+                host: host.to_string(),
+                reason: line.text.to_string(),
+            };
+            context.printer.notice(&text);
             if context.printer.is_table() {
                 continue;
             }
@@ -93,11 +95,10 @@ pub(crate) async fn run(context: &Context, args: &Logs) -> Result<(), Failure> {
 
     if is_empty && args.previous {
         let names: Vec<String> = targets.iter().map(CommandTarget::to_string).collect();
-        let note = format!(
-            "notice: found no lines of removed containers of {}",
-            names.join(", ")
-        );
-        context.printer.note(&note);
+        let note = Notice::NoPreviousLogs {
+            targets: names.join(", "),
+        };
+        context.printer.notice(&note);
     }
     Ok(())
 }

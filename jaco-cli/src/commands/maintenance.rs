@@ -5,7 +5,7 @@ use jaco_core::view::receipt::MaintenanceSet;
 use jaco_core::view::verdict::ServingState;
 
 use super::target::deployment_or_local;
-use super::waiting::{for_deployment, is_wanted, read};
+use super::waiting::{for_deployment, read};
 use crate::args::MaintenanceCommand;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
@@ -46,7 +46,7 @@ pub(crate) async fn run(context: &Context, command: MaintenanceCommand) -> Resul
         {
             let line =
                 format!("the maintenance has ended, but {name} is stopped; see `jaco start`");
-            if is_wanted(context, waiting) {
+            if !waiting.is_declined() {
                 return Err(Failure::NotConverged(line));
             }
             return context.printer.document(&set, |_| line + "\n");

@@ -8,6 +8,7 @@ use std::time::Duration;
 use jaco_client::{GetQuery, messages, project};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::bundle::take_bytes;
+use jaco_core::notice::Notice;
 use jaco_core::scheduler::forecast::Forecast;
 use jaco_core::time::format_duration;
 use jaco_core::use_cases::rehearsal::RehearsalReport;
@@ -18,7 +19,7 @@ use serde::Serialize;
 
 use super::build::{self, BuildSettings, ImageReuse};
 use super::change_line;
-use super::inputs::{BundlePurpose, LoadedProject, print_notices};
+use super::inputs::{BundlePurpose, LoadedProject};
 use super::plan_markdown;
 use super::project_path;
 use super::rehearsal::{self, RehearsedUpdate};
@@ -34,7 +35,7 @@ struct PlannedFiles {
     /// The JSON of the bundle.
     bundle: Vec<u8>,
     blobs: BTreeMap<String, Vec<u8>>,
-    notices: Vec<String>,
+    notices: Vec<Notice>,
 }
 
 #[derive(Serialize)]
@@ -47,7 +48,7 @@ struct PlanOutput<'a> {
 
 pub(crate) async fn run(context: &Context, args: &PlanArgs) -> Result<(), Failure> {
     if let Some(path) = &args.jaco {
-        project_path::warn(context, path);
+        project_path::require_manifest(path)?;
     }
 
     let reads_files = args.lose.is_none()
@@ -72,6 +73,7 @@ pub(crate) async fn run(context: &Context, args: &PlanArgs) -> Result<(), Failur
         bundle,
         lose: args.lose.clone().unwrap_or_default(),
         pull: args.pull,
+        accept_loss: Vec::from_iter(args.inputs.accepted_losses().subjects),
     };
     let plan = with_retries(|| client.plan(request.clone())).await?;
     let forecast = &plan.forecast;
@@ -81,7 +83,7 @@ pub(crate) async fn run(context: &Context, args: &PlanArgs) -> Result<(), Failur
             .with("field", "version")
             .into());
     }
-    print_notices(context, &forecast.notices);
+    context.printer.notices(&forecast.notices);
 
     let mut text = format_plan(&plan);
     let mut rehearsal = None;
@@ -149,7 +151,9 @@ async fn read_files(
 
     let (mut bundle, mut notices) = project.resolve(args.strict, &images)?;
     if args.inputs.images_from.is_none() && !args.rehearse {
-        let unbuilt = |service| format!("{service} was not built, so its code is not compared");
+        let unbuilt = |service: &String| Notice::NotBuilt {
+            service: service.to_string(),
+        };
         notices.extend(images.keys().map(unbuilt));
     }
 

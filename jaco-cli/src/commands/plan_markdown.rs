@@ -1,18 +1,21 @@
 //! Formats a plan as a comment for a pull request.
 
+use jaco_core::notice::Notice;
+
 /// Maximum size of a code block, in bytes. A comment on GitHub holds 65,536 characters.
 const MAX_BLOCK_BYTES: usize = 30_000;
 
 /// Returns the comment. Text from the manifests stays in code blocks, where it cannot add links or
 /// mentions.
-pub(super) fn render(subject: &str, plan: &str, notices: &[String]) -> String {
+pub(super) fn render(subject: &str, plan: &str, notices: &[Notice]) -> String {
     // A diff is coloured by the first character of each line.
     let lines = plan.lines().map(str::trim_start);
     let mut text = format!("### Plan for `{subject}`\n\n{}", code_block("diff", lines));
 
     if !notices.is_empty() {
         text.push_str("\n#### Notices\n\n");
-        text.push_str(&code_block("text", notices.iter().map(String::as_str)));
+        let lines = Vec::from_iter(notices.iter().map(Notice::to_string));
+        text.push_str(&code_block("text", lines.iter().map(String::as_str)));
     }
     text
 }
@@ -40,7 +43,11 @@ mod tests {
 
     #[test]
     fn notice_cannot_leave_its_code_block() {
-        let text = render("shop", "+ web", &["```\n```\n@all".to_owned()]);
+        let text = render(
+            "shop",
+            "+ web",
+            &[Notice::Rendered("```\n```\n@all".to_owned())],
+        );
 
         assert_eq!(text.lines().filter(|line| line.starts_with('`')).count(), 4);
     }

@@ -12,7 +12,7 @@ use jaco_core::view::verdict::Headline;
 
 use super::build::{self, BuildSettings};
 use super::follow::require_converged;
-use super::inputs::{BundlePurpose, LoadedProject, print_notices};
+use super::inputs::{BundlePurpose, LoadedProject};
 use super::target::deployment_or_local;
 use crate::args::{PreviewCommand, PreviewUp};
 use crate::connection::{client, with_retries};
@@ -83,13 +83,14 @@ async fn up(context: &Context, client: &Client, args: &PreviewUp) -> Result<(), 
     if resets || args.reopen {
         bundle.reopen_preview();
     }
+    bundle.accepted.data = args.reset;
 
     let blobs = take_bytes(&mut bundle.contents);
     let request = messages::ApplyRequest {
         bundle: serde_json::to_vec(&bundle).map_err(Error::internal)?,
-        dry_run: false,
         // A pipeline often moves one tag for all commits of a pull request.
         pull: args.no_build,
+        ..messages::ApplyRequest::default()
     };
 
     let removal = || wait_while(client, &name, PreviewState::Removing, args.waiting.timeout);
@@ -110,7 +111,7 @@ async fn up(context: &Context, client: &Client, args: &PreviewUp) -> Result<(), 
         client.apply_for(&bundle, request.clone()).await
     })
     .await?;
-    print_notices(context, &applied.notices);
+    context.printer.notices(&applied.notices);
 
     if args.waiting.is_declined() {
         return context
@@ -119,14 +120,7 @@ async fn up(context: &Context, client: &Client, args: &PreviewUp) -> Result<(), 
     }
 
     let preview = await_data(client, &name, args.waiting.timeout).await?;
-    let status = require_converged(context, &applied, args.waiting.timeout)
-        .await?
-        .status;
-    if status.certs.iter().any(|cert| cert.not_after.is_none()) {
-        context
-            .printer
-            .note("notice: its certificate is not issued yet; see `jaco cert list`");
-    }
+    require_converged(context, &applied, args.waiting.timeout).await?;
     if let Some(end) = preview.expires_at {
         context.printer.note(&format!("{name} runs until {end}"));
     }

@@ -5,25 +5,12 @@ use std::path::Path;
 use jaco_client::project::JACO;
 use jaco_core::error::{Error, ErrorCode};
 
-use crate::Context;
-
 /// Fails if the name of a file suggests that it is only part of a project.
 pub(super) fn require_manifest(path: &Path) -> Result<(), Error> {
     match doubt(path) {
         Some(message) => Err(Error::new(ErrorCode::ValidationFailed, message)),
         None => Ok(()),
     }
-}
-
-/// Only warns, for the commands that have always accepted a manifest of any name. Returns true
-/// after a warning.
-pub(super) fn warn(context: &Context, path: &Path) -> bool {
-    let Some(message) = doubt(path) else {
-        return false;
-    };
-
-    context.printer.note(&format!("notice: {message}"));
-    true
 }
 
 fn doubt(path: &Path) -> Option<String> {
@@ -35,7 +22,9 @@ fn doubt(path: &Path) -> Option<String> {
 
     let flag = match environment {
         Some(environment) => format!("--env {environment}"),
-        None if name.contains("compose") => format!("--compose {}", path.display()),
+        None if name.contains("compose") && !name.contains("jaco") => {
+            format!("--compose {}", path.display())
+        }
         None => return None,
     };
     Some(format!(

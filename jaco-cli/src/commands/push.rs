@@ -5,6 +5,7 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::NodeName;
 use jaco_core::images::layers::{ImageOffer, LayerPush, LayerSource};
 use jaco_core::images::push::PushedImage;
+use jaco_core::notice::Notice;
 use jaco_core::view::image::{ImagePush, PushOutcome};
 use jaco_core::view::image_transfer::{ImageEvent, PushPlan};
 use parking_lot::Mutex;
@@ -163,9 +164,10 @@ fn report_failures(
     }
 
     for reason in lacking {
-        printer.note(&format!(
-            "notice: could not push {name} to a node: {reason}"
-        ));
+        printer.notice(&Notice::PushIncomplete {
+            name: name.to_string(),
+            reason: reason.to_string(),
+        });
     }
     Ok(())
 }

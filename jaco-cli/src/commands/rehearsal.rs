@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use jaco_client::system::SystemIds;
 use jaco_client::{Client, messages};
 use jaco_core::id::{DeploymentName, REHEARSAL_PREFIX};
+use jaco_core::notice::Notice;
 use jaco_core::ports::Ids;
 use jaco_core::use_cases::rehearsal::{RehearsalCopy, RehearsalReport, rehearse};
 use jaco_core::view::changes::AppliedRevision;
@@ -44,9 +45,9 @@ impl RehearsedUpdate<'_> {
         };
 
         if with_retries(|| client.delete(named(&name))).await.is_err() && report.is_ok() {
-            context.printer.note(&format!(
-                "notice: {name} remains until it expires in six hours"
-            ));
+            context.printer.notice(&Notice::RehearsalRemains {
+                name: name.to_string(),
+            });
         }
         report
     }

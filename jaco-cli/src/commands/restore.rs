@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use jaco_client::messages;
+use jaco_core::notice::Notice;
 use jaco_core::time::format_duration;
 use jaco_core::view::recovery::{ClusterRestore, RestoredDeployment, StoreListing};
 
@@ -12,7 +13,7 @@ use super::volume_store::{read_password, store_request};
 use super::waiting::for_deployment;
 use crate::args::{RestoreArgs, StoreAccessArgs, WaitArgs};
 use crate::connection::{client, with_retries};
-use crate::printer::{plain, row, table};
+use crate::printer::{notice_line, plain, row, table};
 use crate::{Context, Failure};
 
 pub(crate) async fn run(context: &Context, args: RestoreArgs) -> Result<(), Failure> {
@@ -27,9 +28,7 @@ pub(crate) async fn run(context: &Context, args: RestoreArgs) -> Result<(), Fail
     let started = Instant::now();
     let client = client(&context.global)?;
     let mut restore = with_retries(|| client.restore_cluster(request.clone())).await?;
-    for notice in &restore.notices {
-        context.printer.note(&format!("notice: {notice}"));
-    }
+    context.printer.notices(&restore.notices);
 
     let mut failed = Vec::new();
     for (name, outcome) in &mut restore.deployments {
@@ -130,7 +129,11 @@ fn render_epochs(listing: &StoreListing) -> String {
         .epochs
         .iter()
         .flat_map(|epoch| &epoch.missing_images)
-        .map(|(image, reason)| format!("notice: the image {image} is missing: {reason}\n"))
+        .map(|(image, reason)| Notice::ImageNotStored {
+            image: image.to_string(),
+            reason: reason.to_string(),
+        })
+        .map(|notice| notice_line(&notice) + "\n")
         .collect();
 
     table(

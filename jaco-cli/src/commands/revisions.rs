@@ -2,12 +2,12 @@
 
 use jaco_client::{GetQuery, messages};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::notice::Notice;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::deployment::DeploymentDetail;
-use jaco_core::view::volume::VolumeList;
 
 use super::apply::print_changes;
-use super::confirm::{confirm, confirm_loss};
+use super::confirm::{confirm, require_consent};
 use super::preview::named;
 use super::target::{CommandTarget, container, deployment_or_local};
 use super::waiting::{conclude, for_deletion};
@@ -40,7 +40,7 @@ pub(crate) async fn delete(context: &Context, args: DeleteArgs) -> Result<(), Fa
          volumes and the variables of `jaco env` are kept, and `jaco undelete` brings it back for \
          a week."
     );
-    confirm_loss(context, &consequence, yes)?;
+    confirm(context, &consequence, yes)?;
 
     let client = client(&context.global)?;
     let request = messages::NameRequest {
@@ -69,7 +69,7 @@ pub(crate) async fn undelete(
     super::source::note_pause(context, &client, deployment).await;
 
     let line = revision(&applied);
-    finish(context, applied, waiting.by_default(), line).await
+    finish(context, applied, waiting, line).await
 }
 
 pub(crate) async fn scale(
@@ -92,18 +92,15 @@ pub(crate) async fn scale(
         .find(|row| row.service.as_str() == target.service);
 
     if let Some(service) = service
+        && service.data_per_replica
         && target.replicas as usize > service.wanted.max(1)
     {
-        let declared = deployment
-            .as_ref()
-            .map(|detail| &detail.compose["services"]);
-        let has_mounts = declared.is_some_and(|all| !all[&target.service]["volumes"].is_null());
-
-        if service.data_per_replica {
-            confirm_data_split(context, &name, &target.service, yes)?;
-        } else if has_mounts {
-            confirm_shared_data(context, &name, &target.service, yes).await?;
-        }
+        let consequence = format!(
+            "Each replica of {name}/{} has its own volume, and new replicas start with an empty \
+             one, so this splits the data.",
+            target.service
+        );
+        require_consent(context, &consequence, yes)?;
     }
 
     let request = messages::ScaleRequest {
@@ -114,52 +111,11 @@ pub(crate) async fn scale(
     let applied: AppliedRevision = with_retries(|| client.scale(request.clone())).await?;
 
     if applied.changed {
-        context.printer.note(
-            "notice: the next `jaco deploy` returns to the number of replicas in \
-             the files; to keep this one, set `replicas` in jaco.yaml",
-        );
+        context.printer.notice(&Notice::ScaleIsTemporary);
     }
 
     let line = revision(&applied);
     finish(context, applied, waiting, line).await
-}
-
-/// Warns that new replicas start without data, and asks for confirmation on a terminal.
-fn confirm_data_split(
-    context: &Context,
-    deployment: &str,
-    service: &str,
-    yes: bool,
-) -> Result<(), Failure> {
-    context.printer.note(&format!(
-        "notice: each replica of {deployment}/{service} has its own volume, and new replicas \
-         start with an empty one; clients reach all replicas under the same name"
-    ));
-    confirm(context, "This splits the data between the replicas.", yes)
-}
-
-/// Names the volumes that new replicas will share, and asks for confirmation on a terminal.
-async fn confirm_shared_data(
-    context: &Context,
-    deployment: &str,
-    service: &str,
-    yes: bool,
-) -> Result<(), Failure> {
-    let client = client(&context.global)?;
-    let read = || client.volumes(messages::ReadRequest { consistent: false });
-    let list: VolumeList = with_retries(read).await?;
-
-    let shared = list.named_volumes_of(deployment, service);
-    if shared.is_empty() {
-        return Ok(());
-    }
-
-    context.printer.note(&format!(
-        "notice: the replicas of {deployment}/{service} share {}",
-        shared.join(" and ")
-    ));
-    let consequence = "Several containers will use the same files, which damages a database.";
-    confirm(context, consequence, yes)
 }
 
 pub(crate) async fn restart(
@@ -200,9 +156,10 @@ async fn restart_targets(
         let target = CommandTarget::resolve(context, arguments.first().map(String::as_str)).await?;
         if let Some(service) = &target.shadowed_service {
             let name = &target.deployment;
-            context.printer.note(&format!(
-                "notice: restarting the deployment {name}, not the service {service}"
-            ));
+            context.printer.notice(&Notice::ShadowedService {
+                name: name.to_string(),
+                service: service.to_string(),
+            });
         }
         return Ok(vec![target]);
     }
@@ -299,7 +256,7 @@ async fn restart_target(
     }
 }
 
-/// Prints what a revision changes, and waits for it if the flags ask for that.
+/// Prints what a revision changes, and waits for it.
 pub(super) async fn finish(
     context: &Context,
     mut applied: AppliedRevision,

@@ -1,13 +1,13 @@
 //! `jaco rollback`: shows its target and its changes, and then returns to it.
 
 use jaco_client::{Client, messages};
-use jaco_core::error::ErrorCode;
+use jaco_core::notice::Notice;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::rollback::RollbackPlan;
 use jaco_core::view::rollout::SavedData;
 
 use super::change_line::describe;
-use super::confirm::{confirm, is_asking};
+use super::confirm::confirm;
 use super::preview::named;
 use super::revisions::revision;
 use super::target::deployment_or_local;
@@ -15,6 +15,7 @@ use super::volume_copies::{age, await_transfers};
 use super::waiting::conclude;
 use crate::args::RollbackArgs;
 use crate::connection::{client, with_retries};
+use crate::printer::notice_line;
 use crate::{Context, Failure, go_output};
 
 pub(crate) async fn run(context: &Context, mut args: RollbackArgs) -> Result<(), Failure> {
@@ -25,61 +26,47 @@ pub(crate) async fn run(context: &Context, mut args: RollbackArgs) -> Result<(),
     query.deployment.clone_from(&deployment);
     query.to = args.to;
     query.data = args.data;
-    query.release = args.previous || args.to.is_none() && is_asking(args.yes);
+    query.release = args.to.is_none() && !args.data;
 
-    let plan = match with_retries(|| client.plan_rollback(query.clone())).await {
-        Ok(mut plan) if args.dry_run => {
-            let report = with_retries(|| client.rollout(named(&plan.deployment))).await?;
-            let saved = report
-                .saved_data
-                .iter()
-                .find(|saved| args.data && saved.revision == plan.to);
-            plan.notices
-                .extend(saved.map(|saved| loss(&deployment, saved, args.risks.no_save)));
+    let mut plan = with_retries(|| client.plan_rollback(query.clone())).await?;
+    if args.dry_run {
+        let report = with_retries(|| client.rollout(named(&plan.deployment))).await?;
+        let saved = report
+            .saved_data
+            .iter()
+            .find(|saved| args.data && saved.revision == plan.to);
+        plan.notices.extend(saved.map(|saved| Notice::DataGoesBack {
+            loss: loss(&deployment, saved, args.risks.no_save),
+        }));
 
-            return context
-                .printer
-                .document(&plan, |plan| lines(plan).join("\n") + "\n");
-        }
-        Ok(plan) => Some(plan),
-        // A daemon of version 0.2 lacks this call.
-        Err(Failure::Error(error))
-            if error.code == ErrorCode::ValidationFailed && !args.previous && !args.dry_run =>
-        {
-            None
-        }
-        Err(failure) => return Err(failure),
-    };
-    for line in plan.iter().flat_map(lines) {
+        return context
+            .printer
+            .document(&plan, |plan| lines(plan).join("\n") + "\n");
+    }
+    for line in lines(&plan) {
         context.printer.note(&line);
     }
 
-    args.to = plan.as_ref().map(|plan| plan.to).or(args.to);
+    args.to = Some(plan.to);
     if args.data {
         return with_data(context, deployment, &args).await;
     }
     confirm(context, "The data in volumes stays as it is.", args.yes)?;
 
-    let mut applied = match &plan {
-        Some(plan) if query.release => to_release(&client, &deployment, plan.from, plan.to).await?,
-        _ => {
-            let request = messages::RollbackRequest {
-                deployment: deployment.clone(),
-                to: args.to,
-            };
-            with_retries(|| client.rollback(request.clone())).await?
-        }
+    let mut applied = if query.release {
+        to_release(&client, &deployment, plan.from, plan.to).await?
+    } else {
+        let request = messages::RollbackRequest {
+            deployment: deployment.clone(),
+            to: args.to,
+        };
+        with_retries(|| client.rollback(request.clone())).await?
     };
     super::source::note_pause(context, &client, &deployment).await;
 
     let go = format!("Rolled back to revision: {}\n", applied.revision);
     let line = go_output::either(revision(&applied), go);
-    let waiting = if args.previous {
-        args.waiting.by_default()
-    } else {
-        args.waiting
-    };
-    conclude(context, &mut applied, waiting, line)
+    conclude(context, &mut applied, args.waiting, line)
         .await
         .map(drop)
 }
@@ -118,11 +105,7 @@ pub(super) fn lines(plan: &RollbackPlan) -> Vec<String> {
     for swap in &plan.images {
         lines.push(format!("  {}: {} -> {}", swap.service, swap.from, swap.to));
     }
-    lines.extend(
-        plan.notices
-            .iter()
-            .map(|notice| format!("notice: {notice}")),
-    );
+    lines.extend(plan.notices.iter().map(notice_line));
     lines
 }
 
@@ -181,7 +164,7 @@ async fn with_data(
 
     // The data stays restored even if the revision does not converge.
     context.printer.note("Restored the data.");
-    conclude(context, &mut applied, args.waiting.by_default(), line)
+    conclude(context, &mut applied, args.waiting, line)
         .await
         .map(drop)
 }

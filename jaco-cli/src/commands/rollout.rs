@@ -42,7 +42,7 @@ pub(crate) async fn run(context: &Context, command: RolloutCommand) -> Result<()
             };
 
             let line = format!("Promoted revision: {}\n", applied.revision);
-            finish(context, applied, waiting.by_default(), line).await
+            finish(context, applied, waiting, line).await
         }
         RolloutCommand::Abort {
             deployment,

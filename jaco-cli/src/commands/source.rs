@@ -7,6 +7,7 @@ use jaco_client::{Client, messages};
 use jaco_core::cluster::sources::GitSource;
 use jaco_core::error::Error;
 use jaco_core::id::short_id;
+use jaco_core::notice::Notice;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::source_commits::CommitState;
 use jaco_core::view::sources::{SourceList, SourceRow, SourceState};
@@ -94,7 +95,7 @@ pub(crate) async fn run(context: &Context, command: SourceCommand) -> Result<(),
         for notice in &source.notices {
             context
                 .printer
-                .note(&format!("notice: {}: {notice}", source.deployment));
+                .notice(&notice.clone().about(&source.deployment));
         }
     }
     context.printer.document(&list, render)
@@ -112,11 +113,6 @@ async fn add(context: &Context, client: &Client, args: &AddSource) -> Result<Sou
         None => with_retries(|| client.add_source(request.clone())).await?,
     };
     context.printer.note(&format!("Added the source of {name}"));
-    if args.url.starts_with("http://") || args.url.starts_with("git://") {
-        context
-            .printer
-            .note("notice: without HTTPS or SSH, the network can change what is deployed");
-    }
 
     let known = before.and_then(|row| row.revision);
     let list = follow(context, client, &args.followed, known).await?;
@@ -196,9 +192,9 @@ pub(super) async fn note_pause(context: &Context, client: &Client, deployment: &
     let list = client.sources(named(deployment)).await;
 
     if list.is_ok_and(|list| list.sources.iter().any(|row| row.is_paused)) {
-        context.printer.note(&format!(
-            "notice: no commit is deployed until `jaco source resume {deployment}`"
-        ));
+        context.printer.notice(&Notice::SourcePaused {
+            deployment: deployment.to_string(),
+        });
     }
 }
 

@@ -9,7 +9,7 @@ use jaco_core::view::source_commits::{CommitList, CommitState};
 use super::change_line::describe;
 use super::confirm::confirm;
 use crate::connection::with_retries;
-use crate::printer::{row, table, upper};
+use crate::printer::{notice_line, row, table, upper};
 use crate::{Context, Failure};
 
 pub(super) fn named(deployment: &str) -> messages::NameRequest {
@@ -67,11 +67,7 @@ pub(super) async fn plan(
         );
         lines.extend(effects(&plan.changes, &plan.warnings));
         lines.extend(plan.changes.is_empty().then(|| "  no changes".to_owned()));
-        lines.extend(
-            plan.notices
-                .iter()
-                .map(|notice| format!("notice: {notice}")),
-        );
+        lines.extend(plan.notices.iter().map(notice_line));
         lines.join("\n") + "\n"
     })
 }

@@ -3,13 +3,14 @@
 use jaco_client::{GetQuery, messages};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::ServiceName;
+use jaco_core::notice::Notice;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::deployment::{DeploymentDetail, History};
 use jaco_core::view::status::Status;
 use jaco_core::view::stopping;
 use serde::Serialize;
 
-use super::confirm::confirm_loss;
+use super::confirm::confirm;
 use super::history;
 use super::preview::named;
 use super::target::CommandTarget;
@@ -49,7 +50,7 @@ pub(crate) async fn stop(
             names.join(", "),
             target.deployment
         );
-        confirm_loss(context, &consequence, yes)?;
+        confirm(context, &consequence, yes)?;
     }
 
     let changes = services.into_iter().map(|service| (service, 0)).collect();
@@ -118,24 +119,8 @@ async fn services_to_stop(
     context: &Context,
     target: &CommandTarget,
 ) -> Result<Vec<ServiceName>, Failure> {
-    let (deployment, mut status) = read(context, target).await?;
+    let (deployment, status) = read(context, target).await?;
     let only = service_of(target);
-
-    // Version 0.2 cannot stop a schedule. It refuses a named service, with the reason.
-    if only.is_none()
-        && !status.schedules.is_empty()
-        && history::read(context, &target.deployment)
-            .await?
-            .stopped
-            .is_none()
-    {
-        for job in status.schedules.drain(..) {
-            context.printer.note(&format!(
-                "notice: {} keeps running on its schedule",
-                job.service
-            ));
-        }
-    }
 
     let client = client(&context.global)?;
     // An older daemon lacks this call, and has no canaries.
@@ -223,10 +208,10 @@ fn declared_replicas(
     let jaco = serde_saphyr::from_str(&deployment.jaco).unwrap_or_default();
     let replicas = stopping::declared_replicas(&jaco, &deployment.compose, service);
 
-    context.printer.note(&format!(
-        "notice: no kept revision shows a stop of {service}; its files set the number of replicas \
-         to {replicas}"
-    ));
+    context.printer.notice(&Notice::DeclaredReplicas {
+        service: service.to_string(),
+        replicas,
+    });
     replicas
 }
 

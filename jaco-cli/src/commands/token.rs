@@ -8,6 +8,7 @@ use jaco_core::time::Timestamp;
 use jaco_core::view::cluster::DetailedTokenList;
 use serde_json::json;
 
+use super::target::local_deployment;
 use crate::args::{IssueToken, TokenCommand};
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table};
@@ -17,7 +18,7 @@ pub(crate) async fn run(context: &Context, command: TokenCommand) -> Result<(), 
     let client = client(&context.global)?;
     match command {
         TokenCommand::Issue(args) => {
-            let answer = issue(&client, args).await?;
+            let answer = issue(context, &client, args).await?;
             let document = json!({"name": answer.name, "token": answer.token});
             let name = &answer.name;
             let token = &answer.token;
@@ -48,8 +49,10 @@ pub(crate) async fn run(context: &Context, command: TokenCommand) -> Result<(), 
     }
 }
 
-/// Issues a token with the requested rights.
+/// Issues a token with the requested rights. A new name without a scope gets the deployment of the
+/// current folder.
 pub(super) async fn issue(
+    context: &Context,
     client: &Client,
     args: IssueToken,
 ) -> Result<messages::IssueTokenAnswer, Failure> {
@@ -68,7 +71,7 @@ pub(super) async fn issue(
         .previews_of
         .iter()
         .map(|parent| Rights::previews_entry(parent));
-    let request = messages::IssueTokenRequest {
+    let mut request = messages::IssueTokenRequest {
         // clap requires one of them.
         name: args.holder.or(args.name).unwrap_or_default(),
         allow_privileged: args.allow_privileged,
@@ -83,7 +86,21 @@ pub(super) async fn issue(
         allow_host: args.allow_host,
         ttl_seconds: args.ttl,
     };
-    with_retries(|| client.issue_token(request.clone())).await
+    let answer = with_retries(|| client.issue_token(request.clone())).await;
+
+    let lacks_scope = matches!(&answer, Err(Failure::Error(error))
+        if error.details.get("field").is_some_and(|field| field == "deployment"));
+    if lacks_scope
+        && request.deployments.is_empty()
+        && let Some(local) = local_deployment(context)?
+    {
+        context
+            .printer
+            .note(&format!("The token covers only {local}."));
+        request.deployments = vec![local];
+        return with_retries(|| client.issue_token(request.clone())).await;
+    }
+    answer
 }
 
 fn render(list: &DetailedTokenList) -> String {

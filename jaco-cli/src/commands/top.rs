@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use jaco_client::messages;
+use jaco_core::notice::Notice;
 use jaco_core::view::cluster::{NodeRow, Usage};
 use jaco_core::view::slow_paths::{SlowPath, SlowPaths};
 use jaco_core::view::status::StatusReport;
@@ -50,7 +51,10 @@ pub(crate) async fn slow(context: &Context) -> Result<(), Failure> {
     let slow: SlowPaths = with_retries(read).await?;
 
     for (node, reason) in &slow.silent {
-        context.printer.note(&format!("notice: {node}: {reason}"));
+        context.printer.notice(&Notice::NodeSilent {
+            node: node.to_string(),
+            reason: reason.to_string(),
+        });
     }
     context.printer.document(&slow, |slow| {
         if slow.paths.is_empty() {

@@ -44,7 +44,7 @@ pub(crate) async fn run(context: &Context, args: &Validate) -> Result<(), Failur
         .iter()
         .filter(|notice| args.print || !ignored.contains(&*notice.path))
     {
-        printer.note(&format!("notice: {notice}"));
+        printer.notice(&notice.into());
     }
 
     for notice in resolved
@@ -52,7 +52,7 @@ pub(crate) async fn run(context: &Context, args: &Validate) -> Result<(), Failur
         .iter()
         .flat_map(DeploymentSpec::client_address_notices)
     {
-        printer.note(&format!("notice: {notice}"));
+        printer.notice(&notice);
     }
 
     if args.print

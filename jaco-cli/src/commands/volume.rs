@@ -6,6 +6,7 @@ use futures::StreamExt;
 use jaco_client::messages;
 use jaco_core::cluster::keys::state_keys_in;
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::notice::Notice;
 use jaco_core::view::volume::{VolumeList, VolumeRow};
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -188,7 +189,7 @@ async fn adopt(
     context
         .printer
         .document(&row, |row| format!("{name} is on {}\n", row.node))?;
-    for_deployment(context, row.deployment.as_str(), waiting.by_default()).await
+    for_deployment(context, row.deployment.as_str(), waiting).await
 }
 
 async fn forget(context: &Context, volume: &VolumeName) -> Result<(), Failure> {
@@ -213,7 +214,10 @@ async fn list(context: &Context, deployment: Option<&str>) -> Result<(), Failure
     list.volumes.retain(is_wanted);
 
     for (node, reason) in &list.silent {
-        context.printer.note(&format!("notice: {node}: {reason}"));
+        context.printer.notice(&Notice::NodeSilent {
+            node: node.to_string(),
+            reason: reason.to_string(),
+        });
     }
     context.printer.document(&list, |list| {
         let rows = list.volumes.iter().map(|volume| {

@@ -8,17 +8,18 @@ use jaco_client::messages;
 use jaco_core::cluster::volume_copies::{CopyKind, TransferKind, TransferStage};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::is_same_path;
+use jaco_core::notice::Notice;
 use jaco_core::time::{Timestamp, format_duration};
 use jaco_core::view::verdict::ConditionKind;
 use jaco_core::view::volume_copies::{CopyRow, CopyStatus, TransferRow};
 
-use super::confirm::{confirm, is_asking};
+use super::confirm::{confirm, is_asking, require_consent};
 use super::target::{list_filter, time, time_field, volumes};
 use super::waiting::{self, for_deployment};
 use crate::args::{CreateBackupArgs, WaitArgs};
 use crate::clock::now;
 use crate::connection::{client, with_retries};
-use crate::printer::{row, table};
+use crate::printer::{notice_line, row, table};
 use crate::{Context, Failure, archive};
 
 /// Interval between polls of work in progress.
@@ -72,7 +73,7 @@ pub(super) async fn status(context: &Context, deployment: Option<String>) -> Res
         let notices = status
             .notices
             .iter()
-            .map(|notice| format!("notice: {notice}\n"));
+            .map(|notice| notice_line(notice) + "\n");
 
         let table = render(&status.volumes);
         store.collect::<String>() + &table + &notices.collect::<String>()
@@ -281,9 +282,7 @@ pub(super) async fn transferred(
     status: CopyStatus,
     no_wait: bool,
 ) -> Result<CopyStatus, Failure> {
-    for notice in &status.notices {
-        context.printer.note(&format!("notice: {notice}"));
-    }
+    context.printer.notices(&status.notices);
     let early_notices = status.notices.len();
 
     let mut shown = BTreeSet::new();
@@ -311,9 +310,7 @@ pub(super) async fn transferred(
 
     let keys = busy(&status, |row| row.transfer.is_some());
     let status = wait(context, status, &keys, is_done).await?;
-    for notice in &status.notices[early_notices..] {
-        context.printer.note(&format!("notice: {notice}"));
-    }
+    context.printer.notices(&status.notices[early_notices..]);
     Ok(status)
 }
 
@@ -351,7 +348,7 @@ async fn finish(context: &Context, status: CopyStatus, waiting: WaitArgs) -> Res
     let status = transferred(context, status, waiting.is_declined()).await?;
 
     report(context, &status, arrival)?;
-    await_services(context, &status, waiting.by_default()).await
+    await_services(context, &status, waiting).await
 }
 
 async fn await_services(
@@ -396,11 +393,13 @@ pub(super) async fn promote(
         let backup = row.and_then(|row| row.backup.as_ref());
         if let Some(newer) = backup.filter(|backup| backup.at > at) {
             consequence += &format!(
-                "\nA newer backup is {} old; see `jaco backup restore`.",
+                " A newer backup is {} old; see `jaco backup restore`.",
                 age(newer.at)
             );
+            require_consent(context, &consequence, yes)?;
+        } else {
+            confirm(context, &consequence, yes)?;
         }
-        confirm(context, &consequence, yes)?;
     }
     let client = client(&context.global)?;
     let status = with_retries(|| client.promote_volume(request.clone())).await?;
@@ -456,9 +455,10 @@ pub(super) async fn cancel(
     for verdict in waiting::read(context, &request.deployment).await?.verdicts {
         for condition in verdict.conditions {
             if let (ConditionKind::DataAtRisk, Some(advice)) = (condition.kind, condition.advice) {
-                context
-                    .printer
-                    .note(&format!("notice: {}; {advice}", condition.message));
+                context.printer.notice(&Notice::Problem {
+                    problem: condition.message,
+                    advice,
+                });
             }
         }
     }

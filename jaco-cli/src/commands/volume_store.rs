@@ -6,6 +6,7 @@ use std::path::Path;
 
 use jaco_client::{messages, platform};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::notice::Notice;
 use jaco_core::view::backup::cleartext_warning;
 use jaco_core::volumes::store::TestResult;
 
@@ -62,9 +63,7 @@ pub(super) async fn set(context: &Context, args: VolumeStoreArgs) -> Result<(), 
         )
     };
     context.printer.note(&summary);
-    for notice in &receipt.notices {
-        context.printer.note(&format!("notice: {notice}"));
-    }
+    context.printer.notices(&receipt.notices);
 
     context.printer.document(&receipt, |_| {
         match args.save_password.or(args.password_file) {
@@ -81,7 +80,7 @@ pub(super) fn store_request(
     bucket: BucketArgs,
 ) -> Result<messages::ScheduleBackupsRequest, Failure> {
     if let Some(warning) = bucket.endpoint.as_deref().and_then(cleartext_warning) {
-        context.printer.note(&warning);
+        context.printer.notice(&warning);
     }
 
     let secret_key = if destination.starts_with("s3://") {
@@ -151,12 +150,10 @@ pub(super) async fn snapshots(context: &Context, deployment: String) -> Result<(
             .windows(2)
             .any(|pair| pair[0].origin != pair[1].origin)
         {
-            context.printer.note(&format!(
-                "notice: backups from before a recovery, or from another cluster, never expire; \
-                 remove those that no cluster needs with `restic --repo <store>/{}/{volume} \
-                 forget <snapshot>`",
-                request.deployment
-            ));
+            context.printer.notice(&Notice::ForeignBackupsKept {
+                deployment: request.deployment.to_string(),
+                volume: volume.to_string(),
+            });
         }
     }
 

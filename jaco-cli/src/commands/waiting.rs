@@ -1,11 +1,11 @@
 //! Ends every command that changes what runs in the same way. See `docs/reference/states.md`.
 
-use std::io::IsTerminal;
 use std::time::Duration;
 
 use jaco_client::messages;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::error::ErrorCode;
+use jaco_core::id::ReplicaId;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::status::{Status, StatusReport};
 use jaco_core::view::verdict::ChangeState;
@@ -16,13 +16,7 @@ use crate::args::WaitArgs;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-/// Returns true if the flags ask to wait, or if they are absent and a person watches.
-pub(super) fn is_wanted(context: &Context, args: WaitArgs) -> bool {
-    args.choice()
-        .unwrap_or_else(|| std::io::stdout().is_terminal() && context.printer.is_table())
-}
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Prints a new revision, and returns its last status if the command waits.
 ///
@@ -56,7 +50,7 @@ pub(super) async fn for_revision(
     applied: &AppliedRevision,
     args: WaitArgs,
 ) -> Result<Option<StatusReport>, Failure> {
-    if !is_wanted(context, args) {
+    if args.is_declined() {
         return Ok(None);
     }
 
@@ -71,7 +65,7 @@ pub(super) async fn for_deployment(
     deployment: &str,
     args: WaitArgs,
 ) -> Result<(), Failure> {
-    if !is_wanted(context, args) {
+    if args.is_declined() {
         return Ok(());
     }
 
@@ -107,7 +101,7 @@ pub(super) async fn for_deletion(
         Ok(())
     };
 
-    until_gone(context, deployment, args, poll).await
+    within(args, &format!("{deployment} is still stopping"), poll).await
 }
 
 /// Waits until the containers of a stopped service are gone, whatever state the others are in.
@@ -135,16 +129,46 @@ pub(super) async fn for_stop(
         Ok(())
     };
 
-    until_gone(context, service, args, poll).await
+    within(args, &format!("{service} is still stopping"), poll).await
 }
 
-async fn until_gone(
+/// Waits until a run of a scheduled service has completed.
+pub(super) async fn for_run(
     context: &Context,
-    name: &str,
+    deployment: &str,
+    run: &ReplicaId,
     args: WaitArgs,
+) -> Result<(), Failure> {
+    let poll = async {
+        // A run is listed once it has a node.
+        let mut was_listed = false;
+        loop {
+            let replicas = read(context, deployment).await?.status.replicas;
+            let reason = match replicas.into_iter().find(|row| row.id == *run) {
+                Some(row) if row.state == ReplicaState::Completed => return Ok(()),
+                Some(row) if row.state == ReplicaState::Failed => row.message.unwrap_or_default(),
+                None if was_listed => "it was removed before its end".to_owned(),
+                row => {
+                    was_listed = row.is_some();
+                    sleep(POLL_INTERVAL).await;
+                    continue;
+                }
+            };
+            let reason = format!("{run} has failed: {reason}; see `jaco logs {run}`");
+            return Err(Failure::NotConverged(reason));
+        }
+    };
+
+    within(args, &format!("{run} has not ended"), poll).await
+}
+
+/// Awaits `poll`, unless the command does not wait. `pending` describes a timeout.
+pub(super) async fn within(
+    args: WaitArgs,
+    pending: &str,
     poll: impl Future<Output = Result<(), Failure>>,
 ) -> Result<(), Failure> {
-    if !is_wanted(context, args) {
+    if args.is_declined() {
         return Ok(());
     }
 
@@ -152,7 +176,7 @@ async fn until_gone(
     timeout(Duration::from_secs(seconds), poll)
         .await
         .unwrap_or_else(|_| {
-            let reason = format!("timed out after {seconds} s: {name} is still stopping");
+            let reason = format!("timed out after {seconds} s: {pending}");
             Err(Failure::NotConverged(reason))
         })
 }

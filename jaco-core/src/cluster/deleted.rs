@@ -45,7 +45,7 @@ impl ClusterState {
 
         let advice = match self.deployments.get(name) {
             Some(new) if record.is_some() && !new.has_ever_served() => {
-                format!("run `jaco delete {name} --wait` first, which keeps the earlier releases")
+                format!("run `jaco delete {name}` first, which keeps the earlier releases")
             }
             Some(deployment) if deployment.deleting => return Ok(Arc::clone(deployment)),
             Some(_) => format!("see `jaco history {name}`"),

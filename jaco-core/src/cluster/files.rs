@@ -6,10 +6,9 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
-use crate::id::{DeploymentName, Identity, SpecHash};
+use crate::id::{Identity, SpecHash};
 use crate::manifest::spec::{
     ContainerSpec, Content, DeploymentSpec, FileEntry, FileKind, FileTree, MountSource, ServiceSpec,
 };
@@ -80,17 +79,6 @@ pub(crate) fn mounted(spec: &DeploymentSpec) -> impl Iterator<Item = (FileKind, 
         let names = tree.files.iter().filter_map(|file| file.shared.as_deref());
         names.map(|name| (tree.kind, name))
     })
-}
-
-/// Returns the deployments that use a cluster secret or config.
-pub(crate) fn users(state: &ClusterState, kind: FileKind, name: &str) -> Vec<DeploymentName> {
-    state
-        .deployments
-        .values()
-        .filter(|deployment| !deployment.deleting)
-        .filter(|deployment| used(deployment.spec()).any(|file| file == (kind, name)))
-        .map(|deployment| deployment.name.clone())
-        .collect()
 }
 
 /// Binds a deployment to the newest version of each cluster secret and config that it uses.

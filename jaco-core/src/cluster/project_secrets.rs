@@ -11,6 +11,7 @@ use crate::hash::sha256_hex;
 use crate::id::SpecHash;
 use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, FileKind, MountSource, ServiceSpec};
+use crate::notice::Notice;
 
 /// A secret whose value differs between two versions of a service.
 struct ChangedSecret {
@@ -21,16 +22,16 @@ struct ChangedSecret {
 }
 
 /// Returns a warning for each secret that `restored` takes back.
-pub(crate) fn reverted_secrets(running: &DeploymentSpec, restored: &DeploymentSpec) -> Vec<String> {
+pub(crate) fn reverted_secrets(running: &DeploymentSpec, restored: &DeploymentSpec) -> Vec<Notice> {
     let mut warnings = Vec::new();
 
     for (name, old) in &restored.services {
         let new = running.services.get(name);
         for ChangedSecret { target, .. } in new.into_iter().flat_map(|new| changes(old, new)) {
-            warnings.push(format!(
-                "the secret {target} of {name} goes back to its old value, because it is part of \
-                 the release; only those of `jaco secret set` stay"
-            ));
+            warnings.push(Notice::SecretReverts {
+                target: target.to_string(),
+                name: name.clone(),
+            });
         }
     }
     warnings

@@ -1,19 +1,24 @@
 //! The git branch that a deployment follows, and the outcome of its polls. See
 //! `docs/adr/0047-git-sources.md`.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
+use http::Uri;
 use serde::{Deserialize, Serialize};
 
 use super::builds::SourceBuilder;
 use super::state::ClusterState;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity, MAX_DEPLOYMENT_NAME, is_dns_label};
+use crate::manifest::starter::is_private;
 use crate::time::Timestamp;
 
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_INTERVAL: Duration = Duration::from_secs(86_400);
 const MAX_TEXT: usize = 512;
+/// The top-level domains that the internet does not resolve.
+const LOCAL_ZONES: [&str; 5] = ["internal", "lan", "local", "localhost", "test"];
 const MAX_HOST_KEYS: usize = 8 << 10;
 const MAX_CREDENTIAL: u64 = 16 << 10;
 
@@ -142,6 +147,32 @@ impl GitSource {
         };
         let is_host = host.starts_with(|first: char| first.is_ascii_alphanumeric());
         (is_host && !authority.contains('/')).then_some(name)
+    }
+
+    /// Checks that no network on the internet can change what is fetched.
+    ///
+    /// # Errors
+    ///
+    /// `validation_failed` for `http://` or `git://` with a public host.
+    pub fn check_transport(&self) -> Result<(), Error> {
+        let is_local_name = |host: &str| {
+            let zone = host.rsplit_once('.').map(|(_, zone)| zone);
+            zone.is_none_or(|zone| LOCAL_ZONES.contains(&zone))
+        };
+        let is_local = |host: &str| match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+            Ok(address) => address.is_loopback() || is_private(address),
+            Err(_) => is_local_name(host),
+        };
+
+        let is_plain = self.url.starts_with("http://") || self.url.starts_with("git://");
+        let url = self.url.to_ascii_lowercase().parse::<Uri>();
+        if !is_plain || url.is_ok_and(|url| url.host().is_some_and(is_local)) {
+            return Ok(());
+        }
+
+        let message = "over http:// and git://, the network can change what is deployed; use \
+                       https:// or SSH, or the server's private address";
+        Err(Error::invalid("url", message))
     }
 
     /// Checks the settings, given the size of the key or password.

@@ -96,6 +96,8 @@ codes! {
         "check the address and the CA certificate: they do not match this peer";
     ValidationFailed "validation_failed" InvalidArgument
         "correct the input and try again; see `--help` for usage";
+    LossNotAccepted "loss_not_accepted" FailedPrecondition
+        "avoid the loss as described, or accept it with the flag shown; nothing was changed";
     UnknownService "unknown_service" InvalidArgument
         "use one of the declared services, or add it to the compose file";
     UnknownHost "unknown_host" InvalidArgument

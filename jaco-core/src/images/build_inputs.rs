@@ -79,23 +79,22 @@ impl<'a> FinishedBuild<'a> {
 }
 
 impl ServiceBuild {
-    /// Returns a notice if one of the files that the build reads from its context is an env file
-    /// of production, and `deployment` is another environment.
+    /// Checks that the build of another environment reads no env file of production.
     ///
     /// # Errors
     ///
-    /// `validation_failed` instead, if `deployment` is a preview.
+    /// `validation_failed`.
     pub fn check_env_files(
         &self,
         deployment: &DeploymentName,
         read: &[&String],
-    ) -> Result<Option<String>, Error> {
+    ) -> Result<(), Error> {
         let foreign = read
             .iter()
             .map(|name| paths::join(&self.build.context, name))
             .find(|path| self.foreign_env_files.contains(path));
         let Some(path) = foreign else {
-            return Ok(None);
+            return Ok(());
         };
 
         let message = format!(
@@ -103,10 +102,7 @@ impl ServiceBuild {
              .dockerignore, or in the `environment` of {deployment} to share it",
             self.build.service
         );
-        if deployment.is_preview() {
-            return Err(Error::invalid("build.context", message));
-        }
-        Ok(Some(message))
+        Err(Error::invalid("build.context", message))
     }
 }
 

@@ -15,6 +15,7 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName, ServiceName};
 use crate::manifest::resolve::{BuildExtras, is_secret_id};
 use crate::manifest::{Build, ServiceBuild, paths, platform_architecture};
+use crate::notice::Notice;
 
 /// Maximum size of the archive of a build context.
 pub const MAX_CONTEXT_BYTES: u64 = 4 << 30;
@@ -125,9 +126,8 @@ impl BuildOptions {
     }
 
     /// Returns a notice about the options that [`Self::for_node`] drops.
-    pub fn notice_for_node(&self) -> Option<&'static str> {
-        self.exports_cache()
-            .then_some("`cache_to` has no effect on a node, which keeps its own cache")
+    pub fn notice_for_node(&self) -> Option<Notice> {
+        self.exports_cache().then_some(Notice::IgnoredCacheExport)
     }
 
     /// Drops the exports of the cache, which the builder of a node cannot make.

@@ -13,6 +13,7 @@ use crate::cluster::volumes::of_service;
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::ServiceSpec;
+use crate::notice::Notice;
 use crate::scheduler::placement::static_rejection;
 
 /// The minimum number of nodes with each image of a running release.
@@ -132,7 +133,7 @@ pub(crate) fn loss_notices(
     state: &ClusterState,
     lost: &NodeName,
     images: &BTreeMap<NodeName, Vec<LocalImage>>,
-) -> Vec<String> {
+) -> Vec<Notice> {
     let is_only_there = |wanted: &ClusterImage| {
         images
             .iter()
@@ -146,10 +147,11 @@ pub(crate) fn loss_notices(
         } else {
             "the store"
         };
-        format!(
-            "only {lost} has the image {}; its replicas would start only if {source} has it",
-            image.name
-        )
+        Notice::ImageOnOneNode {
+            lost: lost.clone(),
+            image: image.name.to_string(),
+            source,
+        }
     };
 
     in_use(state)

@@ -1,20 +1,25 @@
 //! Pins the images of a deployment to digests when it is applied. See `docs/concepts/images.md`.
 //!
 //! Invariants (`tests/images/digests_props.rs`): reapplying the same manifests keeps digests and
-//! hashes, even if the tags have moved, until a new lookup is requested; services that look up the
-//! same image get the same digest.
+//! hashes, even if the tags have moved, until a new lookup is requested or the image is pushed;
+//! services that look up the same image get the same digest.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use super::reference::{image_owner, is_malformed};
+use super::reference::{Reference, image_owner, is_malformed};
 use super::registries::RegistryFault;
 use super::{Digest, LocalImage, short};
-use crate::cluster::deployment::Deployment;
+use crate::cluster::ClusterState;
+use crate::cluster::audit::EventType;
+use crate::cluster::deployment::{Deployment, Revision};
 use crate::error::{Error, ErrorCode};
 use crate::hash::unhex;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, PullPolicy, ServiceSpec};
+use crate::notice::Notice;
+use crate::time::Timestamp;
 
 /// The result of looking up an image by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +80,7 @@ pub fn pin(
     new: &mut DeploymentSpec,
     pull: bool,
     answers: &BTreeMap<String, DigestLookup>,
-) -> Vec<String> {
+) -> Vec<Notice> {
     let mut notices = Vec::new();
     for (name, service) in &mut new.services {
         let (digest, notice) = match choose(old, name, service, pull) {
@@ -97,9 +102,12 @@ pub fn pin(
                 Some(digest) => format!("stays at {}", short(digest.as_str())),
                 None => "is not pinned, so nodes may run different images".to_owned(),
             };
-            notices.push(format!(
-                "services.{name}: {image} {what}: {reason}; `jaco deploy --pull` looks it up again"
-            ));
+            notices.push(Notice::TagUnresolved {
+                name: name.clone(),
+                image: image.to_string(),
+                outcome: what,
+                reason,
+            });
         }
         if let Some(digest) = digest {
             service.pin_image(digest);
@@ -178,15 +186,118 @@ pub fn pin_promoted(bundle: &Bundle, spec: &mut DeploymentSpec) -> Result<(), Er
     Ok(())
 }
 
-/// Returns an error for the first image of `new` that neither its registry nor any node has, or
-/// whose registry has failed a lookup that `pull` or `pull_policy: always` asks for.
+/// Returns the images of `new` that `jaco image push` has replaced since the deployment got them.
+pub fn pushed_again(state: &ClusterState, new: &DeploymentSpec) -> BTreeSet<String> {
+    let Some(old) = state.lasting_deployment(&new.name) else {
+        return BTreeSet::new();
+    };
+    let last_pushes: BTreeMap<String, Timestamp> = state
+        .audit
+        .iter()
+        .filter(|event| event.kind == EventType::ImagePush)
+        .filter_map(|event| Some((event.payload.get("image")?.clone(), event.at)))
+        .collect();
+
+    let is_pushed = |image: &str, digest: &Digest| {
+        let wanted = Reference::parse(image);
+        let has_digest = |revision: &&Arc<Revision>| {
+            let mut users = revision.spec.services_with_image(image);
+            users.any(|(_, user)| user.container.digest.as_ref() == Some(digest))
+        };
+
+        old.revisions
+            .values()
+            .find(has_digest)
+            .is_some_and(|first| {
+                last_pushes
+                    .iter()
+                    .any(|(pushed, at)| *at > first.at && Reference::parse(pushed) == wanted)
+            })
+    };
+
+    new.services
+        .iter()
+        .filter(|(name, service)| {
+            let image = &service.container.image;
+            promoted_build(Some(old), name, image).is_none()
+                && matches!(
+                    choose(Some(old), name, service, false),
+                    Choice::Keep(Some(digest)) if is_pushed(image, &digest)
+                )
+        })
+        .map(|(_, service)| service.container.image.clone())
+        .collect()
+}
+
+/// Pins the images of [`pushed_again`] to those that the nodes have, as docker compose follows a tag
+/// of its engine.
+///
+/// # Errors
+///
+/// `image_pull_failed` if the nodes have different images.
+pub fn pin_pushed(
+    new: &mut DeploymentSpec,
+    answers: &BTreeMap<String, DigestLookup>,
+) -> Result<(), Error> {
+    for service in new.services.values_mut() {
+        let image = &service.container.image;
+        let Some(answer) = answers
+            .get(image)
+            .filter(|_| service.container.digest.is_none())
+        else {
+            continue;
+        };
+
+        if let Some(error) = ambiguous_image(image, answer) {
+            return Err(error);
+        }
+        if let Some(digest) = of_nodes(image, &answer.nodes) {
+            service.pin_image(digest);
+        }
+    }
+    Ok(())
+}
+
+/// Returns an error if only the nodes have an image, and have different ones under its name.
+fn ambiguous_image(image: &str, answer: &DigestLookup) -> Option<Error> {
+    if answer.registry.is_ok()
+        || answer.nodes.is_empty()
+        || of_nodes(image, &answer.nodes).is_some()
+    {
+        return None;
+    }
+
+    let message = format!(
+        "the nodes have different images named \"{image}\" ({}); send one to all with `jaco image \
+         push`, or name its ID in `image`",
+        held_by_nodes(answer)
+    );
+    Some(Error::new(ErrorCode::ImagePullFailed, message).with("field", "image"))
+}
+
+fn held_by_nodes(answer: &DigestLookup) -> String {
+    let nodes = answer.nodes.iter();
+    let nodes = nodes.map(|(node, image)| format!("{node} has {}", short(&image.id)));
+
+    Vec::from_iter(nodes).join(", ")
+}
+
+/// Returns an error for the first image of `new` that neither its registry nor any node has, whose
+/// registry has failed a lookup that `pull` or `pull_policy: always` asks for, or that differs
+/// between nodes.
 pub fn missing(
     old: Option<&Deployment>,
     new: &DeploymentSpec,
     pull: bool,
     answers: &BTreeMap<String, DigestLookup>,
 ) -> Option<Error> {
-    unknown_image(old, new, pull, answers).or_else(|| failed_pull(old, new, pull, answers))
+    unknown_image(old, new, pull, answers)
+        .or_else(|| failed_pull(old, new, pull, answers))
+        .or_else(|| {
+            answers
+                .iter()
+                .find_map(|(image, answer)| ambiguous_image(image, answer))
+        })
 }
 
 fn failed_pull(
@@ -348,12 +459,7 @@ fn choose_digest(
         None if answer.nodes.is_empty() => {
             (before, Some(format!("not found on any node, and {reason}")))
         }
-        None => {
-            let nodes = answer.nodes.iter();
-            let nodes = nodes.map(|(node, image)| format!("{node} has {}", short(&image.id)));
-            let nodes: Vec<String> = nodes.collect();
-            (before, Some(nodes.join(", ")))
-        }
+        None => (before, Some(held_by_nodes(answer))),
     }
 }
 

@@ -6,7 +6,7 @@
 //! | `layers`, `contents` | the layers that a node lacks, and what its engine loads |
 //! | `building`, `build_inputs` | builds on a node, and when a build keeps the running image |
 //! | `copies` | the nodes that keep an image |
-//! | `updates` | tags that have moved |
+//! | `updates`, `rebuilt` | tags that have moved in a registry, or on the client's machine |
 
 pub(crate) mod bases;
 #[doc(hidden)]
@@ -23,6 +23,7 @@ pub mod dockerignore;
 pub mod layers;
 pub mod pruning;
 pub mod push;
+pub mod rebuilt;
 pub(crate) mod reference;
 pub mod registries;
 #[doc(hidden)]

@@ -11,20 +11,22 @@ use super::compose::{
 use super::extras::ServiceExtras;
 use super::findings::Findings;
 use super::image_update_key;
-use super::jaco::{self, Jaco, Located, Override, PlacementValue, RouteEntry};
+use super::jaco::{self, Jaco, Located, Override, PlacementValue};
 use super::position::At;
+use super::route_entry::RouteEntry;
 use super::route_rules::{Redirect, RouteRules};
 use super::size::Size;
 use super::spec::{
     Attribute, Condition, Constraint, DeploymentSpec, MountSource, NetworkAttachment, NetworkMode,
-    NetworkSpec, Placement, Resources, RestartPolicy, RouteSpec, ServiceKind, ServiceSpec,
-    UpdateOrder, VolumeSpec,
+    NetworkSpec, Placement, Resources, RestartCondition, RestartPolicy, RouteSpec, ServiceKind,
+    ServiceSpec, UpdateOrder, VolumeSpec,
 };
 use super::spec_hash::spec_hash;
 use super::validate::{self, Rules};
 use super::yaml::YamlNode;
 use super::{bounds, read};
 use crate::id::{DEFAULT_NETWORK, DeploymentName, Domain, NetworkName, NodeName, ServiceName};
+use crate::notice::Notice;
 
 /// Decodes, validates and merges both documents. Returns `None` if there are any violations.
 ///
@@ -106,12 +108,11 @@ pub(crate) fn assemble(
             && !sharing.contains_key(name)
             && let Some((at, path)) = replicas.get(name)
         {
-            let message = format!(
-                "each of the {} replicas of {name} gets its own, initially empty volume; they do \
-                 not share data. Choose `volumes: shared` or `volumes: per-node` in jaco.yaml",
-                service.replicas
-            );
-            findings.notice(*at, path, message);
+            let message = Notice::VolumePerReplica {
+                replicas: service.replicas,
+                name: name.clone(),
+            };
+            findings.notice(*at, path, &message);
         }
     }
     report_ignored_orders(&spec, &updates, findings);
@@ -141,8 +142,11 @@ fn report_ignored_orders(
                 service.stop_first_reason(order, service.declares_unnamed_volume())
         {
             let path = compose::service_path(name, "deploy.update_config.order");
-            let message = format!("{name} stops first despite `order: start-first`: {reason}");
-            findings.notice(*at, &path, message);
+            let message = Notice::StartFirstOverruled {
+                name: name.clone(),
+                reason: reason.to_string(),
+            };
+            findings.notice(*at, &path, &message);
         }
     }
 }
@@ -224,10 +228,23 @@ fn deployment(
         policies: BTreeMap::new(),
         contents: contents.taken(),
     };
+    let routed: BTreeSet<String> = deployment
+        .routes
+        .iter()
+        .flat_map(RouteSpec::backends)
+        .map(|(service, _)| service.to_owned())
+        .collect();
+    let needed = needed_services(&compose.services);
+
     for composed in compose.services {
         let name = composed.name.clone();
         let entry = overrides.remove(name.as_str());
-        let service = service(composed, entry, &jobs, &declared);
+        let role = ServiceRole {
+            is_job: jobs.contains(&name),
+            is_routed: routed.contains(name.as_str()),
+            has_dependents: needed.contains(&name),
+        };
+        let service = service(composed, entry, role, &declared);
         for name in service.networks.keys() {
             let network = declared.network(name);
             // The hash of each service covers the labels of its networks.
@@ -327,6 +344,24 @@ fn awaited_jobs(services: &[ComposeService]) -> BTreeSet<ServiceName> {
     jobs.map(|(name, _)| ServiceName::new(name)).collect()
 }
 
+/// Returns the services that another one depends on, links to, or shares the network of.
+fn needed_services(services: &[ComposeService]) -> BTreeSet<ServiceName> {
+    let mut needed = BTreeSet::new();
+
+    for service in services {
+        let dependencies = service.depends_on.iter().map(|dependency| &dependency.name);
+        needed.extend(
+            dependencies
+                .chain(service.links.values())
+                .map(ServiceName::new),
+        );
+        if let NetworkMode::Service(owner) = &service.network_mode {
+            needed.insert(owner.clone());
+        }
+    }
+    needed
+}
+
 /// Returns the routes in file order, followed by one redirect for each alias.
 fn routes(entries: Vec<RouteEntry>, acme: bool) -> Vec<RouteSpec> {
     let mut routes = Vec::new();
@@ -374,10 +409,19 @@ fn alias(name: String, of: &RouteSpec) -> RouteSpec {
     }
 }
 
+/// The part that a service has in its deployment, from which some defaults follow.
+#[derive(Clone, Copy)]
+struct ServiceRole {
+    /// True if its dependents wait for it to complete.
+    is_job: bool,
+    is_routed: bool,
+    has_dependents: bool,
+}
+
 fn service(
     mut composed: ComposeService,
     entry: Option<Override>,
-    jobs: &BTreeSet<ServiceName>,
+    role: ServiceRole,
     declared: &ClusterResources,
 ) -> ServiceSpec {
     let networks = attachments(&composed, entry.as_ref(), declared);
@@ -398,7 +442,7 @@ fn service(
         .and_then(|entry| Some(entry.schedule.clone()?.value))
         .or_else(|| composed.job.as_ref()?.schedule.clone());
     let is_triggered = schedule.is_some() || composed.job.is_some();
-    let is_job = deploy.mode.is_job() || jobs.contains(&composed.name) || is_triggered;
+    let is_job = deploy.mode.is_job() || role.is_job || is_triggered;
     let constraints = constraints(&deploy, composed.container.platform.as_deref());
     let disposable = entry.as_ref().map(|entry| entry.disposable.clone());
     let disposable = disposable.unwrap_or_default();
@@ -413,6 +457,7 @@ fn service(
         }
     }
     ports.sort();
+    let has_clients = role.is_routed || !ports.is_empty();
     let mut service = ServiceSpec {
         kind: if is_job {
             ServiceKind::Job
@@ -455,13 +500,18 @@ fn service(
             .collect(),
         update: deploy.update,
         rollback: deploy.rollback.unwrap_or_else(default_rollback),
-        restart: deploy.restart.unwrap_or_else(|| default_restart(is_job)),
+        restart: deploy
+            .restart
+            .unwrap_or_else(|| default_restart(is_job, has_clients)),
         pull_policy: composed.pull_policy,
         spec_hash: crate::id::SpecHash::new(""),
         manifest_hash: None,
         disposable,
     };
     service.spec_hash = hash(&service, declared);
+    if !has_clients && !role.has_dependents && extras.rollout.canary.is_none() {
+        run_one_at_a_time(&mut service);
+    }
 
     // These do not affect the container, so they are added after the hash.
     service.set_extras(&extras);
@@ -504,11 +554,32 @@ fn extras(service: &ComposeService, entry: Option<&Override>) -> ServiceExtras {
     }
 }
 
-/// Returns the policy of a service that sets none. A job then runs once, as with docker compose.
-fn default_restart(is_job: bool) -> RestartPolicy {
+/// Returns the policy of a service that sets none. As with docker compose, a job runs once, and so
+/// does a seed that exits with 0. A server that has clients must run however it exits.
+fn default_restart(is_job: bool, has_clients: bool) -> RestartPolicy {
     RestartPolicy {
         max_attempts: if is_job { 0 } else { RestartPolicy::UNLIMITED },
+        condition: if is_job || has_clients {
+            RestartCondition::Always
+        } else {
+            RestartCondition::OnFailure
+        },
         ..RestartPolicy::default()
+    }
+}
+
+/// Stops a single worker before its replacement starts, as docker compose does. Two schedulers would
+/// each send every invoice, and no client gains from the overlap.
+fn run_one_at_a_time(service: &mut ServiceSpec) {
+    let has_other_clients = service.networks.keys().any(NetworkName::is_shared);
+    let would_overlap = service.update.order.is_none()
+        && service
+            .stop_first_reason(None, service.declares_unnamed_volume())
+            .is_none();
+
+    if service.replicas <= 1 && would_overlap && !has_other_clients {
+        service.update.order = Some(UpdateOrder::StopFirst);
+        service.rollback.order.get_or_insert(UpdateOrder::StopFirst);
     }
 }
 

@@ -124,49 +124,27 @@ pub(crate) fn remove_volume_names(bundle: &mut Bundle, keys: &[&String]) {
     yaml::write_json(&document, &mut bundle.compose);
 }
 
-/// Sets `restart: on-failure` for those of these services that have no restart policy.
-pub(crate) fn allow_exits(bundle: &mut Bundle, names: &[&str]) {
-    let Some(mut document) = document(bundle) else {
-        return;
-    };
-
-    for service in document.section_mut("services") {
-        let at = service.value.at;
-        let deploy = service.value.get("deploy");
-        let has_policy = service.value.get("restart").is_some()
-            || deploy.is_some_and(|deploy| deploy.get("restart_policy").is_some());
-
-        if !has_policy
-            && names.contains(&service.key.as_str())
-            && let Some(settings) = service.value.as_mapping_mut()
-        {
-            settings.set("restart", at, YamlNode::text("on-failure", at));
-        }
-    }
-
-    bundle.compose.clear();
-    yaml::write_json(&document, &mut bundle.compose);
-}
-
 /// Returns the `file` of each secret and config.
-pub(crate) fn declared_files(bundle: &Bundle) -> Vec<String> {
-    let Some(document) = document(bundle) else {
-        return Vec::new();
-    };
-
+pub(super) fn declared_files(document: &YamlNode) -> impl Iterator<Item = &str> {
     FILE_SECTIONS
         .into_iter()
         .flat_map(|section| document.section(section))
-        .filter_map(|entry| file_of(entry).map(str::to_owned))
-        .collect()
+        .filter_map(file_of)
 }
 
-/// Sets the owner and mode of the secrets and configs with these files, unless a service sets any.
+/// Works like [`apply_file_access`] on the document of a bundle.
 pub(crate) fn set_file_access(bundle: &mut Bundle, files: &BTreeMap<String, FileAccess>) {
     let Some(mut document) = document(bundle) else {
         return;
     };
 
+    apply_file_access(&mut document, files);
+    bundle.compose.clear();
+    yaml::write_json(&document, &mut bundle.compose);
+}
+
+/// Sets the owner and mode of the secrets and configs with these files, unless a service sets any.
+pub(super) fn apply_file_access(document: &mut YamlNode, files: &BTreeMap<String, FileAccess>) {
     for section in FILE_SECTIONS {
         let by_name: BTreeMap<String, FileAccess> = document
             .section(section)
@@ -185,9 +163,6 @@ pub(crate) fn set_file_access(bundle: &mut Bundle, files: &BTreeMap<String, File
             }
         }
     }
-
-    bundle.compose.clear();
-    yaml::write_json(&document, &mut bundle.compose);
 }
 
 /// Returns the long form of a service's secret or config, if it lacks the access in `by_name`.

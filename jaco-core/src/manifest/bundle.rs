@@ -41,6 +41,19 @@ pub struct Bundle {
     /// The blobs, by hex SHA-256. Their bytes are removed before the bundle is sent.
     #[serde(default)]
     pub contents: BTreeMap<String, Content>,
+    /// The losses that this apply may cause. They are never stored, and the API has them in
+    /// the request.
+    #[serde(skip)]
+    pub accepted: AcceptedLosses,
+}
+
+/// The losses that the author of a change has accepted. See `docs/errors/loss_not_accepted.md`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AcceptedLosses {
+    /// The deployment, services and variables of `--accept-loss`.
+    pub subjects: BTreeSet<String>,
+    /// True for `--start-empty`, which leaves the data of any service behind.
+    pub data: bool,
 }
 
 /// The kind of a relative bind, and how it was determined.

@@ -69,7 +69,7 @@ pub const HONOURED_SERVICE_KEYS: &Notes = &[
     ("device_cgroup_rules", "needs the right host"), ("oom_kill_disable", "needs the right host"),
     ("oom_score_adj", "a value below 0 requires the right `host`"),
     ("restart", "only `always` and `unless-stopped` restart after an exit with code 0"),
-    ("links", "an alias resolves for this service; a link adds no dependency"),
+    ("links", "the service waits for the linked one, and an alias resolves for it"),
 ];
 
 /// Ignored service keys, each with the reason.

@@ -2,6 +2,7 @@
 
 use super::spec::{DeploymentSpec, Placement, ServiceSpec};
 use crate::id::NetworkName;
+use crate::notice::Notice;
 
 impl ServiceSpec {
     /// Returns true if a port has `mode: host`, so clients depend on the nodes of the replicas.
@@ -27,7 +28,7 @@ impl DeploymentSpec {
     }
 
     /// Returns a notice for each service that some clients do not reach with their own address.
-    pub fn client_address_notices(&self) -> Vec<String> {
+    pub fn client_address_notices(&self) -> Vec<Notice> {
         let mut notices = Vec::new();
 
         for (name, service) in self
@@ -44,18 +45,11 @@ impl DeploymentSpec {
                 .partition(|port| host_ports.contains(port));
 
             if self.is_enclosed(service) {
-                notices.push(format!(
-                    "{name} has only internal networks, so its ports open only on 127.0.0.1"
-                ));
+                notices.push(Notice::PortsOnLoopback { name: name.clone() });
             } else if !shared.is_empty() && service.placement != Placement::Global {
-                notices.push(format!(
-                    "{name} sees clients of its ports as 192.88.99.x if they use IPv6, or a node \
-                     without its replicas; `mode: host` closes a port on those nodes"
-                ));
+                notices.push(Notice::StandInAddresses { name: name.clone() });
             } else if !shared.is_empty() || !own.is_empty() {
-                notices.push(format!(
-                    "{name} sees clients of its ports as 192.88.99.x if they use IPv6"
-                ));
+                notices.push(Notice::StandInAddressesForIpv6 { name: name.clone() });
             }
         }
         notices

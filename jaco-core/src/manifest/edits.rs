@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::blob::Content;
 use super::bounds::MAX_EXPANDED;
 use super::bundle::Bundle;
+use super::compose::{PortRange, public_range};
 use super::findings::Findings;
 use super::placeholders::is_opaque;
 use super::variable_uses::{EnvStandIn, StoredValues, ValueTemplate, VariableUses, needs_files};
@@ -24,6 +25,39 @@ impl Bundle {
             *node = YamlNode::text(image, node.at);
             self.set_document(&document);
         }
+    }
+
+    /// Returns the `name` of the compose project in lower case, if it has one.
+    pub(crate) fn project_name(&self) -> Option<String> {
+        Some(self.document()?.get("name")?.as_text()?.to_lowercase())
+    }
+
+    /// Returns the host ports that the compose file opens to other hosts, by service. `jaco.yaml`
+    /// can replace them.
+    pub(crate) fn composed_ports(&self) -> BTreeMap<String, Vec<PortRange>> {
+        let document = self.document();
+        let services = document.iter().flat_map(|root| root.section("services"));
+
+        services
+            .map(|service| {
+                let entries = service.value.items("ports").iter();
+                (
+                    service.key.clone(),
+                    entries.filter_map(public_range).collect(),
+                )
+            })
+            .collect()
+    }
+
+    /// Returns true if `jaco.yaml` has an `environment`.
+    pub(crate) fn lists_variable_sources(&self) -> bool {
+        let findings = Findings::default();
+
+        yaml::parse(&self.jaco, findings.open(""), &findings).is_some_and(|settings| {
+            settings
+                .get("environment")
+                .is_some_and(|node| !node.is_null())
+        })
     }
 
     /// Returns true if `jaco.yaml` has a `backup` for all volumes.
@@ -225,7 +259,18 @@ impl Bundle {
         Ok(())
     }
 
-    /// Returns the variables that a file or a command set in `old`, and that now get their default.
+    /// Returns the first profile of a service.
+    pub(crate) fn first_profile(&self, service: &ServiceName) -> Option<String> {
+        let document = self.document()?;
+        let profiles = document
+            .get("services")?
+            .get(service.as_str())?
+            .items("profiles");
+
+        profiles.first()?.as_text().map(str::to_owned)
+    }
+
+    /// Returns the variables that a file, a command or the shell set in `old`, and that are unset.
     pub(crate) fn reverted_variables(&self, old: &Self) -> Vec<String> {
         let before = old.defaults();
 

@@ -4,36 +4,11 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
-
 use super::bounds::{MAX_EXPANDED, MAX_ITEMS, MAX_VIOLATIONS};
 use super::position::{At, FileId};
 use super::size::Size;
 use crate::error::{ErrorCode, Report, Span, Violation};
-
-/// A warning that does not prevent the deployment.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Notice {
-    /// The description, as a single sentence.
-    pub message: String,
-    /// The file name as the user specified it.
-    pub file: String,
-    /// The path of the key.
-    pub path: String,
-    /// The location, or `None` if the notice concerns the entire file.
-    #[serde(default, flatten, skip_serializing_if = "Option::is_none")]
-    pub span: Option<Span>,
-}
-
-impl fmt::Display for Notice {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.message.starts_with(&self.path) {
-            f.write_str(&self.message)
-        } else {
-            write!(f, "{}: {}", self.path, self.message)
-        }
-    }
-}
+use crate::notice::{FileNotice, Notice};
 
 /// Maximum length of a message, path or detail, in bytes. They can quote values of up to 1 MiB.
 const MAX_TEXT: usize = 1_000;
@@ -51,7 +26,7 @@ type FindingKey = (FileId, Option<Span>, Option<ErrorCode>, String);
 pub(crate) struct Findings {
     files: RefCell<Vec<String>>,
     violations: RefCell<Vec<(FileId, Violation)>>,
-    notices: RefCell<Vec<(FileId, Notice)>>,
+    notices: RefCell<Vec<(FileId, FileNotice)>>,
     seen: RefCell<BTreeSet<FindingKey>>,
     reported_bytes: Cell<usize>,
     /// The total size of everything read or copied so far.
@@ -188,8 +163,8 @@ impl Findings {
         }
     }
 
-    pub(crate) fn notice(&self, at: At, path: impl fmt::Display, message: impl Into<String>) {
-        let (path, message) = (path.to_string(), message.into());
+    pub(crate) fn notice(&self, at: At, path: impl fmt::Display, notice: &Notice) {
+        let (path, message) = (path.to_string(), notice.to_string());
         if self
             .charge_budget(Size::bytes(path.len() + message.len()), at)
             .is_some()
@@ -199,15 +174,15 @@ impl Findings {
     }
 
     /// Records a notice that concerns an entire file.
-    pub(crate) fn notice_file(&self, file: FileId, message: impl Into<String>) {
-        self.add_notice(file, None, "", &message.into());
+    pub(crate) fn notice_file(&self, file: FileId, notice: &Notice) {
+        self.add_notice(file, None, "", &notice.to_string());
     }
 
     fn add_notice(&self, file: FileId, span: Option<Span>, path: &str, message: &str) {
         let mut notices = self.notices.borrow_mut();
         // File-level notices report data that leaves the machine, so the limit must not hide them.
         let message = match notices.len() {
-            MAX_NOTICES if span.is_some() => "too many notices; the rest are not shown",
+            MAX_NOTICES if span.is_some() => &Notice::TooMany.to_string(),
             MAX_NOTICES.. if span.is_some() => return,
             _ => message,
         };
@@ -216,7 +191,7 @@ impl Findings {
         let place = span.filter(|_| !path.ends_with(".restart"));
         let identity = (file, place, None, without_path(&message, &path));
         if self.seen.borrow_mut().insert(identity) {
-            let notice = Notice {
+            let notice = FileNotice {
                 message,
                 file: self.file_name(file),
                 path,
@@ -231,7 +206,7 @@ impl Findings {
     }
 
     /// Returns the violations and notices in file order.
-    pub(crate) fn into_parts(self) -> (Report, Vec<Notice>) {
+    pub(crate) fn into_parts(self) -> (Report, Vec<FileNotice>) {
         let mut violations = self.violations.into_inner();
         violations.sort_by_key(|(file, violation)| (*file, violation.span));
         let mut notices = self.notices.into_inner();

@@ -11,6 +11,7 @@ use super::route_keys::short_or_long;
 use super::spec::{DeploymentSpec, Healthcheck, MountSource, PullPolicy, ServiceKind, ServiceSpec};
 use super::volume_keys::at_least;
 use crate::images::reference::built_for;
+use crate::notice::Notice;
 
 /// Maximum number of services with the key in one deployment.
 pub(super) const MAX_WATCHED_SERVICES: usize = 64;
@@ -70,13 +71,13 @@ pub(super) fn check(
             }
         }
 
-        if let Some(risk) = unattended_risk(service).filter(|_| policy.rolls) {
-            findings.notice(key.at, &key.path, format!("{name} {risk}"));
+        if let Some(risk) = unattended_risk(name, service).filter(|_| policy.rolls) {
+            findings.notice(key.at, &key.path, &risk);
         }
     }
 }
 
-fn unattended_risk(service: &ServiceSpec) -> Option<&'static str> {
+fn unattended_risk(name: &str, service: &ServiceSpec) -> Option<Notice> {
     let extras = service.extras();
     let is_checked = matches!(
         service.container.healthcheck,
@@ -84,9 +85,13 @@ fn unattended_risk(service: &ServiceSpec) -> Option<&'static str> {
     );
 
     if extras.rollout.canary.is_some() && extras.rollout.promote_after.is_none() {
-        Some("holds each new image at its canary until you promote it; set `rollout.for`")
+        Some(Notice::UpdatesHoldAtCanary {
+            name: name.to_owned(),
+        })
     } else if service.kind == ServiceKind::Service && !is_checked && extras.verify.is_empty() {
-        Some("has no `healthcheck` or `verify`, so a broken image can roll out at a quiet time")
+        Some(Notice::UpdatesUnchecked {
+            name: name.to_owned(),
+        })
     } else {
         None
     }

@@ -27,6 +27,8 @@ pub struct ProjectInputs {
     pub commit: Option<String>,
     /// The variables of `jaco env set`, or their placeholders.
     pub cluster: Option<BTreeMap<String, String>>,
+    /// The variables of the client's process, if it has a shell that the files may read.
+    pub shell: Option<BTreeMap<String, String>>,
     /// Set if `cluster` has placeholders: the redacted compose document of the current revision,
     /// or null if there is none.
     pub current_compose: Option<serde_json::Value>,

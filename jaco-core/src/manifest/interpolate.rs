@@ -13,9 +13,26 @@ use super::bounds::MAX_VALUE;
 /// Maximum nesting depth of `${A:-${B:-…}}`.
 const MAX_NESTING: usize = 32;
 
-/// The variables that have a default: true if another value replaces it, and false if it applies
-/// for lack of a value.
+/// The variables that the files read: false if one is unset, and true if that would change the
+/// result. One that is empty, or set to its default, has no entry.
 pub(crate) type OverriddenDefaults = BTreeMap<String, bool>;
+
+/// Returns the key in [`OverriddenDefaults`] of a variable that a service reads from an env file.
+pub(crate) fn env_file_entry(service: &str, variable: &str) -> String {
+    format!("{service}/{variable}")
+}
+
+/// Records one use of a variable. Without a default, an unset variable is empty.
+pub(super) fn record_use(
+    uses: &mut OverriddenDefaults,
+    name: &str,
+    value: Option<&str>,
+    default: &str,
+) {
+    if value.is_none_or(|value| !value.is_empty() && value != default) {
+        uses.insert(name.to_owned(), value.is_some());
+    }
+}
 
 /// An interpolation error and its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +85,7 @@ pub fn interpolate<'v>(
     interpolate_with_defaults(text, lookup).map(|(filled, _)| filled)
 }
 
-/// Works like [`interpolate`], and also returns the use of each default that is not empty.
+/// Works like [`interpolate`], and also returns the variables that the text reads.
 pub(super) fn interpolate_with_defaults<'v>(
     text: &str,
     lookup: impl Fn(&str) -> Option<&'v str>,
@@ -161,12 +178,14 @@ impl Template<'_, '_> {
             return Ok(close + 1);
         }
         let (operator, or_empty, skip) = operator(rest).ok_or_else(|| self.invalid(dollar))?;
-        let value = (self.lookup)(name).filter(|value| !(or_empty && value.is_empty()));
+        let value = (self.lookup)(name);
+        let default = match operator {
+            Operator::Default => &rest[skip..],
+            Operator::Required | Operator::Alternative => "",
+        };
+        record_use(&mut self.defaults, name, value, default);
 
-        let default = &rest[skip..];
-        if matches!(operator, Operator::Default) && !default.is_empty() && value != Some(default) {
-            self.defaults.insert(name.to_owned(), value.is_some());
-        }
+        let value = value.filter(|value| !(or_empty && value.is_empty()));
 
         let argument =
             |template: &mut Self| template.expand(close - rest.len() + skip, close, nesting + 1);
@@ -191,7 +210,10 @@ impl Template<'_, '_> {
     }
 
     fn plain(&mut self, name: &str, out: &mut String) {
-        match (self.lookup)(name) {
+        let value = (self.lookup)(name);
+        record_use(&mut self.defaults, name, value, "");
+
+        match value {
             Some(value) => out.push_str(value),
             None => self.unset.push(name.to_owned()),
         }

@@ -15,6 +15,7 @@ use super::read::{
     Fields, View, boolean, choice, count, integer, list, located, map, non_empty, port, string,
 };
 use super::route_access;
+use super::route_entry::RouteEntry;
 use super::route_keys;
 use super::route_rules::{OnDemand, RouteRules};
 use super::schedule::Schedule;
@@ -37,29 +38,6 @@ pub(crate) struct Jaco {
     pub(crate) overrides: Vec<Override>,
     pub(crate) volumes: VolumeSettings,
     pub(crate) previews: Option<PreviewKey>,
-}
-
-/// One entry of `routes`.
-pub(crate) struct RouteEntry {
-    pub(crate) domain: String,
-    /// `None` if the route only redirects.
-    pub(crate) service: Option<Located<String>>,
-    pub(crate) port: u16,
-    /// If unset, the deployment's `acme` setting applies.
-    pub(crate) tls: Option<bool>,
-    pub(crate) path: String,
-    pub(crate) strip_path: bool,
-    pub(crate) response_timeout: Option<Duration>,
-    pub(crate) aliases: Vec<Located<String>>,
-    pub(crate) rules: RouteRules,
-    /// The value of `public`.
-    pub(crate) is_public: Option<bool>,
-    /// True if `rules` has an access rule of a route with a shorter path.
-    pub(crate) inherits: bool,
-    /// The services that `rules` name.
-    pub(crate) other_services: Vec<Located<String>>,
-    /// The location of the entry itself.
-    pub(crate) entry: Located<()>,
 }
 
 /// One entry of `services`.

@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::classify::KeyUse;
-use super::findings::Notice;
 use super::host_access::{Allowed, Class, HostAccessDemand, class, demands};
 use super::resolve::Resolved;
 use super::spec::DeploymentSpec;
 use crate::error::Violation;
+use crate::notice::FileNotice;
 
 /// The output of `jaco validate -o json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,7 +15,7 @@ pub struct ValidateOutput {
     pub valid: bool,
     pub violations: Vec<Violation>,
     pub keys: Vec<KeyUse>,
-    pub notices: Vec<Notice>,
+    pub notices: Vec<FileNotice>,
     /// The host access of each service. Services that request none are omitted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub host_access: Vec<HostAccess>,

@@ -14,10 +14,11 @@ use serde_json::Value as Json;
 use super::blob::Content;
 use super::bundle::Bundle;
 use super::findings::Findings;
-use super::redact::REDACTED;
+use super::redact::values::REDACTED;
 use super::size::Size;
 use super::yaml::{self, At, Value, YamlNode};
 use crate::hash::sha256_hex;
+use crate::notice::Notice;
 
 const PREFIX: &str = "__jaco_variable.";
 
@@ -40,7 +41,9 @@ pub(super) fn assume_current(document: &mut YamlNode, current: &Json, findings: 
             findings.notice(
                 at,
                 key,
-                format!("{reason}; the plan assumes its current value"),
+                &Notice::AssumedValue {
+                    reason: reason.to_string(),
+                },
             );
         } else {
             let advice = "move the variable to a file, or plan with the role \"deploy\"";

@@ -28,7 +28,6 @@ pub trait ProjectFiles {
     fn list(&self, path: &str) -> Result<Vec<ListedFile>, FileError>;
 
     /// Returns a process environment variable, for `environment:` sources of secrets and configs.
-    /// Never used for interpolation.
     fn variable(&self, name: &str) -> Option<String>;
 
     /// Returns the absolute path with all symlinks resolved and `/` as the separator. Returns
@@ -69,6 +68,9 @@ pub enum FileError {
     /// The user is not allowed to read the path.
     #[error("permission denied")]
     PermissionDenied,
+    /// The path is a directory, and a file was expected.
+    #[error("it is a directory")]
+    Directory,
     /// Any other failure, with the operating system's message.
     #[error("{0}")]
     Other(String),

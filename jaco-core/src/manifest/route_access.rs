@@ -6,12 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use super::bundle::{Bundle, BundleFiles};
-use super::findings::Findings;
-use super::jaco::{self, RouteEntry};
-use super::read::{Path, View};
+use super::route_entry::RouteEntry;
 use super::route_rules::RouteRules;
-use super::yaml;
 use crate::cidr;
 
 /// Gives each route the access rules of the routes above it.
@@ -29,27 +25,6 @@ pub(super) fn inherit(routes: &mut [RouteEntry]) {
         route.inherits = rules != route.rules;
         route.rules = rules;
     }
-}
-
-/// Returns the routes of a bundle that inherit a rule and do not set `public`, by domain and path.
-pub(crate) fn unmarked_heirs(bundle: &Bundle) -> BTreeMap<(String, String), RouteRules> {
-    let findings = Findings::default();
-    findings.accepts_previews.set(true);
-    let settings = yaml::parse(&bundle.jaco, findings.open(""), &findings).and_then(|node| {
-        let view = View {
-            node: &node,
-            path: &Path::Root,
-            findings: &findings,
-        };
-        jaco::jaco(view, &BundleFiles::new(bundle))
-    });
-
-    settings
-        .into_iter()
-        .flat_map(|settings| settings.routes)
-        .filter(|route| route.inherits && route.is_public.is_none())
-        .map(|route| ((route.domain, route.path), route.rules))
-        .collect()
 }
 
 fn inherited_rules(route: &RouteEntry, routes: &BTreeMap<(&str, &str), &RouteEntry>) -> RouteRules {

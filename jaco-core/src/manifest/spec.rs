@@ -253,7 +253,7 @@ impl ServiceSpec {
 
         match order {
             _ if self.kind == ServiceKind::Job => Some("it is a job"),
-            Some(UpdateOrder::StopFirst) => Some("it sets `order: stop-first`"),
+            Some(UpdateOrder::StopFirst) => Some("its update order is `stop-first`"),
             _ if is_pinned => Some("its placement allows one replica on each node"),
             _ if has_unnamed_volume => Some("it has a volume without a name"),
             None if self.is_stateful() => Some(

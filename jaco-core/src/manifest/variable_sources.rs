@@ -16,21 +16,25 @@ pub(crate) const MAX_VARIABLES: usize = 1_000;
 
 /// The entry that stands for the variables of `jaco env`.
 const CLUSTER: &str = "cluster";
+/// The entry that stands for the variables of the client's process.
+const SHELL: &str = "shell";
 
 /// One entry of `environment:`.
 pub(super) enum VariableSource {
     File(String),
     Cluster,
+    Shell,
     Command(ValueCommand),
 }
 
-/// Decodes a list of sources, or one path. `cluster` is a keyword only in a list.
+/// Decodes a list of sources, or one path. `cluster` and `shell` are keywords only in a list.
 pub(super) fn sources(view: View<'_>) -> Option<Vec<Located<VariableSource>>> {
     if view.node.as_sequence().is_some() {
         return list(located(source))(view.at_most(MAX_SOURCES)?);
     }
     if view.node.as_mapping().is_some() {
-        return view.expected("a path, or a list of paths, `cluster` and `{command: [...]}`");
+        return view
+            .expected("a path, or a list of paths, `cluster`, `shell` and `{command: [...]}`");
     }
 
     let file = located(|view| non_empty(view).map(VariableSource::File));
@@ -50,6 +54,9 @@ pub(crate) fn reads_cluster(jaco: &str) -> bool {
 fn source(view: View<'_>) -> Option<VariableSource> {
     if view.node.as_text() == Some(CLUSTER) {
         return Some(VariableSource::Cluster);
+    }
+    if view.node.as_text() == Some(SHELL) {
+        return Some(VariableSource::Shell);
     }
     if view.node.as_mapping().is_none() {
         return non_empty(view).map(VariableSource::File);

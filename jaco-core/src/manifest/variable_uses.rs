@@ -14,8 +14,8 @@ use crate::hash::sha256_hex;
 
 pub(super) type StoredValues = BTreeMap<String, String>;
 
-/// The names of the env files that were not read, by service. With stored variables, each service
-/// with an env file has an entry.
+/// The names of the env files that were not read, by service. Each service with an env file has an
+/// entry.
 pub(crate) type AbsentEnvFiles = BTreeMap<String, BTreeSet<String>>;
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,10 +8,12 @@ use std::collections::BTreeSet;
 
 use super::stack::{ComposeContainer, ComposeMount, ComposeStack, PlannedImport};
 use crate::id::NetworkName;
+use crate::losses::Loss;
 use crate::manifest::bind_mounts::{self, BindMount};
 use crate::manifest::bundle::Bundle;
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec};
 use crate::manifest::storage::{is_inside, is_socket, overlaps};
+use crate::notice::Notice;
 use crate::shell::Suggestion;
 
 const ALIGN_FILES: &str = "to use the stack's own files, set `environment` in jaco.yaml to its env \
@@ -24,7 +26,9 @@ pub(super) struct Comparison<'a> {
     binds: Vec<BindMount>,
     /// The reasons against the move, each with its remedy.
     pub(super) obstacles: BTreeSet<String>,
-    pub(super) notices: BTreeSet<String>,
+    pub(super) notices: BTreeSet<Notice>,
+    /// The mounts that keep showing the original of a copied folder, such as a backup tool's.
+    pub(super) losses: BTreeSet<Loss>,
 }
 
 impl<'a> Comparison<'a> {
@@ -40,6 +44,7 @@ impl<'a> Comparison<'a> {
             binds: bind_mounts::list(bundle, spec),
             obstacles: BTreeSet::new(),
             notices: BTreeSet::new(),
+            losses: BTreeSet::new(),
         };
 
         let is_running = stack
@@ -60,10 +65,9 @@ impl<'a> Comparison<'a> {
                 this.obstacles.extend(failing_check(container));
                 this.check_neighbours(container, service);
                 if is_running && !container.is_running && !service.may_complete() {
-                    this.notices.insert(format!(
-                        "{} is stopped, and will be started",
-                        container.service
-                    ));
+                    this.notices.insert(Notice::StoppedServiceStarts {
+                        service: container.service.to_string(),
+                    });
                 }
             } else {
                 this.check_omitted(container);
@@ -80,10 +84,10 @@ impl<'a> Comparison<'a> {
             if let Some(service) = spec.services.get(name)
                 && containers.len() > service.replicas.max(1) as usize
             {
-                this.notices.insert(format!(
-                    "{name} has {} containers, and the files ask for fewer; `scale` keeps them",
-                    containers.len()
-                ));
+                this.notices.insert(Notice::FewerContainers {
+                    name: name.to_string(),
+                    count: containers.len(),
+                });
             }
         }
 
@@ -137,9 +141,9 @@ impl<'a> Comparison<'a> {
                  stop {name}`"
             ));
         } else if container.is_running {
-            self.notices.insert(format!(
-                "the proxy {service} is stopped, and does not move in"
-            ));
+            self.notices.insert(Notice::ProxyStays {
+                service: service.to_string(),
+            });
         }
     }
 
@@ -245,9 +249,10 @@ impl<'a> Comparison<'a> {
                          {remedy}, or remove that container"
                     ));
                 } else if volume.is_none() && self.stack.leads_into(&folder, &mount.source) {
-                    self.notices.insert(format!(
-                        "the container {name} will not see later changes of {key}"
-                    ));
+                    self.losses.insert(Loss::OutdatedMount {
+                        reader: name.clone(),
+                        folder: key.to_owned(),
+                    });
                 }
             }
         }
@@ -267,9 +272,10 @@ impl<'a> Comparison<'a> {
                          relative, or both absolute"
                     ));
                 } else if self.stack.leads_into(&folder, &path) {
-                    self.notices.insert(format!(
-                        "{path} of {name} will not show later changes of {key}"
-                    ));
+                    self.losses.insert(Loss::OutdatedMount {
+                        reader: name.to_string(),
+                        folder: key.to_owned(),
+                    });
                 }
             }
         }

@@ -11,10 +11,12 @@ use crate::cluster::volumes::{sibling_key, split_sibling, unnamed_key};
 use crate::error::Error;
 use crate::id::ServiceName;
 use crate::images::Digest;
+use crate::losses::Loss;
 use crate::manifest::bind_facts::ComposeOrigin;
 use crate::manifest::bundle::Bundle;
 use crate::manifest::spec::{DeploymentSpec, MountSource, Placement, ServiceSpec, VolumeSpec};
 use crate::manifest::{BindKind, is_same_path};
+use crate::notice::Notice;
 use crate::release::Version;
 use crate::shell;
 use crate::view::cluster::NodeInventory;
@@ -30,9 +32,9 @@ pub struct MoveIn {
     /// The containers to stop, in stages, so that a database outlasts its clients.
     pub stops: Vec<Vec<ComposeContainer>>,
     /// The effects of the move that the user may not expect.
-    pub notices: Vec<String>,
-    /// The files that the move leaves behind, with the remedies. The user must accept this loss.
-    pub unmounted_files: Option<String>,
+    pub notices: Vec<Notice>,
+    /// The files that stay behind, and the mounts that miss later writes. The user must accept these.
+    pub losses: Vec<Loss>,
     origin: ComposeOrigin,
     /// The images that the containers run.
     images: BTreeMap<ServiceName, Digest>,
@@ -225,7 +227,9 @@ pub fn plan(
         imports,
         stops: stack.stop_order(spec),
         notices: Vec::from_iter(comparison.notices),
-        unmounted_files: unmounted::describe(spec, stack),
+        losses: (comparison.losses.into_iter())
+            .chain(unmounted::losses(spec, stack))
+            .collect(),
         images: stack.images(spec),
         origin: ComposeOrigin {
             volume_names: spec
@@ -238,8 +242,6 @@ pub fn plan(
                 .collect(),
             originals: originals(bundle, stack, &sources),
             hosts: stack.hosts(spec),
-            exited: stack.exited(),
-            file_access: stack.file_access.clone(),
             node: stack.node.clone().filter(|_| has_host_data),
             ..stack.hostnames()
         },

@@ -11,12 +11,16 @@ use crate::manifest::bundle::Bundle;
 use crate::manifest::paths::{as_name, is_same_path, join};
 use crate::manifest::spec::{DeploymentSpec, MountSource, Placement};
 use crate::node::containers::bind_seed::SINGLE_FILE;
+use crate::notice::Notice;
 use crate::view::changes::{Change, ChangeAction};
 use crate::view::status::{Status, StatusReport};
 use crate::view::volume::{VolumeList, VolumeRow};
 use crate::volumes::bind_layout::below;
 
 pub use super::compose_file::{adapt, keep_sizes};
+
+/// The keys of a change that docker compose does not need to reproduce a release.
+const OPERATIONAL_KEYS: [&str; 4] = ["replicas", "digest", "update", "rollback"];
 
 /// The folder for the single files that have no place in the project.
 const MOVED_FILES: &str = "./jaco-files/";
@@ -53,7 +57,7 @@ pub fn check(spec: &DeploymentSpec, changes: &[Change]) -> Result<(), Error> {
                 || change
                     .keys
                     .iter()
-                    .any(|key| key != "replicas" && key != "digest")
+                    .any(|key| !OPERATIONAL_KEYS.contains(&key.as_str()))
         })
         .map(|change| change.name.as_str())
         .collect();
@@ -111,11 +115,11 @@ pub fn require_unused(exports: &[PlannedExport], status: &Status) -> Result<(), 
 }
 
 /// Returns a notice for each part of the deployment that the new folder lacks.
-pub fn notices(spec: &DeploymentSpec) -> Vec<String> {
-    let mut notices = vec!["the copies lack extended attributes, such as ACLs".to_owned()];
+pub fn notices(spec: &DeploymentSpec) -> Vec<Notice> {
+    let mut notices = vec![Notice::CopiesLackAttributes];
 
     if !spec.routes.is_empty() {
-        notices.push("docker compose has no routes: publish the ports, or add a proxy".to_owned());
+        notices.push(Notice::RoutesStay);
     }
     for (name, service) in &spec.services {
         for path in spec
@@ -123,12 +127,13 @@ pub fn notices(spec: &DeploymentSpec) -> Vec<String> {
             .map(|(path, _)| path)
             .chain(spec.device_volumes(service))
         {
-            notices.push(format!("{name} needs {path}, which stays on its node"));
+            notices.push(Notice::HostPathStays {
+                name: name.clone(),
+                path: path.to_string(),
+            });
         }
         if service.schedule.is_some() {
-            notices.push(format!(
-                "{name} loses its schedule, and runs at each `docker compose up`"
-            ));
+            notices.push(Notice::ScheduleStays { name: name.clone() });
         }
     }
     notices

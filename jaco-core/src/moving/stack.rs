@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::{NodeName, ServiceName};
 use crate::images::{Digest, Reference};
-use crate::manifest::bind_facts::{ComposeOrigin, FileAccess, is_generated_hostname};
-use crate::manifest::bind_mounts;
+use crate::manifest::bind_facts::{ComposeOrigin, is_generated_hostname};
 use crate::manifest::bundle::Bundle;
 use crate::manifest::paths;
 use crate::manifest::spec::{DeploymentSpec, PullPolicy};
@@ -37,7 +36,6 @@ pub struct ComposeStack {
     pub(super) deployed: DeployedParts,
     /// The mounted paths of this machine, each with its symbolic links resolved.
     real_paths: BTreeMap<String, String>,
-    pub(super) file_access: BTreeMap<String, FileAccess>,
 }
 
 /// A container on the client's machine.
@@ -171,21 +169,6 @@ impl ComposeStack {
             .collect();
     }
 
-    /// Records the private and the executable secrets and configs of a stack that has run here.
-    /// docker compose mounts the files themselves, and many programs reject a readable key.
-    pub fn read_file_access(&mut self, bundle: &Bundle, read: impl Fn(&str) -> Option<FileAccess>) {
-        let has_run = !self.containers.is_empty() || !self.volumes.is_empty();
-        if !has_run || !self.deployed.services.is_empty() {
-            return;
-        }
-
-        self.file_access = bind_mounts::declared_files(bundle)
-            .into_iter()
-            .filter_map(|path| read(&self.locate(&path)).map(|access| (path, access)))
-            .filter(|(_, access)| access.mode & 0o004 == 0 || access.mode & 0o111 != 0)
-            .collect();
-    }
-
     /// Returns true if a path is in a folder, as it is written or through symbolic links.
     pub(super) fn leads_into(&self, path: &str, folder: &str) -> bool {
         let real = self.real_paths.get(path).zip(self.real_paths.get(folder));
@@ -208,18 +191,6 @@ impl ComposeStack {
             .filter_map(|container| spec.services.get_key_value(container.service.as_str()))
             .filter(|(_, service)| spec.needs_its_host(service))
             .filter_map(|(name, _)| Some((name.clone(), self.node.clone()?)))
-            .collect()
-    }
-
-    /// Returns the services without a restart policy that have exited while others still run.
-    pub(super) fn exited(&self) -> BTreeSet<ServiceName> {
-        let is_running = self.containers.iter().any(|container| container.is_running);
-
-        self.containers
-            .iter()
-            .filter(|container| is_running && !container.is_running)
-            .filter(|container| matches!(container.restart.as_str(), "" | "no"))
-            .map(|container| container.service.as_str().into())
             .collect()
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::stack::{ComposeContainer, ComposeStack};
+use crate::losses::Loss;
 use crate::manifest::paths::{file_name, parent};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::manifest::storage::{is_inside, is_volatile};
@@ -23,12 +24,12 @@ const SCRATCH_FOLDERS: [&str; 2] = ["__pycache__", ".cache"];
 /// Maximum number of paths that are named for one service.
 const MAX_NAMED_PATHS: usize = 10;
 
-/// Describes the files that would stay in the old containers, or returns `None` if there are none.
-pub(super) fn describe(spec: &DeploymentSpec, stack: &ComposeStack) -> Option<String> {
-    let mut lines = Vec::new();
+/// Returns the files of each service that would stay in its old containers.
+pub(super) fn losses(spec: &DeploymentSpec, stack: &ComposeStack) -> Vec<Loss> {
+    let mut losses = Vec::new();
 
     for (name, containers) in stack.by_service() {
-        let Some(service) = spec.services.get(name) else {
+        let Some((name, service)) = spec.services.get_key_value(name) else {
             continue;
         };
         let paths: BTreeSet<&str> = containers
@@ -41,18 +42,13 @@ pub(super) fn describe(spec: &DeploymentSpec, stack: &ComposeStack) -> Option<St
             named += &format!(" and {} more", paths.len() - MAX_NAMED_PATHS);
         }
         if !paths.is_empty() {
-            lines.push(format!("{name} has {named}"));
+            losses.push(Loss::UnmountedFiles {
+                service: name.clone(),
+                paths: named,
+            });
         }
     }
-
-    (!lines.is_empty()).then(|| {
-        format!(
-            "Files outside any mount stay in the old containers: {}. To keep them, save them with \
-             `docker cp` and mount them. To drop them, list them under the service's `disposable` \
-             in jaco.yaml.",
-            lines.join("; ")
-        )
-    })
+    losses
 }
 
 /// Returns the added and changed paths that may be data.

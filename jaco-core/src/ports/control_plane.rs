@@ -30,6 +30,7 @@ use crate::images::push::{Part, PushedImage};
 use crate::images::registries::RegistryName;
 use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, FileKind};
+use crate::notice::Notice;
 use crate::secret::Secret;
 use crate::time::Timestamp;
 use crate::view::changes::AppliedRevision;
@@ -324,7 +325,7 @@ pub trait DeploymentCalls: Send + Sync + 'static {
         state: &ClusterState,
         spec: &mut DeploymentSpec,
         pull: bool,
-    ) -> Vec<String>;
+    ) -> Vec<Notice>;
 }
 
 /// Backs up, restores and removes volumes on the nodes that hold them.
@@ -392,7 +393,7 @@ pub trait VolumeCalls: Send + Sync + 'static {
         &self,
         _caller: &Caller,
         _request: &RestoreRequest,
-    ) -> Result<Vec<String>, Error> {
+    ) -> Result<Vec<Notice>, Error> {
         Err(no_snapshots())
     }
 
@@ -432,7 +433,7 @@ pub trait VolumeCalls: Send + Sync + 'static {
         caller: &Caller,
         deployment: &DeploymentName,
         choice: &SnapshotChoice,
-    ) -> Result<Vec<String>, Error> {
+    ) -> Result<Vec<Notice>, Error> {
         let wanted = Wanted {
             deployment: deployment.clone(),
             key: String::new(),

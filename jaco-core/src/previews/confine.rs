@@ -14,6 +14,7 @@ use crate::manifest::host_access::{Allowed, HostAccessDemand, demands};
 use crate::manifest::spec::{
     DeploymentSpec, Mount, MountSource, NetworkMode, Placement, Resources, ServiceSpec,
 };
+use crate::notice::Notice;
 
 const MAX_SERVICES: usize = 64;
 const MAX_NETWORKS: usize = 8;
@@ -58,7 +59,7 @@ pub(super) fn is_unchanged(parent: &DeploymentSpec, name: &ServiceName, new: &Se
 pub(super) fn omit_host_services(
     spec: &mut DeploymentSpec,
     parent: &DeploymentSpec,
-) -> Vec<String> {
+) -> Vec<Notice> {
     let is_needed = |name: &ServiceName| {
         spec.services.values().any(|other| {
             other.depends_on.contains_key(name)
@@ -76,7 +77,9 @@ pub(super) fn omit_host_services(
     spec.services.retain(|name, _| !omitted.contains(name));
     omitted
         .iter()
-        .map(|name| format!("{name} is left out, because it accesses its host"))
+        .map(|name| Notice::HostServiceOmitted {
+            name: name.to_string(),
+        })
         .collect()
 }
 

@@ -9,6 +9,7 @@ use crate::error::Error;
 use crate::id::DeploymentKind;
 use crate::manifest::extras::PreviewPolicy;
 use crate::manifest::spec::{DeploymentSpec, MountSource, VolumeSpec};
+use crate::notice::Notice;
 use crate::volumes::restores::RestoreOptions;
 use crate::volumes::tasks::check_in;
 use crate::volumes::transfers::plan_restore;
@@ -30,7 +31,7 @@ pub(super) fn transfers(
     parent: &DeploymentSpec,
     policy: Option<&PreviewPolicy>,
     spec: &DeploymentSpec,
-    notices: &mut Vec<String>,
+    notices: &mut Vec<Notice>,
 ) -> Result<Vec<Transfer>, Error> {
     let no_backup = |what: &str| {
         let name = &parent.name;
@@ -47,7 +48,10 @@ pub(super) fn transfers(
         let is_wanted = policy.is_none_or(|policy| policy.data.contains_key(key));
         match newest_backup(state, parent, key).filter(|_| is_wanted) {
             Some(snapshot) => {
-                notices.push(format!("volume {key} gets the backup of {}", snapshot.at));
+                notices.push(Notice::PreviewVolumeFilled {
+                    key: key.to_string(),
+                    at: snapshot.at,
+                });
                 snapshots.insert(volume.engine_name.clone(), snapshot.clone());
             }
             None if is_wanted && policy.is_some() => {
@@ -61,7 +65,9 @@ pub(super) fn transfers(
                 );
                 return Err(Error::invalid("data", message));
             }
-            None => notices.push(format!("volume {key} starts empty")),
+            None => notices.push(Notice::PreviewVolumeEmpty {
+                key: key.to_string(),
+            }),
         }
     }
     if policy.is_none() && snapshots.is_empty() {
@@ -102,14 +108,16 @@ pub(super) fn late_volumes(
     state: &ClusterState,
     policy: &PreviewPolicy,
     spec: &DeploymentSpec,
-) -> Vec<String> {
+) -> Vec<Notice> {
     let old = state.deployments.get(&spec.name);
 
     spec.volumes
         .keys()
         .filter(|key| policy.data.contains_key(*key))
         .filter(|key| old.is_some_and(|old| !old.spec().volumes.contains_key(*key)))
-        .map(|key| format!("volume {key} gets no backup without --reset"))
+        .map(|key| Notice::PreviewVolumeNotReset {
+            key: key.to_string(),
+        })
         .collect()
 }
 

@@ -30,6 +30,7 @@ use crate::error::Error;
 use crate::id::{DeploymentName, REHEARSAL_PREFIX};
 use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, FileKind};
+use crate::notice::Notice;
 use crate::time::Timestamp;
 
 pub use data::{is_orphan, scrub_sources, scrubs};
@@ -47,7 +48,7 @@ pub fn prepare(
     rights: &Rights,
     bundle: &mut Bundle,
     spec: &mut DeploymentSpec,
-) -> Result<Vec<String>, Error> {
+) -> Result<Vec<Notice>, Error> {
     let name = spec.name.clone();
     let parent = state.deployment(&name.check_preview()?)?.spec();
     let policy = previews::policy(state, &name);
@@ -103,7 +104,7 @@ pub fn prepare(
 }
 
 /// Returns the notices about previews for a new revision of their parent.
-pub fn parent_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
+pub fn parent_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Notice> {
     let policy = spec.preview_policy();
     let new_terms = previews::terms(spec);
     let mut notices = Vec::new();
@@ -116,9 +117,9 @@ pub fn parent_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String
             && terms != new_terms
             && DeploymentName::new(&name).parent().as_ref() == Some(&spec.name)
         {
-            notices.push(format!(
-                "{name} ends, because the rules for previews change"
-            ));
+            notices.push(Notice::PreviewEnds {
+                name: name.to_string(),
+            });
         }
     }
 
@@ -128,9 +129,9 @@ pub fn parent_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String
         .filter_map(|route| route.domain.as_str().split_once('.'));
     if let Some(policy) = policy.filter(|policy| zones.any(|(_, zone)| zone == policy.zone)) {
         let zone = policy.zone;
-        notices.push(format!(
-            "a preview can take any free name below {zone}; prefer preview.{zone}"
-        ));
+        notices.push(Notice::PreviewZoneShared {
+            zone: zone.to_string(),
+        });
     }
 
     notices.extend(missing_login(state, spec));
@@ -138,12 +139,12 @@ pub fn parent_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String
 }
 
 /// Returns a notice if the secret of `previews.basic_auth` is not set. Production runs without it.
-fn missing_login(state: &ClusterState, spec: &DeploymentSpec) -> Option<String> {
+fn missing_login(state: &ClusterState, spec: &DeploymentSpec) -> Option<Notice> {
     let name = spec.preview_policy()?.basic_auth?.secret;
     let key = files::key(FileKind::Secret, &name);
 
-    (!state.files.contains_key(&key)).then(|| {
-        format!("previews.basic_auth names a secret that is not set; run `jaco secret set {name}`")
+    (!state.files.contains_key(&key)).then(|| Notice::PreviewLoginUnset {
+        name: name.to_string(),
     })
 }
 

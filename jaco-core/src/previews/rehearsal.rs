@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::confine::is_unchanged;
-use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceKind};
+use crate::manifest::spec::{DeploymentSpec, MountSource, RestartCondition, ServiceKind};
+use crate::notice::Notice;
 
 /// Returns a mistake for each volume that takes the place of another: production or the copy would
 /// start without its data. Call this before the volumes get the names of the copy.
@@ -57,24 +58,23 @@ fn volume_mounts(spec: &DeploymentSpec) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// Returns notices about new volumes, and about services that the rehearsal may stop too early.
-pub(super) fn notices(spec: &DeploymentSpec, parent: &DeploymentSpec) -> Vec<String> {
+pub(super) fn notices(spec: &DeploymentSpec, parent: &DeploymentSpec) -> Vec<Notice> {
     let new_volumes = spec
         .volumes
         .keys()
         .filter(|key| !parent.volumes.contains_key(*key))
-        .map(|key| format!("volume {key} is new, and starts empty"));
+        .map(|key| Notice::RehearsalVolumeEmpty {
+            key: key.to_string(),
+        });
 
     let not_awaited = spec
         .services
         .iter()
-        .filter(|(_, service)| service.kind != ServiceKind::Job && service.may_complete())
+        .filter(|(_, service)| {
+            service.kind != ServiceKind::Job && service.restart.condition == RestartCondition::Never
+        })
         .filter(|(name, service)| !is_unchanged(parent, name, service))
-        .map(|(name, _)| {
-            format!(
-                "the end of {name} is not awaited; if it is a migration, give it \
-                 `deploy.mode: replicated-job`"
-            )
-        });
+        .map(|(name, _)| Notice::RehearsalNotAwaited { name: name.clone() });
 
     new_volumes.chain(not_awaited).collect()
 }

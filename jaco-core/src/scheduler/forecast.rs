@@ -21,6 +21,7 @@ use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{Bundle, bounds};
 use crate::node::containers::replacement;
+use crate::notice::Notice;
 use crate::time::Timestamp;
 use crate::view::changes::{Change, changes};
 use crate::view::volume_copies;
@@ -53,7 +54,7 @@ pub struct Forecast {
     pub changes: Vec<Change>,
     /// Notices about the change for the operator.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub notices: Vec<String>,
+    pub notices: Vec<Notice>,
     /// The node that would be lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
@@ -201,15 +202,16 @@ impl Forecast {
         if state.nodes.len() == 1 {
             return;
         }
-        self.notices
-            .push(format!("{reason} until `jaco cluster recover`"));
+        self.notices.push(Notice::MajorityWouldBeLost {
+            reason: reason.to_string(),
+        });
         for volume in &mut self.volumes {
             volume.insert_str(0, "after `jaco cluster recover`, ");
         }
         for volume in volume_copies::leased(state) {
-            self.notices.push(format!(
-                "the containers on {volume} would be killed, because of `promote_after`"
-            ));
+            self.notices.push(Notice::LeaseWouldExpire {
+                volume: volume.to_string(),
+            });
         }
     }
 }
@@ -234,18 +236,16 @@ fn check_size(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> R
 }
 
 /// Returns a notice for each replica that keeps its id and gets a new container.
-fn replaced_in_place(before: &ClusterState, after: &ClusterState) -> Vec<String> {
+fn replaced_in_place(before: &ClusterState, after: &ClusterState) -> Vec<Notice> {
     after
         .replicas()
         .filter(|replica| {
             let old = before.replica(&replica.id);
             old.is_ok_and(|old| old.spec_hash != replica.spec_hash)
         })
-        .map(|replica| {
-            format!(
-                "{} would get a new container on {}",
-                replica.id, replica.node
-            )
+        .map(|replica| Notice::ContainerWouldChange {
+            replica: replica.id.to_string(),
+            node: replica.node.clone(),
         })
         .collect()
 }

@@ -9,6 +9,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::written_binds;
 use crate::id::ServiceName;
 use crate::manifest::spec::{DeploymentSpec, ServiceKind, ServiceSpec};
+use crate::notice::Notice;
 
 /// Returns true if a service keeps an anonymous volume, by its spec or by its containers.
 pub(super) fn has_unnamed_volume(
@@ -47,7 +48,7 @@ pub(super) fn exclusive_copy(
 
 /// Returns a notice for each running service that `spec` replaces with a gap, or with two
 /// containers on one volume.
-pub fn update_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
+pub fn update_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Notice> {
     let Some(deployment) = state.deployments.get(&spec.name) else {
         return Vec::new();
     };
@@ -62,36 +63,36 @@ pub fn update_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String
         let volumes = state.volumes.get(&spec.name);
         let written = written_binds::of_service(volumes, deployment, (name, service));
         if let Some(bind) = written.first().filter(|_| !service.is_stateful()) {
-            return Some(format!(
-                "{name} stops before its replacement starts, because {} has been written",
-                bind.path
-            ));
+            return Some(Notice::StopsFirst {
+                name: name.clone(),
+                reason: format!("{} has been written", bind.path),
+            });
         }
 
         let is_unnamed = has_unnamed_volume(deployment, name, service)
             || !service.is_stateful() && keeps_data(state, &spec.name, name, service);
 
         match service.stop_first_reason(service.update.order, is_unnamed) {
-            Some(reason) => Some(format!(
-                "{name} stops before its replacement starts, because {reason}"
-            )),
-            None if service.is_stateful() => Some(format!(
-                "the old and the new container of {name} use its volumes at the same time, \
-                 because it sets `order: start-first`"
-            )),
-            None => exclusive_copy(deployment, name, service).map(|path| {
-                format!(
-                    "{name} stops before its replacement starts, because it can write to {path}; \
-                     if it only reads that bind, `:ro` avoids the gap"
-                )
+            Some(reason) => Some(Notice::StopsFirst {
+                name: name.clone(),
+                reason: reason.to_string(),
             }),
+            None if service.is_stateful() => {
+                Some(Notice::StartsFirstOnVolume { name: name.clone() })
+            }
+            None => {
+                exclusive_copy(deployment, name, service).map(|path| Notice::StopsFirstForBind {
+                    name: name.clone(),
+                    path: path.to_string(),
+                })
+            }
         }
     });
     notices.chain(stage_notices(state, spec)).collect()
 }
 
 /// Returns a notice for each `pre_start` that `spec` runs for an existing service.
-pub(super) fn stage_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
+pub(super) fn stage_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Notice> {
     let (Some(deployment), Ok(spec)) = (
         state.deployments.get(&spec.name),
         bind(&state.files, &Arc::new(spec.clone())),
@@ -111,9 +112,9 @@ pub(super) fn stage_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<
     });
     let notices = changed.map(|(name, service)| {
         if spec.stops_for_pre_start(service) {
-            format!("{name} is down while its pre_start runs, because both write to its volumes")
+            Notice::DownForPreStart { name: name.clone() }
         } else {
-            format!("the pre_start of {name} runs while the old version serves")
+            Notice::PreStartWhileServing { name: name.clone() }
         }
     });
 

@@ -12,6 +12,7 @@ use crate::images::building::{BuildOptions, MAX_CONTEXT_BYTES, NodeBuild};
 use crate::images::dockerignore::DockerIgnore;
 use crate::manifest::project_files::FileError;
 use crate::manifest::{ServiceBuild, paths};
+use crate::notice::Notice;
 
 /// Maximum size of a Dockerfile or a `.dockerignore`.
 const MAX_FILE: u64 = 256 << 10;
@@ -28,7 +29,7 @@ pub(crate) struct CommitBuild {
     dockerfile: Vec<u8>,
     pulls: bool,
     /// The notice about options that have no effect on a node.
-    pub(crate) notice: Option<&'static str>,
+    pub(crate) notice: Option<Notice>,
 }
 
 /// The facts that all builds of a commit share.
@@ -190,7 +191,7 @@ impl CommitBuild {
     }
 
     /// Returns a notice if the same build on a developer's machine would copy their `.env`.
-    pub(crate) fn env_notice(&self) -> Option<String> {
+    pub(crate) fn env_notice(&self) -> Option<Notice> {
         let env = [(".env".to_owned(), ())].into();
         let is_read = !self
             .unchanged
@@ -199,12 +200,8 @@ impl CommitBuild {
             .select(&env, |()| false)
             .is_empty();
 
-        (is_read && self.context.lacks_env).then(|| {
-            format!(
-                "the build of {} gets no .env; pass what it needs with `args`, and list .env in \
-                 .dockerignore",
-                self.request.service
-            )
+        (is_read && self.context.lacks_env).then(|| Notice::BuildWithoutEnvFile {
+            service: self.request.service.to_string(),
         })
     }
 

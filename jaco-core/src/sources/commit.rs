@@ -14,9 +14,10 @@ use crate::manifest::project_files::{COMPOSE_NAMES, FileError, ListedFile, Proje
 use crate::manifest::redact::fingerprinted_variables;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{
-    self, BindKind, Builds, Bundle, Notice, ResolveRequest, Resolved, ServiceBuild, Source,
-    decode_text, paths,
+    self, BindKind, Builds, Bundle, ResolveRequest, Resolved, ServiceBuild, Source, decode_text,
+    paths,
 };
+use crate::notice::{FileNotice, Notice};
 
 const MAX_NOTICES: usize = 20;
 const MAX_NOTICE_LENGTH: usize = 300;
@@ -31,7 +32,7 @@ pub(crate) struct ResolvedCommit {
     /// a rollback.
     pub(crate) fingerprint: String,
     /// The notices with their places. None quotes the value of a variable.
-    pub(crate) notices: Vec<String>,
+    pub(crate) notices: Vec<Notice>,
     /// The images that the source's builder must provide. Only [`Builds::Assumed`] has any.
     pub(crate) builds: Vec<ServiceBuild>,
     /// The binds of the kind `data` that have committed files, which no volume gets.
@@ -66,10 +67,9 @@ pub(crate) fn resolve(
         let committed_data = project.committed_data(&bundle);
         let mut notices = project.public_notices(source, &resolved.notices)?;
         notices.extend(committed_data.iter().take(MAX_NOTICES).map(|path| {
-            format!(
-                "{path:.MAX_NOTICE_LENGTH$} is a volume, so commits do not change its files; copy \
-                 them with `jaco cp`, or build them into the image"
-            )
+            Notice::CommitsNotCopied {
+                path: path.to_string(),
+            }
         }));
 
         return Ok(ResolvedCommit {
@@ -247,8 +247,8 @@ impl CommitProject<'_> {
     fn public_notices(
         &mut self,
         source: &GitSource,
-        notices: &[Notice],
-    ) -> Result<Vec<String>, Error> {
+        notices: &[FileNotice],
+    ) -> Result<Vec<Notice>, Error> {
         if notices.is_empty() {
             return Ok(Vec::new());
         }
@@ -264,15 +264,12 @@ impl CommitProject<'_> {
         let independent = self.resolve(source)?.0.notices;
 
         let shown = notices.iter().take(MAX_NOTICES).map(|notice| {
-            let message = if independent.contains(notice) {
-                &notice.message
+            let shown = if independent.contains(notice) {
+                Notice::Rendered(format!("{:.MAX_NOTICE_LENGTH$}", notice.message))
             } else {
-                "a notice depends on the variables of the cluster; `jaco plan` shows it"
+                Notice::DependsOnVariables
             };
-            format!(
-                "{}: {message:.MAX_NOTICE_LENGTH$}",
-                place(&notice.file, notice.span)
-            )
+            shown.about(place(&notice.file, notice.span))
         });
         Ok(shown.collect())
     }
@@ -416,7 +413,7 @@ mod tests {
         let cluster = [("COMPOSE_FILE".to_owned(), "prod.yaml".to_owned())].into();
 
         let resolved = resolve(&GitSource::default(), &commit, &cluster, Builds::Assumed).unwrap();
-        assert!(resolved.notices[0].starts_with("prod.yaml:"));
+        assert!(resolved.notices[0].to_string().starts_with("prod.yaml:"));
     }
 
     #[test]

@@ -7,6 +7,7 @@
 pub(crate) mod builds;
 mod commit;
 mod files;
+pub(crate) mod holds;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,6 +22,7 @@ use crate::id::{DeploymentName, Identity};
 use crate::images::registries::{RegistryCredentials, RegistryFault};
 use crate::manifest::Bundle;
 use crate::manifest::annotations::SourceCommit;
+use crate::notice::Notice;
 use crate::time::Timestamp;
 
 pub(crate) use commit::{ResolvedCommit, resolve};
@@ -290,7 +292,7 @@ impl SourcePoll {
         let apply = SourceApply {
             step: self.record.step,
             fingerprint: resolved.fingerprint.clone(),
-            notices: resolved.notices.clone(),
+            notices: resolved.notices.iter().map(Notice::to_string).collect(),
         };
         let mut bundle = resolved.bundle.clone();
         bundle.set_source_apply(&apply);

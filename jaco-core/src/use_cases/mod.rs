@@ -13,12 +13,13 @@ pub mod sources;
 pub mod variables;
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 
 use crate::access::{Caller, Role};
-use crate::cluster::apply::{admits, rollback_target};
+use crate::cluster::apply::{admits, previous_release};
 use crate::cluster::deployment::Maintenance;
 use crate::cluster::kept_variables::RollbackTarget;
 use crate::cluster::operation::Operation;
@@ -27,9 +28,11 @@ use crate::cluster::{ClusterState, Command, Outcome, precheck};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::images::digests;
+use crate::losses;
 use crate::manifest::placeholders;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{Bundle, parse};
+use crate::notice::Notice;
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
 use crate::scheduler::forecast::{self, Forecast, Scenario};
 use crate::view;
@@ -42,7 +45,7 @@ use crate::view::receipt::RunStarted;
 use crate::view::revision_diff::{self, RevisionDiff, RevisionRange};
 use crate::volumes::{bind_layout, undo};
 use offload::SameThread;
-use revisions::{commit_revision, renewed_rollback};
+use revisions::{commit_revision, release_rollback, renewed_rollback};
 
 pub use offload::Offload;
 
@@ -55,6 +58,8 @@ pub struct PlanQuery {
     pub lose: Option<NodeName>,
     /// If true, image tags are resolved to digests again.
     pub pull: bool,
+    /// The subjects of the [losses](crate::losses) that the bundle may cause.
+    pub accept_loss: BTreeSet<String>,
 }
 
 /// The operations on deployments that every [`ControlPlane`](crate::ports::ControlPlane) has.
@@ -102,14 +107,14 @@ pub trait UseCases: StateCalls + DeploymentCalls {
 
             digests::pin_promoted(&bundle, &mut spec)?;
             notices = self.pin_images(caller, &state, &mut spec, query.pull).await;
-            notices.extend(view::losses::warnings(&state, &spec));
-            notices.extend(view::losses::of_defaults(&state, &bundle, &spec));
-            notices.extend(view::losses::of_stored_variables(&state, &bundle, &spec));
 
             // The images of a reader's plan are not looked up.
             if caller.rights.has(Role::Deploy, Some(&spec.name)) {
                 precheck::check_inputs(&complete, &bundle, &spec, &caller.rights)?;
             }
+            bundle.accepted.subjects = query.accept_loss;
+            let losses = losses::check(&state, &mut bundle, &spec)?;
+            notices.extend(losses.iter().map(Notice::from));
 
             let apply = Command::Apply {
                 bundle: Arc::new(bundle),
@@ -174,7 +179,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         commit_revision(self, caller, deployment, command).await
     }
 
-    /// Restores revision `to`, or else the latest earlier revision that did not fail.
+    /// Restores revision `to`, or else the release that served before the current one.
     async fn rollback(
         &self,
         caller: &Caller,
@@ -187,7 +192,11 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         caller.require(&state, Role::Deploy, Some(deployment))?;
 
         let from = state.deployment(deployment)?.current;
-        let to = to.map_or_else(|| rollback_target(&state, deployment), Ok)?;
+        let Some(to) = to else {
+            let to = previous_release(&state, deployment)?;
+            let command = release_rollback(&state, caller, deployment, from, to)?;
+            return commit_revision(self, caller, deployment, command).await;
+        };
         let target = RollbackTarget::Revision(to);
 
         let renewed = renewed_rollback(&state, caller, deployment, from, target)?;

@@ -17,6 +17,7 @@ use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
 use crate::id::{ClusterId, DeploymentName, Identity, NodeName};
 use crate::images::copies;
+use crate::notice::Notice;
 use crate::ports::ControlPlane;
 use crate::ports::control_plane::StateCalls;
 use crate::time::Timestamp;
@@ -94,10 +95,13 @@ pub fn import_commands(
     store: SnapshotStore,
     order: &RestoreOrder,
     now: Timestamp,
-) -> Result<(Vec<Command>, Vec<String>), Error> {
+) -> Result<(Vec<Command>, Vec<Notice>), Error> {
     let mut notices = Vec::new();
     for (image, reason) in &saved.missing_images {
-        notices.push(format!("the image {image} is not in the store: {reason}"));
+        notices.push(Notice::ImageNotStored {
+            image: image.to_string(),
+            reason: reason.to_string(),
+        });
     }
 
     let mut epoch = EpochRecord::after(&state, saved.epoch.clone(), now);
@@ -109,13 +113,13 @@ pub fn import_commands(
 
     if order.is_drill {
         for name in make_drill(&mut state)? {
-            notices.push(format!(
-                "{name} is left out, because it uses the host's network or remote storage"
-            ));
+            notices.push(Notice::OmittedFromDrill {
+                name: name.to_string(),
+            });
         }
     } else if order.at.is_some() {
         pause_sources(&mut state);
-        notices.push("git sources are paused".to_owned());
+        notices.push(Notice::SourcesPaused);
     }
 
     if epoch.has_dropped_tokens {
@@ -184,7 +188,7 @@ async fn restore_volumes(
     caller: &Caller,
     name: &DeploymentName,
     order: &RestoreOrder,
-) -> Result<Vec<String>, Error> {
+) -> Result<Vec<Notice>, Error> {
     let history = plane.snapshot_history(name).await?;
     let existing = plane.volumes().await?;
     let state = plane.state(true).await?;
@@ -227,7 +231,7 @@ pub(super) async fn image_notices(
     plane: &(impl StateCalls + ?Sized),
     state: &ClusterState,
     lost: &NodeName,
-) -> Vec<String> {
+) -> Vec<Notice> {
     let mut images = BTreeMap::new();
 
     for name in state.nodes.keys() {

@@ -5,6 +5,7 @@
 
 use serde::Serialize;
 
+use crate::notice::Notice;
 use crate::view::changes::AppliedRevision;
 use crate::view::rollout::StepRow;
 
@@ -47,7 +48,7 @@ pub trait RehearsalCopy {
 pub struct RehearsalReport {
     pub steps: Vec<StepRow>,
     /// The differences from production: the age of the data, and the services left out.
-    pub notices: Vec<String>,
+    pub notices: Vec<Notice>,
     pub update_passed: bool,
     /// `None` if the update failed.
     pub old_version_starts: Option<bool>,

@@ -3,23 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::revisions::{commit_revision, renewed_rollback};
+use super::revisions::{commit_revision, release_rollback};
 use super::variables;
 use crate::access::{Caller, Role};
+use crate::cluster::ClusterState;
 use crate::cluster::apply::{previous_release, service_not_found};
 use crate::cluster::deleted::{DeletionRecord, unnamed_volumes};
 use crate::cluster::deployment::Deployment;
-use crate::cluster::kept_variables::RollbackTarget;
 use crate::cluster::operation::Operation;
-use crate::cluster::update_action::UpdateAction;
 use crate::cluster::variables::VariableChange;
 use crate::cluster::volumes::of_service;
-use crate::cluster::{ClusterState, Command, expected_revision};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::images::Digest;
 use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::{Bundle, parse};
+use crate::notice::Notice;
 use crate::ports::ControlPlane;
 use crate::ports::control_plane::DeployOptions;
 use crate::view::changes::{AppliedRevision, changes};
@@ -40,21 +39,10 @@ pub async fn roll_back(
     let state = plane.state(true).await?;
     caller.require(&state, Role::Deploy, Some(name))?;
 
-    let current = state.deployment(name)?.current;
-    let from = from.unwrap_or(current);
+    let from = from.unwrap_or(state.deployment(name)?.current);
     let to = to.map_or_else(|| previous_release(&state, name), Ok)?;
 
-    // In the middle of an upgrade, the revision returns with the sizes that it had.
-    let command = if state.supports_format_3() {
-        renewed_rollback(&state, caller, name, from, RollbackTarget::Release(to))?
-            .unwrap_or_else(|| UpdateAction::RollBackRelease { from, to }.command(name))
-    } else {
-        expected_revision::compare(name, current, from)?;
-        Command::Rollback {
-            deployment: name.clone(),
-            to: Some(to),
-        }
-    };
+    let command = release_rollback(&state, caller, name, from, to)?;
     commit_revision(plane, caller, name, command).await
 }
 
@@ -147,12 +135,10 @@ pub async fn undelete(
         if deleted.maintenance.is_some() {
             applied
                 .notices
-                .push(format!("{name} stays under maintenance"));
+                .push(Notice::StaysUnderMaintenance { name: name.clone() });
         }
         for volume in lost {
-            applied
-                .notices
-                .push(format!("{volume} no longer exists, and starts empty"));
+            applied.notices.push(Notice::VolumeGone { volume });
         }
     }
     Ok(applied)
@@ -240,7 +226,7 @@ fn check_reach(
     running: &Deployment,
     values: &BTreeMap<String, String>,
     change: &VariableChange,
-) -> Result<Vec<String>, Error> {
+) -> Result<Vec<Notice>, Error> {
     let spec = running.spec();
     if spec
         .services
@@ -272,15 +258,19 @@ fn check_reach(
 
     let mut notices = Vec::new();
     for name in values.keys().filter(|name| !uses.reads(name)) {
-        let overridden = format!("a source after `cluster` in `environment` overrides {name}");
+        let overridden = Notice::OverriddenVariable {
+            name: name.to_string(),
+        };
 
         match (
             uses.overridden.contains(name),
             change.set.contains_key(name),
         ) {
-            (true, true) => return Err(Error::invalid("variables", overridden)),
+            (true, true) => return Err(Error::invalid("variables", overridden.to_string())),
             (true, false) => notices.push(overridden),
-            (false, true) => notices.push(format!("this release does not read {name}")),
+            (false, true) => notices.push(Notice::UnreadVariable {
+                name: name.to_string(),
+            }),
             (false, false) => {}
         }
     }
@@ -290,9 +280,9 @@ fn check_reach(
         .iter()
         .filter(|name| !values.contains_key(*name) && uses.read.contains_key(*name))
     {
-        notices.push(format!(
-            "{name} is still in use, and is now empty or has its default"
-        ));
+        notices.push(Notice::RemovedVariableInUse {
+            name: name.to_string(),
+        });
     }
     for service in running
         .release()
@@ -300,10 +290,9 @@ fn check_reach(
         .iter()
         .filter(|_| !pending.is_empty())
     {
-        notices.push(format!(
-            "the migration or pre_start of {service} is skipped, because the data may have had a \
-             later one; if the new values need it, run its command with `jaco run`"
-        ));
+        notices.push(Notice::MigrationSkipped {
+            service: service.clone(),
+        });
     }
     Ok(notices)
 }

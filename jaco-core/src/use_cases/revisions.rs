@@ -5,9 +5,11 @@ use std::sync::Arc;
 use crate::access::Caller;
 use crate::cluster::apply::earlier_revision;
 use crate::cluster::kept_variables::{RollbackTarget, renew};
-use crate::cluster::{ClusterState, Command};
+use crate::cluster::update_action::UpdateAction;
+use crate::cluster::{ClusterState, Command, expected_revision};
 use crate::error::Error;
 use crate::id::DeploymentName;
+use crate::notice::Notice;
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
 use crate::scheduler::placement::common_copy;
 use crate::view;
@@ -39,12 +41,35 @@ pub(super) async fn commit_revision(
     AppliedRevision::new(outcome, changes, notices)
 }
 
-fn placement_notices(state: &ClusterState, name: &DeploymentName) -> Vec<String> {
+fn placement_notices(state: &ClusterState, name: &DeploymentName) -> Vec<Notice> {
     let revision = state.deployments.get(name).map(|found| found.revision());
 
     revision
         .map(|revision| common_copy::notices(state, &revision.bundle, &revision.spec))
         .unwrap_or_default()
+}
+
+/// Returns the command for a rollback from revision `from` to the release of revision `to`.
+pub(super) fn release_rollback(
+    state: &ClusterState,
+    caller: &Caller,
+    name: &DeploymentName,
+    from: u64,
+    to: u64,
+) -> Result<Command, Error> {
+    if state.supports_format_3() {
+        let renewed = renewed_rollback(state, caller, name, from, RollbackTarget::Release(to))?;
+        return Ok(
+            renewed.unwrap_or_else(|| UpdateAction::RollBackRelease { from, to }.command(name))
+        );
+    }
+
+    // In the middle of an upgrade, the revision returns with the sizes that it had.
+    expected_revision::compare(name, state.deployment(name)?.current, from)?;
+    Ok(Command::Rollback {
+        deployment: name.clone(),
+        to: Some(to),
+    })
 }
 
 /// Returns the command for a rollback from revision `from`, if its target has outdated variables.

@@ -8,6 +8,7 @@ use crate::cidr;
 use crate::cluster::backup::schedule::{BackupAttempts, BackupSchedule, Recurrence};
 use crate::cluster::state::ClusterState;
 use crate::id::{Identity, NodeName};
+use crate::notice::Notice;
 use crate::time::Timestamp;
 
 /// The output of `jaco backup schedule`.
@@ -106,7 +107,7 @@ fn member(
 }
 
 /// Returns a warning if an object store outside a private network is reached without TLS.
-pub fn cleartext_warning(endpoint: &str) -> Option<String> {
+pub fn cleartext_warning(endpoint: &str) -> Option<Notice> {
     let url: Uri = endpoint.parse().ok()?;
     let host = url.host().filter(|_| url.scheme_str() == Some("http"))?;
     let host = host.trim_matches(['[', ']']);
@@ -117,10 +118,7 @@ pub fn cleartext_warning(endpoint: &str) -> Option<String> {
             !host.contains('.') || suffixes.iter().any(|suffix| host.ends_with(suffix))
         }
     };
-    (!is_private).then(|| {
-        format!(
-            "Warning: requests to {host} are not encrypted. Backups are, but an eavesdropper can \
-             replay each request for an hour. Use an https:// endpoint."
-        )
+    (!is_private).then(|| Notice::StoreWithoutTls {
+        host: host.to_string(),
     })
 }

@@ -19,6 +19,9 @@ const IMPORTED_AS: &str = "imported_as";
 /// The key in [`CertRow::details`] of the domain pattern of a certificate on demand.
 const ON_DEMAND: &str = "on_demand";
 
+/// The key in [`CertRow::details`] of the number of consecutive failures.
+const ATTEMPT: &str = "attempt";
+
 /// The status of one domain's certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertRow {
@@ -53,6 +56,28 @@ impl CertRow {
     pub fn imported_as(&self) -> Option<&str> {
         self.details.get(IMPORTED_AS).map(String::as_str)
     }
+
+    /// Returns the outcome of the attempts since `before` was read.
+    pub fn renewal_since(&self, before: &Self) -> RenewalOutcome {
+        let attempt = |row: &Self| (row.details.get(ATTEMPT).cloned(), row.last_error.clone());
+
+        match &self.last_error {
+            _ if self.serial.is_some() && self.serial != before.serial => RenewalOutcome::Issued,
+            Some(reason) if attempt(self) != attempt(before) => {
+                RenewalOutcome::Failed(reason.clone())
+            }
+            _ => RenewalOutcome::Pending,
+        }
+    }
+}
+
+/// The state of an order that a client waits for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RenewalOutcome {
+    Pending,
+    Issued,
+    /// An attempt has failed for this reason. JACO retries it.
+    Failed(String),
 }
 
 /// The output of `jaco cert list`.
@@ -200,7 +225,7 @@ fn details(failure: &CertFailure, next_attempt_at: Timestamp) -> BTreeMap<String
     let details = [
         ("stage", failure.stage.to_string()),
         ("environment", failure.environment.to_string()),
-        ("attempt", failure.attempts.to_string()),
+        (ATTEMPT, failure.attempts.to_string()),
         ("next_retry_at", next_attempt_at.to_string()),
         ("rate_limited", failure.rate_limited.to_string()),
         ("reason", failure.reason.clone()),

@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::cluster::Outcome;
 use crate::error::Error;
 use crate::manifest::spec::{DeploymentSpec, Placement, ServiceSpec};
+use crate::notice::Notice;
 
 pub use crate::cluster::changes::{Change, ChangeAction};
 
@@ -24,7 +25,7 @@ pub struct AppliedRevision {
     pub changes: Vec<Change>,
     /// Notices about the revision for the operator.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub notices: Vec<String>,
+    pub notices: Vec<Notice>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub converged: Option<bool>,
 }
@@ -41,7 +42,7 @@ impl AppliedRevision {
     pub fn new(
         outcome: Outcome,
         changes: Vec<Change>,
-        notices: Vec<String>,
+        notices: Vec<Notice>,
     ) -> Result<Self, Error> {
         let Outcome::Revision {
             deployment,

@@ -44,7 +44,7 @@ pub struct CommitHistory {
     /// The releases that have served.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub served: BTreeSet<u64>,
-    /// The revision that `jaco rollback --previous` returns to.
+    /// The revision that `jaco rollback` returns to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<u64>,
     /// The number of replicas that each stopped service had. Absent until all nodes can stop and
@@ -92,13 +92,32 @@ impl CommitHistory {
             .max_by_key(|row| row.revision)
     }
 
+    /// Returns the number of the current revision.
+    pub fn current_revision(&self) -> u64 {
+        let current = self.history.revisions.iter().find(|row| row.current);
+
+        current.map_or(0, |row| row.revision)
+    }
+
+    /// Returns the commit of the current revision.
+    pub fn current_commit(&self) -> Option<&SourceCommit> {
+        self.commits.get(&self.current_revision())
+    }
+
     /// Returns the commit of the current revision, unless a deploy of `own` would keep it.
     pub fn commit_replaced_by(&self, own: &SourceCommit) -> Option<&SourceCommit> {
-        let current = self.history.revisions.iter().find(|row| row.current)?;
-
-        self.commits
-            .get(&current.revision)
+        self.current_commit()
             .filter(|running| !running.has_same_id(own))
+    }
+
+    /// Returns true if `own` was first deployed before the commit that runs.
+    pub fn has_superseded(&self, own: &SourceCommit) -> bool {
+        let first = |commit: &SourceCommit| {
+            let mut known = self.commits.values();
+            known.position(|known| known.has_same_id(commit))
+        };
+
+        first(own).is_some_and(|own| Some(own) < self.current_commit().and_then(first))
     }
 
     /// Returns the revisions that operators have created since `earlier` was read.

@@ -17,6 +17,7 @@ use crate::cluster::incidents::Topic;
 use crate::cluster::node::Node;
 use crate::cluster::port_reach::PortReach;
 use crate::id::{Domain, NodeName};
+use crate::notice::Notice;
 use crate::shell::Suggestion;
 
 /// The output of `jaco dns list`.
@@ -77,7 +78,7 @@ impl DnsZoneList {
     }
 
     /// Returns a warning for each name that still leads to a drained node.
-    pub fn drain_warnings(&self, node: &NodeName) -> Vec<String> {
+    pub fn drain_warnings(&self, node: &NodeName) -> Vec<Notice> {
         let mut warnings = Vec::new();
 
         for zone in &self.zones {
@@ -92,7 +93,11 @@ impl DnsZoneList {
                     .as_deref()
                     .or(zone.problem.as_deref())
                     .unwrap_or(fallback);
-                warnings.push(format!("{} still leads to {node}: {reason}", row.name));
+                warnings.push(Notice::RecordKeepsNode {
+                    name: row.name.to_string(),
+                    node: node.clone(),
+                    reason: reason.to_string(),
+                });
             }
         }
         warnings

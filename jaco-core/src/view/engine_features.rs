@@ -2,6 +2,7 @@
 
 use crate::cluster::state::ClusterState;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
+use crate::notice::Notice;
 
 /// A key, the Docker API version that introduced it, and a test for whether a service uses it.
 type Feature = (&'static str, (u32, u32), fn(&ServiceSpec) -> bool);
@@ -19,7 +20,7 @@ const FEATURES: [Feature; 3] = [
 ];
 
 /// Returns a notice for each key that has no effect on some node.
-pub fn notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
+pub fn notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Notice> {
     let mut notices = Vec::new();
     for (key, needed, is_used) in FEATURES {
         let nodes = state.nodes.values().filter(|node| {
@@ -30,10 +31,10 @@ pub fn notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
         let users = spec.services.iter().filter(|(_, service)| is_used(service));
         if !nodes.is_empty() {
             let nodes = nodes.join(", ");
-            notices.extend(users.map(|(service, _)| {
-                format!(
-                    "services.{service}.{key} has no effect on {nodes}: Docker is too old there"
-                )
+            notices.extend(users.map(|(service, _)| Notice::OldEngine {
+                service: service.clone(),
+                key,
+                nodes: nodes.to_string(),
             }));
         }
     }

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::deployment::History;
 use crate::cluster::deployment::RevisionCause;
-use crate::cluster::files::{FileVersion, users};
+use crate::cluster::file_users::users;
+use crate::cluster::files::FileVersion;
 use crate::cluster::state::ClusterState;
 use crate::cluster::variables;
 use crate::id::{DeploymentName, Identity};

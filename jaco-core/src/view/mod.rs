@@ -41,7 +41,6 @@ pub mod image_updates;
 pub mod keys;
 pub mod log_sources;
 pub mod logs;
-pub mod losses;
 pub mod network;
 #[doc(hidden)]
 pub mod node_loss;

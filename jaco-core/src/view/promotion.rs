@@ -15,6 +15,7 @@ use crate::images::reference::{Digest, Reference};
 use crate::manifest::annotations::SourceCommit;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{Build, Bundle};
+use crate::notice::Notice;
 
 /// The images of a revision that has rolled out completely.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -106,7 +107,7 @@ impl RunningImages {
         &self,
         spec: &DeploymentSpec,
         bundle: &mut Bundle,
-    ) -> Result<Vec<String>, Error> {
+    ) -> Result<Vec<Notice>, Error> {
         let source = &self.deployment;
         let mut digests = BTreeMap::new();
         let mut notices = Vec::new();
@@ -119,9 +120,11 @@ impl RunningImages {
                 Reference::parse(&running.image).repository == wanted.repository
             };
             let Some(running) = self.images.get(name).filter(is_same_repository) else {
-                notices.push(format!(
-                    "{name} is not promoted: {source} does not run {image} for it"
-                ));
+                notices.push(Notice::ServiceNotPromoted {
+                    name: name.clone(),
+                    source: source.to_string(),
+                    image: image.to_string(),
+                });
                 continue;
             };
 
@@ -147,21 +150,23 @@ impl RunningImages {
         }
 
         if spec.name == *source {
-            notices.push(format!(
-                "{source} is also the target, so it keeps its images"
-            ));
+            notices.push(Notice::PromotedToItself {
+                source: source.to_string(),
+            });
         }
         for image in step_images(spec) {
-            notices.push(format!(
-                "{image} is not promoted, since only pre_start uses it; name it with a digest"
-            ));
+            notices.push(Notice::StepNotPromoted {
+                image: image.to_string(),
+            });
         }
         if let Some((theirs, ours)) = self.commit.as_ref().zip(bundle.commit())
             && (!theirs.has_same_id(&ours) || theirs.dirty)
         {
-            notices.push(format!(
-                "{source} runs commit {theirs}, and these files are from {ours}"
-            ));
+            notices.push(Notice::PromotedFromOtherCommit {
+                source: source.to_string(),
+                theirs: theirs.to_string(),
+                ours: ours.to_string(),
+            });
         }
         bundle.set_promoted_images(&digests);
         Ok(notices)

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::backup::catalog::SavedState;
 use crate::id::{DeploymentName, NodeName};
+use crate::notice::Notice;
 use crate::time::Timestamp;
 use crate::volumes::store::SnapshotHistory;
 
@@ -78,7 +79,7 @@ pub struct ClusterRestore {
     pub saved_at: Timestamp,
     pub is_drill: bool,
     pub deployments: BTreeMap<DeploymentName, RestoredDeployment>,
-    pub notices: Vec<String>,
+    pub notices: Vec<Notice>,
     /// The time until the last deployment served or failed. The client that waits fills it in.
     pub seconds: u64,
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::changes::{Change, changes};
 use super::variables;
 use crate::cluster::ClusterState;
-use crate::cluster::apply::{earlier_revision, previous_release, rollback_target};
+use crate::cluster::apply::{earlier_revision, previous_release};
 use crate::cluster::deployment::{Deployment, Revision};
 use crate::cluster::files::bind;
 use crate::cluster::kept_data::keeps_data;
@@ -19,6 +19,7 @@ use crate::id::{DeploymentName, ServiceName};
 use crate::images::PinnedImage;
 use crate::manifest::annotations::SourceCommit;
 use crate::manifest::spec::DeploymentSpec;
+use crate::notice::Notice;
 use crate::previews::parent_notices;
 use crate::time::Timestamp;
 use crate::volumes::undo;
@@ -41,7 +42,7 @@ pub struct RollbackPlan {
     pub commit: Option<SourceCommit>,
     pub changes: Vec<Change>,
     pub images: Vec<ImageSwap>,
-    pub notices: Vec<String>,
+    pub notices: Vec<Notice>,
 }
 
 /// A service that gets another image.
@@ -53,7 +54,7 @@ pub struct ImageSwap {
     pub to: PinnedImage,
 }
 
-/// Describes a rollback to revision `to`, or else to the default target of `scope`.
+/// Describes a rollback to revision `to`, or else to the previous release or the saved data.
 ///
 /// # Errors
 ///
@@ -65,11 +66,14 @@ pub fn plan(
     scope: RollbackScope,
 ) -> Result<RollbackPlan, Error> {
     let deployment = state.deployment(name)?;
+    let scope = match (scope, to) {
+        (RollbackScope::Revision, None) => RollbackScope::Release,
+        _ => scope,
+    };
     let to = match (scope, to) {
         (RollbackScope::Data, _) => undo::target(deployment, to)?.base,
         (_, Some(to)) => to,
-        (RollbackScope::Release, None) => previous_release(state, name)?,
-        (RollbackScope::Revision, None) => rollback_target(state, name)?,
+        (_, None) => previous_release(state, name)?,
     };
 
     let mut restored = Arc::clone(earlier_revision(deployment, to)?);
@@ -77,9 +81,9 @@ pub fn plan(
     if let Some((files, kept)) = renew(state, deployment, &restored, scope)? {
         files.put_into(Arc::make_mut(&mut restored));
         let names = Vec::from_iter(kept).join(", ");
-        notices.push(format!(
-            "these variables keep their current values: {names}"
-        ));
+        notices.push(Notice::VariablesKept {
+            names: names.to_string(),
+        });
     }
 
     let target = &restored;
@@ -105,8 +109,10 @@ pub fn plan(
             continue;
         };
         if restored.replicas == 0 && deployment.is_stopped(service) {
-            plan.notices
-                .push(format!("{service} stays stopped until `jaco start {name}`"));
+            plan.notices.push(Notice::StaysStopped {
+                service: service.clone(),
+                name: name.clone(),
+            });
         }
         if running.container.pinned() == restored.container.pinned() {
             continue;
@@ -118,9 +124,9 @@ pub fn plan(
             to: restored.container.pinned(),
         });
         if scope != RollbackScope::Data && keeps_data(state, name, service, running) {
-            plan.notices.push(format!(
-                "{service} keeps its data, which the restored image may be unable to read"
-            ));
+            plan.notices.push(Notice::NewerData {
+                service: service.clone(),
+            });
         }
     }
 
@@ -140,34 +146,28 @@ fn choice_notice(
     deployment: &Deployment,
     target: &Revision,
     scope: RollbackScope,
-) -> Option<String> {
+) -> Option<Notice> {
     let current = deployment.release();
     let release = deployment.release_of(target.number).release;
-    let advice = "`jaco rollback --previous` returns to the one before";
 
     if release == current.release {
-        (scope != RollbackScope::Data).then(|| format!("the release stays the same; {advice}"))
+        (scope != RollbackScope::Data).then_some(Notice::SameRelease)
     } else if !deployment.served_releases().contains_key(&release) {
-        Some(format!("release {release} has never served"))
+        Some(Notice::ReleaseNeverServed { release })
     } else if release > current.release {
-        Some(format!(
-            "release {release} is newer than the current one; {advice}"
-        ))
+        Some(Notice::NewerRelease { release })
     } else if current.has_same_code() && current.predecessor == Some(release) {
-        (scope != RollbackScope::Data)
-            .then(|| "only variables go back, and the code stays the same".to_owned())
+        (scope != RollbackScope::Data).then_some(Notice::OnlyVariablesReturn)
     } else {
         let skipped = current
             .earlier_code
             .filter(|previous| *previous > release)?;
-        Some(format!(
-            "this goes further back than release {skipped}, which served last"
-        ))
+        Some(Notice::ReleaseSkipped { skipped })
     }
 }
 
 /// Returns a warning if the restored services keep values that are newer than their data.
-fn newer_secrets(saved: &DeploymentSpec, restored: &DeploymentSpec) -> Option<String> {
+fn newer_secrets(saved: &DeploymentSpec, restored: &DeploymentSpec) -> Option<Notice> {
     let changed: Vec<&str> = restored
         .services
         .keys()
@@ -175,17 +175,13 @@ fn newer_secrets(saved: &DeploymentSpec, restored: &DeploymentSpec) -> Option<St
         .map(ServiceName::as_str)
         .collect();
 
-    (!changed.is_empty()).then(|| {
-        format!(
-            "secrets or variables of {} have changed since the snapshot; if the data has a copy, \
-             such as a database's password, set the new value there again",
-            changed.join(", ")
-        )
+    (!changed.is_empty()).then(|| Notice::NewerSecrets {
+        services: changed.join(", "),
     })
 }
 
 /// Returns a warning for each secret of the project that goes back, and each backup that ends.
-fn losses(running: &DeploymentSpec, restored: &DeploymentSpec) -> Vec<String> {
+fn losses(running: &DeploymentSpec, restored: &DeploymentSpec) -> Vec<Notice> {
     let mut notices = reverted_secrets(running, restored);
 
     let has_backups = |spec: &DeploymentSpec, key: &str| {
@@ -198,9 +194,9 @@ fn losses(running: &DeploymentSpec, restored: &DeploymentSpec) -> Vec<String> {
         .keys()
         .filter(|key| has_backups(running, key) && !has_backups(restored, key))
     {
-        notices.push(format!(
-            "the backups of volume {key} end, because that release has none"
-        ));
+        notices.push(Notice::BackupsEnd {
+            key: key.to_string(),
+        });
     }
     notices
 }

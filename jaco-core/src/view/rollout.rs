@@ -16,6 +16,7 @@ use crate::cluster::{apply, precheck};
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::ServiceKind;
+use crate::notice::Notice;
 use crate::time::Timestamp;
 use crate::volumes::undo;
 
@@ -147,41 +148,35 @@ fn restart_refusals(state: &ClusterState, deployment: &Deployment) -> BTreeMap<S
 }
 
 /// Returns a warning for each step of `pre_start` that an abort cannot stop.
-pub fn unstoppable_steps(state: &ClusterState, deployment: &Deployment) -> Vec<String> {
+pub fn unstoppable_steps(state: &ClusterState, deployment: &Deployment) -> Vec<Notice> {
     deployment
         .running_steps()
         .filter(|step| state.is_lost(&step.node))
-        .map(|step| {
-            format!(
-                "{} may still be running on {}, which is down; make sure that it has ended before \
-                 you deploy again",
-                step.id, step.node
-            )
+        .map(|step| Notice::StepMayRun {
+            step: step.id.to_string(),
+            node: step.node.clone(),
         })
         .collect()
 }
 
 /// Returns a notice for each migration job that an abort lets finish.
-pub(crate) fn finishing_jobs(deployment: &Deployment) -> impl Iterator<Item = String> {
+pub(crate) fn finishing_jobs(deployment: &Deployment) -> impl Iterator<Item = Notice> {
     deployment
         .replicas
         .values()
         .filter(|job| deployment.is_migrating(job))
-        .map(|job| {
-            format!(
-                "{} is left to finish; another `jaco rollout abort` stops it",
-                job.id
-            )
+        .map(|job| Notice::MigrationFinishes {
+            job: job.id.to_string(),
         })
 }
 
 /// Returns the warning for an abort that accepts half-restored data.
-pub(crate) fn mixed_data(deployment: &Deployment) -> Option<String> {
+pub(crate) fn mixed_data(deployment: &Deployment) -> Option<Notice> {
     let replaced = Vec::from_iter(deployment.partial_restore()?.overwritten).join(", ");
 
-    Some(format!(
-        "only {replaced} went back; the next deploy or rollback starts on this mixed data"
-    ))
+    Some(Notice::MixedData {
+        replaced: replaced.to_string(),
+    })
 }
 
 fn saved_data(deployment: &Deployment, data: &DataStage, default: Option<&DataStage>) -> SavedData {

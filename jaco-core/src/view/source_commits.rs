@@ -13,6 +13,7 @@ use crate::cluster::sources::{GitSource, SourceFailure, SourceRecord};
 use crate::error::Error;
 use crate::id::DeploymentName;
 use crate::images::registries::RegistryFault;
+use crate::notice::Notice;
 use crate::time::Timestamp;
 
 /// The latest commits of a source, newest first.
@@ -83,7 +84,7 @@ pub struct CommitPlan {
     pub changes: Vec<Change>,
     /// The reasons why the commit would be held.
     pub warnings: Vec<String>,
-    pub notices: Vec<String>,
+    pub notices: Vec<Notice>,
 }
 
 type StateWithReason = (CommitState, Option<String>);

@@ -9,6 +9,7 @@ use super::verdict::{ChangeState, Severity, verdict};
 use crate::cluster::ClusterState;
 use crate::cluster::sources::{SourceFailure, SourceRecord};
 use crate::id::{DeploymentName, NodeName};
+use crate::notice::Notice;
 
 /// The sources that the caller can see.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -38,7 +39,7 @@ pub struct SourceRow {
     pub detail: Option<String>,
     /// The notices about the files that were applied last, such as a variable that is not set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub notices: Vec<String>,
+    pub notices: Vec<Notice>,
     /// The newest commit that a poll has found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub head: Option<CommitRow>,
@@ -104,7 +105,7 @@ fn row(state: &ClusterState, deployment: DeploymentName, record: SourceRecord) -
         environment: record.source.environment,
         commit: record.commit,
         revision: record.applied.map(|(_, revision)| revision),
-        notices: record.notices,
+        notices: record.notices.into_iter().map(Notice::Rendered).collect(),
         head,
         build_on: record.source.builder.map(|builder| builder.node),
     };

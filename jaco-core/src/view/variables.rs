@@ -12,6 +12,7 @@ use crate::cluster::variables::stored;
 use crate::id::DeploymentName;
 use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::placeholders::placeholder;
+use crate::notice::Notice;
 
 /// The output of `jaco env`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -94,12 +95,10 @@ fn differ_from(state: &ClusterState, revision: &Revision) -> bool {
 }
 
 /// Returns a warning if a revision that comes back lacks the stored variables.
-pub(crate) fn outdated_notice(state: &ClusterState, restored: &Revision) -> Option<String> {
+pub(crate) fn outdated_notice(state: &ClusterState, restored: &Revision) -> Option<Notice> {
     let name = &restored.spec.name;
 
-    differ_from(state, restored).then(|| {
-        format!("that release has older variables; `jaco env apply {name}` applies the stored ones")
-    })
+    differ_from(state, restored).then(|| Notice::OlderVariables { name: name.clone() })
 }
 
 /// Returns the next step if the current revision lacks the stored variables.

@@ -47,22 +47,3 @@ impl VolumeRow {
         }
     }
 }
-
-impl VolumeList {
-    /// Describes the named volumes that the replicas of a service use, such as `volume db on n1`.
-    #[doc(hidden)]
-    pub fn named_volumes_of(&self, deployment: &str, service: &str) -> Vec<String> {
-        let prefix = format!("{deployment}-{service}-");
-        let is_replica = |id: &ReplicaId| {
-            let number = id.as_str().strip_prefix(&prefix);
-            number.is_some_and(|number| number.parse::<u64>().is_ok())
-        };
-
-        let used = self.volumes.iter().filter(|row| {
-            let is_named = !row.volume.contains(':');
-            row.deployment.as_str() == deployment && is_named && row.used_by.iter().any(is_replica)
-        });
-        used.map(|row| format!("volume {} on {}", row.volume, row.node))
-            .collect()
-    }
-}

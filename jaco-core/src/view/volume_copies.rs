@@ -19,6 +19,7 @@ use crate::cluster::volume_copies::{
 };
 use crate::cluster::volume_users::mounts_volume;
 use crate::id::{DeploymentName, NodeName};
+use crate::notice::Notice;
 use crate::shell::Suggestion;
 use crate::time::{Timestamp, format_duration};
 use crate::volumes::group::VolumeGroup;
@@ -43,7 +44,7 @@ pub struct CopyStatus {
     pub volumes: Vec<CopyRow>,
     /// Notices about the volumes, or about the command that returned this status.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub notices: Vec<String>,
+    pub notices: Vec<Notice>,
 }
 
 /// The copies of one volume.
@@ -111,7 +112,7 @@ pub struct StoreReceipt {
     pub min_age_seconds: Option<u64>,
     /// The consequences of leaving the former store.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub notices: Vec<String>,
+    pub notices: Vec<Notice>,
 }
 
 impl StoreReceipt {
@@ -142,12 +143,10 @@ impl StoreReceipt {
             && old.destination.to_string() != self.set.destination
             && !names.is_empty()
         {
-            self.notices.push(format!(
-                "the snapshots from before the updates of {} stay in {}; for `jaco rollback \
-                 --data`, set that store again with its --password-file",
-                names.join(", "),
-                old.destination
-            ));
+            self.notices.push(Notice::SnapshotsInOldStore {
+                names: names.join(", "),
+                store: old.destination.to_string(),
+            });
         }
         self
     }
@@ -185,17 +184,17 @@ pub fn status(state: &ClusterState, only: Option<&DeploymentName>) -> CopyStatus
 }
 
 /// Returns what the rows of a deployment cannot show: lost volumes, and data without a backup.
-fn notices(state: &ClusterState, deployment: &Deployment) -> Vec<String> {
+fn notices(state: &ClusterState, deployment: &Deployment) -> Vec<Notice> {
     let lost = lost_volumes::all(state, deployment).map(|(volume, node)| {
         let (problem, advice) = lost_volumes::describe(state, deployment, volume, node);
-        format!("{problem}; {advice}")
+        Notice::Problem { problem, advice }
     });
     let unprotected = unprotected(state, deployment.spec());
 
     let rows = rows(state, deployment);
     let newer = rows.iter().filter_map(|row| {
         let (problem, advice) = newer_backup(row)?;
-        Some(format!("{problem}; {advice}"))
+        Some(Notice::Problem { problem, advice })
     });
 
     lost.chain(newer)
@@ -229,7 +228,7 @@ fn newer_backup(row: &CopyRow) -> Option<(String, String)> {
 }
 
 /// Returns the warnings of a deployment's recent transfers.
-fn inexact_transfers(state: &ClusterState, deployment: &DeploymentName) -> Vec<String> {
+fn inexact_transfers(state: &ClusterState, deployment: &DeploymentName) -> Vec<Notice> {
     let events = state.audit.iter().rev();
     let recent = events.take_while(|event| state.clock.since(event.at) < WARNING_TIME);
 
@@ -239,7 +238,11 @@ fn inexact_transfers(state: &ClusterState, deployment: &DeploymentName) -> Vec<S
             event.kind == EventType::VolumeTransfer && field("deployment")? == deployment.as_str();
 
         let (volume, warning) = (field("volumes")?, field("warning")?);
-        is_own.then(|| format!("the copy of volume {deployment}/{volume} is not exact: {warning}"))
+        is_own.then(|| Notice::InexactCopy {
+            deployment: deployment.clone(),
+            volume: volume.to_string(),
+            warning: warning.to_string(),
+        })
     });
     warnings.collect()
 }

@@ -89,6 +89,18 @@ impl RevisionWait {
         match verdict.change {
             ChangeState::InProgress | ChangeState::Stalled => None,
             ChangeState::Complete => {
+                if let Some(missing) = verdict.condition(ConditionKind::CertificateMissing) {
+                    let advice = missing.advice.as_deref().unwrap_or_default();
+                    let reason = format!("{}; {advice}", missing.sentence());
+                    return Some(RevisionOutcome::Blocked(reason));
+                }
+                if verdict
+                    .condition(ConditionKind::AwaitsCertificate)
+                    .is_some()
+                {
+                    return None;
+                }
+
                 let length = Duration::from_millis(verdict.probation_millis);
                 has_lasted(length).then_some(RevisionOutcome::Complete)
             }

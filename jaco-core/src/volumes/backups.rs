@@ -13,6 +13,7 @@ use crate::cluster::volume_copies::{CopyKind, CopyStep, TransferKind, VolumeSnap
 use crate::error::Error;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::volume_policy::COMMAND_TIMEOUT;
+use crate::notice::Notice;
 use crate::shell::Suggestion;
 
 /// The contents that the repository of a volume must have before a backup is written to it.
@@ -149,14 +150,13 @@ pub fn starting_empty(state: &ClusterState, spec: &DeploymentSpec) -> Vec<OwnedV
 }
 
 /// Returns the message for a volume whose repository has the backups of an earlier one.
-pub fn earlier_backups(spec: &DeploymentSpec, volume: &str) -> String {
+pub fn earlier_backups(spec: &DeploymentSpec, volume: &str) -> Notice {
     let target = format!("{}/{}", spec.name, display_key(spec, volume));
-    format!(
-        "the store has backups of an earlier volume {target}, so its schedule is on hold; restore \
-         them with {restore}, or back up the new contents with {create}",
-        restore = Suggestion::new("jaco backup restore").arg(&target),
-        create = Suggestion::new("jaco backup create").arg(&target)
-    )
+    Notice::EarlierBackups {
+        restore: Suggestion::new("jaco backup restore").arg(&target),
+        create: Suggestion::new("jaco backup create").arg(&target),
+        target,
+    }
 }
 
 /// Returns the IDs to remove from the store after `new` was taken.

@@ -14,6 +14,7 @@ use crate::manifest::bind_facts::{BindOwners, LastingBinds};
 use crate::manifest::bind_mounts::{self, BindMount};
 use crate::manifest::bundle::{Bundle, parse};
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
+use crate::notice::Notice;
 use crate::scheduler::placement::common_copy;
 use crate::shell::Suggestion;
 
@@ -30,7 +31,7 @@ pub fn arrange(
     state: &ClusterState,
     bundle: &mut Bundle,
     spec: &mut DeploymentSpec,
-) -> Result<Vec<String>, Error> {
+) -> Result<Vec<Notice>, Error> {
     compose_origin::restore(state, bundle, spec)?;
 
     let mut mounts = bind_mounts::list(bundle, spec);
@@ -62,7 +63,7 @@ fn unsettled_copies(
     bundle: &Bundle,
     spec: &DeploymentSpec,
     mounts: &[BindMount],
-) -> Option<String> {
+) -> Option<Notice> {
     let paths = |bundle: &Bundle| -> BTreeSet<String> {
         bundle
             .lasting_binds()
@@ -83,13 +84,8 @@ fn unsettled_copies(
             .any(|mount| mount.path == *path && !mount.read_only)
     });
 
-    (state.nodes.len() > 1 && !new.is_empty()).then(|| {
-        format!(
-            "the first write to {} ties its service to a node; if that node fails before it has \
-             reported the write, the service starts elsewhere without it. Add `:ro` to a bind \
-             that is only read, or set a folder to `data` in `binds` to tie it from the start",
-            new.join(" or ")
-        )
+    (state.nodes.len() > 1 && !new.is_empty()).then(|| Notice::UnwrittenCopy {
+        paths: new.join(" or "),
     })
 }
 
@@ -268,7 +264,7 @@ fn needs_owners(
         })
 }
 
-fn notices(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec<String> {
+fn notices(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec<Notice> {
     bundle
         .bind_owners()
         .into_iter()
@@ -282,24 +278,23 @@ pub(crate) fn empty_start(
     state: &ClusterState,
     spec: &DeploymentSpec,
     path: &str,
-) -> Option<String> {
+) -> Option<Notice> {
     let name = &spec.name;
     let is_new = |volume: &str| state.holders(name, volume).next().is_none();
     let volume = spec.volumes.get(path)?;
 
     (is_new(&volume.engine_name) && is_new(&volume_name(name, path))).then(|| {
-        format!(
-            "{path} is a volume that starts without the files of that folder; {import} fills an \
-             empty one",
-            import = Suggestion::new("jaco volume import")
+        Notice::EmptyDataFolder {
+            path: path.to_string(),
+            import: Suggestion::new("jaco volume import")
                 .arg(format!("{name}/{path}"))
-                .arg(path)
-        )
+                .arg(path),
+        }
     })
 }
 
 /// Returns a notice for each data folder that has changed in the project since the last revision.
-fn ignored_edits(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec<String> {
+fn ignored_edits(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec<Notice> {
     let Some(deployment) = state.deployments.get(&spec.name) else {
         return Vec::new();
     };
@@ -316,10 +311,10 @@ fn ignored_edits(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -
             now.times.retain(|_, time| Some(*time) > newest);
             let files = Vec::from_iter(now.times.into_keys()).join(", ");
 
-            (!files.is_empty()).then(|| format!(
-                "{path} is a volume, so the project's changes to {files:.300} do not arrive; copy \
-                 them into a container with `jaco cp`"
-            ))
+            (!files.is_empty()).then(|| Notice::EditsNotCopied {
+                path: path.to_string(),
+                files: files.to_string(),
+            })
         })
         .collect()
 }

@@ -17,6 +17,7 @@ use crate::cluster::{ClusterState, Command};
 use crate::error::Error;
 use crate::id::NodeName;
 use crate::manifest::storage::overlaps;
+use crate::notice::Notice;
 use crate::shell::Suggestion;
 use crate::time::Timestamp;
 use crate::view::volume::VolumeRow;
@@ -58,7 +59,7 @@ pub(crate) fn plan(
     history: &SnapshotHistory,
     order: &RestoreOrder,
     member: &NodeName,
-) -> Result<(Vec<Command>, Vec<String>), Error> {
+) -> Result<(Vec<Command>, Vec<Notice>), Error> {
     let name = &deployment.name;
     let spec = deployment.spec();
     let wanted = Wanted {
@@ -111,9 +112,9 @@ pub(crate) fn plan(
         commands.push(Command::VolumeCopies(step));
     }
 
-    let notices = empty
-        .iter()
-        .map(|key| format!("{name}/{key} has no backup, and is not restored"));
+    let notices = empty.iter().map(|key| Notice::VolumeNotRestored {
+        key: format!("{name}/{key}"),
+    });
     Ok((commands, notices.chain(chosen.notices).collect()))
 }
 

@@ -9,8 +9,8 @@ use crate::manifest::bundle::{Bundle, parse};
 use crate::manifest::spec::{Attribute, Constraint, DeploymentSpec};
 
 /// Keeps the record of a move in the bundle, from which alone a backup restores the deployment.
-/// A volume whose `name` is that of its original refers to the copy, secrets and configs keep
-/// their owners and modes, and a set-up container may exit as it did before.
+/// A volume whose `name` is that of its original refers to the copy, and secrets and configs keep
+/// the owners and modes that the record has.
 pub(super) fn restore(
     state: &ClusterState,
     bundle: &mut Bundle,
@@ -39,17 +39,6 @@ pub(super) fn restore(
 
     if !origin.file_access.is_empty() {
         bind_mounts::set_file_access(bundle, &origin.file_access);
-        *spec = parse(bundle)?;
-    }
-
-    let exited: Vec<&str> = spec
-        .services
-        .iter()
-        .filter(|(name, service)| origin.exited.contains(*name) && !service.may_complete())
-        .map(|(name, _)| name.as_str())
-        .collect();
-    if !exited.is_empty() {
-        bind_mounts::allow_exits(bundle, &exited);
         *spec = parse(bundle)?;
     }
     Ok(())

@@ -15,6 +15,7 @@ use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSna
 use crate::cluster::volumes::unnamed_key;
 use crate::error::Error;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
+use crate::notice::Notice;
 use crate::shell::Suggestion;
 
 pub use crate::cluster::restore_options::RestoreOptions;
@@ -53,7 +54,7 @@ pub struct ChosenSnapshots {
     /// The snapshots, by the Docker name of the volume that gets them.
     pub snapshots: BTreeMap<String, VolumeSnapshot>,
     sources: BTreeMap<String, String>,
-    pub(super) notices: Vec<String>,
+    pub(super) notices: Vec<Notice>,
 }
 
 impl ChosenSnapshots {
@@ -78,11 +79,11 @@ impl ChosenSnapshots {
 
             let skipped = self.snapshots.insert(volume, snapshot.clone());
             if let Some(backup) = skipped.filter(|backup| backup.at > snapshot.at) {
-                self.notices.push(format!(
-                    "a restore has replaced the data in the backup of {}, so it is skipped; \
-                     `--snapshot {:.8}` restores it anyway",
-                    backup.at, backup.id
-                ));
+                self.notices.push(Notice::BackupSkipped {
+                    at: backup.at,
+                    id: backup.id.to_string(),
+                    reason: "has data that a restore has replaced",
+                });
             }
         }
     }
@@ -93,7 +94,7 @@ impl ChosenSnapshots {
 #[non_exhaustive]
 pub struct RestorePlan {
     pub step: CopyStep,
-    pub notices: Vec<String>,
+    pub notices: Vec<Notice>,
 }
 
 /// Chooses the snapshots for a request. A backup that failed its test needs its ID.
@@ -169,11 +170,12 @@ pub fn choose(
         let id = &failed.id;
         let at = failed.at;
         chosen.notices.push(match choice {
-            SnapshotChoice::Id(_) => format!("snapshot {id:.8} failed its test"),
-            _ => format!(
-                "the backup of {at} failed its test, so it is skipped; `--snapshot {id:.8}` \
-                 restores it anyway"
-            ),
+            SnapshotChoice::Id(_) => Notice::UntestedSnapshot { id: id.to_string() },
+            _ => Notice::BackupSkipped {
+                at,
+                id: id.to_string(),
+                reason: "failed its test",
+            },
         });
     }
 
@@ -197,12 +199,11 @@ pub fn choose(
 }
 
 /// Returns a notice if the store lists only backups from before the last recorded one.
-fn unlisted_notice(last: &VolumeSnapshot, listed: &[VolumeSnapshot]) -> Option<String> {
+fn unlisted_notice(last: &VolumeSnapshot, listed: &[VolumeSnapshot]) -> Option<Notice> {
     let newest = SnapshotChoice::Latest.select(listed)?;
     let at = last.at;
 
-    (newest.id != last.id && newest.at < at)
-        .then(|| format!("the backup of {at} is missing or damaged, so it is skipped"))
+    (newest.id != last.id && newest.at < at).then_some(Notice::BackupUnreadable { at })
 }
 
 /// Drops the snapshots of other clusters where one of its own fits, and always those of restored
@@ -211,7 +212,7 @@ fn prefer_own(
     state: &ClusterState,
     list: &mut SnapshotList,
     choice: &SnapshotChoice,
-) -> BTreeMap<String, String> {
+) -> BTreeMap<String, Notice> {
     let is_own = state.own_history();
     let of_copy = format!("{}-", state.epoch());
     let mut notices = BTreeMap::new();
@@ -232,10 +233,11 @@ fn prefer_own(
         if let Some(VolumeSnapshot { id, at, .. }) =
             newest.filter(|newest| !snapshots.contains(newest))
         {
-            let notice = format!(
-                "the backup of {at} is from another cluster, so it is skipped; `--snapshot \
-                 {id:.8}` restores it anyway"
-            );
+            let notice = Notice::BackupSkipped {
+                at,
+                id: id.to_string(),
+                reason: "is from another cluster",
+            };
             notices.insert(volume.clone(), notice);
         }
     }
@@ -303,7 +305,10 @@ pub fn plan(
 
     for (volume, source) in &chosen.sources {
         let key = display_key(spec, volume);
-        notices.push(format!("volume {key} gets a snapshot of {source}"));
+        notices.push(Notice::SnapshotOfOtherVolume {
+            key: key.to_string(),
+            source: source.to_string(),
+        });
     }
     Ok(RestorePlan { step, notices })
 }
@@ -373,7 +378,7 @@ fn omissions(
     spec: &DeploymentSpec,
     transfer: &Transfer,
     request: &RestoreRequest,
-) -> Vec<String> {
+) -> Vec<Notice> {
     let is_restored = |volume: &VolumeSpec| transfer.snapshots.contains_key(&volume.engine_name);
     let Some(group) = restored_group(spec, transfer) else {
         return Vec::new();
@@ -387,11 +392,9 @@ fn omissions(
     if transfer.is_in_place() {
         // A restore of the deployment has named the volumes without a backup already.
         let others = others.filter(|_| !request.wanted.key.is_empty());
-        let notices = others.map(|(key, _)| {
-            format!(
-                "volume {key} is mounted with it, and keeps its current data; \
-                 `jaco backup restore {deployment}` restores all volumes together"
-            )
+        let notices = others.map(|(key, _)| Notice::OtherVolumeKept {
+            key: key.to_string(),
+            deployment: deployment.clone(),
         });
         let has_loss = group.has_missing_volume(state);
         let unnamed = group
@@ -400,7 +403,7 @@ fn omissions(
             .filter(|data| has_loss && data.place == DataPlace::UnnamedVolume)
             .map(|data| {
                 let key = unnamed_key(&data.service, &data.path);
-                format!("{key} has no name, and starts empty if it is missing too")
+                Notice::UnnamedVolumeMayBeEmpty { key }
             });
         return notices.chain(unnamed).collect();
     }
@@ -408,16 +411,26 @@ fn omissions(
     let to = &transfer.to;
     let empty = others
         .filter(|(key, _)| transfer.volumes.contains_key(**key))
-        .map(|(key, _)| format!("volume {key} has no backup, and starts empty"));
+        .map(|(key, _)| Notice::VolumeStartsEmpty {
+            key: key.to_string(),
+        });
     let local = group.left_behind(state).into_iter().map(|data| {
         let service = data.service;
         let path = data.path;
         match data.place {
-            DataPlace::UnnamedVolume => format!("{service}:{path} has no name, and starts empty"),
-            DataPlace::WrittenBind => format!("the writes of {service} to {path} stay behind"),
-            DataPlace::HostPath => {
-                format!("{service}:{path} is a path of the host, and will show what {to} has there")
-            }
+            DataPlace::UnnamedVolume => Notice::UnnamedVolumeStartsEmpty {
+                service: service.to_string(),
+                path: path.to_string(),
+            },
+            DataPlace::WrittenBind => Notice::WritesStayBehind {
+                service: service.to_string(),
+                path: path.to_string(),
+            },
+            DataPlace::HostPath => Notice::HostPathDiffers {
+                service: service.to_string(),
+                path: path.to_string(),
+                to: to.clone(),
+            },
         }
     });
     empty.chain(local).collect()

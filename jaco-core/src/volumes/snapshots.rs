@@ -15,6 +15,7 @@ use crate::hash::{hex, unhex};
 use crate::id::DeploymentName;
 use crate::manifest::Bundle;
 use crate::manifest::spec::{Content, FileKind, MountSource};
+use crate::notice::Notice;
 use crate::time::Timestamp;
 
 /// The output of `jaco backup list`.
@@ -244,7 +245,7 @@ impl SavedDeployment {
         &self,
         state: &ClusterState,
         name: &DeploymentName,
-    ) -> (Vec<SharedValue>, Vec<String>) {
+    ) -> (Vec<SharedValue>, Vec<Notice>) {
         let mut values = Vec::new();
         let mut notices = Vec::new();
         for (kind, file, hash) in &self.shared {
@@ -263,11 +264,11 @@ impl SavedDeployment {
             let uses =
                 |other: &Deployment| files::used(other.spec()).any(|used| used == (*kind, file));
             if let Some(other) = others.find(|other| uses(other)) {
-                notices.push(format!(
-                    "{} {file} keeps its current value, because {} uses it",
-                    files::kind_name(*kind),
-                    other.name
-                ));
+                notices.push(Notice::SharedFileKept {
+                    kind: files::kind_name(*kind).to_string(),
+                    file: file.to_string(),
+                    other: other.name.clone(),
+                });
             } else if let Some(bytes) = self.blob(hash) {
                 values.push(SharedValue {
                     kind: *kind,

@@ -12,6 +12,7 @@ use crate::cluster::{ClusterState, lost_volumes};
 use crate::error::{Error, ErrorCode};
 use crate::id::NodeName;
 use crate::manifest::spec::DeploymentSpec;
+use crate::notice::Notice;
 
 pub(super) fn refused(message: impl Into<String>) -> Error {
     Error::new(ErrorCode::ValidationFailed, message).with("field", "volume")
@@ -298,11 +299,13 @@ pub fn plan_restore(
 pub fn without_snapshot(
     spec: &DeploymentSpec,
     snapshots: &BTreeMap<String, VolumeSnapshot>,
-) -> Vec<String> {
+) -> Vec<Notice> {
     spec.volumes
         .iter()
         .filter(|(_, volume)| !snapshots.contains_key(&volume.engine_name))
-        .map(|(key, _)| format!("volume {key} has no backup, so it is not restored"))
+        .map(|(key, _)| Notice::VolumeNotRestored {
+            key: key.to_string(),
+        })
         .collect()
 }
 

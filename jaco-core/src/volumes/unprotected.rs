@@ -8,6 +8,7 @@ use crate::cluster::{ClusterState, written_binds};
 use crate::id::ServiceName;
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceKind, ServiceSpec};
 use crate::manifest::storage::MountStorage;
+use crate::notice::Notice;
 
 /// The places on a node that copies do not include.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,8 +75,11 @@ pub struct UnprotectedData {
 
 impl UnprotectedData {
     /// Returns the problem and the advice in one line.
-    pub fn notice(&self) -> String {
-        format!("{}; {}", self.problem, self.advice)
+    pub fn notice(&self) -> Notice {
+        Notice::Problem {
+            problem: self.problem.clone(),
+            advice: self.advice.clone(),
+        }
     }
 }
 
@@ -218,66 +222,13 @@ pub(crate) fn uncopied_path(
 }
 
 /// Returns a notice if `promote_after` can take a healthy service down, as in a cluster of two.
-pub fn fragile_lease(state: &ClusterState, spec: &DeploymentSpec) -> Option<String> {
+pub fn fragile_lease(state: &ClusterState, spec: &DeploymentSpec) -> Option<Notice> {
     let (key, _) = spec
         .policies
         .iter()
         .find(|(_, policy)| policy.promote_after.is_some())?;
 
-    (state.nodes.len() == 2).then(|| {
-        format!(
-            "with two nodes, losing the voter kills the containers on volume {key} wherever they \
-             run; add a third node, or remove `promote_after`"
-        )
-    })
-}
-
-/// Returns a notice for each new volume that takes the place of one with data, as after a rename.
-pub fn replaced_volumes(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
-    let Some(old) = state.deployments.get(&spec.name) else {
-        return Vec::new();
-    };
-    let old = old.spec();
-    let exists = |spec: &DeploymentSpec, key: &str| {
-        let volume = spec.volumes.get(key);
-        volume.is_some_and(|volume| {
-            state
-                .holders(&spec.name, &volume.engine_name)
-                .next()
-                .is_some()
-        })
-    };
-
-    let mut notices = BTreeSet::new();
-    for (name, service) in &spec.services {
-        for (target, key) in volume_mounts(service) {
-            let mut before = old
-                .services
-                .get(name)
-                .into_iter()
-                .flat_map(volume_mounts)
-                .filter(|(old_target, _)| *old_target == target);
-
-            if let Some((_, old_key)) = before.next()
-                && exists(old, old_key)
-                && !exists(spec, key)
-                && spec.volumes.get(key).is_some_and(|volume| !volume.external)
-            {
-                notices.insert(format!(
-                    "volume {key} is new and starts empty at {target}; the data stays in {}",
-                    old.volumes[old_key].engine_name
-                ));
-            }
-        }
-    }
-    notices.into_iter().collect()
-}
-
-/// Returns the target and the key of each named volume of a service.
-fn volume_mounts(service: &ServiceSpec) -> impl Iterator<Item = (&str, &str)> {
-    let mounts = service.container.mounts.iter();
-    mounts.filter_map(|mount| match &mount.source {
-        MountSource::Volume { key, .. } => Some((mount.target.as_str(), key.as_str())),
-        _ => None,
+    (state.nodes.len() == 2).then(|| Notice::LeaseOnTwoNodes {
+        key: key.to_string(),
     })
 }

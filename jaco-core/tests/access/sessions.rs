@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::access::{Author, Caller, Rights, refusals, rpc};
-use jaco_core::cluster::admission::check_version;
 use jaco_core::cluster::audit::Event;
 use jaco_core::cluster::exposure::ApiExposure;
 use jaco_core::cluster::{Applied, Command, Entry, Proposal, apply, precheck};
@@ -136,10 +135,6 @@ fn session_expires_with_its_token() {
         assert_eq!(
             tokens["person"].expires_at == tokens["blog"].expires_at,
             format == 3
-        );
-        assert_eq!(
-            check_version(&cluster.state, &"n4".into(), "0.2.0").is_ok(),
-            format == 2
         );
     }
 }

@@ -314,7 +314,7 @@ fn new_cluster_file_needs_the_host_access_of_its_users() {
         write(&mut cluster, "all", mounting("")).unwrap();
         write(&mut cluster, "plain", set_file(kind, "2")).unwrap();
 
-        write(&mut cluster, "all", mounting("volumes: ['/etc:/host']")).unwrap();
+        write(&mut cluster, "all", mounting("volumes: ['/srv:/host']")).unwrap();
 
         let error = write(&mut cluster, "plain", set_file(kind, "3")).unwrap_err();
         assert_eq!(error.details["right"], "host", "{error}");

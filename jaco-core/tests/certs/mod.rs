@@ -6,3 +6,4 @@ mod issuance_props;
 mod on_demand;
 mod rules;
 mod support;
+mod waiting;

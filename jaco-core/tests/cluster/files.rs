@@ -170,7 +170,8 @@ fn rollback_keeps_newest_secret_even_if_it_fails() {
 fn automatic_rollback_keeps_a_new_secret_file() {
     let release = |image: &str, value| {
         let compose = format!(
-            "services: {{web: {{image: {image}, secrets: [key]}}}}\nsecrets: {{key: {{file: key}}}}"
+            "services: {{web: {{image: {image}, secrets: [key], ports: ['8080:80']}}}}\n\
+             secrets: {{key: {{file: key}}}}"
         );
         Project::default().file("key", value).spec(JACO, &compose)
     };

@@ -9,6 +9,7 @@ use jaco_core::cluster::one_off::OneOffRequest;
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::{Command, precheck};
 use jaco_core::manifest::annotations::SourceCommit;
+use jaco_core::notice::Notice;
 use jaco_core::view::commits::history;
 use jaco_core::view::promotion::running_images;
 use jaco_core::view::rollback::{RollbackPlan, RollbackScope, plan};
@@ -21,7 +22,7 @@ use crate::support::updates::{
 };
 use crate::support::{JACO, Project, shop};
 
-const WEB: &str = "services: {web: {image: 'app:TAG'}}";
+const WEB: &str = "services: {web: {image: 'app:TAG', ports: ['8080:80']}}";
 const SHOP: &str = "
 services:
   web: {image: 'app:TAG', depends_on: [db], pre_start: [{command: migrate}]}
@@ -115,8 +116,14 @@ fn previous_steps_back_through_the_releases_that_served() {
         cluster.must(shop::scale("web", size));
         run(&mut cluster);
     }
-    let plain = planned(&cluster, RollbackScope::Revision).unwrap();
-    assert!(plain.notices[0].starts_with("the release stays the same"));
+    let before_scale = Some(cluster.state.deployments["shop"].current - 1);
+    let plain = plan(
+        &cluster.state,
+        &"shop".into(),
+        before_scale,
+        RollbackScope::Revision,
+    );
+    assert_eq!(plain.unwrap().notices[0], Notice::SameRelease);
 
     for image in ["app:2", "app:1"] {
         go_back(&mut cluster);
@@ -232,7 +239,8 @@ fn secret_runs_no_migration_of_a_restored_release() {
 
 #[test]
 fn rollout_pauses_if_only_a_secret_file_is_new() {
-    let compose = "services: {web: {image: app, secrets: [key]}}\nsecrets: {key: {file: key}}";
+    let compose = "services: {web: {image: app, secrets: [key], ports: ['8080:80']}}\n\
+                   secrets: {key: {file: key}}";
     let apply = |value| {
         let resolved = Project::default().file("key", value).resolve(JACO, compose);
 

@@ -65,7 +65,7 @@ fn migration_gives_the_specs_that_the_files_mean() {
     assert_eq!(attempts, [RestartPolicy::UNLIMITED, 3, 0]);
 
     assert!(check_version(&cluster.state, &"n4".into(), "0.1.0").is_err());
-    assert!(check_version(&cluster.state, &"n4".into(), "0.2.0").is_ok());
+    assert!(check_version(&cluster.state, &"n4".into(), "0.3.0").is_ok());
 }
 
 #[test]

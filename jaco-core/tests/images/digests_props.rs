@@ -1,5 +1,6 @@
 //! Digest pinning: a service runs the same image on all nodes until a new lookup is requested.
 
+use crate::support::texts;
 use std::collections::{BTreeMap, BTreeSet};
 
 use jaco_core::cluster::{ClusterState, Command};
@@ -80,7 +81,7 @@ fn applied(
     let old = state.deployments.get(&spec.name).map(AsRef::as_ref);
     let asked = images_to_look_up(old, &spec, pull);
     let notices = pin(old, &mut spec, pull, &answers(world, &asked));
-    (spec, notices)
+    (spec, texts(&notices))
 }
 
 fn spec(services: &[(usize, PullPolicy)]) -> DeploymentSpec {

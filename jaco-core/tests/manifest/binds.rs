@@ -184,7 +184,7 @@ fn path_without_its_shell_variable_is_rejected() {
     ] {
         let compose = format!("services: {{a: {{image: a}}, b: {{image: b, volumes: [{mount}]}}}}");
         let error = Project::default().refused(JACO, &compose);
-        assert!(error.contains("does not come from your shell"), "{error}");
+        assert!(error.contains("is not set, so this would mount"), "{error}");
 
         let inactive = compose.replace("image: b", "image: b, profiles: [tools]");
         Project::default().spec(JACO, &inactive);

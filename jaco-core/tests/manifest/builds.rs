@@ -8,6 +8,7 @@ use jaco_core::images::building::{BuildOptions, rank_architectures};
 use jaco_core::images::push::{self, PushedImage};
 use jaco_core::manifest::spec::PullPolicy;
 use jaco_core::manifest::{Build, Builds, ResolveRequest, Source, builds, resolve, service_builds};
+use jaco_core::notice::Notice;
 use jaco_core::view::image::ImageList;
 use jaco_testkit::builders::Cluster;
 
@@ -363,7 +364,7 @@ fn node_drops_cache_to_with_a_notice() {
 
     let options = BuildOptions::of(&all[0], &[]);
     assert_eq!(options.flags(), ["--cache-to=type=inline"]);
-    assert!(options.notice_for_node().unwrap().contains("`cache_to`"));
+    assert_eq!(options.notice_for_node(), Some(Notice::IgnoredCacheExport));
 
     let on_node = options.for_node();
     assert!(on_node.flags().is_empty());

@@ -60,7 +60,7 @@ fn notices(project: &Project, jaco: &str, compose: &str) -> String {
 fn overlay_replaces_lists_and_merges_services_by_name() {
     let project = staging(
         "deployment: test\nroutes: [{domain: test.test, service: web, port: 80}]\n\
-         services: [{name: web, replicas: 1, hosts: [d]}]",
+         services: [{name: web, replicas: 1, hosts: [d]}]\nenvironment: []",
     );
     let merged = "deployment: test\nroutes: [{domain: test.test, service: web, port: 80}]\n\
          services: [{name: web, replicas: 1, placement: hosts, hosts: [d]}, \
@@ -94,7 +94,7 @@ fn overlay_needs_its_own_name_and_routes() {
 }
 
 #[test]
-fn values_of_production_in_staging_are_reported() {
+fn values_of_production_in_staging_are_refused() {
     let jaco = "deployment: shop\nenvironment: .env";
     let env_file = service("env_file: .env");
     let secret = service("secrets: [key]") + "secrets: {key: {external: true}}";
@@ -102,30 +102,103 @@ fn values_of_production_in_staging_are_reported() {
     let shared = staging("deployment: test\nenvironment: [.env]");
 
     assert!(
-        notices(&staging("deployment: test"), jaco, TWO_SERVICES).contains("variables of shop")
+        staging("deployment: test")
+            .refused(jaco, TWO_SERVICES)
+            .contains("variables of shop")
     );
-    assert!(notices(&own, jaco, &env_file).contains(".env has the variables of shop"));
-    assert!(notices(&own, jaco, &secret).contains("also the secret of shop"));
-    assert_eq!(notices(&own, jaco, TWO_SERVICES), "");
-    assert_eq!(notices(&shared, jaco, &env_file), "");
+    assert!(
+        own.refused(jaco, &env_file)
+            .contains(".env has the variables of shop")
+    );
+    assert!(
+        own.refused(jaco, &secret)
+            .contains("also the secret of shop")
+    );
+    assert_eq!(own.refused(jaco, TWO_SERVICES), "");
+    assert_eq!(shared.refused(jaco, &env_file), "");
 
     let mount = service("volumes: ['./.env:/app/.env:ro']");
-    assert!(notices(&own, jaco, &mount).contains(".env has the variables of shop"));
-    assert!(!notices(&shared, jaco, &mount).contains("of shop"));
+    assert!(
+        own.refused(jaco, &mount)
+            .contains(".env has the variables of shop")
+    );
+    assert!(!shared.refused(jaco, &mount).contains("of shop"));
 }
 
 #[test]
-fn copy_of_jaco_yaml_that_reads_dot_env_is_reported() {
+fn production_is_not_inherited_through_includes_or_copied_variables() {
+    let nested = "services: {app: {image: a, env_file: live.env}}";
+    let project = |variables: &str| {
+        staging("deployment: test\nenvironment: .env.staging")
+            .file(
+                ".env",
+                "DATA=/srv/data\nCOMPOSE_FILE=compose.yaml:compose.live.yaml",
+            )
+            .file(".env.staging", variables)
+            .file("live.env", "KEY=live")
+            .file("test.env", "KEY=test")
+            .file("app/.env", "KEY=live")
+            .file("app/live.env", "KEY=live")
+            .file("app/plain.yaml", "services: {app: {image: a}}")
+            .file("app/nested.yaml", nested)
+    };
+    let chosen_file = service("env_file: '${FILE:-live.env}'");
+    let data = service("volumes: ['${DATA}:/data']");
+    let named = "name: shop\nvolumes: {d: {name: '${COMPOSE_PROJECT_NAME}_d'}}\n".to_owned()
+        + &service("volumes: ['d:/d']");
+
+    for (compose, copied, own) in [
+        ("include: [app/plain.yaml]", "", Some("KEY=test")),
+        ("include: [app/nested.yaml]", "KEY=test", None),
+        (
+            &service("extends: {file: app/nested.yaml, service: app}"),
+            "",
+            None,
+        ),
+        (&chosen_file, "", Some("FILE=test.env")),
+        (&data, "DATA=/srv/data", Some("DATA=/srv/test")),
+        (&named, "", Some("COMPOSE_PROJECT_NAME=test")),
+    ] {
+        let refused = project(copied).refused(JACO, compose);
+        assert!(refused.contains("of shop"), "{compose}: {refused}");
+
+        if let Some(own) = own {
+            assert_eq!(project(own).refused(JACO, compose), "");
+        }
+    }
+
+    for (name, is_inherited) in [("compose.live.yaml", true), ("compose.test.yaml", false)] {
+        let merged = project("").merge_over(name, nested);
+        let refused = merged.refused(JACO, TWO_SERVICES);
+        assert_eq!(refused.contains("of shop"), is_inherited, "{refused}");
+    }
+}
+
+#[test]
+fn env_files_that_the_shell_selects_are_not_ignored() {
+    let mut project = Project::default().file("live.env", "A=1");
+    project.inputs.shell = Some([("COMPOSE_ENV_FILES".into(), "./live.env".into())].into());
+
+    let refused = project.refused(JACO, TWO_SERVICES);
+    let line = refused.split('`').nth(1).unwrap();
+    assert_eq!(project.refused(&format!("{JACO}{line}"), TWO_SERVICES), "");
+}
+
+#[test]
+fn copy_of_jaco_yaml_that_reads_dot_env_is_refused() {
     let project = Project::default()
         .file(".env", "A=live")
         .file("other", "A=test");
-    let found = notices(
-        &project,
+    let found = project.refused(
         "deployment: test\nenvironment: other",
         &service("env_file: .env"),
     );
 
     assert!(found.contains("A in .env differs"), "{found}");
+    project.spec(
+        "deployment: test\nenvironment: [.env, other]",
+        &service("env_file: .env"),
+    );
 }
 
 #[test]
@@ -273,9 +346,9 @@ fn repository_is_recorded_without_credentials() {
 }
 
 #[test]
-fn inherited_data_is_reported_until_staging_declares_it() {
+fn inherited_data_is_refused_until_staging_declares_it() {
     let volume = |keys: &str| service("volumes: ['data:/data']") + "volumes: {data: " + keys + "}";
-    let project = || staging("deployment: test").file("live.env", "A=live");
+    let project = || staging("deployment: test\nenvironment: []").file("live.env", "A=live");
 
     for compose in [
         volume("{external: true}"),
@@ -287,13 +360,13 @@ fn inherited_data_is_reported_until_staging_declares_it() {
         let overridden = project().merge_over("compose.override.yaml", &compose);
         let declared = project().merge_over("compose.staging.yaml", &compose);
 
-        assert!(notices(&project(), JACO, &compose).contains("of shop"));
-        assert!(notices(&overridden, JACO, TWO_SERVICES).contains("of shop"));
-        assert!(!notices(&declared, JACO, &compose).contains("of shop"));
+        assert!(project().refused(JACO, &compose).contains("of shop"));
+        assert!(overridden.refused(JACO, TWO_SERVICES).contains("of shop"));
+        assert!(!declared.refused(JACO, &compose).contains("of shop"));
     }
 
     for compose in [volume("{}"), service("volumes: ['/srv/data:/data:ro']")] {
-        assert!(!notices(&project(), JACO, &compose).contains("of shop"));
+        assert!(!project().refused(JACO, &compose).contains("of shop"));
     }
 }
 
@@ -316,7 +389,7 @@ fn output_that_would_give_wrong_values_is_refused() {
 }
 
 #[test]
-fn entry_that_replaces_nothing_keeps_the_notice() {
+fn entry_that_replaces_nothing_is_still_refused() {
     let bind = service("volumes: ['/srv/data:/data']");
     let named = service("volumes: ['data:/data']") + "volumes: {data: {name: live}}";
 
@@ -327,8 +400,9 @@ fn entry_that_replaces_nothing_keeps_the_notice() {
         (&bind, service("volumes: !override []"), false),
         (&named, "volumes: {data: {name: null}}".to_owned(), true),
     ] {
-        let project = staging("deployment: test").merge_over("compose.staging.yaml", &own);
-        let found = notices(&project, JACO, compose);
+        let project =
+            staging("deployment: test\nenvironment: []").merge_over("compose.staging.yaml", &own);
+        let found = project.refused(JACO, compose);
 
         assert_eq!(found.contains("of shop"), is_shared, "{own}: {found}");
     }

@@ -97,7 +97,6 @@ fn regression_irrelevant_keys_produce_a_notice() {
         "deploy: {placement: {constraints: [node.role == manager]}}",
         "deploy: {placement: {constraints: [node.role != manager]}}",
         "name: other",
-        "network_mode: bridge",
     ] {
         assert_eq!(
             Project::default().web(JACO, &service(keys)),

@@ -5,6 +5,7 @@ mod bounds;
 mod builds;
 mod cases;
 mod compose;
+mod compose_defaults;
 mod environments;
 mod examples_are_valid;
 mod host_access;

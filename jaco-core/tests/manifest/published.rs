@@ -76,18 +76,6 @@ fn profile_flag_replaces_compose_profiles() {
 }
 
 #[test]
-fn unloaded_env_file_produces_a_hint() {
-    let unnamed = |name| sample(name).with("jaco.yaml", JACO);
-    let advice = "add `environment: .env`";
-    check_refusal(&unnamed(r#"user: "${SET:?e}|${SET?e}|${EMPTY?e}""#), advice);
-    check_notice(&unnamed("user: $SET"), advice);
-    check_notice(
-        &unnamed("profiles-of-the-variables"),
-        "COMPOSE_PROFILES has no effect",
-    );
-}
-
-#[test]
 fn variables_resolve_like_docker_compose() {
     for (name, expected) in [
         ("env_file: [a.env, b.env]", "A=one,B=one value"),
@@ -148,16 +136,14 @@ fn duplicate_and_bare_ports_are_not_republished() {
 fn imprecise_mounts_are_accepted() {
     let once = web(r#"volumes: ["data:/data"]"#);
     assert_eq!(web(r#"volumes: ["data:/data", "data:/data"]"#), once);
-    for (name, notice) in [
-        (
-            r#"volumes: ["/srv:/data", "data:/data"]"#,
-            "the later one is used",
-        ),
-        (r#"volumes: ["data:/data:roz"]"#, r#"did you mean "ro,z"?"#),
-    ] {
-        assert_eq!(web(name), once);
-        check_notice(&sample(name), notice);
-    }
+    let repeated = r#"volumes: ["/srv:/data", "data:/data"]"#;
+    assert_eq!(web(repeated), once);
+    check_notice(&sample(repeated), "the later one is used");
+    check_refusal(
+        &sample(r#"volumes: ["data:/data:roz"]"#),
+        r#"did you mean "ro,z"?"#,
+    );
+
     let read_only = r#"volumes: ["./a.env:/a"], read_only: true"#;
     assert!(web(read_only).container.mounts[0].read_only);
     check_notice(&sample(read_only), "is mounted read-only");

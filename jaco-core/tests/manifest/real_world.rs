@@ -20,8 +20,9 @@ use std::path::{Path, PathBuf};
 use jaco_core::error::{ErrorCode, Violation};
 use jaco_core::manifest::output::ValidateOutput;
 use jaco_core::manifest::{
-    Builds, Notice, ResolveRequest, Resolved, Source, parse, resolve, settings, starter,
+    Builds, ResolveRequest, Resolved, Source, parse, resolve, settings, starter,
 };
+use jaco_core::notice::FileNotice;
 use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
 use serde_json::{Map, Value, json};
 
@@ -196,9 +197,11 @@ impl Stack {
 }
 
 /// Returns the names of ignored keys, and all other notices with their paths.
-fn split_notices(notices: &[Notice]) -> (BTreeSet<&str>, Vec<(String, String)>) {
-    let is_ignored = |it: &&Notice| it.message.starts_with(&format!("{} is ignored: ", it.path));
-    let (ignored, others): (Vec<&Notice>, Vec<&Notice>) = notices.iter().partition(is_ignored);
+fn split_notices(notices: &[FileNotice]) -> (BTreeSet<&str>, Vec<(String, String)>) {
+    let is_ignored =
+        |it: &&FileNotice| it.message.starts_with(&format!("{} is ignored: ", it.path));
+    let (ignored, others): (Vec<&FileNotice>, Vec<&FileNotice>) =
+        notices.iter().partition(is_ignored);
     let keys = ignored.iter().filter_map(|it| it.path.rsplit('.').next());
     let others = others
         .iter()

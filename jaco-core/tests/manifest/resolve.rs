@@ -73,10 +73,14 @@ fn regression_missing_env_file_is_reported() {
     let advice = "; to deploy without it, store its variables with `jaco env set`, and write \
                   `environment: [cluster]` in jaco.yaml";
 
+    let refused = Project::default()
+        .refused(WITH_ENV, &compose)
+        .replace(advice, "");
     assert_eq!(
-        Project::default()
-            .refused(WITH_ENV, &compose)
-            .replace(advice, ""),
+        refused
+            .split_once("; stored variables replace only")
+            .unwrap()
+            .0,
         "jaco.yaml:2:14 validation_failed environment: \
          load environment file .env: no such file or directory\n\
          compose.yaml:5:5 validation_failed services.web.foo: unknown key \"foo\" at \
@@ -433,8 +437,10 @@ fn included_directory_supplies_its_variables() {
         ["db", "b"].map(|service| spec.services[service].container.image.clone())
     };
     assert_eq!(images(WITH_ENV), ["db:1-o", "b:1"]);
-    // The `.env` next to `jaco.yaml` is only read if `environment:` names it.
-    assert_eq!(images("deployment: shop\n"), ["db:2-o", "b:none"]);
+    assert_eq!(
+        images("deployment: shop\nenvironment: []"),
+        ["db:2-o", "b:none"]
+    );
 }
 
 #[test]

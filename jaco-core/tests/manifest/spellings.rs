@@ -113,7 +113,7 @@ fn equivalent_spellings_resolve_identically() {
         "",
     ]);
     same(&[
-        "restart: always\ncontainer_name: web\nexpose: [1]\nlinks: [a]\nbuild: {any: thing}",
+        "restart: on-failure\ncontainer_name: web\nexpose: [1]\nlinks: [a]\nbuild: {any: thing}",
         "",
     ]);
 }

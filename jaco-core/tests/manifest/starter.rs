@@ -40,7 +40,8 @@ fn published_web_ports_become_routes() {
     let compose = "services:\n  web: {image: w, ports: ['80:8080', '443:8443', '9000:9000']}\n  \
                    db: {image: d, ports: [{target: 5432, published: 5432}]}\n";
     let (spec, routes) = deployed(compose);
-    assert_eq!(routes, ["shop.example.com web:8080"]);
+    assert_eq!(routes, ["shop.example.com web:8443"]);
+    assert!(spec.routes[0].rules.upstream_tls);
     let ports = |service: &str| spec.services[service].ports.iter().map(|port| port.host);
     assert_eq!(ports("web").collect::<Vec<_>>(), [9000]);
     assert_eq!(ports("db").collect::<Vec<_>>(), [5432]);
@@ -244,4 +245,42 @@ fn reader_of_a_data_folder_does_not_get_a_copy() {
         Vec::from_iter(project.spec(&text, compose).volumes.into_keys()),
         ["./data", "./data/logs"]
     );
+}
+
+#[test]
+fn domain_is_not_given_to_a_tool_next_to_the_site() {
+    for (site, tool, expected) in [
+        ("ports: ['127.0.0.1:8000:80']", "image: adminer:4", ""),
+        ("expose: [80]", "image: axllent/mailpit", ""),
+        ("expose: [80]", "image: t", "shop.example.com other:81"),
+    ] {
+        let compose = format!(
+            "services: {{site: {{image: s, {site}}}, other: {{{tool}, ports: ['8001:81']}}}}"
+        );
+        assert_eq!(deployed(&compose).1.concat(), expected, "{compose}");
+    }
+}
+
+#[test]
+fn login_that_labels_add_later_is_not_ignored() {
+    let compose = |labels: &str| {
+        format!(
+            "services: {{web: {{image: w, labels: [\
+             'traefik.http.routers.a.rule=Host(`a.test`) && PathPrefix(`/admin/`)', {labels}]}}}}"
+        )
+    };
+    let refused = |keys: &str, labels: &str| {
+        let jaco = format!("{JACO}routes: [{{domain: a.test, service: web, port: 80, {keys}}}]");
+        Project::default().refused(&jaco, &compose(labels))
+    };
+    assert_eq!(refused("", ""), "");
+
+    let allow = "traefik.http.routers.a.middlewares=m, \
+                 traefik.http.middlewares.m.ipallowlist.sourcerange=10.0.0.0/8";
+    for labels in [allow, "traefik.http.routers.a.middlewares=sso@file"] {
+        let error = refused("", labels);
+        assert!(error.contains("may restrict a.test/admin"), "{error}");
+        assert_eq!(refused("public: true", labels), "");
+        assert_eq!(refused("allow: [10.0.0.0/8]", labels), "");
+    }
 }

@@ -153,7 +153,7 @@ fn users_move_to_a_secret() {
     assert!(!written.text.contains("apr1"), "{}", written.text);
     assert_eq!(
         written.secrets[0].command,
-        r"printf '%s\n' 'ann:$2y$05$x' 'o'\''neil:$apr1$y' | jaco secret set shop-m"
+        r#"printf '%s\n' 'ann:$2y$05$x' "o'neil:"'$apr1$y' | jaco secret set shop-m"#
     );
 
     let unused = "unused.basicauth.users=ann:{SHA}x";

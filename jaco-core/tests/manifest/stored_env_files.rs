@@ -136,12 +136,8 @@ fn build_of_a_preview_gets_no_env_file_of_production() {
     };
 
     let mut project = stored().file(".env", "LIVE=live");
-    assert_eq!(check(&project, "shop", "cluster", ".env").unwrap(), None);
-    assert!(
-        check(&staging(), "test", "cluster", ".env")
-            .unwrap()
-            .is_some()
-    );
+    assert!(check(&project, "shop", "cluster", ".env").is_ok());
+    assert!(check(&staging(), "test", "cluster", ".env").is_err());
 
     project.inputs.preview = Some("pr-1".to_owned());
     assert!(check(&project, "shop.pr-1", "cluster", ".env").is_err());

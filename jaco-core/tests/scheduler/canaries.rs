@@ -1,6 +1,5 @@
 //! Rollouts that hold at a share of the clients.
 
-use jaco_core::cluster::apply::rollback_target;
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::node::ingress::table;
 use jaco_core::node::ingress::versions::is_shared;
@@ -61,7 +60,7 @@ fn newer_apply_replaces_only_the_canary() {
 
     update(&mut cluster, MANUAL, COMPOSE, 3);
     assert_eq!(serving(&cluster, "web"), ["app:1", "app:1", "app:3"]);
-    assert_eq!(rollback_target(&cluster.state, &"shop".into()), Ok(1));
+    assert_eq!(shop::rollback_target(&cluster, "shop"), 1);
 
     update(&mut cluster, MANUAL, COMPOSE, 1);
     assert_eq!(serving(&cluster, "web"), ["app:1"; 2]);

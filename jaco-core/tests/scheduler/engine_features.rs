@@ -1,5 +1,6 @@
 //! Keys that only newer Docker Engines support.
 
+use crate::support::texts;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,5 +24,5 @@ fn notice_names_the_nodes_that_ignore_a_key() {
         "healthcheck.start_interval has no effect on n1, n2",
     ];
     let expected = expected.map(|it| format!("services.web.{it}: Docker is too old there"));
-    assert_eq!(notices(&state, &spec), expected);
+    assert_eq!(texts(&notices(&state, &spec)), expected);
 }

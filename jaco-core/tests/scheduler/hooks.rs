@@ -7,6 +7,7 @@ use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::node::containers::report::{LocalReportInputs, changes};
 use jaco_core::node::containers::{desired, diff};
+use jaco_core::notice::Notice;
 use jaco_core::ports::container_runtime::{ContainerStatus, ObservedContainer};
 use jaco_core::view::commits::history;
 use jaco_core::view::rollout::{report, unstoppable_steps};
@@ -171,7 +172,7 @@ fn step_on_a_lost_node_does_not_run_again() {
     assert_eq!(hooks(&cluster), [step]);
     assert!(details(&cluster).contains("is unknown while"));
     let warnings = unstoppable_steps(&cluster.state, &cluster.state.deployments["shop"]);
-    assert!(warnings[0].contains("may still be running"));
+    assert!(matches!(warnings[0], Notice::StepMayRun { .. }));
 
     act(&mut cluster, UpdateAction::Abort).unwrap();
     assert!(hooks(&cluster).is_empty());

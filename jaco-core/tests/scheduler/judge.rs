@@ -13,7 +13,7 @@ use jaco_core::view::waiting::{RevisionOutcome, RevisionWait};
 use crate::support::shop;
 use crate::support::updates::{deployed, run_nodes, serving};
 
-const ROUTE: &str = "routes: [{domain: shop.test, service: web, port: 80}]\n";
+const ROUTE: &str = "routes: [{domain: shop.test, service: web, port: 80, tls: off}]\n";
 const ROUTED: &str = "services: {web: {image: 'app:TAG', scale: 2}}";
 const BEHIND_PROXY: &str = "services: {web: {image: nginx}, app: {image: 'app:TAG'}}";
 

@@ -10,7 +10,6 @@ use jaco_core::node::containers;
 use jaco_core::node::containers::report::{self, LocalReportInputs};
 use jaco_core::ports::container_runtime::{ContainerStatus, ObservedContainer};
 use jaco_core::time::Timestamp;
-use jaco_core::view::replica::row;
 use jaco_core::view::status::{DeploymentStatus, status};
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
 
@@ -94,15 +93,6 @@ fn only_non_zero_exits_are_restarted() {
         let is_given_up = only(&cluster).state() == ReplicaState::Failed;
         assert!(is_given_up || condition != Never);
     }
-}
-
-#[test]
-fn repeated_clean_exits_suggest_on_failure() {
-    let mut cluster = deployed(Always);
-    ended(&mut cluster, 0, WATCHED_SINCE);
-    let deployment = &cluster.state.deployments["d"];
-    let reported = row(&cluster.state, deployment, &only(&cluster)).message;
-    assert!(reported.unwrap().contains("restart: on-failure"));
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
-use jaco_core::cluster::apply::rollback_target;
 use jaco_core::cluster::audit::{Event, EventType};
 use jaco_core::cluster::command::Step;
 use jaco_core::cluster::deployment::{Deployment, Observation, Phase, Replica, ReplicaState};
@@ -16,6 +15,8 @@ use jaco_core::scheduler::{barrier, drain, plan};
 use jaco_core::view::cluster::nodes;
 use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
 use proptest::prelude::*;
+
+use crate::support::shop::rollback_target;
 
 fn web(cluster: &mut Cluster, service: ServiceSpec) {
     cluster.deploy(deployment("d", [("web", service)])).unwrap();
@@ -142,8 +143,7 @@ fn regression_rollback_skips_reverted_revisions() {
     run(&mut cluster, "c");
     // The fourth revision is a copy of the second.
     assert_eq!(of(&cluster).current, 4);
-    let target = rollback_target(&cluster.state, &DeploymentName::new("d"));
-    assert_eq!(target.unwrap(), 1);
+    assert_eq!(rollback_target(&cluster, "d"), 1);
 }
 
 #[test]

@@ -44,7 +44,7 @@ pub fn deploy_with(
             privileged: false,
         },
     );
-    Ok(notices)
+    Ok(super::texts(&notices))
 }
 
 pub fn run(cluster: &mut Cluster, command: Command) {

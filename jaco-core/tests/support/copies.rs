@@ -162,5 +162,5 @@ pub fn wait(cluster: &mut Cluster, seconds: u64) {
 
 /// Returns the notices of `jaco volume status`.
 pub fn notices(cluster: &Cluster) -> String {
-    status(&cluster.state, None).notices.join("\n")
+    super::texts(&status(&cluster.state, None).notices).join("\n")
 }

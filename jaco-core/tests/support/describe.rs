@@ -85,10 +85,10 @@ fn described(service: &ServiceSpec) -> Value {
     Value::Object(got)
 }
 
-/// Describes a service that has only an image.
+/// Describes a server that has only an image. The defaults of workers differ from it.
 fn plain_service() -> Value {
     let bundle = Bundle {
-        jaco: "deployment: a".to_owned(),
+        jaco: "deployment: a\nroutes: [{domain: a.test, service: a, port: 80}]".to_owned(),
         compose: "services: {a: {image: a}}".to_owned(),
         ..Bundle::default()
     };

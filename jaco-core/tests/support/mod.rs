@@ -9,9 +9,11 @@ pub mod updates;
 use std::collections::BTreeMap;
 
 use jaco_core::error::{Report, Violation};
+use jaco_core::manifest::bind_facts::{BindOwners, FileAccess};
 use jaco_core::manifest::inputs::ProjectInputs;
 use jaco_core::manifest::spec::{DeploymentSpec, ServiceSpec};
 use jaco_core::manifest::{Builds, ResolveRequest, Resolved, Source, parse, resolve};
+use jaco_core::notice::Notice;
 use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
 
 /// The smallest `jaco.yaml`.
@@ -27,6 +29,8 @@ pub struct Project {
     pub strict: bool,
     pub inputs: ProjectInputs,
     pub directory: String,
+    /// The user and group of all files, if they have owners.
+    pub owner: Option<u32>,
     /// The names and contents of compose files that are merged over the first.
     pub overrides: Vec<(String, String)>,
 }
@@ -139,6 +143,12 @@ impl ProjectFiles for Project {
         }
     }
 
+    fn owners(&self, path: &str, _: bool) -> Option<BindOwners> {
+        let mut owners = BindOwners::default();
+        owners.root = FileAccess::new((self.owner?, self.owner?), self.files.get(path)?.0);
+        Some(owners)
+    }
+
     fn inputs(&self) -> Option<&ProjectInputs> {
         Some(&self.inputs)
     }
@@ -198,4 +208,9 @@ pub fn service(keys: &str) -> String {
         text.push('\n');
     }
     text
+}
+
+/// Returns the text of each notice.
+pub fn texts(notices: &[Notice]) -> Vec<String> {
+    notices.iter().map(Notice::to_string).collect()
 }

@@ -11,6 +11,7 @@ use jaco_core::cluster::{Applied, Command, precheck};
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::NodeName;
 use jaco_core::manifest::spec::FileKind;
+use jaco_core::view::rollback::{self, RollbackScope};
 use jaco_testkit::builders::{Cluster, seen};
 
 use super::{JACO, Project, lines};
@@ -125,4 +126,12 @@ pub fn set_secret(cluster: &mut Cluster, value: &str) {
         hash: sha256_hex(value.as_bytes()),
         size: value.len() as u64,
     });
+}
+
+/// Returns the revision that `jaco rollback` restores.
+pub fn rollback_target(cluster: &Cluster, deployment: &str) -> u64 {
+    let scope = RollbackScope::Release;
+    let plan = rollback::plan(&cluster.state, &deployment.into(), None, scope);
+
+    plan.unwrap().to
 }

@@ -108,7 +108,11 @@ fn node_problems_are_reported_with_advice() {
         report.host = BTreeMap::from([("data_disk".to_owned(), "it is full; free it".to_owned())]);
     });
     let expected = [
-        "nodes run different versions: 0.3.0, 0.9.0",
+        concat!(
+            "nodes run different versions: ",
+            env!("CARGO_PKG_VERSION"),
+            ", 0.9.0"
+        ),
         "n2: the ingress cannot listen on 0.0.0.0:80: in use",
         "n2: it is full",
     ];

@@ -19,6 +19,7 @@ use jaco_core::id::{DeploymentName, Domain, Identity, NodeName, ReceiverName};
 use jaco_core::manifest::output::ValidateOutput;
 use jaco_core::manifest::spec::NetworkMode;
 use jaco_core::node::network::checks::{self, Check, CheckOutcome};
+use jaco_core::notice::Notice;
 use jaco_core::notify::{OPEN_AFTER, Watch, due};
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::scheduler::forecast::{self, Scenario};
@@ -283,7 +284,9 @@ fn apply_keeps_its_shape() {
         revision: 2,
         changed: true,
         changes: changes(Some(&old), &new),
-        notices: vec!["services.web: web:2 stays a tag".to_owned()],
+        notices: vec![Notice::Rendered(
+            "services.web: web:2 stays a tag".to_owned(),
+        )],
         converged: Some(true),
     };
     check("apply", &shape);

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jaco_core::cluster::Command;
-use jaco_core::cluster::apply::rollback_target;
 use jaco_core::node::containers::gates::gates;
 use jaco_core::view::changes::changes;
 use jaco_core::view::deployment::{detail, history};
@@ -97,13 +96,7 @@ fn rollback_skips_stops_and_starts() {
         }
     }
 
-    assert_eq!(rollback_target(&cluster.state, &"shop".into()), Ok(1));
-
-    // Right after a stop, a rollback undoes all of it.
-    let running = cluster.state.deployments["shop"].current;
-    cluster.must(shop::scale("app", 0));
-    cluster.must(shop::scale("db", 0));
-    assert_eq!(rollback_target(&cluster.state, &"shop".into()), Ok(running));
+    assert_eq!(shop::rollback_target(&cluster, "shop"), 1);
 }
 
 #[test]

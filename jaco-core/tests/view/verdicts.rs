@@ -25,14 +25,14 @@ use proptest::prelude::*;
 use crate::support::updates::{act, deployed, end_hook, hooks, run, run_nodes, serving, update};
 use crate::support::{copies, shop};
 
-const WEB: &str = "services: {web: {image: 'app:TAG'}}";
+const WEB: &str = "services: {web: {image: 'app:TAG', ports: ['8080:80']}}";
 const MIGRATING: &str = "services: {web: {image: 'app:TAG', pre_start: [{command: migrate}]}}";
 const TOO_LARGE: &str =
     "services: {web: {image: 'app:TAG', deploy: {resources: {reservations: {memory: 64G}}}}}";
 const WITH_DATA: &str =
     "services: {web: {image: 'app:TAG', volumes: ['data:/data']}}\nvolumes: {data: {}}";
-const ROUTE: &str = "routes: [{domain: shop.test, service: web, port: 80}]\n";
-const CANARY: &str = "routes: [{domain: shop.test, service: web, port: 80}]
+const ROUTE: &str = "routes: [{domain: shop.test, service: web, port: 80, tls: off}]\n";
+const CANARY: &str = "routes: [{domain: shop.test, service: web, port: 80, tls: off}]
 services: [{name: web, rollout: {canary: 10}}]";
 
 fn consensus() -> ConsensusStatus {
@@ -191,11 +191,20 @@ fn route_to_a_closed_port_is_rolled_back() {
 
 #[test]
 fn first_revision_is_down_while_its_port_is_closed() {
-    let mut cluster = deployed(ROUTE, WEB);
-    close_port(&mut cluster, 80);
+    let published = "services: {web: {image: app, ports: ['8080:80']}}";
 
-    assert_eq!(verdict(&cluster).headline, Headline::Down);
-    assert_eq!(outcome(&cluster, 1), None);
+    for (settings, compose) in [(ROUTE, WEB), ("", published)] {
+        let mut cluster = deployed(settings, compose);
+        close_port(&mut cluster, 80);
+
+        assert_eq!(verdict(&cluster).headline, Headline::Down);
+        assert_eq!(first_finding(&cluster).0, Severity::Outage);
+        assert_eq!(outcome(&cluster, 1), None);
+    }
+
+    let mut cluster = deployed("", &published.replace("['", "['9229:9229', '"));
+    close_port(&mut cluster, 9229);
+    assert_eq!(outcome(&cluster, 1), Some(RevisionOutcome::Complete));
 }
 
 #[test]
@@ -360,7 +369,11 @@ fn limited_token_learns_only_that_there_is_a_store() {
     let seen = |cluster: &Cluster| {
         volume_copies::status(&Arc::new(cluster.state.clone()).visible_to(&rights), None)
     };
-    assert!(seen(&cluster).notices[0].contains("there is no store"));
+    assert!(
+        seen(&cluster).notices[0]
+            .to_string()
+            .contains("there is no store")
+    );
 
     copies::set_store(&mut cluster);
     assert!(seen(&cluster).notices.is_empty());

@@ -274,7 +274,9 @@ fn copy_has_two_writers_only_if_the_files_allow_it() {
 
     for path in ["./config", "./config/users"] {
         for (keys, access, expected) in [("", "rw", 1), ("", "ro", 2), (start_first, "rw", 2)] {
-            let service = format!("a: {{image: a, {keys} volumes: ['{path}:/c:{access}']}}");
+            let service = format!(
+                "a: {{image: a, ports: ['81:80'], {keys} volumes: ['{path}:/c:{access}']}}"
+            );
             let mut started = Cluster::of(3);
             deploy(&mut started, &[&service]).unwrap();
             let old = only(&started, "a");

@@ -6,20 +6,22 @@ use std::sync::Arc;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::volumes::{VolumeId, split_sibling};
 use jaco_core::error::Error;
-use jaco_core::manifest::bind_facts::FileAccess;
-use jaco_core::manifest::spec::{DeploymentSpec, MountSource};
+use jaco_core::losses::Loss;
+use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Bundle, Source, compose_project};
 use jaco_core::moving::inbound::{self, MoveIn};
 use jaco_core::moving::leftovers::second_writers;
 use jaco_core::moving::outbound;
 use jaco_core::moving::stack::{ComposeContainer, ComposeMount, ComposeStack};
 use jaco_core::node::containers::unnamed_volumes::{self, UnnamedVolumes};
+use jaco_core::notice::Notice;
 use jaco_core::view::volume::{VolumeList, VolumeRow};
 use jaco_core::view::{self, cluster::inventory};
 use jaco_core::volumes::bind_layout::arrange;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop::{self, converge, nodes};
+use crate::support::texts;
 use crate::support::{JACO, Project};
 
 const NAMED: &str = "services: {app: {image: app, volumes: ['db:/d']}}
@@ -98,7 +100,7 @@ fn moved(compose: &str, source: &str) -> Cluster {
 fn check_edit(cluster: &Cluster, compose: &str) -> Result<Vec<String>, Error> {
     let (mut bundle, mut spec) = files(compose);
 
-    arrange(&cluster.state, &mut bundle, &mut spec)
+    arrange(&cluster.state, &mut bundle, &mut spec).map(|notices| texts(&notices))
 }
 
 #[test]
@@ -165,20 +167,21 @@ fn files_outside_mounts_are_a_loss() {
     let loss = |changes: &str| {
         let mut old = container("app", "my-db");
         old.changes = changes.to_owned();
-        plan(NAMED, &stack([old])).unwrap().unmounted_files
+        plan(NAMED, &stack([old])).unwrap().losses
     };
 
     let scratch = "A /d\nC /etc\nC /etc/app.conf\nC /tmp\nA /tmp/a\nC /app\nA /app/__pycache__\n\
                    A /app/__pycache__/a.pyc\nD /app/old\n";
-    assert_eq!(loss(scratch), None);
+    assert_eq!(loss(scratch), []);
 
-    let loss = loss(&format!(
-        "{scratch}A /app/uploads\nA /app/uploads/a b\nC /app/db"
-    ))
-    .unwrap();
-    assert!(
-        loss.contains("app has /app/db, /app/uploads/a b."),
-        "{loss}"
+    assert_eq!(
+        loss(&format!(
+            "{scratch}A /app/uploads\nA /app/uploads/a b\nC /app/db"
+        )),
+        [Loss::UnmountedFiles {
+            service: "app".into(),
+            paths: "/app/db, /app/uploads/a b".to_owned()
+        }]
     );
 }
 
@@ -353,7 +356,8 @@ fn stack_of_a_renamed_folder_is_not_overlooked() {
     old.project = "store".to_owned();
     let mut stack = stack(Vec::<ComposeContainer>::new());
     stack.others.push(old);
-    plan(NAMED, &stack).unwrap();
+    let error = plan(NAMED, &stack).unwrap_err();
+    assert!(!error.message.contains("-p store"), "{error}");
 
     stack.others[0].missing_folder = Some("/srv/store".to_owned());
     let error = plan(NAMED, &stack).unwrap_err();
@@ -465,7 +469,8 @@ fn earlier_copy_is_no_import_for_a_stack_that_returned() {
 
 #[test]
 fn setup_container_may_exit_after_the_move() {
-    let compose = "services: {app: {image: app, volumes: [/d]}, setup: {image: setup}}";
+    let compose =
+        "services: {app: {image: app, volumes: [/d], ports: ['81:80']}, setup: {image: setup}}";
     let mut setup = ComposeContainer::default();
     setup.service = "setup".to_owned();
     let first = plan(compose, &stack([container("app", "unnamed"), setup])).unwrap();
@@ -521,41 +526,6 @@ fn linked_folder_that_another_project_mounts_is_not_copied() {
 }
 
 #[test]
-fn secrets_and_configs_keep_their_owner_and_mode() {
-    for (section, entry, mode, expected) in [
-        ("secrets", "key", 0o600, (70, 0o600)),
-        (
-            "configs",
-            "{source: key, target: /run.sh}",
-            0o755,
-            (70, 0o755),
-        ),
-        ("secrets", "key", 0o644, (0, 0o444)),
-        ("secrets", "{source: key, mode: '0440'}", 0o600, (0, 0o440)),
-    ] {
-        let compose = format!(
-            "services: {{app: {{image: app, {section}: [{entry}]}}}}\n\
-             {section}: {{key: {{file: ./config/users}}}}"
-        );
-        let mut stack = stack([container("app", "unnamed")]);
-        stack.containers[0].mounts.clear();
-        stack.read_file_access(&files(&compose).0, |path| {
-            assert_eq!(path, "/srv/shop/config/users");
-            Some(FileAccess::new((70, 70), mode))
-        });
-
-        let mut cluster = Cluster::of(3);
-        for plan in [plan(&compose, &stack).unwrap(), MoveIn::default()] {
-            let spec = deploy(&mut cluster, &compose, &plan);
-            let MountSource::Files(tree) = &spec.services["app"].container.mounts[0].source else {
-                panic!("{entry} is not a file");
-            };
-            assert_eq!((tree.files[0].uid, tree.files[0].mode), expected, "{entry}");
-        }
-    }
-}
-
-#[test]
 fn stack_is_not_cut_off_from_its_neighbours() {
     let alone = "services: {app: {image: app, volumes: [/d]}}";
     let joined = "services: {app: {image: app, volumes: [/d], networks: [common]}}
@@ -595,5 +565,8 @@ fn move_reports_replicas_that_the_files_lack() {
     let stack = stack([container("app", "my-db"), container("app", "my-db")]);
 
     let notices = plan(NAMED, &stack).unwrap().notices;
-    assert!(notices[0].starts_with("app has 2 containers"));
+    assert!(matches!(
+        notices[0],
+        Notice::FewerContainers { count: 2, .. }
+    ));
 }

@@ -17,15 +17,14 @@ use jaco_core::volumes::store::{
     SnapshotHistory, StoreContents, StoreRequest, StoreSettings, TestResult,
 };
 use jaco_core::volumes::tasks::due;
-use jaco_core::volumes::unprotected::replaced_volumes;
 use jaco_testkit::builders::{Cluster, seen};
 
-use crate::support::Project;
 use crate::support::copies::{
     COMPOSE, VOLUME, adopt_elsewhere, back_up, complete, find, notices, snapshot, transfer, volume,
     wait, wanted, with_standby, with_store,
 };
 use crate::support::shop::{lose, only};
+use crate::support::texts;
 
 const YEARLY: &str = "backup: '0 0 1 1 *'\n";
 const WITH_WAL: &str = "services: {db: {image: db, volumes: ['db:/db', 'wal:/wal']}}
@@ -68,7 +67,7 @@ fn restore(
     let plan = plan(state, state.deployments["shop"].spec(), chosen, request)?;
 
     cluster.must(Command::VolumeCopies(plan.step));
-    Ok(plan.notices.join("\n"))
+    Ok(texts(&plan.notices).join("\n"))
 }
 
 fn restored_id(cluster: &Cluster) -> String {
@@ -122,23 +121,6 @@ fn renamed_volume_gets_a_snapshot_of_its_old_name() {
     let options = RestoreOptions::of(&transfer, &transfer.volumes["db"]);
     assert_eq!(options.source.as_deref(), Some("jaco_shop_old"));
     assert!(options.skips_save && !options.overwrites);
-}
-
-#[test]
-fn apply_reports_that_a_renamed_volume_starts_empty() {
-    let (cluster, _) = with_store("", COMPOSE);
-    let notices = |compose: &str| {
-        replaced_volumes(
-            &cluster.state,
-            &Project::default().spec("deployment: shop", compose),
-        )
-    };
-
-    assert!(notices(WITH_WAL).is_empty());
-    assert_eq!(
-        notices("services: {db: {image: db, volumes: ['new:/db']}}\nvolumes: {new: {}}"),
-        ["volume new is new and starts empty at /db; the data stays in jaco_shop_db"]
-    );
 }
 
 #[test]

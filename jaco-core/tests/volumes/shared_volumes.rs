@@ -18,6 +18,7 @@ use jaco_testkit::builders::Cluster;
 use crate::support::shop::{
     self, apply, converge, lose, nodes, observe, only, replicas, running, scale,
 };
+use crate::support::texts;
 use crate::support::{JACO, Project, copies};
 
 const SHARED: &str = "services: [{name: web, volumes: shared}]\n";
@@ -125,7 +126,7 @@ fn apply_names_the_services_that_stop_first() {
     let notices = |keys: &str| {
         let cluster = running("", &compose(1, keys, FILES));
         let spec = Project::default().spec(JACO, &compose(2, keys, FILES));
-        update_notices(&cluster.state, &spec).join("\n")
+        texts(&update_notices(&cluster.state, &spec)).join("\n")
     };
 
     let stop_first = "web stops before its replacement starts, because it has a volume;";

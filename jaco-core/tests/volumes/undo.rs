@@ -24,6 +24,7 @@ use jaco_testkit::builders::Cluster;
 
 use crate::support::copies::{VOLUME, complete, report, set_store, snapshot, transfer};
 use crate::support::shop;
+use crate::support::texts;
 use crate::support::updates::{
     act, deployed, details, end_hook, hooks, outcome, run, serving, update,
 };
@@ -152,8 +153,7 @@ fn data_from_before_a_new_secret_is_verified() {
 
     let planned = plan(&cluster.state, &"shop".into(), Some(1), RollbackScope::Data).unwrap();
     assert!(
-        planned
-            .notices
+        texts(&planned.notices)
             .concat()
             .contains("variables of web have changed")
     );
@@ -565,7 +565,11 @@ fn change_of_the_store_protects_the_snapshots_of_updates() {
             .notices
     };
     assert!(notices(&same).is_empty());
-    assert!(notices(&other)[0].contains("updates of shop stay in"));
+    assert!(
+        notices(&other)[0]
+            .to_string()
+            .contains("updates of shop stay in")
+    );
 
     same.is_new = true;
     assert!(plan_refill(&cluster.state, &same, StoreContents::Empty).is_ok());

@@ -1,5 +1,6 @@
 //! Tests that data stays on its node across applies, scaling, deletion and drains.
 
+use crate::support::texts;
 use std::collections::{BTreeMap, BTreeSet};
 
 use jaco_core::cluster::Command;
@@ -392,7 +393,7 @@ fn restore_names_a_volume_without_a_snapshot() {
     let notices = without_snapshot(&spec, &BTreeMap::new());
 
     assert_eq!(
-        notices,
+        texts(&notices),
         ["volume data has no backup, so it is not restored"]
     );
 }

@@ -12,6 +12,7 @@ use jaco_core::cluster::volume_copies::{STORE_PASSWORD, SnapshotStore};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::hex;
 use jaco_core::id::DeploymentName;
+use jaco_core::notice::Notice;
 use jaco_core::ports::control_plane::StateCalls;
 use jaco_core::secret::Secret;
 use jaco_core::use_cases::recovery;
@@ -49,11 +50,9 @@ impl LocalControlPlane {
         let (destination, password) = membership.accept_store(order.store.clone())?;
         let store = membership.open_states(&destination, &password).await?;
         let (all, damaged) = store.list_all().await?;
-        let mut notices = Vec::from_iter(
-            damaged
-                .iter()
-                .map(|path| format!("{path} is damaged, and is skipped")),
-        );
+        let mut notices = Vec::from_iter(damaged.iter().map(|path| Notice::StateUnreadable {
+            path: path.to_string(),
+        }));
 
         let _ = timeout(
             REPORT_TIMEOUT,

@@ -16,10 +16,12 @@ use jaco_core::images::building::NodeBuild;
 use jaco_core::images::digests;
 use jaco_core::images::layers::{ImageOffer, LayerPush};
 use jaco_core::images::push::PushedImage;
+use jaco_core::losses;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
 use jaco_core::manifest::{Bundle, parse};
 use jaco_core::node::ingress::{htpasswd, login_servers};
+use jaco_core::notice::Notice;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_runtime::{Archive, ImageEvents};
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
@@ -140,7 +142,8 @@ impl DeploymentCalls for LocalControlPlane {
         precheck::check_inputs(&state, &bundle, &spec, &caller.rights)?;
         found?;
         notices.extend(login_servers::pin(&state, &mut spec));
-        notices.extend(view::losses::of_defaults(&state, &bundle, &spec));
+        let losses = losses::check(&state, &mut bundle, &spec)?;
+        notices.extend(losses.iter().map(Notice::from));
 
         take_bytes(&mut bundle.contents);
         if !options.dry_run {
@@ -215,6 +218,7 @@ impl DeploymentCalls for LocalControlPlane {
         let bytes = credential.as_deref().map(str::as_bytes);
         let size = bytes.map(|bytes| bytes.len() as u64);
         source.check(name, size)?;
+        source.check_transport()?;
 
         self.git()?
             .head(&source, bytes)
@@ -296,7 +300,7 @@ impl DeploymentCalls for LocalControlPlane {
         state: &ClusterState,
         spec: &mut DeploymentSpec,
         pull: bool,
-    ) -> Vec<String> {
+    ) -> Vec<Notice> {
         // A plan reports missing images as notices instead of failing.
         self.pin(caller, state, spec, pull).await.0
     }

@@ -12,6 +12,7 @@ use jaco_core::images::digests::{self, DigestLookup, DigestSource};
 use jaco_core::images::layers::PushScope;
 use jaco_core::images::push::{self, PushedImage};
 use jaco_core::manifest::spec::DeploymentSpec;
+use jaco_core::notice::Notice;
 use jaco_core::ports::control_plane::Parts;
 use jaco_core::view::engine_features;
 use jaco_core::view::image::{ImageList, ImagePush};
@@ -29,15 +30,23 @@ impl LocalControlPlane {
         state: &ClusterState,
         spec: &mut DeploymentSpec,
         pull: bool,
-    ) -> (Vec<String>, Result<(), Error>) {
+    ) -> (Vec<Notice>, Result<(), Error>) {
         let old = state
             .deployments
             .get(&spec.name)
             .filter(|old| !old.deleting)
             .map(AsRef::as_ref);
         let may_ask = caller.require(state, Role::Deploy, Some(&spec.name));
+        let mut pushed = Ok(());
         let answers = match (self.membership(), may_ask) {
             (Some(membership), Ok(())) => {
+                if !pull {
+                    let images = digests::pushed_again(state, spec).into_iter();
+                    let questions = images.map(|image| (image, DigestSource::Nodes)).collect();
+                    let answers = self.look_up_digests(&membership, questions).await;
+                    pushed = digests::pin_pushed(spec, &answers);
+                }
+
                 let questions = digests::images_to_look_up(old, spec, pull);
                 self.look_up_digests(&membership, questions).await
             }
@@ -47,7 +56,7 @@ impl LocalControlPlane {
         let missing = digests::missing(old, spec, pull, &answers);
         let mut notices = digests::pin(old, spec, pull, &answers);
         notices.extend(engine_features::notices(state, spec));
-        (notices, missing.map_or(Ok(()), Err))
+        (notices, missing.map_or(pushed, Err))
     }
 
     /// Looks up digests in the registries, and falls back to the images on the nodes.

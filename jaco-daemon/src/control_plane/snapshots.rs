@@ -9,11 +9,12 @@ use jaco_core::cluster::volume_copies::{CopyStep, STORE_PASSWORD, SnapshotStore}
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::hex;
+use jaco_core::losses;
 use jaco_core::manifest::spec::DeploymentSpec;
+use jaco_core::notice::Notice;
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, StateCalls, VolumeCalls};
 use jaco_core::secret::Secret;
 use jaco_core::use_cases::{recovery, releases, variables};
-use jaco_core::view::losses;
 use jaco_core::volumes::restores::{self, RestoreRequest};
 use jaco_core::volumes::store::{StoreContents, StoreRequest};
 use jaco_core::volumes::{Wanted, backups, transfers, unprotected};
@@ -137,14 +138,13 @@ impl LocalControlPlane {
         Ok(password)
     }
 
-    /// Returns the notices of an apply about data that it leaves behind or without a backup.
+    /// Returns the notices of an apply about data that it leaves without a backup.
     pub(super) async fn data_notices(
         &self,
         state: &ClusterState,
         spec: &DeploymentSpec,
-    ) -> Vec<String> {
-        let mut notices = losses::warnings(state, spec);
-        notices.extend(unprotected::fragile_lease(state, spec));
+    ) -> Vec<Notice> {
+        let mut notices = Vec::from_iter(unprotected::fragile_lease(state, spec));
         let unprotected = unprotected::unprotected(state, spec);
         notices.extend(unprotected.iter().map(unprotected::UnprotectedData::notice));
 
@@ -169,7 +169,7 @@ impl LocalControlPlane {
         &self,
         caller: &Caller,
         request: &RestoreRequest,
-    ) -> Result<Vec<String>, Error> {
+    ) -> Result<Vec<Notice>, Error> {
         let name = &request.wanted.deployment;
         let mut request = request.clone();
         request.has_vanished = self.has_vanished_since_transfer(&request.wanted).await?;
@@ -210,7 +210,7 @@ impl LocalControlPlane {
         &self,
         caller: &Caller,
         request: &RestoreRequest,
-    ) -> Result<Vec<String>, Error> {
+    ) -> Result<Vec<Notice>, Error> {
         let name = &request.wanted.deployment;
         let history = self.snapshot_history(name).await?;
         let chosen = restores::choose(&*self.state(true).await?, &history, request)?;
@@ -233,8 +233,10 @@ impl LocalControlPlane {
         }
 
         let state = self.state(true).await?;
-        let bundle = releases::with_running_variables(&state, name, bundle)?;
+        let mut bundle = releases::with_running_variables(&state, name, bundle)?;
         let (values, mut notices) = saved.shared_values(&state, name);
+        let losses = losses::accept_all(&state, &mut bundle)?;
+        notices.extend(losses.iter().map(Notice::from));
         notices.extend(transfers::without_snapshot(&spec, &chosen.snapshots));
         let plan = restores::plan(&state, &spec, chosen, request)?;
         notices.extend(plan.notices);
@@ -256,7 +258,10 @@ impl LocalControlPlane {
         // The apply looks for built images on the nodes.
         for image in &saved.images {
             if let Err(error) = membership.copies.ensure(image).await {
-                notices.push(format!("the image {} is not restored: {error}", image.name));
+                notices.push(Notice::ImageNotRestored {
+                    image: image.name.to_string(),
+                    error: error.to_string(),
+                });
             }
         }
 

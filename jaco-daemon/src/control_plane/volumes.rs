@@ -13,6 +13,7 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, NodeName};
 use jaco_core::manifest::spec::{DeploymentSpec, VolumeSpec};
 use jaco_core::node::containers;
+use jaco_core::notice::Notice;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::{BackupOptions, StateCalls, VolumeCalls};
 use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes};
@@ -180,7 +181,7 @@ impl VolumeCalls for LocalControlPlane {
         &self,
         caller: &Caller,
         request: &RestoreRequest,
-    ) -> Result<Vec<String>, Error> {
+    ) -> Result<Vec<Notice>, Error> {
         if request.wanted.key.is_empty() {
             self.restore_all(caller, request).await
         } else {

@@ -56,7 +56,7 @@ impl StoreFiles<'_> {
             }
         }
 
-        let mut replace = Suggestion::new("jaco backup store").arg(&destination);
+        let mut replace = Suggestion::new("jaco backup store").arg(destination);
         if !recorded.is_empty() {
             replace = replace.literal("--new");
         }

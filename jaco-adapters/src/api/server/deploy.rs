@@ -15,6 +15,7 @@ use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, Domain, NodeName, ServiceName};
 use jaco_core::images::push::PushedImage;
+use jaco_core::manifest::bundle::AcceptedLosses;
 use jaco_core::ports::ControlPlane;
 use jaco_core::ports::control_plane::DeployOptions;
 use jaco_core::use_cases::{PlanQuery, UseCases, decode_bundle};
@@ -58,10 +59,15 @@ impl Deploy for Api {
             pull: request.pull,
             is_stored: false,
         };
-        let bundle = MANIFEST_PERMITS
+        let mut bundle = MANIFEST_PERMITS
             .run(move || decode_bundle(&request.bundle))
             .await
             .map_err(refuse)?;
+        bundle.accepted = AcceptedLosses {
+            subjects: request.accept_loss.into_iter().collect(),
+            data: request.start_empty,
+        };
+
         let applied = self.control_plane.deploy(&caller, bundle, options).await;
         answer(&applied.map_err(refuse)?)
     }
@@ -201,6 +207,7 @@ impl Deploy for Api {
             bundle: Some(request.bundle).filter(|json| !json.is_empty()),
             lose: non_empty(request.lose),
             pull: request.pull,
+            accept_loss: request.accept_loss.into_iter().collect(),
         };
         let forecast = self
             .control_plane

@@ -11,6 +11,7 @@ use jaco_core::cluster::volume_copies::CopyStep;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::DeploymentName;
+use jaco_core::notice::Notice;
 use jaco_core::ports::control_plane::BackupOptions;
 use jaco_core::time::Timestamp;
 use jaco_core::view::receipt::VolumeRemoved;
@@ -148,7 +149,7 @@ impl Api {
         &self,
         caller: &Caller,
         deployment: &DeploymentName,
-        notices: Vec<String>,
+        notices: Vec<Notice>,
     ) -> JsonReply<CopyStatus> {
         let state = self.visible_state(caller, false).await?;
         answer(&CopyStatus {

@@ -88,7 +88,7 @@ impl DynamicUpdates {
         value: &str,
     ) -> Result<(), DnsProviderError> {
         let ttl = if class == DNSClass::IN { RECORD_TTL } else { 0 };
-        let text = RData::TXT(TXT::new(vec![value.to_owned()]));
+        let text = text_data(value)?;
         let mut record = Record::from_rdata(absolute(name)?, ttl, text);
         record.dns_class = class;
 
@@ -238,10 +238,15 @@ fn record_type(kind: RecordSetKind) -> RecordType {
     }
 }
 
+fn text_data(value: &str) -> Result<RData, DnsProviderError> {
+    let text = TXT::try_new(std::iter::once(value.as_bytes())).map_err(DnsProviderError::new)?;
+    Ok(RData::TXT(text))
+}
+
 fn records(set: &RecordSet, ttl: u32) -> Result<Vec<Record>, DnsProviderError> {
     let record = |value: &String| {
         let data = match set.kind {
-            RecordSetKind::Txt => RData::TXT(TXT::new(vec![value.clone()])),
+            RecordSetKind::Txt => text_data(value)?,
             _ => value
                 .parse::<IpAddr>()
                 .map_err(DnsProviderError::new)?

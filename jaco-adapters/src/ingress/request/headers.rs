@@ -164,7 +164,10 @@ fn other_port(host: &HeaderValue, listener: &HeaderValue) -> Option<HeaderValue>
 
 /// Tells the upstream which prefix was removed from the path, unless a trusted load balancer has.
 pub(super) fn set_stripped_prefix(headers: &mut HeaderMap, prefix: &str) {
-    if let (false, Ok(prefix)) = (prefix.is_empty(), HeaderValue::from_str(prefix)) {
+    if let (false, Ok(prefix)) = (
+        prefix.is_empty(),
+        HeaderValue::from_bytes(prefix.as_bytes()),
+    ) {
         headers.entry(X_FORWARDED_PREFIX).or_insert(prefix);
     }
 }

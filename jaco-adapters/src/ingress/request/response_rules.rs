@@ -68,7 +68,8 @@ impl ResponseRules {
         let pinned = choice.pinned.map(|at| &choice.upstreams[at]);
         if self.policy.rules.sticky && pinned != Some(answered) {
             let cookie = self.policy.sticky_cookie(&answered.replica, self.is_tls);
-            self.cookies.extend(HeaderValue::try_from(cookie));
+            self.cookies
+                .extend(HeaderValue::from_bytes(cookie.as_bytes()));
         }
     }
 
@@ -145,7 +146,10 @@ pub(super) fn change_headers(
         let (name, value) = (name.as_ref(), value.as_ref());
         if value.is_empty() {
             headers.remove(name);
-        } else if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), value.parse()) {
+        } else if let (Ok(name), Ok(value)) = (
+            HeaderName::try_from(name),
+            HeaderValue::from_bytes(value.as_bytes()),
+        ) {
             // Fails only if the map is full, which the limit on a message's headers rules out.
             let _ = headers.try_insert(name, value);
         }

@@ -104,7 +104,7 @@ impl VersionedRequest {
             return None;
         }
 
-        HeaderValue::try_from(cookie).ok()
+        HeaderValue::from_bytes(cookie.as_bytes()).ok()
     }
 
     async fn ask_other_version(

@@ -77,8 +77,14 @@ node-1$ ! jaco cp b web:/nothing/
 # Another project with the same name does not replace this one.
 node-1$ mkdir shop; echo "services: {other: {image: '$REGISTRY/sleep:1'}}" > shop/compose.yaml
 node-1$ ! jaco deploy shop
-  lacks its service
+  seems to belong to another project
 node-1$ test ! -e shop/jaco.yaml
+node-1$ ! jaco deploy shop --domain other.test --accept-loss shop
+  does not show which route
+node-1$ jaco token issue runner; jaco token list | grep 'runner.*shop'
+  covers only shop
+node-1$ cd /; ! jaco token issue other
+  --all
 node-1$ ! jaco rm web
   is a service
 node-1$ echo piped | jaco exec web cat

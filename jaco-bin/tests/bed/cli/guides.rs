@@ -8,7 +8,7 @@ use jaco_testkit::project::Project;
 
 use crate::support::guides::{Reader, blocks, text};
 use crate::support::laptop::Laptop;
-use crate::support::{bed, replicas};
+use crate::support::{bed, replicas, use_test_ca};
 
 /// Writes the project that the guides refer to.
 fn project(bed: &Bed, folder: &Path) {
@@ -23,7 +23,7 @@ fn project(bed: &Bed, folder: &Path) {
             "db",
             ", volumes: ['./db:/data', './psql:/bin/psql:ro'], secrets: [db_password]",
         ),
-        service("backup", ""),
+        service("backup", "").replace("sleep 600", "echo done"),
         service("report", ""),
         "secrets: {db_password: {external: true}}\n".to_owned(),
     ];
@@ -50,9 +50,13 @@ fn project(bed: &Bed, folder: &Path) {
 #[test]
 fn guide_commands_work() {
     let bed = bed("guides", 3);
+    let host = bed.host(1);
+    let addresses = [host.address()];
+    use_test_ca(&bed)
+        .set_addresses("hello.example.com", &addresses)
+        .unwrap();
     bed.start_daemons().unwrap();
     bed.form_cluster_of(1).unwrap();
-    let host = bed.host(1);
     let parent = tempfile::tempdir().unwrap();
     let folder = parent.path().join("shop");
     project(&bed, &folder);

@@ -2,11 +2,11 @@
 
 mod commands;
 pub(super) mod contexts;
+mod every_command;
 mod examples;
 mod folder;
 mod go_users;
 mod guides;
-mod json;
 pub(super) mod mcp;
 mod team;
 mod tour;

@@ -115,8 +115,6 @@ fn keeps_scheduled_backups(bed: &Bed, directory: &str) {
     assert_eq!(refused["code"], "validation_failed", "{refused}");
 
     // A new interval must not reset the number of backups to keep.
-    let kept = host.jaco_json(&["backup", "schedule"]).unwrap()["schedule"].take();
-    let directory = kept["destination"].as_str().unwrap();
     host.jaco_text(&["backup", "schedule", directory, "--every", "12h"])
         .unwrap();
     let changed = host

@@ -94,7 +94,7 @@ fn assert_domains_are_limited(bed: &Bed, web: &Project) {
 fn assert_escapes_are_not_printed(bed: &Bed) {
     let host = bed.host(1);
     let escape = project(bed, "escape", r#"user: "a\e[31mb""#, "");
-    host.jaco_json(&["apply", &escape.path("jaco.yaml")])
+    host.jaco_json(&["apply", &escape.path("jaco.yaml"), "--no-wait"])
         .unwrap();
 
     let why = || host.jaco_text(&["why", "escape/web"]).unwrap_or_default();

@@ -46,13 +46,14 @@ node-1$ jaco apply jaco.yaml --wait
 node-1$ jaco status shop/report
   NEXT RUN
   -01-01T00:00:00Z (in
-node-1$ jaco run --now shop/report
+node-1$ ! jaco run --now shop/report
+  exited with code 7
 # While one of these logs is merged, the others wait on the same connection.
 node-1~ jaco logs shop/flood | wc -l
   12000
-node-1$ jaco scale shop/flood=0
+node-1$ jaco scale shop/flood=0 --no-wait
 node-1$ sed -i 's/first-password/other-password/; s/replicas: 4/replicas: 0/' compose.yaml
-node-1$ jaco apply jaco.yaml
+node-1$ jaco apply jaco.yaml --no-wait
 node-2~ jaco history shop --diff 3 | tee diff; ! grep password diff
   ~ service web (environment)
   +++ compose.yaml (revision 3)
@@ -61,7 +62,7 @@ node-2$ jaco history shop --diff 1..3 --show-secrets
   PASSWORD: other-password
 node-2$ ! jaco history shop --diff 9
   no_previous_revision
-node-1$ jaco restart shop/tick
+node-1$ jaco restart shop/tick --no-wait
 
 # The archive has what a container prints while it stops.
 node-3~ jaco logs shop/tick --previous --grep '^good' | wc -l
@@ -87,7 +88,7 @@ node-1$ ! jaco audit --until yesterday | grep replica_crashed
 node-1~ ! jaco doctor
   shop-worker-1 crashed
   the last run of shop/report failed: the container exited with code 7
-node-1$ jaco scale shop/worker=0
+node-1$ jaco scale shop/worker=0 --no-wait
 node-1~ ! jaco why shop-worker-1
 ";
 

@@ -77,9 +77,16 @@ pub(in crate::bed) fn one_off_runs_attached_and_on_schedule(bed: &Bed) {
     };
     poll_until(SOON, "a scheduled run", || !failed().is_empty()).unwrap();
     let scheduled = failed().len();
-    let now = || host.jaco_text(&["run", "--now", "jobs/nightly"]);
+    let now = || host.jaco_text(&["run", "--now", "--no-wait", "jobs/nightly"]);
     poll_ok(SOON, "a manually started run", now).unwrap();
     poll_until(SOON, "it has ended", || failed().len() > scheduled).unwrap();
+    poll_until(SOON, "a run that is awaited fails", || {
+        let error = host
+            .jaco_text(&["run", "--now", "jobs/nightly"])
+            .unwrap_err();
+        error.to_string().contains("has failed")
+    })
+    .unwrap();
     poll_ok(SOON, "the logs", || {
         let logs = host.jaco_text(&["logs", "jobs/nightly"])?;
         ensure!(logs.lines().count() > 1 && logs.contains("done"), "{logs}");

@@ -230,7 +230,7 @@ fn site_with_a_volume_loses_no_request_and_no_data() {
     assert_eq!(replicas(witness, "web", "running"), 0);
 
     write(&project, ROUTED, &site(&bed, "web:1", ""));
-    let words = ["apply", &project.path("jaco.yaml")];
+    let words = ["apply", &project.path("jaco.yaml"), "--no-wait"];
     witness.jaco_text(&words).unwrap();
     let words = ["volume", "remove", "web/uploads", "--yes"];
     witness.jaco_text(&words).unwrap();

@@ -99,7 +99,8 @@ fn crashed_loop_restarts_the_daemon_and_nothing_else() {
             for (task, count) in [("container_start", 2), ("container_removal", 1)] {
                 host.daemon().inject_fault(task, fault).unwrap();
                 // The daemon may exit before it answers.
-                host.jaco(&["scale", &format!("web/web={count}")]).unwrap();
+                host.jaco(&["scale", &format!("web/web={count}"), "--no-wait"])
+                    .unwrap();
                 restart_after_exit(host);
                 assert_crash_is_visible(host, task, cause);
                 poll_until(SOON, "the service is scaled", || {

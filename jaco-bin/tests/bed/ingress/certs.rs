@@ -46,6 +46,17 @@ fn write(bed: &Bed, project: &Project, domains: &[String]) {
     support::write_web(bed, project, &routes, 1);
 }
 
+/// Applies a project, and waits for its replica but not for its certificates.
+fn start(host: &Host, project: &Project) {
+    host.jaco_text(&["apply", &project.path("jaco.yaml"), "--no-wait"])
+        .unwrap();
+
+    poll_until(SOON, "the replica", || {
+        support::replicas(host, "web", "running") == 1
+    })
+    .unwrap();
+}
+
 /// Returns a domain's row of `jaco cert list`.
 fn row(host: &Host, domain: &str) -> Value {
     let list = host.jaco_json(&["cert", "list"]).unwrap();
@@ -191,7 +202,7 @@ fn route_answers_503_while_acme_fails() {
         .set_addresses(&lost, &[Ipv4Addr::new(10, 99, 0, 200)])
         .unwrap();
     write(&bed, &project, std::slice::from_ref(&lost));
-    apply(host, &project);
+    start(host, &project);
     let first = wait_for(host, &lost, "failed");
     assert_eq!(first["details"]["stage"], "validation", "{first}");
     let reason = first["last_error"].as_str().unwrap();
@@ -203,7 +214,7 @@ fn route_answers_503_while_acme_fails() {
                  add rule inet blind out tcp dport 80 reject with tcp reset\n";
     bed.switch().nft(blind).unwrap();
     write(&bed, &project, &[lost.clone(), unseen.clone()]);
-    apply(host, &project);
+    start(host, &project);
     let second = wait_for(host, &unseen, "failed");
     assert_eq!(second["details"]["stage"], "validation", "{second}");
     let reason = second["last_error"].as_str().unwrap();
@@ -217,7 +228,7 @@ fn route_answers_503_while_acme_fails() {
         &project,
         &[lost.clone(), unseen.clone(), late.clone()],
     );
-    apply(host, &project);
+    start(host, &project);
     for domain in [&lost, &unseen, &late] {
         let row = wait_for(host, domain, "failed");
         assert_eq!(row["code"], "cert_failed", "{row}");
@@ -255,7 +266,9 @@ fn route_answers_503_while_acme_fails() {
         poll_until(SOON, "the certificate", || {
             let state = row(witness, domain)["state"].clone();
             if state == "failed" {
-                witness.jaco_text(&["cert", "renew", domain]).unwrap();
+                witness
+                    .jaco_text(&["cert", "renew", domain, "--no-wait"])
+                    .unwrap();
             }
             state == "issued"
         })
@@ -280,7 +293,7 @@ fn regression_certificates_are_issued_behind_a_tcp_balancer() {
     let project = Project::new("balanced").unwrap();
     write(&bed, &project, &domains);
     let host = bed.host(1);
-    apply(host, &project);
+    start(host, &project);
     for domain in &domains {
         let serial = wait_for(host, domain, "issued")["serial"].clone();
         for node in bed.hosts() {
@@ -300,7 +313,7 @@ fn regression_certificates_are_issued_behind_a_tcp_balancer() {
     let unreachable = "2001:db8::1".parse().unwrap();
     bed.acme().add_ipv6_address(&dual, unreachable).unwrap();
     write(&bed, &project, std::slice::from_ref(&dual));
-    apply(host, &project);
+    start(host, &project);
     wait_for(host, &dual, "issued");
     // Behind many routers, hosts do not reach their own public address, but the CA does.
     let no_way_back = "add table inet hairpin\n\
@@ -310,7 +323,7 @@ fn regression_certificates_are_issued_behind_a_tcp_balancer() {
     let inside = "inside.test".to_owned();
     bed.acme().set_addresses(&inside, &[address]).unwrap();
     write(&bed, &project, std::slice::from_ref(&inside));
-    apply(host, &project);
+    start(host, &project);
     wait_for(host, &inside, "issued");
 }
 
@@ -342,7 +355,7 @@ fn imported_certificate_is_served_until_removed() {
         .unwrap();
     let domains = ["a.own.test", "*.own.test", "shop.test"].map(str::to_owned);
     write(&bed, &project, &domains);
-    apply(host, &project);
+    start(host, &project);
     for name in ["a.own.test", "any.own.test", "shop.test"] {
         wait_until_served(&bed, &project.path("rsa.pem"), name);
         assert_eq!(plain(host, host.address(), name), 308);
@@ -419,7 +432,7 @@ fn wildcards_are_issued_and_renewed_by_dns() {
         &project,
         &domains.map(str::to_owned).collect::<Vec<_>>(),
     );
-    apply(host, &project);
+    start(host, &project);
     for (domain, reason) in failing {
         let row = wait_for(host, domain, "failed");
         assert!(
@@ -489,7 +502,7 @@ fn orders_survive_a_slow_provider_and_follow_a_cname() {
     let (host, project) = (bed.host(1), Project::new("slowdns").unwrap());
     let domains = ["a", "b", "c"].map(|name| format!("*.{name}.slow.test"));
     write(&bed, &project, &domains);
-    apply(host, &project);
+    start(host, &project);
 
     for domain in &domains {
         wait_for(host, domain, "issued");
@@ -509,7 +522,7 @@ fn first_certificate_is_issued_behind_a_redirect_to_https() {
     let host = bed.host(1);
     let project = Project::new("redirect").unwrap();
     write(&bed, &project, &domains);
-    apply(host, &project);
+    start(host, &project);
 
     wait_for(host, "shop.test", "issued");
     let is_served = || fetched(&bed, host, address, "shop.test") == "2 200";
@@ -529,7 +542,7 @@ fn address_gets_a_certificate_after_a_brief_outage_of_the_ca() {
     let address = host.address().to_string();
     bed.acme().stop().unwrap();
     write(&bed, &project, std::slice::from_ref(&address));
-    host.jaco_text(&["apply", &project.path("jaco.yaml")])
+    host.jaco_text(&["apply", &project.path("jaco.yaml"), "--no-wait"])
         .unwrap();
 
     std::thread::sleep(Duration::from_secs(2));
@@ -569,11 +582,11 @@ fn approved_hosts_get_certificates_on_demand() {
     project.write("known", APPROVER).unwrap();
     project.write("compose.yaml", &compose.to_string()).unwrap();
     let host = bed.host(2);
-    apply(host, &project);
+    start(host, &project);
     for &address in &addresses {
         poll_until(SOON, "every node routes", || {
             let page = host.http_get("10.0.0.1", &format!("{address}:80"), "/");
-            page.is_ok_and(|page| page.status == 200)
+            page.is_ok_and(|page| page.status == 503)
         })
         .unwrap();
     }

@@ -123,7 +123,7 @@ fn domain_is_promoted_once_across_leader_crashes() {
         // Do not wait for the replica: the first certificate state would have passed by then.
         let applied = bed
             .host(1)
-            .jaco_json(&["apply", &project.path("jaco.yaml")]);
+            .jaco_json(&["apply", &project.path("jaco.yaml"), "--no-wait"]);
         applied.unwrap();
         let (mut states, mut by_uptime) = (BTreeSet::new(), bed.hosts().iter().collect());
         let reached = poll_until(SOON, "the certificate", || {

@@ -11,6 +11,7 @@ use jaco_core::error::Error;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::output::ValidateOutput;
 use jaco_core::manifest::{Builds, Bundle, KeyClass};
+use jaco_core::notice::Notice;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::status::StatusReport;
 use jaco_core::view::verdict::DeploymentCondition;
@@ -88,7 +89,7 @@ impl ToolArguments for PlanTool {
 }
 
 /// Returns the project's bundle, and the notices about it.
-async fn resolve(session: &McpSession) -> Result<(Bundle, Vec<String>), Failure> {
+async fn resolve(session: &McpSession) -> Result<(Bundle, Vec<Notice>), Failure> {
     let (purpose, reuse) = match session.writes {
         Some(_) => (BundlePurpose::Apply, ImageReuse::Apply { pull: false }),
         None => (
@@ -118,8 +119,8 @@ async fn resolve(session: &McpSession) -> Result<(Bundle, Vec<String>), Failure>
     }
 
     let (bundle, mut notices) = project.resolve(IS_STRICT, &images)?;
-    notices.extend(images.keys().map(|service| {
-        format!("{service} is not built here, so changes of its code need `jaco deploy`")
+    notices.extend(images.keys().map(|service| Notice::NotBuiltHere {
+        service: service.to_string(),
     }));
     Ok((bundle, notices))
 }

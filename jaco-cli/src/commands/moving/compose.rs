@@ -7,9 +7,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use jaco_client::platform;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::manifest::bind_facts::FileAccess;
 use jaco_core::moving::stack::{ComposeContainer, ComposeMount, ComposeStack};
 use jaco_core::node::containers::labels::{ContainerRole, DEPLOYMENT_LABEL, HELPER_IMAGE};
 use serde_json::Value;
@@ -29,12 +27,25 @@ const VOLUME_LABEL: &str = "com.docker.compose.volume";
 /// Maximum time for a listing that a command can do without.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Returns true if this machine runs a Docker Engine, whether or not the user may call it.
+pub(super) fn has_engine() -> bool {
+    env::var_os("DOCKER_HOST").is_none() && Path::new("/var/run/docker.sock").exists()
+}
+
 /// Returns the running containers, or none if Docker is missing or slow.
 pub(in crate::commands) async fn running() -> Vec<ComposeContainer> {
     match tokio::time::timeout(LISTING_TIMEOUT, inspect("container", &[])).await {
         Ok(Ok(containers)) => containers.iter().map(describe).collect(),
         _ => Vec::new(),
     }
+}
+
+/// Inspects an image. Returns `None` if it is missing, or Docker is missing or slow.
+pub(in crate::commands) async fn local_image(name: &str) -> Option<Value> {
+    let arguments = ["image", "inspect", "--format", "{{json .}}", "--", name];
+    let output = tokio::time::timeout(LISTING_TIMEOUT, docker(&arguments)).await;
+
+    serde_json::from_str(&output.ok()?.ok()?).ok()
 }
 
 /// Returns the stack of the project in the current folder. `name` is the name that its files give
@@ -111,16 +122,6 @@ pub(super) async fn find(name: String) -> Result<ComposeStack, Failure> {
 /// Returns a path of this machine with its symbolic links resolved.
 pub(super) fn real_path(path: &str) -> Option<String> {
     Some(Path::new(path).canonicalize().ok()?.display().to_string())
-}
-
-/// Returns the owner and mode of a file on this machine.
-pub(super) fn file_access(path: &str) -> Option<FileAccess> {
-    let file = std::fs::metadata(path).ok()?;
-
-    Some(FileAccess::new(
-        platform::owner(&file),
-        platform::mode(&file),
-    ))
 }
 
 /// Returns true for a container that docker compose has created from this folder. Any deployment

@@ -8,6 +8,7 @@ use jaco_core::error::Error;
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Builds, is_same_path};
 use jaco_core::moving::inbound::{check_import, supports_streams};
+use jaco_core::notice::Notice;
 use jaco_core::ports::container_runtime::Archive;
 
 use super::{compose, sender};
@@ -52,10 +53,7 @@ pub(in crate::commands) async fn archive(
         return sender::still(&program, folder);
     }
 
-    context.printer.note(
-        "notice: this import drops hard links, holes and extended attributes; keeping them needs \
-         Linux on this machine, and version 0.3 on all nodes",
-    );
+    context.printer.notice(&Notice::PlainImport);
     archive::from_directory(folder)
 }
 

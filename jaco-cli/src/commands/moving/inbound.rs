@@ -18,13 +18,14 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::{self, Bundle};
 use jaco_core::moving::inbound::{self, MoveIn};
 use jaco_core::moving::stack::ComposeStack;
+use jaco_core::notice::Notice;
 use jaco_core::view::changes::AppliedRevision;
 use tokio::sync::Notify;
 
 use super::journal::MoveJournal;
 use super::{compose, dry_run, sender};
-use crate::args::{Apply, ProjectData, WaitArgs};
-use crate::commands::confirm::{confirm, confirm_loss, is_asking};
+use crate::args::{Apply, WaitArgs};
+use crate::commands::confirm::{confirm, is_asking};
 use crate::commands::target::find_deployment;
 use crate::commands::waiting::{self, for_deletion};
 use crate::connection::{client, with_retries};
@@ -52,10 +53,10 @@ impl<'a> StackMove<'a> {
         bundle: &Bundle,
         args: &Apply,
     ) -> Result<Option<Self>, Failure> {
-        if args.project_data == ProjectData::Ignore {
+        if args.flags.start_empty || args.flags.dry_run || context.environment.is_some() {
             return Ok(None);
         }
-        let is_requested = args.project_data == ProjectData::MoveIn;
+        let is_requested = args.move_in;
         let spec = manifest::parse(bundle).map_err(Error::from)?;
         let name = spec.name.to_string();
 
@@ -83,10 +84,17 @@ impl<'a> StackMove<'a> {
             Ok(stack) => stack,
             Err(_) if compose::docker(&["--version"]).await.is_err() => ComposeStack::default(),
             Err(failure) if is_requested => return Err(failure),
+            Err(failure) if compose::has_engine() && !spec.volumes.is_empty() => {
+                let message = format!(
+                    "{name} may have data on this machine, but {failure}; get access to Docker, \
+                     or pass --start-empty"
+                );
+                return Err(Error::new(ErrorCode::LossNotAccepted, message).into());
+            }
             Err(failure) => {
-                context.printer.note(&format!(
-                    "notice: cannot look for volumes of docker compose: {failure}"
-                ));
+                context.printer.notice(&Notice::LocalEngineDown {
+                    failure: failure.to_string(),
+                });
                 ComposeStack::default()
             }
         };
@@ -100,7 +108,6 @@ impl<'a> StackMove<'a> {
             stack.has_returned = !inbound::has_import_since_deletion(&events, &name);
         }
         stack.resolve_links(bundle, &spec, compose::real_path);
-        stack.read_file_access(bundle, compose::file_access);
         stack.node = cluster
             .nodes
             .into_iter()
@@ -128,15 +135,11 @@ impl<'a> StackMove<'a> {
 
         this.check_apply(bundle.clone()).await?;
         if this.plan.has_work() {
-            for notice in &this.plan.notices {
-                context.printer.note(&format!("notice: {notice}"));
-            }
+            bundle.accepted.check(&this.plan.losses)?;
+            context.printer.notices(&this.plan.notices);
             let is_supported =
                 inbound::supports_streams(&nodes) && context.ports.folder_sender().is_some();
-            this.require_consent(args, is_supported)?;
-            if let Some(loss) = &this.plan.unmounted_files {
-                confirm_loss(context, loss, false)?;
-            }
+            this.confirm_move(args, is_supported)?;
         }
         this.journal.lock()?;
         Ok(Some(this))
@@ -162,10 +165,9 @@ impl<'a> StackMove<'a> {
             printer.note("The original data is unchanged, and gets no further writes.");
             self.journal.remove()?;
         } else if let Err(failure) = self.undo().await {
-            printer.note(&format!(
-                "notice: the move could not be undone completely: {failure}; repeat the command \
-                 to continue it"
-            ));
+            printer.notice(&Notice::MoveNotUndone {
+                failure: failure.to_string(),
+            });
         }
         outcome
     }
@@ -176,10 +178,10 @@ impl<'a> StackMove<'a> {
         dry_run(&self.client, bundle).await.map(drop)
     }
 
-    fn require_consent(&self, args: &Apply, is_supported: bool) -> Result<(), Failure> {
+    fn confirm_move(&self, args: &Apply, is_supported: bool) -> Result<(), Failure> {
         let name = &self.name;
         let steps = self.plan.steps();
-        let is_requested = args.project_data == ProjectData::MoveIn;
+        let is_requested = args.move_in;
 
         let advice = if !is_supported {
             "that needs Linux here and version 0.3 on all nodes, so stop the stack and use `jaco \
@@ -203,7 +205,7 @@ impl<'a> StackMove<'a> {
              --start-empty to leave the data behind",
             steps.join(", ")
         );
-        Err(Error::invalid("volumes", message).into())
+        Err(Error::new(ErrorCode::LossNotAccepted, message).into())
     }
 
     async fn copy(&mut self) -> Result<(), Failure> {

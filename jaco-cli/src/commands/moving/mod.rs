@@ -22,7 +22,7 @@ async fn dry_run(client: &Client, mut bundle: Bundle) -> Result<AppliedRevision,
     let request = ApplyRequest {
         bundle: serde_json::to_vec(&bundle).map_err(Error::internal)?,
         dry_run: true,
-        pull: false,
+        ..ApplyRequest::default()
     };
 
     with_retries(|| client.apply_for(&bundle, request.clone())).await

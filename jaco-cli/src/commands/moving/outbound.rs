@@ -15,6 +15,7 @@ use jaco_core::manifest::bind_facts::FileOwners;
 use jaco_core::manifest::project_files::COMPOSE_NAMES;
 use jaco_core::moving::outbound::{self, PlannedExport};
 use jaco_core::node::containers::bind_seed::SINGLE_FILE;
+use jaco_core::notice::Notice;
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
@@ -122,10 +123,9 @@ pub(crate) async fn run(context: &Context, args: &MoveOutArgs) -> Result<(), Fai
 
         let skipped = set_owners(&folder, &outbound::owners(&bundle, &at_rest));
         if let Some(path) = skipped.map_err(cannot_write)?.first() {
-            context.printer.note(&format!(
-                "notice: files outside the new folder, such as {path}, lack the owners that \
-                 containers have set"
-            ));
+            context.printer.notice(&Notice::OwnersStay {
+                path: path.to_string(),
+            });
         }
 
         for export in exports
@@ -177,9 +177,7 @@ pub(crate) async fn run(context: &Context, args: &MoveOutArgs) -> Result<(), Fai
     with_retries(|| client.delete(request.clone())).await?;
     waiting::for_deletion(context, name, WaitArgs::FOR_STEP).await?;
 
-    for notice in outbound::notices(&spec) {
-        context.printer.note(&format!("notice: {notice}"));
-    }
+    context.printer.notices(&outbound::notices(&spec));
     context
         .printer
         .document(&json!({"deployment": name, "folder": folder}), |_| {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use jaco_client::messages;
 use jaco_core::cluster::node::NodeStatus;
+use jaco_core::notice::Notice;
 use jaco_core::scheduler::drain::DRAIN_TIMEOUT;
 use jaco_core::view::cluster::{InventoryRow, NodeInventory};
 use jaco_core::view::evacuation::{describe_staying, displaced};
@@ -60,7 +61,9 @@ async fn move_volumes(context: &Context, hostname: &str) -> Result<(), Failure> 
     moved.outcome.map_err(|failure| match failure {
         Failure::NotConverged(reason) => Failure::NotConverged(format!("{reason}; {unfinished}")),
         other => {
-            context.printer.note(&format!("notice: {unfinished}"));
+            context.printer.notice(&Notice::StepFailed {
+                failure: unfinished.to_string(),
+            });
             other
         }
     })

@@ -7,6 +7,7 @@ use jaco_client::messages;
 use jaco_core::error::ErrorCode;
 use jaco_core::id::DeploymentName;
 use jaco_core::node::health::intervals::REPORT_INTERVAL;
+use jaco_core::notice::Notice;
 use jaco_core::shell::Suggestion;
 use jaco_core::view::evacuation::{Evacuation, closed_port};
 use jaco_core::view::volume::VolumeList;
@@ -60,7 +61,9 @@ pub(super) async fn move_away(context: &Context, node: &str) -> Result<MovedVolu
 
         // Another of its volumes may have to move before the deployment can run.
         if let Err(failure) = await_deployment(context, name).await {
-            context.printer.note(&format!("notice: {failure}"));
+            context.printer.notice(&Notice::StepFailed {
+                failure: failure.to_string(),
+            });
         }
     }
 
@@ -131,21 +134,24 @@ async fn report_unused(context: &Context, evacuation: &Evacuation) -> Result<(),
 pub(super) async fn move_back(context: &Context, node: &str, volumes: &[CopyRow]) {
     for row in volumes {
         if let Err(failure) = move_group(context, row, Some(node)).await {
-            context.printer.note(&format!(
-                "notice: {failure}; to try again, run {}",
-                Suggestion::new("jaco volume move")
-                    .arg(row.name())
-                    .option("--to", node)
-            ));
+            let retry = Suggestion::new("jaco volume move")
+                .arg(row.name())
+                .option("--to", node);
+            context.printer.notice(&Notice::Problem {
+                problem: failure.to_string(),
+                advice: format!("to try again, run {retry}"),
+            });
         }
     }
 
     for name in BTreeSet::from_iter(volumes.iter().map(|row| &row.deployment)) {
-        let note = match await_deployment(context, name).await {
-            Ok(()) => format!("{name} runs again"),
-            Err(failure) => format!("notice: {failure}; see `jaco status {name}`"),
-        };
-        context.printer.note(&note);
+        match await_deployment(context, name).await {
+            Ok(()) => context.printer.note(&format!("{name} runs again")),
+            Err(failure) => context.printer.notice(&Notice::Problem {
+                problem: failure.to_string(),
+                advice: format!("see `jaco status {name}`"),
+            }),
+        }
     }
 }
 

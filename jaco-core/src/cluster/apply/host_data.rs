@@ -94,7 +94,7 @@ fn require_unused(state: &ClusterState, name: &DeploymentName, path: &str) -> Re
 
     user.map_or(Ok(()), |user| {
         let message = format!(
-            "{} uses {path}; run `jaco stop {name}/{} --wait` first",
+            "{} uses {path}; run `jaco stop {name}/{}` first",
             user.id,
             user.service.base()
         );

@@ -119,7 +119,6 @@ use crate::manifest::spec::DeploymentSpec;
 
 pub use super::volume_grants::is_granted;
 pub use super::volume_users::{external_users, volume_users};
-pub(crate) use deploy::check_bind_kinds;
 pub use deploy::{admits, service_not_found};
 pub(crate) use detaching::{detach, make_drill};
 pub(crate) use imports::require_unused;
@@ -127,7 +126,6 @@ pub(crate) use keys::reseal;
 pub(crate) use membership::replace_all as replace_members;
 pub(crate) use networks::users as network_users;
 pub(crate) use previews::end_all as end_previews;
-pub use rollbacks::rollback_target;
 pub(crate) use rollbacks::{earlier_revision, previous_release};
 pub(crate) use sources::pause_all as pause_sources;
 pub use tokens::check_join;

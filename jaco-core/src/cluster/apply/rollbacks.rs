@@ -14,7 +14,7 @@ use crate::cluster::kept_variables::RenewedFiles;
 use crate::cluster::resizing::{ResizedSpec, RollbackScope};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, ServiceName};
+use crate::id::DeploymentName;
 
 /// Returns the newest revision of the release that served before the current code.
 pub(crate) fn previous_release(state: &ClusterState, name: &DeploymentName) -> Result<u64, Error> {
@@ -34,51 +34,6 @@ pub(crate) fn previous_release(state: &ClusterState, name: &DeploymentName) -> R
         );
         no_previous_revision(deployment, message)
     })
-}
-
-/// Returns the default target of a rollback: the newest earlier revision that differs from the
-/// current one, was not rolled back automatically, and would not repeat a `jaco stop`.
-///
-/// The target is chosen before the command is written, so the log entry means the same in every
-/// version.
-///
-/// # Errors
-///
-/// `deployment_not_found`, `no_previous_revision`.
-pub fn rollback_target(state: &ClusterState, name: &DeploymentName) -> Result<u64, Error> {
-    let deployment = live(state, name)?;
-    let changes = |spec| bind(&state.files, spec).map_or(true, |bound| bound != *deployment.spec());
-    let mut before = deployment.revisions.range(..deployment.current).rev();
-    let found = before.find(|(number, revision)| {
-        !deployment.has_failed(**number)
-            && revision.was_accepted()
-            && !repeats_stop(deployment, revision)
-            && changes(&revision.spec)
-    });
-
-    let message = || format!("deployment \"{name}\" has no previous revision that worked");
-    found
-        .map(|(number, _)| *number)
-        .ok_or_else(|| no_previous_revision(deployment, message()))
-}
-
-/// Returns true for a revision between the stop of a service and its start, and for the earlier
-/// steps of a stop of several services.
-fn repeats_stop(deployment: &Deployment, revision: &Revision) -> bool {
-    let is_stop =
-        |revision: &Revision| matches!(revision.cause(), RevisionCause::Scale { replicas: 0, .. });
-    if is_stop(revision) && is_stop(deployment.revision()) {
-        return true;
-    }
-
-    let runs_now = |name: &ServiceName| {
-        let service = deployment.spec().services.get(name);
-        service.is_some_and(|service| service.size() > 0)
-    };
-    let mut services = revision.spec.services.iter();
-
-    revision.cause() != RevisionCause::Apply
-        && services.any(|(name, service)| service.size() == 0 && runs_now(name))
 }
 
 fn no_previous_revision(deployment: &Deployment, message: String) -> Error {

@@ -168,7 +168,7 @@ fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Re
     }
     if open.is_empty() && changed == *deployment {
         return Err(refused(format!(
-            "no update of {name} is in progress; `jaco rollback {name} --previous` undoes the \
+            "no update of {name} is in progress; `jaco rollback {name}` undoes the \
              last one"
         )));
     }

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use super::env_files;
 use super::images::HexNames;
 use super::kept::{self, KeptSpecs};
 use super::{data, domains, host, images, open_routes, shared_names, variables};
 use crate::access::{Rights, Role};
+use crate::cluster::bind_kinds::check_bind_kinds;
 use crate::cluster::command::Command;
 use crate::cluster::files;
 use crate::cluster::operation::Operation;
@@ -189,7 +189,7 @@ fn check_limited(
     check_preview_logins(state, spec)
 }
 
-/// Checks the routes, images and variables of an apply. The images of `spec` must have been pinned.
+/// Checks the binds, routes, images and variables of an apply whose images have been pinned.
 ///
 /// # Errors
 ///
@@ -201,7 +201,9 @@ pub fn check_inputs(
     spec: &DeploymentSpec,
     rights: &Rights,
 ) -> Result<(), Error> {
-    env_files::check(state, bundle, spec)?;
+    if let Some(running) = state.lasting_deployment(&spec.name) {
+        check_bind_kinds(running, bundle)?;
+    }
     open_routes::check(state, bundle, spec)?;
     images::check(state, bundle, spec, rights, HexNames::Refused)?;
     variables::check_apply(state, bundle, spec)

@@ -6,7 +6,6 @@
 mod data;
 mod deployments;
 mod domains;
-mod env_files;
 mod host;
 mod images;
 mod kept;
@@ -38,7 +37,6 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, IdentityKind, NodeName, ServiceName};
 
 pub use deployments::{MAX_CLUSTER_PORTS, check_inputs, check_revision, may_publish_ports};
-pub(crate) use env_files::displaced_variables;
 pub(crate) use host::check_shared_network;
 pub use open_routes::keep_open_routes;
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::manifest::Bundle;
-use crate::manifest::route_access::unmarked_heirs;
+use crate::manifest::route_heirs::unmarked_heirs;
 use crate::manifest::route_rules::RouteRules;
 use crate::manifest::spec::{DeploymentSpec, RouteSpec};
 

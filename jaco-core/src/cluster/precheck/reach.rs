@@ -14,6 +14,7 @@ use crate::access::entry::EntryRequirement;
 use crate::access::{Caller, Rights, Role};
 use crate::cluster::command::Command;
 use crate::cluster::deployment::{Deployment, Revision};
+use crate::cluster::file_users;
 use crate::cluster::files;
 use crate::cluster::operation::Operation;
 use crate::cluster::sources::SourceRecord;
@@ -44,7 +45,7 @@ fn changed_deployments(
 ) -> Vec<DeploymentName> {
     match (operation, operation.need()) {
         (Operation::Basic(Command::FileSet { kind, name, .. }), _) if rights.may_deploy_all() => {
-            files::users(state, *kind, name)
+            file_users::users(state, *kind, name)
         }
         (_, EntryRequirement::Role(_, Some(name))) if rights.has(Role::Deploy, Some(name)) => {
             vec![name.clone()]

@@ -62,9 +62,11 @@ pub(super) fn network_mode(view: View<'_>) -> Option<NetworkMode> {
         _ if text == "none" => Some(NetworkMode::None),
         _ if text == "host" => Some(NetworkMode::Host),
         _ if text == "bridge" || text == "default" => {
-            let message =
-                format!("network_mode {text} is ignored: JACO manages the networks of services");
-            view.findings.notice(view.at(), view.path, message);
+            view.invalid_unless_stored(format!(
+                "network_mode {text} keeps a container apart from the project's other services, and \
+                 JACO has no such network; remove the line to join them, or give the service a \
+                 network of its own under `networks`"
+            ));
             None
         }
         _ => view.invalid(format!(
@@ -159,9 +161,8 @@ fn placed<T>(name: String, view: View<'_>, value: T) -> Option<Positioned<T>> {
 
 /// Decodes the `service:alias` entries of `links`. A service's own name resolves without a link.
 pub(super) fn links(view: View<'_>) -> Option<BTreeMap<String, String>> {
-    // Earlier versions accepted any value.
     let Some(entries) = view.node.as_sequence() else {
-        view.notice("links is not a list, so it has no effect");
+        view.invalid_unless_stored("links must be a list");
         return None;
     };
 

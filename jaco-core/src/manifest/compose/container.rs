@@ -11,6 +11,7 @@ use crate::manifest::read::{
 };
 use crate::manifest::size::Size;
 use crate::manifest::spec::{ContainerSpec, Hook, Limits, VolumeSpec};
+use crate::notice::Notice;
 
 /// The label that allows a service to request privileges. Its value must be exactly `true`.
 pub(crate) const ALLOW_PRIVILEGED: &str = "jaco.io/allow-privileged";
@@ -170,9 +171,7 @@ pub(super) fn unlabelled_privilege(
 fn hostname(view: View<'_>) -> Option<String> {
     let name = string(view)?;
     if name.contains("{{") {
-        view.notice(
-            "Swarm's templates are not expanded; remove `hostname` to give each replica its own",
-        );
+        view.notice(&Notice::HostnameTemplate);
     }
     Some(name)
 }

@@ -11,6 +11,7 @@ use crate::manifest::position::Positioned;
 use crate::manifest::read::{Fields, View, boolean, key_values, non_empty, string};
 use crate::manifest::spec::{NetworkSpec, VolumeSpec};
 use crate::manifest::yaml::At;
+use crate::notice::Notice;
 
 /// Maximum number of entries in one section.
 const MAX_DECLARED: usize = 4 * MAX_SERVICES;
@@ -27,7 +28,7 @@ pub(crate) struct Declared<'a> {
     /// The volume key or bind path that owns each volume name, for detecting collisions.
     pub(super) volume_names: RefCell<BTreeMap<String, String>>,
     /// Initially empty folders that a service mounts read-only, each with a pending notice.
-    pub(super) read_only_empty_folders: RefCell<Vec<Positioned<String>>>,
+    pub(super) read_only_empty_folders: RefCell<Vec<Positioned<Notice>>>,
     /// The number of host ports published by the services decoded so far.
     pub(super) ports: Cell<usize>,
 }

@@ -14,6 +14,7 @@ use crate::manifest::spec::{
     UpdateConfig, UpdateOrder,
 };
 use crate::manifest::yaml::At;
+use crate::notice::Notice;
 
 /// The `deploy` section of a service, or its defaults.
 #[derive(Default)]
@@ -266,8 +267,10 @@ fn constraint(view: View<'_>) -> Option<Constraint> {
         return view.invalid(format!("constraint {text:?} must compare with == or !="));
     };
     if attribute == "node.role" {
-        let message = format!("constraint {text:?} is ignored: every node is a manager");
-        view.findings.notice(view.at(), view.path, message);
+        let message = Notice::IgnoredRole {
+            text: text.to_string(),
+        };
+        view.findings.notice(view.at(), view.path, &message);
         return None;
     }
     if attribute == "node.platform.os" {

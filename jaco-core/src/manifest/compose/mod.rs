@@ -34,6 +34,7 @@ use super::yaml::At;
 use crate::error::ErrorCode;
 use crate::id::ServiceName;
 use crate::manifest::extras::PreStartStep;
+use crate::notice::Notice;
 
 pub(crate) use container::ALLOW_PRIVILEGED;
 
@@ -42,7 +43,8 @@ pub(crate) use deploy::{DeploySection, default_rollback};
 pub(crate) use network_options::BINDING_OPTION;
 pub(crate) use parts::platform_architecture;
 pub(crate) use ports::{
-    in_host_mode, is_loopback_port, port_identity, public_port, reserved_for, tcp_port, web_port,
+    PortRange, in_host_mode, is_loopback_port, port_identity, public_port, public_range,
+    reserved_for, tcp_port, web_port,
 };
 
 /// A decoded compose document.
@@ -158,7 +160,7 @@ fn warn_about_empty_folders(
     let written: BTreeSet<&String> = written.collect();
     for folder in declared.read_only_empty_folders.borrow().iter() {
         if !written.contains(&folder.name) {
-            findings.notice(folder.at, &folder.path, &*folder.value);
+            findings.notice(folder.at, &folder.path, &folder.value);
         }
     }
 }
@@ -226,9 +228,9 @@ fn reject_unresolved_keys(fields: &mut Fields<'_>) {
 fn pull_policy(view: View<'_>) -> Option<PullPolicy> {
     let text = view.node.as_text().unwrap_or_default();
     if matches!(text, "daily" | "weekly" | "refresh") || text.starts_with("every_") {
-        view.notice(format!(
-            "pull_policy {text} is ignored: `jaco deploy --pull` updates images"
-        ));
+        view.notice(&Notice::IgnoredPullPolicy {
+            text: text.to_string(),
+        });
         return None;
     }
     choice(&[

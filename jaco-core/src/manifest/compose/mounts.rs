@@ -11,6 +11,7 @@ use crate::manifest::read::{Fields, View, boolean, choice, list, non_empty, stri
 use crate::manifest::size::Size;
 use crate::manifest::spec::{BindSource, FileEntry, FileKind, FileTree, Mount, MountSource};
 use crate::manifest::{nested_keys, paths};
+use crate::notice::Notice;
 
 /// Returns all mounts of a service, sorted by target.
 pub(super) fn mounts(
@@ -196,20 +197,18 @@ impl MountContext<'_> {
             Ok(Some(files)) => files,
             Ok(None) => {
                 if paths::is_in_home(path) {
-                    view.notice(format!(
-                        "bind {path:?} is a volume that starts empty; use an absolute path to \
-                         mount a directory of the node"
-                    ));
+                    view.notice(&Notice::EmptyHomeBind {
+                        path: path.to_string(),
+                    });
                 } else if paths::file_name(path) == ".env" {
-                    view.notice(format!(
-                        "bind {path:?} has no file, so it becomes an empty folder; use \
-                         `env_file`, which stored variables can replace"
-                    ));
+                    view.notice(&Notice::MissingEnvBind {
+                        path: path.to_string(),
+                    });
                 } else if *read_only {
-                    let message = format!(
-                        "bind {path:?} starts empty, and {:?} only reads it: check the path",
-                        self.service
-                    );
+                    let message = Notice::EmptyReadOnlyBind {
+                        path: path.to_string(),
+                        service: self.service.to_string(),
+                    };
                     self.declared
                         .read_only_empty_folders
                         .borrow_mut()
@@ -232,9 +231,10 @@ impl MountContext<'_> {
         if !*read_only && self.is_read_only && tree.is_file() {
             *read_only = true;
             let service = self.service;
-            view.notice(format!(
-                "{path:?} is mounted read-only, because {service:?} is `read_only`"
-            ));
+            view.notice(&Notice::ReadOnlyFile {
+                path: path.to_string(),
+                service: service.to_string(),
+            });
         }
         Some(MountSource::Files(tree))
     }
@@ -274,7 +274,7 @@ fn short_options(words: &str, view: View<'_>) -> Options {
                     }
                     _ => String::new(),
                 };
-                view.notice(format!("unknown volume option {word:?} is ignored{hint}"));
+                view.invalid_unless_stored(format!("unknown volume option {word:?}{hint}"));
             }
         }
     }

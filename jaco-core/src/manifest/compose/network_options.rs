@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use crate::manifest::nested_keys::NETWORK_OPTIONS;
 use crate::manifest::read::View;
+use crate::notice::Notice;
 
 /// The option that sets the address of each published port that names none.
 pub(crate) const BINDING_OPTION: &str = "com.docker.network.bridge.host_binding_ipv4";
@@ -40,7 +41,10 @@ pub(super) fn binds_loopback(options: View<'_>) -> Option<bool> {
     })?;
 
     if has_ignored {
-        options.notice(format!("{} is ignored: {NETWORK_OPTIONS}", options.path));
+        options.notice(&Notice::IgnoredKey {
+            path: options.path.to_string(),
+            note: NETWORK_OPTIONS.to_string(),
+        });
     }
     Some(is_loopback)
 }

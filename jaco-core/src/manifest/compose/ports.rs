@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
 use indexmap::IndexMap;
 use serde_json::{Value, json};
@@ -151,6 +152,17 @@ pub(crate) fn tcp_port(node: &YamlNode) -> Option<u16> {
 /// Returns true if an entry publishes only on a loopback address.
 pub(crate) fn is_loopback_port(node: &YamlNode) -> bool {
     readable_entry(node).is_some_and(|entry| entry.is_local())
+}
+
+/// Ports of the host, and their protocol.
+pub(crate) type PortRange = (RangeInclusive<u16>, Protocol);
+
+/// Returns the host ports of an entry, unless only the host itself can reach them.
+pub(crate) fn public_range(node: &YamlNode) -> Option<PortRange> {
+    let entry = readable_entry(node).filter(|entry| !entry.is_local())?;
+    let host = entry.host?;
+
+    Some((host.first..=host.last, entry.protocol))
 }
 
 /// Returns the host port if an entry publishes the TCP port `container` on all addresses.

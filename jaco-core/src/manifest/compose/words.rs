@@ -7,16 +7,25 @@ use crate::manifest::read::{View, list, string};
 use crate::manifest::size::Size;
 use crate::manifest::yaml::Value;
 
-/// The meaning of a backslash outside single quotes.
+/// The rules by which a string becomes words.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Backslashes {
-    /// It quotes the next character. In double quotes, it is literal before most characters.
+pub(crate) enum WordGrammar {
+    /// A backslash quotes the next character. In double quotes, it is literal before most.
     Shell,
-    /// It quotes the next character, except that `\n` is a newline and `\t` a tab.
+    /// A backslash quotes the next character, except that `\n` is a newline and `\t` a tab. An
+    /// operator of the shell ends the command.
     Compose,
 }
 
-impl Backslashes {
+/// The reason why a string cannot be split into words.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum SplitError {
+    /// A quote is open, or the text ends with a backslash.
+    Unclosed,
+    Operator(char),
+}
+
+impl WordGrammar {
     fn unescape(self, character: char) -> char {
         match (self, character) {
             (Self::Compose, 'n') => '\n',
@@ -30,7 +39,8 @@ impl Backslashes {
 pub(crate) fn command(view: View<'_>) -> Option<Vec<String>> {
     match &view.node.value {
         Value::Scalar(_) => {
-            let words = split(&string(view)?, Backslashes::Shell)
+            let words = split(&string(view)?, WordGrammar::Shell)
+                .ok()
                 .or_else(|| view.invalid(format!("{} has an unclosed quote", view.name())))?;
             view.findings
                 .charge_budget(Size::items(words.len()), view.at())?;
@@ -40,8 +50,8 @@ pub(crate) fn command(view: View<'_>) -> Option<Vec<String>> {
     }
 }
 
-/// Splits at whitespace outside quotes. Returns `None` for an unclosed quote or trailing backslash.
-pub(crate) fn split(text: &str, backslashes: Backslashes) -> Option<Vec<String>> {
+/// Splits at whitespace outside quotes.
+pub(crate) fn split(text: &str, grammar: WordGrammar) -> Result<Vec<String>, SplitError> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut characters = text.chars();
@@ -51,7 +61,7 @@ pub(crate) fn split(text: &str, backslashes: Backslashes) -> Option<Vec<String>>
             '\'' => {
                 let word = word.get_or_insert_default();
                 loop {
-                    match characters.next()? {
+                    match characters.next().ok_or(SplitError::Unclosed)? {
                         '\'' => break,
                         inner => word.push(inner),
                     }
@@ -60,14 +70,14 @@ pub(crate) fn split(text: &str, backslashes: Backslashes) -> Option<Vec<String>>
             '"' => {
                 let word = word.get_or_insert_default();
                 loop {
-                    match characters.next()? {
+                    match characters.next().ok_or(SplitError::Unclosed)? {
                         '"' => break,
                         '\\' => {
-                            let next = characters.next()?;
-                            if backslashes == Backslashes::Shell && !"\"\\$`".contains(next) {
+                            let next = characters.next().ok_or(SplitError::Unclosed)?;
+                            if grammar == WordGrammar::Shell && !"\"\\$`".contains(next) {
                                 word.push('\\');
                             }
-                            word.push(backslashes.unescape(next));
+                            word.push(grammar.unescape(next));
                         }
                         inner => word.push(inner),
                     }
@@ -75,20 +85,23 @@ pub(crate) fn split(text: &str, backslashes: Backslashes) -> Option<Vec<String>>
             }
             '\\' => word
                 .get_or_insert_default()
-                .push(backslashes.unescape(characters.next()?)),
+                .push(grammar.unescape(characters.next().ok_or(SplitError::Unclosed)?)),
+            ';' | '&' | '|' | '<' | '>' if grammar == WordGrammar::Compose => {
+                return Err(SplitError::Operator(character));
+            }
             other => word.get_or_insert_default().push(other),
         }
     }
     words.extend(word);
-    Some(words)
+    Ok(words)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Backslashes;
+    use super::WordGrammar;
 
     fn split(text: &str) -> Option<Vec<String>> {
-        super::split(text, Backslashes::Shell)
+        super::split(text, WordGrammar::Shell).ok()
     }
 
     #[test]

@@ -23,20 +23,38 @@ pub struct DotenvError {
     pub reason: String,
 }
 
+/// The variables that an env file can refer to, in addition to its own earlier lines.
+#[derive(Clone, Copy)]
+pub(crate) struct OuterVariables<'f, 'v> {
+    /// Those that take precedence over the file's lines, as the project's do in an `env_file`.
+    pub(crate) overriding: &'f dyn Fn(&str) -> Option<&'v str>,
+    pub(crate) fallback: &'f dyn Fn(&str) -> Option<&'v str>,
+}
+
+impl<'f, 'v> OuterVariables<'f, 'v> {
+    /// Creates variables of which none takes precedence over the file's lines.
+    pub(crate) fn fallback(fallback: &'f dyn Fn(&str) -> Option<&'v str>) -> Self {
+        Self {
+            overriding: &|_| None,
+            fallback,
+        }
+    }
+}
+
 /// Parses an env file. References resolve to earlier lines, then to `outer`. A name without `=`
 /// inherits its value from `outer`, or stays unset.
 pub fn parse(text: &str, outer: &Variables) -> Result<Variables, DotenvError> {
     parse_with(
         text,
-        &|name| outer.get(name).map(String::as_str),
+        OuterVariables::fallback(&|name| outer.get(name).map(String::as_str)),
         &Cell::new(0),
     )
 }
 
 /// Parses like [`parse`], and adds the number of bytes copied by references to `copied`.
-pub(crate) fn parse_with<'v>(
+pub(crate) fn parse_with(
     text: &str,
-    outer: &dyn Fn(&str) -> Option<&'v str>,
+    outer: OuterVariables<'_, '_>,
     copied: &Cell<usize>,
 ) -> Result<Variables, DotenvError> {
     parse_entries(text, outer, copied, DotenvDialect::Compose)
@@ -46,7 +64,12 @@ pub(crate) fn parse_with<'v>(
 /// values without escapes, and `pa$word` would otherwise become `pa`. YAML would lose its
 /// nesting and its multi-line values.
 pub(crate) fn parse_self_contained(text: &str) -> Result<Variables, DotenvError> {
-    parse_entries(text, &|_| None, &Cell::new(0), DotenvDialect::SelfContained)
+    parse_entries(
+        text,
+        OuterVariables::fallback(&|_| None),
+        &Cell::new(0),
+        DotenvDialect::SelfContained,
+    )
 }
 
 /// The variants of the grammar.
@@ -57,9 +80,9 @@ enum DotenvDialect {
     SelfContained,
 }
 
-fn parse_entries<'v>(
+fn parse_entries(
     text: &str,
-    outer: &dyn Fn(&str) -> Option<&'v str>,
+    outer: OuterVariables<'_, '_>,
     copied: &Cell<usize>,
     dialect: DotenvDialect,
 ) -> Result<Variables, DotenvError> {
@@ -79,10 +102,9 @@ fn parse_entries<'v>(
         }
 
         let lookup = |name: &str| {
-            let value = variables
-                .get(name)
-                .map(String::as_str)
-                .or_else(|| outer(name));
+            let value = (outer.overriding)(name)
+                .or_else(|| variables.get(name).map(String::as_str))
+                .or_else(|| (outer.fallback)(name));
             value.inspect(|value| copied.set(copied.get() + value.len()))
         };
         let value = match reader.value()? {

@@ -17,6 +17,7 @@ use super::findings::Findings;
 use super::nested_keys::Section;
 use super::yaml::{At, Mapping, Value, YamlEntry, YamlNode, no_break_space};
 use crate::error::ErrorCode;
+use crate::notice::Notice;
 
 /// The key path of a node, such as `services.web.ports[0]`. Each segment links to its parent on the
 /// stack, so a path is not allocated until it is printed.
@@ -137,9 +138,17 @@ impl<'a> View<'a> {
         (count <= limit).then_some(self)
     }
 
+    /// Records a violation, unless the document is that of a release which may have been stored
+    /// before the rule existed.
+    pub(crate) fn invalid_unless_stored(&self, message: impl Into<String>) {
+        if !self.findings.is_for_bundle.get() {
+            self.findings.invalid(self.at(), self.path, message);
+        }
+    }
+
     /// Records a notice at this node.
-    pub(crate) fn notice(&self, message: impl Into<String>) {
-        self.findings.notice(self.at(), self.path, message);
+    pub(crate) fn notice(&self, notice: &Notice) {
+        self.findings.notice(self.at(), self.path, notice);
     }
 
     /// Visits each entry of this mapping.
@@ -270,9 +279,12 @@ impl<'a> Fields<'a> {
         if let Some(index) = self.index(key).filter(|index| !self.taken[*index]) {
             self.taken[index] = true;
             let path = Path::Key(self.view.path, key);
-            let message = format!("{path} is ignored: {note}");
+            let message = Notice::IgnoredKey {
+                path: path.to_string(),
+                note: note.to_string(),
+            };
             let at = self.mapping.entries[index].key_at;
-            self.view.findings.notice(at, path, message);
+            self.view.findings.notice(at, path, &message);
         }
     }
 

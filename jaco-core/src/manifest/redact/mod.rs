@@ -6,7 +6,7 @@
 //! - The [`SecretValues`] of a deployment are hidden wherever else they occur, except in the name
 //!   of an image. Values too generic to search for (short ones, numbers, common words) are not.
 
-mod values;
+pub(super) mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,7 +70,7 @@ pub(crate) fn redacted_together<const N: usize>(
     let index = secrets.index();
     for document in &mut documents {
         visit(document, &mut Vec::new(), &mut |path, value| {
-            hide_secret(path, value, &index)
+            hide_secret(path, value, &index);
         });
         escape(document);
     }

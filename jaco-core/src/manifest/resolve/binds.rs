@@ -9,6 +9,7 @@ use crate::manifest::findings::Findings;
 use crate::manifest::jaco::{self, BindChoice};
 use crate::manifest::paths;
 use crate::manifest::yaml::YamlNode;
+use crate::notice::Notice;
 
 /// The bind kinds set in `jaco.yaml`, by path.
 #[derive(Default)]
@@ -49,8 +50,10 @@ impl BindOverrides {
             .iter()
             .filter(|(path, _)| !used.contains(*path));
         for (path, choice) in unused {
-            let message = format!("no active service has the bind {path:?}");
-            findings.notice(choice.at, "services", message);
+            let message = Notice::UnusedBind {
+                path: path.to_string(),
+            };
+            findings.notice(choice.at, "services", &message);
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::manifest::read::{
 use crate::manifest::size::Size;
 use crate::manifest::yaml::{YamlEntry, YamlNode};
 use crate::manifest::{nested_keys, paths};
+use crate::notice::Notice;
 
 /// Maximum size of a build secret, which the builder gets in a variable.
 const MAX_SECRET: usize = 64 << 10;
@@ -192,13 +193,18 @@ impl BuildReader<'_> {
             };
 
             each_pair(view, |name, value, item| {
+                if value.is_some() || self.files.variable(name).is_some() {
+                    return;
+                }
+                self.variables.record_bare_name(name, item.at());
+
                 let hint = self.variables.hint(name);
-                if value.is_none()
-                    && self.variables.get_or_assume(name).is_none()
-                    && !hint.is_empty()
-                {
-                    let message = format!("build argument {name:?} has no value{hint}");
-                    findings.notice(item.at(), "build.args", message);
+                if self.variables.get_or_assume(name).is_none() && !hint.is_empty() {
+                    let message = Notice::UnsetBuildArgument {
+                        name: name.to_string(),
+                        hint: hint.to_string(),
+                    };
+                    findings.notice(item.at(), "build.args", &message);
                 }
             });
         }

@@ -1,8 +1,9 @@
 //! Reads `env_file` into `environment`, and `label_file` into `labels`. Values in the compose file
 //! take precedence, followed by later files.
 //!
-//! If `jaco.yaml` lists `cluster`, the stored variables stand in for an env file that is absent, as
-//! `.env` is in a fresh checkout.
+//! If `jaco.yaml` lists `cluster`, the stored variables stand in for the project's `.env` if that
+//! is absent, as in a fresh checkout. They replace no other file, which may be meant for a service
+//! that must not get them all.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +13,11 @@ use super::env_text::{EnvText, STORE_ADVICE};
 use super::loader::Loader;
 use super::overlay::BaseDeployment;
 use super::preview_secrets;
-use super::variables::FileVariables;
+use super::variables::{DOT_ENV, FileVariables};
 use crate::hash::sha256_hex;
+use crate::manifest::dotenv::OuterVariables;
 use crate::manifest::dotenv::Variables;
+use crate::manifest::interpolate::env_file_entry;
 use crate::manifest::project_files::FileError;
 use crate::manifest::read::{Path, View, boolean, choice, non_empty};
 use crate::manifest::size::Size;
@@ -103,18 +106,25 @@ fn read_all(
             return;
         }
 
-        let outer = |name: &str| {
-            variables
-                .get_or_assume(name)
-                .or_else(|| own.get(name)?.as_text())
-                .or_else(|| values.get(name)?.as_text())
+        let outer = OuterVariables {
+            overriding: &|name| {
+                variables
+                    .get_or_assume(name)
+                    .or_else(|| own.get(name)?.as_text())
+            },
+            fallback: &|name| values.get(name)?.as_text(),
         };
         let read = file
-            .load(loader.files, loader.findings, &outer)
+            .load(loader.files, loader.findings, outer)
             .unwrap_or_default();
-        report_other_environment(&file, &read, loader, variables, base);
+        reject_other_environment(&file, &read, loader, base);
+        if service.is_some() && base.is_none() {
+            reject_unlisted_dot_env(&file, &read, loader, variables);
+        }
 
-        if service.is_some() && variables.of_cluster.is_some() && file.path == loader.locate(".env")
+        if service.is_some()
+            && variables.of_cluster.is_some()
+            && file.path == loader.locate(DOT_ENV)
         {
             let hashes = read
                 .iter()
@@ -127,6 +137,10 @@ fn read_all(
             stand_in.overridden.extend(read.keys().cloned());
         }
         for (name, value) in read {
+            if let Some(service) = service.filter(|_| !own.contains_key(name.as_str())) {
+                let entries = &mut variables.uses.borrow_mut().of_env_files;
+                entries.insert(env_file_entry(service, &name), true);
+            }
             values.insert(name, YamlNode::text(value, file.at));
         }
     };
@@ -136,7 +150,7 @@ fn read_all(
         read(view);
     }
 
-    if let Some(service) = service.filter(|_| variables.of_cluster.is_some()) {
+    if let Some(service) = service {
         let mut uses = variables.uses.borrow_mut();
         uses.absent_files.entry(service.to_owned()).or_default();
         uses.stand_ins
@@ -162,7 +176,7 @@ fn is_absent(
     variables: &FileVariables,
     base: Option<&BaseDeployment>,
 ) -> bool {
-    let is_foreign = is_usual(file)
+    let is_foreign = is_dot_env(file, loader, variables)
         && variables.of_cluster.is_some()
         && base.is_some_and(|base| base.owns_env_file(&file.path));
 
@@ -170,12 +184,12 @@ fn is_absent(
         && (is_foreign || matches!(loader.files.read(&file.path), Err(FileError::NotFound)))
 }
 
-fn is_usual(file: &EnvText) -> bool {
-    paths::file_name(&file.path) == ".env"
+/// Returns true for the `.env` next to the first compose file or to `jaco.yaml`.
+fn is_dot_env(file: &EnvText, loader: &Loader<'_>, variables: &FileVariables) -> bool {
+    file.path == loader.locate(DOT_ENV) || file.path == variables.dot_env
 }
 
-/// Returns the variables that replace an absent file, or reports a required one. An optional
-/// file such as `.env.local` is meant to be absent.
+/// Returns the variables that replace an absent file, or reports a required one.
 fn stored_in_place_of<'a>(
     file: &EnvText,
     loader: &Loader<'_>,
@@ -183,24 +197,18 @@ fn stored_in_place_of<'a>(
 ) -> Option<&'a Variables> {
     let findings = loader.findings;
     let path = &file.path;
-    let stored = variables
-        .of_cluster
-        .as_deref()
-        .filter(|_| file.is_required || is_usual(file));
+    let missing = format!("load environment file {path}: {}", FileError::NotFound);
 
-    let mistake = match stored {
-        None => format!(
-            "load environment file {path}: {}{STORE_ADVICE}",
-            FileError::NotFound
+    let mistake = match variables.of_cluster.as_deref() {
+        _ if !is_dot_env(file, loader, variables) => format!(
+            "{missing}; stored variables replace only the project's .env, so create the file, or \
+             list the names under `environment` of the service"
         ),
+        None => format!("{missing}{STORE_ADVICE}"),
         Some(stored) if file.is_required && stored.is_empty() && variables.are_known() => format!(
             "no variables are stored that could replace {path}; store them with `jaco env set`"
         ),
         Some(stored) => {
-            if !is_usual(file) {
-                let message = format!("{path} does not exist, so all stored variables replace it");
-                findings.notice(file.at, &file.key, message);
-            }
             let bytes = stored
                 .iter()
                 .map(|(name, value)| name.len() + value.len())
@@ -216,39 +224,49 @@ fn stored_in_place_of<'a>(
     None
 }
 
-/// Reports an env file that probably has the values of another environment.
-fn report_other_environment(
+/// Rejects an env file that has the values of another environment.
+fn reject_other_environment(
+    file: &EnvText,
+    values: &Variables,
+    loader: &Loader<'_>,
+    base: Option<&BaseDeployment>,
+) {
+    let findings = loader.findings;
+    let Some(base) = base.filter(|_| !values.is_empty() && file.key.ends_with(".env_file")) else {
+        return;
+    };
+
+    if findings.accepts_previews.get() {
+        preview_secrets::check_env_file(file, base, findings);
+    } else if base.owns_env_file(&file.path) {
+        let message = format!(
+            "{} has the variables of {}; replace it in {} with `env_file: !override [...]`, or \
+             list it there if this environment may read it",
+            file.path, base.name, base.own_file
+        );
+        findings.invalid(file.at, &file.key, message);
+    }
+}
+
+/// Rejects a `.env` that contradicts an `environment` without it, as in a copy of `jaco.yaml` for
+/// staging. A contradiction of stored variables is a loss, which `losses` finds.
+fn reject_unlisted_dot_env(
     file: &EnvText,
     values: &Variables,
     loader: &Loader<'_>,
     variables: &FileVariables,
-    base: Option<&BaseDeployment>,
 ) {
-    let path = &file.path;
-    let differs = |name: &&String| variables.get(name).is_some_and(|own| own != values[*name]);
-    let is_for_preview = loader.findings.accepts_previews.get() && file.key.ends_with(".env_file");
+    let is_checked = file.path == loader.locate(DOT_ENV) && variables.of_cluster.is_none();
+    let mut entries = values.iter().filter(|_| is_checked);
 
-    let reason = match base {
-        Some(base) if is_for_preview && !values.is_empty() => {
-            return preview_secrets::check_env_file(file, base, loader.findings);
-        }
-        Some(base) if base.owns_env_file(path) && !values.is_empty() => {
-            format!("{path} has the variables of {}", base.name)
-        }
-        _ if *path == loader.locate(".env") => match values.keys().find(differs) {
-            Some(name) => format!("{name} in {path} differs from its value in `environment`"),
-            None => return,
-        },
-        _ => return,
-    };
-
-    let advice = if base.is_none() && variables.of_cluster.is_some() {
-        "the service gets the file's value; move the file away to use the stored variables"
-    } else {
-        "give each environment its own env_file"
-    };
-    let message = format!("{reason}; {advice}");
-    loader.findings.notice(file.at, &file.key, message);
+    if let Some((name, _)) = entries.find(|(name, value)| variables.contradict(name, value)) {
+        let message = format!(
+            "{name} in {} differs from its value in `environment`, and the service would get the \
+             former; give it another env_file, or list .env in `environment` too",
+            file.path
+        );
+        loader.findings.invalid(file.at, &file.key, message);
+    }
 }
 
 /// Decodes a path, or `{path, required, format}`.

@@ -2,9 +2,11 @@
 
 use std::cell::Cell;
 
+use crate::manifest::dotenv::OuterVariables;
 use crate::manifest::findings::Findings;
 use crate::manifest::project_files::{FileError, ProjectFiles};
 use crate::manifest::size::Size;
+use crate::manifest::variable_sources::{VariablesError, is_encrypted};
 use crate::manifest::yaml::At;
 use crate::manifest::{decode_text, dotenv};
 
@@ -40,13 +42,12 @@ impl EnvText {
         findings.charge_budget(Size::bytes(OPEN_COST), self.at)
     }
 
-    /// Returns the variables, or `None` after a violation. References that the file does not
-    /// define are looked up in `outer`.
-    pub(super) fn load<'v>(
+    /// Returns the variables, or `None` after a violation.
+    pub(super) fn load(
         &self,
         files: &dyn ProjectFiles,
         findings: &Findings,
-        outer: &dyn Fn(&str) -> Option<&'v str>,
+        outer: OuterVariables<'_, '_>,
     ) -> Option<dotenv::Variables> {
         let report = |reason: &dyn std::fmt::Display| {
             let message = format!("load environment file {}: {reason}", self.path);
@@ -73,6 +74,10 @@ impl EnvText {
             dotenv::parse_with(&text, outer, &copied)
         };
         let variables = parsed.inspect_err(|error| report(error)).ok();
+        if variables.as_ref().is_some_and(is_encrypted) {
+            report(&VariablesError::Encrypted);
+            return None;
+        }
         let count = variables.as_ref().map_or(0, dotenv::Variables::len);
         findings.charge_budget(Size::items(count) + Size::bytes(copied.get()), self.at)?;
         variables

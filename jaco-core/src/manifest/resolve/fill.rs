@@ -10,6 +10,7 @@ use crate::manifest::interpolate::{Fault, TemplateError, interpolate, interpolat
 use crate::manifest::read::Path;
 use crate::manifest::size::Size;
 use crate::manifest::yaml::{At, Scalar, Value, YamlEntry, YamlNode};
+use crate::notice::Notice;
 
 /// Interpolates every scalar value. Keys are left unchanged.
 pub(super) fn fill(
@@ -53,6 +54,7 @@ impl Filler<'_> {
                     let name = item.as_text().filter(|_| is_environment(path));
                     let bare = name
                         .filter(|name| !name.contains(['=', '$']))
+                        .inspect(|name| self.variables.record_bare_name(name, item.at))
                         .map(|name| format!("{name}=${{{name}}}"));
 
                     match name.and_then(|name| Some((name, self.value(name, item.at)?))) {
@@ -74,6 +76,7 @@ impl Filler<'_> {
                         None => self.node(value, &Path::Key(path, key)),
                     }
                     if let Some(name) = name {
+                        self.variables.record_bare_name(name, value.at);
                         self.variables
                             .record_use(&format!("${{{name}}}"), true, value, path);
                     }
@@ -84,7 +87,7 @@ impl Filler<'_> {
 
     /// Looks up a variable and charges its size to the budget.
     fn value(&self, name: &str, at: At) -> Option<&str> {
-        let value = self.variables.get_and_record(name)?;
+        let value = self.variables.get_and_record(name, Some(at))?;
         self.findings.charge_budget(Size::bytes(value.len()), at)?;
         Some(value)
     }
@@ -123,9 +126,11 @@ impl Filler<'_> {
                 {
                     shell_paths::record_unset(self.variables, name, at);
                     let hint = self.variables.hint(name);
-                    let message =
-                        format!("variable {name:?} is not set; using an empty value{hint}");
-                    self.findings.notice(at, path, message);
+                    let message = Notice::UnsetVariable {
+                        name: name.to_string(),
+                        hint: hint.to_string(),
+                    };
+                    self.findings.notice(at, path, &message);
                 }
                 Some(filled.text)
             }

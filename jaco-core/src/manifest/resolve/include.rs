@@ -7,11 +7,13 @@ use indexmap::IndexMap;
 use super::env_text::EnvText;
 use super::extends;
 use super::loader::Loader;
+use super::overlay::BaseDeployment;
 use super::rebase::{BaseDirectory, rebase};
 use super::variables::FileVariables;
 use crate::manifest::bounds::{MAX_INCLUDES, MAX_MERGED_FILES};
 use crate::manifest::classify::{self, KeyUse};
 use crate::manifest::dotenv;
+use crate::manifest::dotenv::OuterVariables;
 use crate::manifest::merge;
 use crate::manifest::paths;
 use crate::manifest::read::{Path, View, list, non_empty, strings};
@@ -28,10 +30,12 @@ pub(super) fn resolve(
     name: &str,
     loader: &Loader<'_>,
     variables: &FileVariables,
+    owner: Option<&BaseDeployment>,
     keys: &mut Vec<KeyUse>,
 ) -> YamlNode {
     let mut includer = Includer {
         loader,
+        owner,
         keys,
         open: vec![paths::join("", name)],
         classified: BTreeSet::new(),
@@ -45,6 +49,8 @@ type Sections = IndexMap<String, IndexMap<String, YamlEntry>>;
 
 struct Includer<'a> {
     loader: &'a Loader<'a>,
+    /// The deployment from which an environment has inherited the including file.
+    owner: Option<&'a BaseDeployment>,
     keys: &'a mut Vec<KeyUse>,
     /// The stack of files being included, as paths for `ProjectFiles`.
     open: Vec<String>,
@@ -179,12 +185,33 @@ impl Includer<'_> {
                     .get(name)
                     .or_else(|| own.get(name).map(String::as_str))
             };
-            match file.load(self.loader.files, self.loader.findings, &known) {
-                Some(values) => own.extend(values),
+            match file.load(
+                self.loader.files,
+                self.loader.findings,
+                OuterVariables::fallback(&known),
+            ) {
+                Some(values) => {
+                    self.reject_inherited(&file, &values, outer);
+                    own.extend(values);
+                }
                 None => return FileVariables::unknown(),
             }
         }
         outer.or(own)
+    }
+
+    /// Rejects an env file from which an environment would get a value of production.
+    fn reject_inherited(&self, file: &EnvText, values: &dotenv::Variables, outer: &FileVariables) {
+        let inherited = values.keys().find(|name| outer.get(name).is_none());
+
+        if let Some((owner, name)) = self.owner.zip(inherited).filter(|_| outer.are_known()) {
+            let message = format!(
+                "{} has the variables of {}; set {name:.100} in the `environment` of this one, or \
+                 list that file there if both may read it",
+                file.path, owner.name
+            );
+            self.loader.findings.invalid(file.at, &file.key, message);
+        }
     }
 
     /// Adds an included file. If files conflict, the earlier one wins, as in docker compose.

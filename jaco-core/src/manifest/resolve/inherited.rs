@@ -1,78 +1,172 @@
-//! Finds the secrets and data that an environment inherits from production's compose files.
+//! Rejects the secrets and data that an environment inherits from production's compose files.
 //!
-//! The documents are not interpolated yet. A value with a variable can differ between environments,
-//! and an entry of the environment's own file is intended, so neither is reported.
+//! The documents are not interpolated. A value with a variable that this environment sets
+//! differently is its own, and an entry of its own file is intended, so both are accepted.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::loader::Loader;
 use super::overlay::BaseDeployment;
 use super::preview_secrets::is_in_own_file;
+use super::rebase::{BaseDirectory, rebase};
+use super::variables::FileVariables;
 use crate::manifest::findings::Findings;
+use crate::manifest::interpolate::interpolate;
 use crate::manifest::merge::volume_target;
 use crate::manifest::paths;
-use crate::manifest::yaml::{self, MergeTag, YamlEntry, YamlNode};
+use crate::manifest::yaml::{MergeTag, Value, YamlEntry, YamlNode};
 
 /// Paths of the host that hold no application's data.
 const SYSTEM_PATHS: [&str; 6] = ["/dev", "/etc", "/proc", "/run", "/sys", "/var/run"];
 
-/// Reports inherited secrets, volumes and host paths, and adds the env files to `base`.
-pub(super) fn check(
-    base: &mut BaseDeployment,
-    documents: &[Option<YamlNode>],
-    loader: &Loader<'_>,
-) {
-    let findings = loader.findings;
-    let is_preview = findings.accepts_previews.get();
+/// The compose files of an environment, with those that they include or extend.
+pub(super) struct EnvironmentFiles<'a> {
+    /// The variables of this environment.
+    variables: &'a FileVariables,
+    /// The variables in production's env files.
+    of_base: FileVariables,
+    /// The documents that production reads too.
+    common: Vec<YamlNode>,
+    own: Vec<YamlNode>,
+    /// The paths of the loaded files that are among the documents.
+    known: BTreeSet<String>,
+}
 
-    let mut common = Vec::new();
-    let mut own = Vec::new();
-    for (index, document) in documents.iter().flatten().enumerate() {
+impl<'a> EnvironmentFiles<'a> {
+    pub(super) fn new(variables: &'a FileVariables, of_base: FileVariables) -> Self {
+        Self {
+            variables,
+            of_base,
+            common: Vec::new(),
+            own: Vec::new(),
+            known: BTreeSet::new(),
+        }
+    }
+
+    /// Returns true if production reads the file of this document, which is the next to be added.
+    pub(super) fn is_common(&self, document: &YamlNode, findings: &Findings) -> bool {
+        if findings.accepts_previews.get() {
+            return !is_in_own_file(document.at, findings);
+        }
+
         let file = findings.file_name(document.at.file);
-        let is_common = if is_preview {
-            !is_in_own_file(document.at, findings)
+        let name = paths::file_name(&file);
+        let mut listed = self.of_base.compose_files().map(paths::file_name);
+        self.common.is_empty() || name.contains(".override.") || listed.any(|other| other == name)
+    }
+
+    /// Adds a document, after the files that it refers to have been loaded.
+    pub(super) fn add(&mut self, document: YamlNode, loader: &Loader<'_>) {
+        let is_common = self.is_common(&document, loader.findings);
+        let documents = if is_common {
+            &mut self.common
         } else {
-            index == 0 || paths::file_name(&file).contains(".override.")
+            &mut self.own
         };
 
-        if is_common {
-            common.push(document);
-        } else {
-            own.push(document);
+        for (path, loaded) in loader.documents() {
+            if self.known.insert(path.clone()) {
+                let mut nested = loaded.document.clone();
+                let directory = BaseDirectory::new(paths::parent(&path), loader.findings);
+                rebase(&mut nested, directory);
+                documents.push(nested);
+            }
         }
+        documents.push(document);
     }
 
-    base.env_files.extend(env_files(&common, loader));
-    base.shared_env_files.extend(env_files(&own, loader));
+    /// Returns true if a value has a variable that this environment sets differently. A default is
+    /// production's too.
+    fn has_own_variable(&self, node: &YamlNode) -> bool {
+        let is_own = Cell::new(false);
+        let lookup = |name: &str| {
+            let value = self.variables.get(name);
+            let differs = value.is_some() && value != self.of_base.get(name);
+            is_own.set(is_own.get() || differs || !self.variables.are_known());
+            None
+        };
 
-    let report = |entry: &YamlEntry, section: &str, relation: &str| {
+        match &node.value {
+            Value::Scalar(scalar) => drop(interpolate(&scalar.text, lookup)),
+            Value::Mapping(mapping) => {
+                let mut values = mapping.entries.iter().map(|entry| &entry.value);
+                return values.any(|value| self.has_own_variable(value));
+            }
+            Value::Sequence(items) => return items.iter().any(|item| self.has_own_variable(item)),
+            Value::Unknown => {}
+        }
+        is_own.get()
+    }
+
+    fn writable_host_path(&self, mount: &YamlNode) -> Option<String> {
+        let written = mount.get("source").unwrap_or(mount);
+        if self.has_own_variable(written) {
+            return None;
+        }
+
+        let lookup = |name: &str| self.variables.get(name);
+        let text = interpolate(written.as_text()?, lookup).ok()?.text;
+        let (source, is_read_only) = match mount.as_text() {
+            Some(_) => {
+                let (source, rest) = text.split_once(':')?;
+                (source, rest.split([':', ',']).any(|option| option == "ro"))
+            }
+            None => (
+                text.as_str(),
+                mount.get("read_only").and_then(YamlNode::as_text) == Some("true"),
+            ),
+        };
+        let is_system = SYSTEM_PATHS
+            .into_iter()
+            .filter_map(|system| source.strip_prefix(system))
+            .any(|rest| rest.is_empty() || rest.starts_with('/'));
+
+        (source.starts_with('/') && !is_read_only && !is_system).then(|| source.to_owned())
+    }
+}
+
+/// Rejects inherited secrets, volumes and host paths, and adds the env files to `base`.
+pub(super) fn check(base: &mut BaseDeployment, files: &EnvironmentFiles<'_>, loader: &Loader<'_>) {
+    let findings = loader.findings;
+    let is_preview = findings.accepts_previews.get();
+    let common = Vec::from_iter(&files.common);
+    let own = Vec::from_iter(&files.own);
+
+    base.env_files
+        .extend(env_files(&common, &files.of_base, loader));
+    base.shared_env_files
+        .extend(env_files(&own, files.variables, loader));
+
+    // `preview_secrets` and the daemon have stricter rules for a preview.
+    if is_preview {
+        return;
+    }
+
+    let has_variable = &|node: &YamlNode| files.has_own_variable(node);
+    let reject = |entry: &YamlEntry, section: &str, relation: &str| {
         let path = format!("{section}.{}", entry.key);
         let message = format!(
-            "{path} {relation} of {}; declare it in the compose file of this environment",
-            base.name
+            "{path} {relation} of {}; replace it in {}, or repeat it there if both may share it",
+            base.name, base.own_file
         );
-        findings.notice(entry.key_at, path, message);
+        findings.invalid(entry.key_at, path, message);
     };
 
-    // In a preview these are errors, which `preview_secrets` reports.
     for secret in not_replaced(&common, &own, "secrets", |_| true) {
-        let is_fixed = secret.value.get("environment").is_none() && !has_variable(&secret.value);
-        if is_fixed && !is_preview {
-            report(secret, "secrets", "is also the secret");
+        if secret.value.get("environment").is_none() && !has_variable(&secret.value) {
+            reject(secret, "secrets", "is also the secret");
         }
     }
-
-    if !is_preview {
-        reject_partial_secrets(&common, &own, base, findings);
-    }
+    reject_partial_secrets(&common, &own, base, has_variable, findings);
 
     let has_storage = |volume: &YamlNode| {
         let keys = ["name", "external", "driver_opts"];
         volume.merge != MergeTag::None || keys.iter().any(|key| volume.get(key).is_some_and(is_set))
     };
     for volume in not_replaced(&common, &own, "volumes", has_storage) {
-        if has_fixed_storage(&volume.value) && !is_preview {
-            report(volume, "volumes", "is also the volume");
+        if has_fixed_storage(&volume.value, has_variable) {
+            reject(volume, "volumes", "is also the volume");
         }
     }
 
@@ -101,8 +195,8 @@ pub(super) fn check(
                 .is_none_or(|(replaced, target)| !replaced.contains(&target))
         });
 
-        for path in inherited.filter_map(writable_host_path) {
-            report(service, "services", &format!("mounts {path}, also a path"));
+        for path in inherited.filter_map(|mount| files.writable_host_path(mount)) {
+            reject(service, "services", &format!("mounts {path}, also a path"));
         }
     }
 }
@@ -118,6 +212,7 @@ fn reject_partial_secrets(
     common: &[&YamlNode],
     own: &[&YamlNode],
     base: &BaseDeployment,
+    has_variable: &dyn Fn(&YamlNode) -> bool,
     findings: &Findings,
 ) {
     for secret in own.iter().flat_map(|document| document.section("secrets")) {
@@ -169,19 +264,24 @@ fn not_replaced<'a>(
         .collect()
 }
 
-fn env_files(documents: &[&YamlNode], loader: &Loader<'_>) -> Vec<String> {
+fn env_files(
+    documents: &[&YamlNode],
+    variables: &FileVariables,
+    loader: &Loader<'_>,
+) -> Vec<String> {
     documents
         .iter()
         .flat_map(|document| document.section("services"))
         .filter_map(|service| service.value.get("env_file"))
         .flat_map(|files| files.as_sequence().unwrap_or(std::slice::from_ref(files)))
         .filter_map(|file| file.get("path").unwrap_or(file).as_text())
-        .map(|path| loader.locate(path))
+        .filter_map(|path| interpolate(path, |name| variables.get(name)).ok())
+        .map(|path| loader.locate(&path.text))
         .collect()
 }
 
 /// Returns true if a volume has the same name or device in every deployment.
-fn has_fixed_storage(volume: &YamlNode) -> bool {
+fn has_fixed_storage(volume: &YamlNode, has_variable: &dyn Fn(&YamlNode) -> bool) -> bool {
     let external = volume
         .get("external")
         .filter(|flag| flag.as_text() != Some("false"));
@@ -194,28 +294,4 @@ fn has_fixed_storage(volume: &YamlNode) -> bool {
         .into_iter()
         .flatten()
         .any(|node| !node.is_null() && !has_variable(node))
-}
-
-fn writable_host_path(mount: &YamlNode) -> Option<&str> {
-    let (source, is_read_only) = match mount.as_text() {
-        Some(text) => {
-            let (source, rest) = text.split_once(':')?;
-            (source, rest.split([':', ',']).any(|option| option == "ro"))
-        }
-        None => (
-            mount.get("source")?.as_text()?,
-            mount.get("read_only").and_then(YamlNode::as_text) == Some("true"),
-        ),
-    };
-    let is_system = SYSTEM_PATHS
-        .into_iter()
-        .filter_map(|system| source.strip_prefix(system))
-        .any(|rest| rest.is_empty() || rest.starts_with('/'));
-    let is_fixed = source.starts_with('/') && !source.contains('$');
-
-    (is_fixed && !is_read_only && !is_system).then_some(source)
-}
-
-fn has_variable(node: &YamlNode) -> bool {
-    yaml::to_value(node).to_string().contains('$')
 }

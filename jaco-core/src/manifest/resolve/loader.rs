@@ -67,6 +67,16 @@ impl<'a> Loader<'a> {
         read
     }
 
+    /// Returns the files that were loaded so far, with their paths relative to the first file.
+    pub(super) fn documents(&self) -> Vec<(String, Rc<Loaded>)> {
+        let loaded = self.loaded.borrow();
+
+        loaded
+            .iter()
+            .filter_map(|(path, file)| Some((path.clone(), file.clone()?)))
+            .collect()
+    }
+
     fn read(&self, path: &str, (at, key): (At, &str)) -> Option<Loaded> {
         let located = self.locate(path);
         let text = match self.files.read(&located) {

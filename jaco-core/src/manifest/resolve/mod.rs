@@ -10,6 +10,7 @@ mod builds;
 mod env_files;
 mod env_text;
 mod extends;
+mod file_access;
 mod fill;
 mod fixed_addresses;
 mod include;
@@ -29,6 +30,7 @@ mod secret_commands;
 mod shell_paths;
 mod stdin;
 mod supplied;
+mod unread_shell;
 mod use_log;
 mod variables;
 
@@ -37,7 +39,7 @@ use super::bounds::{MAX_EXPANDED, MAX_MANIFEST, MAX_MERGED_FILES};
 use super::bundle::Bundle;
 use super::classify::{self, KeyUse};
 use super::document::Document;
-use super::findings::{Findings, Notice};
+use super::findings::Findings;
 use super::inputs::{RequiredInputs, ValueCommand};
 use super::position::FileId;
 use super::read::{Path, View};
@@ -49,8 +51,10 @@ use super::{merge, paths, placeholders};
 use crate::error::{Error, ErrorCode, Report};
 use crate::id::{DeploymentName, PREVIEW_ENVIRONMENT};
 use crate::manifest::project_files::{COMPOSE_NAMES, ProjectFiles};
+use crate::notice::FileNotice;
 use binds::BindOverrides;
 use build_keys::BuildReader;
+use inherited::EnvironmentFiles;
 use loader::Loader;
 use overlay::{BaseDeployment, MergedJaco};
 use reading::ProjectReader;
@@ -96,7 +100,7 @@ pub struct Resolved {
     /// The compose keys that the files use, with their classes.
     pub keys: Vec<KeyUse>,
     /// Notices about settings that have no effect, or an unexpected one.
-    pub notices: Vec<Notice>,
+    pub notices: Vec<FileNotice>,
     /// The bundle to send to the daemon.
     pub bundle: Option<Bundle>,
     /// The spec that the daemon will derive from the bundle.
@@ -142,6 +146,13 @@ pub fn compose_files(jaco: &Source, files: &dyn ProjectFiles) -> Result<Vec<Stri
             "this plan cannot read the stored COMPOSE_FILE; name the files with --compose";
         return Err(Error::invalid("environment", message));
     }
+    let of_shell = Findings::default();
+    variables.compare_with_shell(FILES, None);
+    variables.check_shell(&of_shell);
+    let mut conflicts = of_shell.into_parts().0.violations.into_iter();
+    if let Some(conflict) = conflicts.find(|conflict| conflict.details["variable"] == FILES) {
+        return Err(Error::invalid("environment", conflict.message));
+    }
     if variables.compose_files().count() > MAX_MERGED_FILES {
         let message = format!("COMPOSE_FILE lists more than {MAX_MERGED_FILES} files");
         return Err(Error::new(ErrorCode::ValidationFailed, message));
@@ -170,7 +181,7 @@ pub fn required_inputs(jaco: &Source, files: &dyn ProjectFiles) -> Result<Requir
     let mut is_needed = false;
     for source in variables::listed_sources(&document, &findings) {
         match source.value {
-            VariableSource::File(_) => continue,
+            VariableSource::File(_) | VariableSource::Shell => continue,
             VariableSource::Cluster => {
                 required.variables_of = name_in(&document, &findings).map(owner_of_variables);
             }
@@ -399,6 +410,8 @@ struct Documents {
     secrets: Vec<CommandSecret>,
     /// The deployment of which this is an environment or a preview.
     base: Option<BaseDeployment>,
+    /// The value of `COMPOSE_PROJECT_NAME`, if a person has set it.
+    chosen_name: Option<String>,
     /// The first compose file.
     file: FileId,
 }
@@ -433,24 +446,48 @@ fn documents(
         .iter()
         .map(|(file, source)| jobs::parse(&source.text, *file, findings));
     let parsed: Vec<Option<YamlNode>> = parsed.collect();
-    if let Some(base) = &mut base {
-        inherited::check(base, &parsed, &loader);
-    }
 
-    let names = parsed
-        .iter()
-        .rev()
-        .flatten()
-        .filter_map(|it| it.get("name"));
+    let names = parsed.iter().rev().flatten();
+    let names = names.filter_map(|document| document.get("name"));
+    let chosen_name = project_name::chosen(&variables, files);
     let deployment = jaco.as_ref().and_then(|it| it.get("deployment"));
-    let variables = variables.with_project_name(names.chain(deployment));
+    let variables = variables.with_project_name(names.clone().chain(deployment));
+    let mut environment = base.as_ref().zip(deployment).map(|(base, deployment)| {
+        let name = YamlNode::text(&base.name, deployment.at);
+        let of_base = base.variables(&files.unrecorded(), deployment.at);
+        let of_base = of_base.with_project_name(names);
+        EnvironmentFiles::new(&variables, of_base.with_project_name([&name].into_iter()))
+    });
+
     let parsed = sources.iter().zip(parsed).map(|((_, source), document)| {
         let document = document?;
         keys.extend(classify::keys(&document));
-        Some(filled(request, source, document, &loader, &variables, keys))
+        let Some(environment) = &mut environment else {
+            return Some(filled(
+                request, source, document, &loader, &variables, None, keys,
+            ));
+        };
+
+        let owner = base
+            .as_ref()
+            .filter(|_| environment.is_common(&document, findings));
+        let merged = filled(
+            request,
+            source,
+            document.clone(),
+            &loader,
+            &variables,
+            owner,
+            keys,
+        );
+        environment.add(document, &loader);
+        Some(merged)
     });
     // Collect eagerly, so that the other files are still checked if one fails to parse.
     let parsed: Vec<Option<YamlNode>> = parsed.collect();
+    if let Some((base, environment)) = base.as_mut().zip(environment) {
+        inherited::check(base, &environment, &loader);
+    }
     if findings.is_stopped() {
         return None;
     }
@@ -487,6 +524,7 @@ fn documents(
         variables,
         secrets,
         base,
+        chosen_name,
         file: compose_file,
     })
 }
@@ -506,6 +544,10 @@ fn resolve_parts(
         &mut documents.variables,
         findings,
     );
+
+    if let Some(compose) = documents.compose.as_mut() {
+        file_access::keep(compose, paths::parent(&request.compose.name), files);
+    }
 
     let inactive = documents.off.iter().map(|entry| entry.key.clone());
     let inactive = inactive.collect();
@@ -535,15 +577,17 @@ fn resolve_parts(
         &reading,
         findings,
     );
-    if spec.is_some() {
+    variables.check_shell(findings);
+    if let (Some(spec), Some(compose), Some(jaco)) = (&spec, &documents.compose, &documents.jaco) {
+        super::starter::check_guards(compose, &documents.off, jaco, spec, findings);
         choices.warn_about_unused_binds(findings);
     }
-    for message in files.messages() {
-        let refusal = || format!("{message}; --strict does not allow this");
+    for notice in files.notices() {
+        let refusal = || format!("{notice}; --strict does not allow this");
         if request.strict {
             findings.invalid_file(documents.file, refusal());
         } else if spec.is_some() {
-            findings.notice_file(documents.file, message);
+            findings.notice_file(documents.file, &notice);
         }
     }
 
@@ -552,7 +596,8 @@ fn resolve_parts(
         return Some((spec, None));
     }
 
-    let compose = documents.compose?;
+    let mut compose = documents.compose?;
+    project_name::set(&mut compose, documents.chosen_name);
     let mut text = String::with_capacity(request.compose.text.len() * 2);
     yaml::write_json(&compose, &mut text);
     if text.len() > MAX_EXPANDED {
@@ -579,7 +624,9 @@ fn resolve_parts(
 
     let secrets = variables.secret_values_in(&bundle.compose, compose.at);
     bundle.set_secret_values(&secrets.iter().map(String::as_str).collect());
-    bundle.set_defaults(&variables.uses.borrow_mut().take_defaults(&compose));
+    let mut defaults = variables.uses.borrow_mut().take_defaults(&compose);
+    defaults.append(&mut variables.uses.borrow_mut().of_env_files);
+    bundle.set_defaults(&defaults);
     bundle.set_absent_env_files(&variables.uses.borrow().absent_files);
     if inputs.is_some_and(|inputs| inputs.current_compose.is_some()) {
         bundle.mark_placeholders();
@@ -595,13 +642,15 @@ fn resolve_parts(
     Some((spec, Some((bundle, Document::new(compose, documents.off)))))
 }
 
-/// Interpolates the document of one file, and merges its `include` and `extends`.
+/// Interpolates the document of one file, and merges its `include` and `extends`. `owner` is the
+/// deployment from which an environment has inherited the file.
 fn filled(
     request: &ResolveRequest<'_>,
     source: &Source,
     mut document: YamlNode,
     loader: &Loader<'_>,
     variables: &FileVariables,
+    owner: Option<&BaseDeployment>,
     keys: &mut Vec<KeyUse>,
 ) -> YamlNode {
     loader.fill(&mut document, &source.text, variables, &Path::Root);
@@ -609,6 +658,6 @@ fn filled(
         stdin::refuse(&mut document, loader.findings);
     }
     let name = paths::file_name(&source.name);
-    let document = include::resolve(document, &source.name, loader, variables, keys);
+    let document = include::resolve(document, &source.name, loader, variables, owner, keys);
     extends::resolve(document, name, loader, variables)
 }

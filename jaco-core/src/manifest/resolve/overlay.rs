@@ -5,13 +5,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::env_text::EnvText;
+use super::variables::FileVariables;
+use crate::id::PREVIEW_ENVIRONMENT;
+use crate::manifest::dotenv::OuterVariables;
 use crate::manifest::findings::Findings;
 use crate::manifest::inputs::Source;
 use crate::manifest::merge::{drop_resets, mapping_with};
 use crate::manifest::paths;
 use crate::manifest::position::FileId;
 use crate::manifest::project_files::ProjectFiles;
-use crate::manifest::yaml::{self, MergeTag, Value, YamlNode};
+use crate::manifest::yaml::{self, At, MergeTag, Value, YamlNode};
 
 /// `jaco.yaml` with its overlay, if it has one.
 pub(super) struct MergedJaco {
@@ -24,6 +28,8 @@ pub(super) struct MergedJaco {
 /// The deployment that the files describe without the overlay.
 pub(super) struct BaseDeployment {
     pub(super) name: String,
+    /// The compose file of the environment, such as `compose.staging.yaml`.
+    pub(super) own_file: String,
     pub(super) env_files: BTreeSet<String>,
     /// The env files that the environment names itself, and therefore shares on purpose.
     pub(super) shared_env_files: BTreeSet<String>,
@@ -33,6 +39,16 @@ impl BaseDeployment {
     /// Returns true if an env file is meant only for this deployment.
     pub(super) fn owns_env_file(&self, path: &str) -> bool {
         self.env_files.contains(path) && !self.shared_env_files.contains(path)
+    }
+
+    /// Reads the variables of its env files. Errors in them do not concern the environment.
+    pub(super) fn variables(&self, files: &dyn ProjectFiles, at: At) -> FileVariables {
+        let read = self.env_files.iter().filter_map(|path| {
+            let outer = OuterVariables::fallback(&|_| None);
+            EnvText::required(path.clone(), at, "").load(files, &Findings::default(), outer)
+        });
+
+        FileVariables::default().or(read.flatten().collect())
     }
 }
 
@@ -65,10 +81,15 @@ pub(super) fn load(
 
     let locate = |path: &str| paths::join(paths::parent(&jaco.name), path);
     let env_files = listed_paths(&document).chain([".env"]).map(locate);
+    let environment = source
+        .filter(|_| preview.is_none())
+        .and_then(|source| source.name.rsplit('.').nth(1))
+        .unwrap_or(PREVIEW_ENVIRONMENT);
     let mut base = BaseDeployment {
         name: text_of(&document, "deployment")
             .unwrap_or(&jaco.name)
             .to_owned(),
+        own_file: format!("compose.{environment}.yaml"),
         env_files: env_files.collect(),
         shared_env_files: listed_paths(&overlay).map(locate).collect(),
     };
@@ -84,7 +105,10 @@ pub(super) fn load(
             base.shared_env_files
                 .extend(listed_paths(&document).map(locate));
         }
-        None => check(&document, &overlay, &base.name, findings),
+        None => {
+            let has_dot_env = files.read(&locate(".env")).is_ok();
+            check(&document, &overlay, &base.name, has_dot_env, findings);
+        }
     }
 
     let mut merged = mapping_with(document, overlay, |key, lower, upper| match key {
@@ -119,8 +143,14 @@ fn turn_into_preview(document: &mut YamlNode, overlay: &mut YamlNode, name: &str
     }
 }
 
-/// Reports what the overlay would share with the deployment `base`.
-fn check(document: &YamlNode, overlay: &YamlNode, base: &str, findings: &Findings) {
+/// Rejects what the overlay would share with the deployment `base`.
+fn check(
+    document: &YamlNode,
+    overlay: &YamlNode,
+    base: &str,
+    has_dot_env: bool,
+    findings: &Findings,
+) {
     let file = findings.file_name(overlay.at.file);
     let inherits = |key| {
         overlay
@@ -141,12 +171,26 @@ fn check(document: &YamlNode, overlay: &YamlNode, base: &str, findings: &Finding
         findings.invalid(overlay.at, "routes", message);
     }
 
-    // Each deployment has its own variables in the cluster.
-    let is_shared = |source: &YamlNode| source.as_text() != Some("cluster");
-    if inherits("environment") && sources_of(document).iter().any(is_shared) {
-        let message = format!("{file} sets no `environment`, so it reads the variables of {base}");
-        findings.notice(overlay.at, "environment", message);
+    // Each deployment has its own variables in the cluster, and each command its own shell.
+    let is_shared = |source: &YamlNode| !matches!(source.as_text(), Some("cluster" | "shell"));
+    let is_unset = |node: &YamlNode| node.get("environment").is_none_or(YamlNode::is_null);
+    let reads_base = if inherits("environment") && !is_unset(document) {
+        sources_of(document).iter().any(is_shared)
+    } else {
+        has_dot_env && (is_unset(overlay) || is_reset(overlay, "environment"))
+    };
+    if reads_base {
+        let message = format!(
+            "{file} would read the variables of {base}; give it its own `environment`, such as \
+             `environment: []`, or repeat the sources that both share"
+        );
+        findings.invalid(overlay.at, "environment", message);
     }
+}
+
+fn is_reset(node: &YamlNode, key: &str) -> bool {
+    node.get(key)
+        .is_some_and(|value| value.merge == MergeTag::Reset)
 }
 
 /// Writes a valid merged document as YAML. Each route and service gets a line, for diffs.

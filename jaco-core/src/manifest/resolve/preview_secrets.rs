@@ -47,7 +47,6 @@ pub(super) fn check_env_file(file: &EnvText, base: &BaseDeployment, findings: &F
 }
 
 /// Rejects a mount or a config that has copied an env file of production from `directory`.
-/// Another environment may share the file, and gets a notice.
 pub(super) fn check_copies(
     bundle: &Bundle,
     document: &YamlNode,
@@ -71,22 +70,12 @@ pub(super) fn check_copies(
                 continue;
             }
 
-            if findings.accepts_previews.get() {
-                let message = format!(
-                    "{path} has the variables of {}, and mounting {source} would copy it; replace \
-                     that mount in compose.preview.yaml, or list the file in an `env_file` there \
-                     if previews may read it",
-                    base.name
-                );
-                findings.invalid_file(document.at.file, message);
-            } else {
-                let message = format!(
-                    "{path} has the variables of {}, and mounting {source} copies it; replace \
-                     that mount in the compose file of this environment",
-                    base.name
-                );
-                findings.notice_file(document.at.file, message);
-            }
+            let message = format!(
+                "{path} has the variables of {}, and mounting {source} would copy it; replace that \
+                 mount in {}, or list the file in an `env_file` there if it may be shared",
+                base.name, base.own_file
+            );
+            findings.invalid_file(document.at.file, message);
         }
     }
 }

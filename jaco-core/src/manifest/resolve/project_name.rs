@@ -1,11 +1,30 @@
 //! Finds the name that docker compose gives a project.
 
 use super::recording::RecordingFiles;
-use super::variables::FileVariables;
+use super::variables::{FileVariables, PROJECT_NAME};
 use super::{Source, overlay};
 use crate::manifest::bundle::Bundle;
 use crate::manifest::findings::Findings;
 use crate::manifest::project_files::ProjectFiles;
+use crate::manifest::yaml::YamlNode;
+
+/// Returns `COMPOSE_PROJECT_NAME` of the shell, or else of the project's variables.
+pub(super) fn chosen(variables: &FileVariables, files: &dyn ProjectFiles) -> Option<String> {
+    let shell = files.inputs().and_then(|inputs| inputs.shell.as_ref());
+    let name = shell.and_then(|shell| shell.get(PROJECT_NAME));
+
+    let name = name.map(String::as_str).or(variables.project_name());
+    name.filter(|name| !name.is_empty()).map(str::to_owned)
+}
+
+/// Replaces the document's `name`, as docker compose does. A later deploy is compared with it.
+pub(super) fn set(document: &mut YamlNode, name: Option<String>) {
+    let at = document.at;
+
+    if let Some((keys, name)) = document.as_mapping_mut().zip(name) {
+        keys.set("name", at, YamlNode::text(name, at));
+    }
+}
 
 /// Returns `COMPOSE_PROJECT_NAME` of the project's variables, or else the `name` of its resolved
 /// compose files, or else the name of its `folder`.

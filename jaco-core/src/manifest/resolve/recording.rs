@@ -8,6 +8,7 @@ use crate::manifest::bind_facts::BindOwners;
 use crate::manifest::inputs::ProjectInputs;
 use crate::manifest::paths;
 use crate::manifest::project_files::{FileError, ListedFile, ProjectFiles};
+use crate::notice::Notice;
 
 /// A `ProjectFiles` wrapper that records what was read.
 pub(super) struct RecordingFiles<'a> {
@@ -40,21 +41,36 @@ impl<'a> RecordingFiles<'a> {
         }
     }
 
-    /// Returns the underlying files, for reads whose result is not sent.
-    pub(super) fn unrecorded(&self) -> &'a dyn ProjectFiles {
-        self.files
+    /// Returns a reader with the same limits, for files of which nothing is sent.
+    pub(super) fn unrecorded(&self) -> Self {
+        Self {
+            inside: self.inside.clone(),
+            real_inside: self.real_inside.clone(),
+            outside: RefCell::default(),
+            variables: RefCell::default(),
+            ..*self
+        }
     }
 
-    /// Returns a message for each recorded file and variable.
-    pub(super) fn messages(&self) -> Vec<String> {
+    /// Returns the directory of the compose file, and that of `jaco.yaml` if it is another.
+    pub(super) fn project_folders(&self) -> impl Iterator<Item = &str> {
+        let [jaco, compose] = &self.inside;
+
+        [compose.as_str()]
+            .into_iter()
+            .chain((jaco != compose).then_some(jaco.as_str()))
+    }
+
+    /// Returns a notice for each recorded file and variable.
+    pub(super) fn notices(&self) -> Vec<Notice> {
         let outside = self.outside.borrow();
         let variables = self.variables.borrow();
-        let outside = outside
-            .iter()
-            .map(|path| format!("{path} is outside the project and will be read"));
-        let variables = variables
-            .iter()
-            .map(|name| format!("environment variable {name} will be sent to the cluster"));
+        let outside = outside.iter().map(|path| Notice::FileOutsideProject {
+            path: path.to_string(),
+        });
+        let variables = variables.iter().map(|name| Notice::ShellVariableSent {
+            name: name.to_string(),
+        });
         outside.chain(variables).collect()
     }
 

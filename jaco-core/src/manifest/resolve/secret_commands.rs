@@ -12,6 +12,7 @@ use crate::manifest::inputs::{ProjectInputs, ValueCommand};
 use crate::manifest::read::{Path, View};
 use crate::manifest::variable_sources::value_command;
 use crate::manifest::yaml::{At, YamlNode};
+use crate::notice::Notice;
 
 const KEY: &str = "x-command";
 /// Maximum number of secrets whose commands one apply runs.
@@ -46,7 +47,10 @@ pub(super) fn extract(document: &mut YamlNode, findings: &Findings) -> Vec<Comma
             findings.notice(
                 at,
                 &path,
-                format!("{path} is ignored: the secret also has `{other}`"),
+                &Notice::IgnoredKey {
+                    path: path.to_string(),
+                    note: format!("the secret also has `{other}`"),
+                },
             );
             continue;
         }

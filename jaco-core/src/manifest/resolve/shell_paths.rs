@@ -35,8 +35,8 @@ pub(super) fn check(document: &YamlNode, variables: &FileVariables, findings: &F
             && let Some(name) = log.unset_of_shell.get(&(node.at.file, node.at.span.start))
         {
             let message = format!(
-                "variable {name:?} does not come from your shell, so this would mount {path:?}; \
-                 set it in an env file, or write the path without it"
+                "variable {name:?} is not set, so this would mount {path:?}; set it in an env \
+                 file, or write the path without it"
             );
             findings.invalid(node.at, "volumes", message);
         }

@@ -6,6 +6,7 @@ use crate::manifest::inputs::{ProjectInputs, ValueCommand};
 use crate::manifest::size::Size;
 use crate::manifest::variable_sources::parse_variables;
 use crate::manifest::yaml::At;
+use crate::notice::Notice;
 
 /// A key that needs such a value. Each lookup reports why it returns `None`.
 pub(super) struct SuppliedKey<'a> {
@@ -19,6 +20,20 @@ impl SuppliedKey<'_> {
     pub(super) fn cluster_variables(&self) -> Option<Variables> {
         let Some(values) = self.inputs.and_then(|inputs| inputs.cluster.clone()) else {
             self.report_missing("the cluster was not contacted");
+            return None;
+        };
+
+        Some(values.into_iter().collect())
+    }
+
+    pub(super) fn shell_variables(&self, is_strict: bool) -> Option<Variables> {
+        if is_strict {
+            let message = "--strict and previews do not read the variables of your shell";
+            self.findings.invalid(self.at, self.path, message);
+            return None;
+        }
+        let Some(values) = self.inputs.and_then(|inputs| inputs.shell.clone()) else {
+            self.report_missing("there is no shell");
             return None;
         };
 
@@ -48,8 +63,10 @@ impl SuppliedKey<'_> {
 
     fn report_missing(&self, reason: &str) {
         if self.inputs.is_some_and(|inputs| inputs.is_offline) {
-            let message = format!("{reason}, so values that may depend on it are not checked");
-            self.findings.notice(self.at, self.path, message);
+            let message = Notice::UncheckedValues {
+                reason: reason.to_string(),
+            };
+            self.findings.notice(self.at, self.path, &message);
         } else {
             let message = format!("{reason}; use `jaco deploy` for these files");
             self.findings.invalid(self.at, self.path, message);

@@ -7,33 +7,37 @@ use std::rc::Rc;
 use super::env_text::EnvText;
 use super::recording::RecordingFiles;
 use super::supplied::SuppliedKey;
+use super::unread_shell::UnreadShell;
 use super::use_log::UseLog;
+use crate::manifest::dotenv::OuterVariables;
 use crate::manifest::findings::Findings;
-use crate::manifest::interpolate::{OverriddenDefaults, interpolate};
-use crate::manifest::project_files::ProjectFiles;
+use crate::manifest::interpolate::{self, OverriddenDefaults, interpolate};
+use crate::manifest::project_files::{FileError, ProjectFiles};
 use crate::manifest::read::{Located, Path, View};
 use crate::manifest::redact::is_distinctive;
-use crate::manifest::variable_sources::{self, MAX_VARIABLES, VariableSource, VariablesError};
+use crate::manifest::variable_sources::{self, MAX_VARIABLES, VariableSource};
 use crate::manifest::variable_uses::{FallbackValue, StoredValues, ValueTemplate, VariableUses};
 use crate::manifest::yaml::{At, YamlNode, write_json};
-use crate::manifest::{decode_text, dotenv, paths};
+use crate::manifest::{dotenv, paths};
 
+pub(super) const DOT_ENV: &str = ".env";
 const PROFILES: &str = "COMPOSE_PROFILES";
 pub(super) const FILES: &str = "COMPOSE_FILE";
-const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
+const ENV_FILES: &str = "COMPOSE_ENV_FILES";
+pub(super) const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 const COMMIT: &str = "JACO_COMMIT";
 const PREVIEW: &str = "JACO_PREVIEW";
 const PREVIEW_URL: &str = "JACO_PREVIEW_URL";
-const LOAD_ENV_HINT: &str =
-    "it is set in .env, which jaco.yaml does not load: add `environment: .env` to jaco.yaml";
 
 /// The variables available to one file, or a marker that they could not be read.
 #[derive(Clone, Default)]
 pub(super) struct FileVariables {
     /// Earlier layers take precedence. Included files share the layers of the including file.
     layers: Vec<Rc<dotenv::Variables>>,
-    /// The variables of a `.env` that `jaco.yaml` does not load. Used only for hints.
-    unused: Rc<dotenv::Variables>,
+    /// `None` if there is no shell, or `environment` lists it.
+    unread_shell: Option<Rc<UnreadShell>>,
+    /// The path of the `.env` next to `jaco.yaml`.
+    pub(super) dot_env: String,
     /// The values that came from the cluster or from commands.
     secret_values: Rc<Vec<String>>,
     /// The values that were interpolated, from any source. All files share this set.
@@ -48,6 +52,13 @@ pub(super) struct FileVariables {
 }
 
 impl FileVariables {
+    /// Returns true if a source sets this variable, and none sets it to `value`.
+    pub(super) fn contradict(&self, name: &str, value: &str) -> bool {
+        let values = || self.layers.iter().filter_map(|layer| layer.get(name));
+
+        values().next().is_some() && values().all(|own| own != value)
+    }
+
     /// Reads the `environment:` sources of the `jaco.yaml` at `name`.
     pub(super) fn load(
         name: &str,
@@ -70,16 +81,42 @@ impl FileVariables {
         }
 
         let built_in = variables.clone();
+        variables.dot_env = locate(DOT_ENV);
+
         let sources = listed_sources(jaco, findings);
-        if sources.is_empty() && !is_preview {
-            let unused = read_quietly(files.unrecorded(), &locate(".env")).unwrap_or_default();
-            for name in [PROFILES, FILES] {
-                if unused.contains_key(name) {
-                    let message = format!("{name} has no effect; {LOAD_ENV_HINT}");
-                    findings.notice(jaco.at, "environment", message);
+        let reads_shell = sources
+            .iter()
+            .any(|source| matches!(source.value, VariableSource::Shell));
+        variables.unread_shell = inputs
+            .and_then(|inputs| inputs.shell.clone())
+            .filter(|_| !reads_shell)
+            .map(|shell| Rc::new(UnreadShell::new(shell, jaco.at)));
+
+        let of_shell = inputs.and_then(|inputs| inputs.shell.as_ref()?.get(ENV_FILES));
+        if let Some(chosen) = of_shell.filter(|_| !is_preview) {
+            check_env_files(chosen, &sources, jaco.at, findings);
+        }
+
+        // As under docker compose. A preview must not get the values of production.
+        if jaco.get("environment").is_none_or(YamlNode::is_null) && !is_preview {
+            for path in files
+                .project_folders()
+                .map(|folder| paths::join(folder, DOT_ENV))
+            {
+                // Python's virtual environments often have that name.
+                if !matches!(
+                    files.read(&path),
+                    Err(FileError::NotFound | FileError::Directory)
+                ) {
+                    let file = EnvText::required(path, jaco.at, "environment");
+                    let values = file.load(
+                        files,
+                        findings,
+                        OuterVariables::fallback(&|name| variables.get_or_assume(name)),
+                    );
+                    variables.override_with(values);
                 }
             }
-            variables.unused = Rc::new(unused);
         }
 
         for Located {
@@ -97,18 +134,23 @@ impl FileVariables {
             let values = match &source {
                 VariableSource::File(file) => {
                     let file = EnvText::required(locate(file), at, &path);
-                    file.load(files, findings, &|name| variables.get_or_assume(name))
+                    file.load(
+                        files,
+                        findings,
+                        OuterVariables::fallback(&|name| variables.get_or_assume(name)),
+                    )
                 }
                 VariableSource::Cluster => key
                     .cluster_variables()
                     .map(|values| built_in.with_preview_in(values)),
                 VariableSource::Command(command) => key.printed_variables(command),
+                VariableSource::Shell => key.shell_variables(files.is_strict),
             };
 
-            if values.as_ref().is_some_and(variable_sources::is_encrypted) {
-                findings.notice(at, &path, VariablesError::Encrypted.to_string());
-            }
-            if !matches!(source, VariableSource::File(_)) {
+            if matches!(source, VariableSource::Cluster | VariableSource::Command(_)) {
+                if let Some(shell) = &variables.unread_shell {
+                    shell.ignore(values.iter().flat_map(dotenv::Variables::keys));
+                }
                 let secrets = values.iter().flat_map(dotenv::Variables::values);
                 Rc::make_mut(&mut variables.secret_values).extend(secrets.cloned());
             }
@@ -152,12 +194,14 @@ impl FileVariables {
             self.uses.borrow_mut().need_files.insert(name.to_owned());
         }
 
-        self.get_and_record(name)
+        self.get_and_record(name, None)
             .or(self.are_unknown.then_some("unknown"))
     }
 
     /// Looks up a variable for interpolation, and records its value for redaction.
-    pub(super) fn get_and_record(&self, name: &str) -> Option<&str> {
+    pub(super) fn get_and_record(&self, name: &str, at: Option<At>) -> Option<&str> {
+        self.compare_with_shell(name, at);
+
         let value = self.get(name)?;
         let is_public = [COMMIT, PREVIEW, PREVIEW_URL, PROJECT_NAME].contains(&name);
 
@@ -166,6 +210,28 @@ impl FileVariables {
             used.insert(value.to_owned());
         }
         Some(value)
+    }
+
+    /// Records a variable in use for [`Self::check_shell`].
+    pub(super) fn compare_with_shell(&self, name: &str, at: Option<At>) {
+        if let Some(shell) = self.unread_shell.as_ref().filter(|_| self.are_known()) {
+            shell.compare(name, self.get(name), at);
+        }
+    }
+
+    /// Rejects each variable in use for which docker compose would take the shell's value.
+    pub(super) fn check_shell(&self, findings: &Findings) {
+        if let Some(shell) = &self.unread_shell {
+            shell.report(findings);
+        }
+    }
+
+    /// Records a name without a value, as in `environment`, which reads the variable of that name.
+    pub(super) fn record_bare_name(&self, name: &str, at: At) {
+        let mut uses = OverriddenDefaults::new();
+
+        interpolate::record_use(&mut uses, name, self.get(name), "");
+        self.record_defaults(at, uses);
     }
 
     /// Records that `node` is the result of a template, if the cluster is a source.
@@ -299,7 +365,6 @@ impl FileVariables {
     /// Returns advice to append to a message about an unset variable, or an empty string.
     pub(super) fn hint(&self, name: &str) -> String {
         match name {
-            _ if self.unused.contains_key(name) => format!("; {LOAD_ENV_HINT}"),
             COMMIT => format!("; run jaco in a Git repository, or export {COMMIT}"),
             _ if self.get(PREVIEW).is_some() => {
                 "; a preview reads only `previews.environment`".to_owned()
@@ -312,6 +377,10 @@ impl FileVariables {
 
     /// Returns the enabled profiles: those of the command line, or else `COMPOSE_PROFILES`.
     pub(super) fn profiles<'a>(&'a self, requested: &'a [String]) -> BTreeSet<&'a str> {
+        if requested.is_empty() {
+            self.compare_with_shell(PROFILES, None);
+        }
+
         match self.get(PROFILES) {
             Some(listed) if requested.is_empty() => listed.split(',').map(str::trim).collect(),
             _ => requested.iter().map(String::as_str).collect(),
@@ -343,6 +412,26 @@ impl FileVariables {
     }
 }
 
+/// Rejects a `COMPOSE_ENV_FILES` with a file that docker compose would read, and JACO would not.
+fn check_env_files(chosen: &str, sources: &[Located<VariableSource>], at: At, findings: &Findings) {
+    let is_listed = |path: &str| {
+        sources.iter().any(|source| {
+            matches!(&source.value, VariableSource::File(file) if paths::is_same_path(file, path))
+        })
+    };
+
+    if !chosen
+        .split(',')
+        .all(|path| path.is_empty() || is_listed(path))
+    {
+        let message = format!(
+            "your shell sets {ENV_FILES}; to read those files as docker compose does, write \
+             `environment: [{chosen:.200}]` in jaco.yaml, or else unset it"
+        );
+        findings.invalid(at, "environment", message);
+    }
+}
+
 /// Returns the valid entries of `environment:`.
 pub(super) fn listed_sources(jaco: &YamlNode, findings: &Findings) -> Vec<Located<VariableSource>> {
     let path = &Path::Key(&Path::Root, "environment");
@@ -357,11 +446,6 @@ pub(super) fn listed_sources(jaco: &YamlNode, findings: &Findings) -> Vec<Locate
             })
         })
         .unwrap_or_default()
-}
-
-fn read_quietly(files: &dyn ProjectFiles, path: &str) -> Option<dotenv::Variables> {
-    let text = decode_text(&files.read(path).ok()?).ok()?;
-    dotenv::parse(&text, &dotenv::Variables::new()).ok()
 }
 
 fn keys_of(path: &Path<'_>) -> Vec<String> {

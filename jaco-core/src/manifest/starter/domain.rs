@@ -11,6 +11,19 @@ const NOT_HTTP: [u16; 18] = [
     22, 25, 53, 110, 143, 465, 587, 993, 995, 1433, 1883, 3306, 5432, 5672, 6379, 9092, 11211,
     27017,
 ];
+/// The names of tools for administrators, which are published next to a site.
+const TOOLS: [&str; 10] = [
+    "adminer",
+    "dozzle",
+    "flower",
+    "mailhog",
+    "mailpit",
+    "mongo-express",
+    "pgadmin4",
+    "phpmyadmin",
+    "portainer-ce",
+    "redis-commander",
+];
 /// Maximum number of routes that are suggested as comments.
 const MAX_SUGGESTIONS: usize = 20;
 
@@ -88,7 +101,8 @@ impl<'a> DomainChoice<'a> {
 }
 
 /// Returns the routes for a domain if no service publishes port 80 or 443. A single public port
-/// gets the route. Otherwise each candidate is commented out, since a wrong guess could expose it.
+/// gets the route, unless it is a tool's. Otherwise each candidate is commented
+/// out, since a wrong guess could expose it.
 pub(super) fn guess<'a>(services: &[StarterService<'a>], domain: &str) -> Vec<StarterRoute<'a>> {
     let mut public = Vec::new();
     let mut private = Vec::new();
@@ -121,14 +135,21 @@ pub(super) fn guess<'a>(services: &[StarterService<'a>], domain: &str) -> Vec<St
         candidates.dedup();
     }
 
+    let is_tool = |service: &&StarterService<'_>| {
+        TOOLS.contains(&service.image_name()) || TOOLS.contains(&service.name)
+    };
+    let tools = Vec::from_iter(services.iter().filter(is_tool).map(|service| service.name));
+    let has_rival = |name: &str| tools.contains(&name) && tools.len() < services.len();
+
     let (candidates, reason) = match public[..] {
-        [(service, port)] => {
+        [(service, port)] if !has_rival(service) => {
             return vec![StarterRoute {
                 comment: "the only published port that may serve HTTP".to_owned(),
                 ..StarterRoute::new(service, domain, port)
             }];
         }
         [] => (private, "is not published to other hosts"),
+        [_] => ([public, private].concat(), "may not be that of the site"),
         _ => (public, "is one of several published ports"),
     };
 

@@ -123,6 +123,8 @@ pub(super) struct RouteKeys {
     /// The lines of headers, by key and lower-case name.
     headers: BTreeMap<&'static str, BTreeMap<String, String>>,
     pub(super) dropped: BTreeSet<String>,
+    /// Set if a setting that may restrict access has no key.
+    pub(super) lacks_guard: bool,
     size: usize,
 }
 
@@ -149,7 +151,10 @@ impl RouteKeys {
                 }
             }
             ProxySetting::Dropped(name) => self.dropped.extend([name.clone()]),
-            ProxySetting::Unconvertible(reason) => return Err(reason.clone()),
+            ProxySetting::Unconvertible(reason) => {
+                self.lacks_guard = true;
+                return Err(reason.clone());
+            }
         }
         Ok(())
     }

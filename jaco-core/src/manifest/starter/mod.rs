@@ -7,6 +7,7 @@
 
 mod caddy;
 mod domain;
+mod guards;
 mod keys;
 mod logins;
 mod nginx_proxy;
@@ -22,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr};
 
+use self::keys::ProxySetting;
 use self::logins::LoginSecrets;
 use self::proxy::{Proxies, ProxyKind, binds_one_address};
 use self::route::{StarterRoute, TRIAL, Withheld};
@@ -37,6 +39,7 @@ use crate::id::{Domain, is_address, is_domain};
 pub use self::domain::DomainChoice;
 pub use self::logins::StarterSecret;
 pub use self::text::deployment_name;
+pub(crate) use guards::check_guards;
 pub(crate) use route::WITHHELD;
 
 /// Returns an sslip.io domain, which resolves to `address` without any DNS setup.
@@ -127,12 +130,7 @@ pub(crate) fn write(
     let off: Vec<_> = inactive.iter().map(StarterService::new).collect();
     let proxies = Proxies::new(compose, services.iter().chain(&off).collect());
 
-    // Wherever the proxy runs, its own labels apply too.
-    let off_proxies = inactive.iter().map(StarterService::new);
-    let off_proxies = off_proxies.filter(|service| ProxyKind::of(service).is_some());
-    let active = compose.section("services").iter().map(StarterService::new);
-    let labelled: Vec<_> = active.chain(off_proxies).collect();
-
+    let labelled = labelled_services(compose, inactive);
     let mut routes = proxied_routes(&labelled, &proxies, &mut logins);
     withhold_inactive(&mut routes, &off);
     let proxied: BTreeSet<&str> = routes.iter().map(|route| route.service).collect();
@@ -190,6 +188,18 @@ pub(crate) fn write(
         secrets,
         without_domain: open.map(|route| route.service.to_owned()).collect(),
     }
+}
+
+/// Returns the active services, and the inactive proxies: wherever one runs, its labels apply too.
+fn labelled_services<'a>(
+    compose: &'a YamlNode,
+    inactive: &'a [YamlEntry],
+) -> Vec<StarterService<'a>> {
+    let off = inactive.iter().map(StarterService::new);
+    let off_proxies = off.filter(|service| ProxyKind::of(service).is_some());
+
+    let active = compose.section("services").iter().map(StarterService::new);
+    active.chain(off_proxies).collect()
 }
 
 /// Returns the routes that services declare for Traefik, caddy-docker-proxy and nginx-proxy.
@@ -268,11 +278,12 @@ fn add_published_routes<'a>(
             continue;
         }
 
-        // Prefer port 80: on 443 the container terminates TLS itself, which the ingress now does.
-        let ports = service
-            .web_ports()
-            .map(|port| (is_loopback_port(port), web_port(port)));
-        let Some((is_local, Some((_, port)))) = ports.min() else {
+        // Prefer port 443: a server that has both usually only redirects to it from port 80.
+        let ports = service.web_ports().filter_map(|entry| {
+            let (host, container) = web_port(entry)?;
+            Some((is_loopback_port(entry), host == 80, container))
+        });
+        let Some((is_local, is_plain, port)) = ports.min() else {
             continue;
         };
         // The first service gets the domain, and the others get subdomains.
@@ -287,11 +298,15 @@ fn add_published_routes<'a>(
         } else {
             ProxyKind::of(service).map(|_| "it is a proxy, which may trust the ingress's address")
         };
+        let mut route = StarterRoute::new(service.name, "", port);
+        if !is_plain {
+            route = route.with(&ProxySetting::upstream_tls());
+        }
         routes.push(StarterRoute {
             domain: own.filter(|own| is_domain(own) || is_address(own)),
             comment: "the compose file publishes port 80 or 443".to_owned(),
             withheld: reason.map(|reason| Withheld::Protected(reason.to_owned())),
-            ..StarterRoute::new(service.name, "", port)
+            ..route
         });
     }
 }
@@ -345,7 +360,7 @@ fn changed_ports(ports: &[YamlNode]) -> Option<String> {
         .collect();
     (!reasons.is_empty()).then(|| {
         format!(
-            "    ports: [{}] # {}\n",
+            "    ports: [{}] # replaces the compose file's: {}\n",
             entries.join(", "),
             reasons.join("; ")
         )

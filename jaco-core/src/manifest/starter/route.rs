@@ -28,7 +28,7 @@ pub(super) struct StarterRoute<'a> {
     /// Set if the route is withheld, and certainly takes no requests from another in the proxy.
     pub(super) is_isolated: bool,
     pub(super) strip_path: bool,
-    /// Set if the route must not inherit the rules of another, which the proxy does not apply to it.
+    /// Set if the proxy does not apply the rules of the route above to this one.
     pub(super) is_public: bool,
     pub(super) keys: RouteKeys,
     pub(super) port: u16,

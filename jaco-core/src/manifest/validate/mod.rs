@@ -13,8 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::compose::{ALLOW_PRIVILEGED, Compose, ComposeService, reserved_for, service_path};
 use super::findings::{Findings, listed};
-use super::jaco::{Jaco, Located, Override, PlacementValue, RouteEntry};
+use super::jaco::{Jaco, Located, Override, PlacementValue};
 use super::position::Positioned;
+use super::route_entry::RouteEntry;
 use super::spec::{NetworkMode, Protocol};
 use super::yaml::At;
 use crate::error::ErrorCode;

@@ -7,7 +7,7 @@ use crate::id::ANY_DOMAIN;
 use crate::manifest::bounds::MAX_ROUTES;
 use crate::manifest::compose::ComposeService;
 use crate::manifest::findings::Findings;
-use crate::manifest::jaco::RouteEntry;
+use crate::manifest::route_entry::RouteEntry;
 use crate::manifest::route_rules::RouteRules;
 use crate::manifest::spec::NetworkMode;
 

@@ -13,6 +13,14 @@ impl Rules<'_> {
         let Some(schedule) = &entry.schedule else {
             return;
         };
+        // A preview runs no schedule, and a stored release has run like this.
+        if self.inactive.contains(name) && !self.findings.accepts_previews.get() {
+            let message = format!(
+                "service {name:?} has a schedule, but its profile is off, so it would never run; \
+                 add the profile to COMPOSE_PROFILES in .env, or remove the schedule"
+            );
+            self.findings.invalid(schedule.at, &schedule.path, message);
+        }
         if let Some(replicas) = &entry.replicas {
             let message = format!("service {name:?} has a schedule; remove replicas");
             self.findings.invalid(replicas.at, &replicas.path, message);

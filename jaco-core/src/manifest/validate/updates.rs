@@ -81,10 +81,15 @@ pub(in crate::manifest) fn check(
 
         if let Some(message) = obstacle(spec, name, *key) {
             findings.invalid(*at, path, message);
-        } else if *key == UpdateKey::PreStart && service.declares_unnamed_volume() {
-            let message =
-                format!("pre_start does not see the unnamed volumes of {name}; name them");
-            findings.notice(*at, path, message);
+        } else if *key == UpdateKey::PreStart
+            && service.declares_unnamed_volume()
+            && !findings.is_for_bundle.get()
+        {
+            let message = format!(
+                "pre_start would not see the unnamed volumes of {name}; name them, or list their \
+                 paths under `disposable` in jaco.yaml"
+            );
+            findings.invalid(*at, path, message);
         }
     }
 }

@@ -9,6 +9,7 @@ use crate::manifest::read::Located;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::volume_keys::VolumeSettings;
 use crate::manifest::volume_policy::{MAX_COPIED_VOLUMES, VolumePolicy};
+use crate::notice::Notice;
 
 /// Checks that each volume with a policy exists, and exists only once.
 pub(in crate::manifest) fn check(
@@ -38,17 +39,21 @@ pub(in crate::manifest) fn check(
     for (key, volume) in &spec.volumes {
         let has_entry = settings.entries.keys().any(|name| is_same_path(key, name));
         let message = if !volume.is_plain() {
-            format!("volume {key:?} is not backed up: it is external or has a driver")
+            Notice::ForeignVolumeNotBackedUp {
+                key: key.to_string(),
+            }
         } else if !has_entry
             && spec
                 .mounting(key)
                 .any(|(_, service)| spec.splits_volumes(service))
         {
-            format!("each replica has its own volume {key:?}, and only the first is backed up")
+            Notice::OnlyFirstReplicaBackedUp {
+                key: key.to_string(),
+            }
         } else {
             continue;
         };
-        findings.notice(backup.at, &backup.path, message);
+        findings.notice(backup.at, &backup.path, &message);
     }
 }
 

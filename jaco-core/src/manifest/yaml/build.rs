@@ -10,6 +10,7 @@ use crate::manifest::bounds::{MAX_EXPANDED, MAX_VALUE};
 use crate::manifest::findings::Findings;
 use crate::manifest::position::FileId;
 use crate::manifest::size::Size;
+use crate::notice::Notice;
 
 /// Maximum nesting depth of a document, with aliases expanded.
 const MAX_DEPTH: usize = 64;
@@ -418,8 +419,8 @@ fn pending_key(node: YamlNode, findings: &Findings) -> PendingKey {
         .as_text()
         .is_some_and(|key| key.starts_with(no_break_space::NO_BREAK_SPACE))
     {
-        let message = "this key starts with a no-break space (U+00A0); indent with normal spaces";
-        findings.notice(at, "", message);
+        let message = Notice::NoBreakSpace;
+        findings.notice(at, "", &message);
     }
 
     match node.value {

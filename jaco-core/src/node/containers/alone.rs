@@ -13,9 +13,10 @@ use crate::cluster::ClusterState;
 use crate::cluster::kept_data::keeps_data;
 use crate::engine::{ContainerStatus, ObservedContainer};
 use crate::id::ReplicaId;
-use crate::manifest::spec::{RestartCondition, ServiceKind, ServiceSpec};
+use crate::manifest::spec::{ServiceKind, ServiceSpec};
 use crate::manifest::storage::MountStorage;
 use crate::scheduler::restart::is_exhausted;
+use crate::time::Timestamp;
 
 /// The time without a leader after which a node acts alone. An election takes about a second.
 pub const ALONE_AFTER: Duration = Duration::from_secs(10);
@@ -27,13 +28,15 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_sec
 pub struct LoneRestarts(BTreeMap<ReplicaId, (u32, Duration)>);
 
 impl LoneRestarts {
-    /// Returns true if a container starts again now, and counts that.
+    /// Returns true if a container starts again now, and counts that. One that ended before
+    /// `watched_since` may have been stopped by a reboot, whatever its exit code.
     pub fn is_due(
         &mut self,
         state: &ClusterState,
         wanted: &DesiredReplica,
         container: &ObservedContainer,
         alone_for: Duration,
+        watched_since: Option<Timestamp>,
     ) -> bool {
         let Some(service) = wanted.service() else {
             return false;
@@ -46,7 +49,9 @@ impl LoneRestarts {
         let is_due = alone_for >= *next_at
             && container.status == ContainerStatus::Exited
             && service.kind == ServiceKind::Service
-            && (container.exit_code != 0 || service.restart.condition == RestartCondition::Always)
+            && (container.exit_code != 0
+                || service.restart.condition.is_always()
+                || container.finished_at < watched_since)
             && *count < service.restart.max_attempts
             && !is_exhausted(&wanted.replica, service)
             && is_reusable(state, wanted, container)

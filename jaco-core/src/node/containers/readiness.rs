@@ -282,10 +282,6 @@ fn exited(service: &ServiceSpec, container: &ObservedContainer) -> (ReplicaState
         code: Some(ErrorCode::ContainerExited),
         message: match (container.oom_killed, container.exit_code) {
             (true, _) => "the container ran out of memory".to_owned(),
-            (false, 0) => {
-                "the container exited with code 0; if that is expected, set `restart: on-failure`"
-                    .to_owned()
-            }
             (false, code) => format!("the container exited with code {code}"),
         },
         details: BTreeMap::from([

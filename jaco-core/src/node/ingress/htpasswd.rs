@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::manifest::decode_text_lossy;
 use crate::manifest::spec::DeploymentSpec;
+use crate::notice::Notice;
 
 /// Maximum bcrypt cost. Each step doubles the time of a check, which is about a second at 14.
 const MAX_BCRYPT_COST: u32 = 14;
@@ -73,7 +74,7 @@ pub fn entry_for<'a>(text: &'a str, name: &str) -> Option<(PasswordEntry<'a>, bo
 
 /// Returns a sentence for each user who cannot log in, without any part of a password. Returns none
 /// if the text is not a list of users.
-pub fn notices(text: &str) -> Vec<String> {
+pub fn notices(text: &str) -> Vec<Notice> {
     let is_user = |(_, line): (usize, &str)| {
         let user = line.split_once(':');
         user.is_some_and(|(name, field)| is_name(name) && !field.starts_with(' '))
@@ -86,17 +87,23 @@ pub fn notices(text: &str) -> Vec<String> {
     }
 }
 
-fn unusable_lines(text: &str) -> Vec<String> {
+fn unusable_lines(text: &str) -> Vec<Notice> {
     let unusable = content_lines(text).filter_map(|(number, line)| {
         let Some((name, field)) = line.split_once(':') else {
-            return Some(format!("line {number} does not have the form name:hash"));
+            return Some(Notice::MalformedLogin { number });
         };
 
         let reason = password(field).err()?;
         Some(if is_name(name) {
-            format!("user \"{name}\" cannot log in with basic_auth: {reason}")
+            Notice::UnusableLogin {
+                name: name.to_string(),
+                reason: reason.to_string(),
+            }
         } else {
-            format!("the user of line {number} cannot log in with basic_auth: {reason}")
+            Notice::UnusableLoginLine {
+                number,
+                reason: reason.to_string(),
+            }
         })
     });
     unusable.take(MAX_NOTICES).collect()
@@ -114,7 +121,7 @@ pub fn blobs(spec: &DeploymentSpec) -> BTreeSet<String> {
 }
 
 /// Returns the [`notices`] for the secrets of a deployment's routes, given their [`blobs`].
-pub fn notices_of(spec: &DeploymentSpec, blobs: &BTreeMap<String, Vec<u8>>) -> Vec<String> {
+pub fn notices_of(spec: &DeploymentSpec, blobs: &BTreeMap<String, Vec<u8>>) -> Vec<Notice> {
     let logins = spec.routes.iter().flat_map(|route| &route.rules.basic_auth);
     let secrets: BTreeMap<&String, &Vec<u8>> = logins
         .filter_map(|auth| Some((&auth.secret, blobs.get(&auth.content)?)))
@@ -125,12 +132,12 @@ pub fn notices_of(spec: &DeploymentSpec, blobs: &BTreeMap<String, Vec<u8>>) -> V
         let text = decode_text_lossy(bytes);
         let mut found = unusable_lines(&text);
         if entry_for(&text, "").is_none() && found.is_empty() {
-            found.push("it lists no user, so every login fails".to_owned());
+            found.push(Notice::NoLogins);
         }
         all.extend(
             found
-                .iter()
-                .map(|notice| format!("secret {secret}: {notice}")),
+                .into_iter()
+                .map(|notice| notice.about(format!("secret {secret}"))),
         );
     }
     all

@@ -9,11 +9,12 @@ use super::covers;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, Domain};
 use crate::manifest::spec::{DeploymentSpec, RouteSpec};
+use crate::notice::Notice;
 
 /// Records the owner of each login server in `spec`. While no deployment has a domain, its former
 /// owner is kept, or else only `spec` itself may become the owner. Returns a notice for each server
-/// that is missing, unusable or has a new owner.
-pub fn pin(state: &ClusterState, spec: &mut DeploymentSpec) -> BTreeSet<String> {
+/// that is missing or unusable.
+pub fn pin(state: &ClusterState, spec: &mut DeploymentSpec) -> BTreeSet<Notice> {
     if (spec.routes.iter()).all(|route| route.rules.auth_domain().is_none()) {
         return BTreeSet::new();
     }
@@ -46,13 +47,7 @@ pub fn pin(state: &ClusterState, spec: &mut DeploymentSpec) -> BTreeSet<String> 
             continue;
         };
         let (now, before) = (owners.get(domain), former.get(domain).copied());
-        notices.extend(match (now, before) {
-            (None, _) => Some(unrouted(domain)),
-            (Some(now), Some(before)) if now != before && *before != spec.name => Some(format!(
-                "deployment {now} replaces {before} as the login server at {domain}"
-            )),
-            _ => None,
-        });
+        notices.extend(now.is_none().then(|| unrouted(domain)));
 
         // An older leader would reject the field.
         if state.supports_format_2() {
@@ -62,16 +57,38 @@ pub fn pin(state: &ClusterState, spec: &mut DeploymentSpec) -> BTreeSet<String> 
     notices
 }
 
-fn unrouted(domain: &str) -> String {
-    format!(
-        "no deployment routes {domain}, which forward_auth names, so requests get 503; apply the \
-         login server, and then this deployment again"
-    )
+/// Returns the login servers of `spec` that another deployment has taken over since `running` was
+/// applied, each with its new owner.
+pub(crate) fn taken_over<'a>(
+    state: &'a ClusterState,
+    running: &'a DeploymentSpec,
+    spec: &'a DeploymentSpec,
+) -> impl Iterator<Item = (&'a str, &'a DeploymentName)> {
+    running.routes.iter().filter_map(|route| {
+        let domain = route.rules.auth_domain()?;
+        let before = route.rules.auth_owner.as_ref()?;
+        let now = &owner(state, domain)?.name;
+        let is_used = (spec.routes.iter()).any(|new| new.rules.auth_domain() == Some(domain));
+
+        // A deployment that is recorded as its own login server has had none yet.
+        let is_taken = now != before && *before != spec.name && *now != spec.name;
+        (is_used && is_taken).then_some((domain, now))
+    })
 }
 
-/// Returns a sentence if `owner` has the domain of the `forward_auth` of `route`, but does not
+fn owner<'a>(state: &'a ClusterState, domain: &str) -> Option<&'a DeploymentSpec> {
+    live_specs(state).find(|spec| (spec.routes.iter()).any(|route| route.domain.as_str() == domain))
+}
+
+fn unrouted(domain: &str) -> Notice {
+    Notice::LoginServerUnrouted {
+        domain: domain.to_string(),
+    }
+}
+
+/// Returns a notice if `owner` has the domain of the `forward_auth` of `route`, but does not
 /// pass requests for its URL to a service.
-fn unusable(owner: &DeploymentSpec, route: &RouteSpec) -> Option<String> {
+fn unusable(owner: &DeploymentSpec, route: &RouteSpec) -> Option<Notice> {
     let domain = route.rules.auth_domain()?;
     let path = route.rules.forward_auth.as_ref()?.path.split('?').next()?;
     let routes = owner.routes.iter();
@@ -88,26 +105,25 @@ fn unusable(owner: &DeploymentSpec, route: &RouteSpec) -> Option<String> {
         Some(_) => return None,
     };
 
-    Some(format!(
-        "{domain}{path}, which forward_auth names, {reason}, so requests get 503; give that path \
-         a route to the login server, with `public: true` and without protection"
-    ))
+    Some(Notice::LoginServerUnusable {
+        domain: domain.to_string(),
+        path: path.to_string(),
+        reason,
+    })
 }
 
 /// Returns the reason why a route cannot reach the login server that it names by a domain.
 pub(crate) fn problem(state: &ClusterState, route: &RouteSpec) -> Option<String> {
     let domain = route.rules.auth_domain()?;
-    let has_domain =
-        |spec: &&DeploymentSpec| (spec.routes.iter()).any(|other| other.domain.as_str() == domain);
 
-    match (live_specs(state).find(has_domain), &route.rules.auth_owner) {
-        (None, _) => Some(unrouted(domain)),
+    match (owner(state, domain), &route.rules.auth_owner) {
+        (None, _) => Some(unrouted(domain).to_string()),
         (Some(now), Some(before)) if now.name != *before => Some(format!(
             "{domain}, which forward_auth names, belongs to deployment {} and not to {before}, so \
              requests get 503 until this deployment is applied again",
             now.name
         )),
-        (Some(now), _) => unusable(now, route),
+        (Some(now), _) => unusable(now, route).map(|notice| notice.to_string()),
     }
 }
 

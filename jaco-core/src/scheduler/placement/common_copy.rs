@@ -17,6 +17,7 @@ use crate::hash::sha256_hex;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::bundle::Bundle;
 use crate::manifest::spec::{DeploymentSpec, Mount, MountSource, NetworkMode, ServiceSpec};
+use crate::notice::Notice;
 use crate::scheduler::relocate;
 
 /// Returns the path of the copy for which the replicas of a service run on one node.
@@ -109,15 +110,15 @@ pub(crate) fn node<'a>(
 }
 
 /// Returns why the replicas of a service run on one node, and how to spread them.
-pub(crate) fn reason(name: &ServiceName, path: &str) -> String {
-    format!(
-        "the replicas of {name} run on one node, because they can write to {path}; if they only \
-         read it, `:ro` lets them spread"
-    )
+pub(crate) fn reason(name: &ServiceName, path: &str) -> Notice {
+    Notice::ReplicasOnOneNode {
+        name: name.clone(),
+        path: path.to_string(),
+    }
 }
 
 /// Returns [`reason`] for each service that has not chosen one node, if the cluster has several.
-pub(crate) fn notices(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec<String> {
+pub(crate) fn notices(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec<Notice> {
     spec.services
         .iter()
         .filter(|(_, service)| state.nodes.len() > 1 && !service.extras().shares_volumes)

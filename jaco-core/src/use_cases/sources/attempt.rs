@@ -7,24 +7,26 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::access::Caller;
-use crate::cluster::apply::check_bind_kinds;
+use crate::cluster::bind_kinds::check_bind_kinds;
 use crate::cluster::commit_log::{CommitLog, CommitNews, CommitStage};
 use crate::cluster::files::bind;
 use crate::cluster::sources::{SourceFailure, SourceRecord};
 use crate::cluster::{ClusterState, Command, precheck};
 use crate::error::{Error, ErrorCode};
+use crate::losses;
 use crate::manifest::SecretValues;
+use crate::manifest::bundle::AcceptedLosses;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{Builds, Bundle, ServiceBuild};
+use crate::notice::Notice;
 use crate::ports::ControlPlane;
 use crate::ports::git::GitClient;
 use crate::scheduler::update_notices;
 use crate::sources::builds::{BuildSite, CommitBuild};
-use crate::sources::{self, CommitFiles, ResolvedCommit, SourcePoll};
+use crate::sources::{self, CommitFiles, ResolvedCommit, SourcePoll, holds};
 use crate::use_cases::offload::Offload;
 use crate::use_cases::variables;
 use crate::view::changes::changes;
-use crate::view::losses;
 use crate::view::source_commits::CommitPlan;
 use crate::volumes::bind_layout;
 
@@ -163,7 +165,7 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
 
     /// Returns the plan of the commit. An image that is still to be built counts as changed.
     pub(super) async fn plan(&self) -> Result<CommitPlan, Error> {
-        let (_, plan) = self.predict(&self.resolve().await?).await?;
+        let (_, plan, _) = self.predict(&self.resolve().await?).await?;
 
         Ok(plan)
     }
@@ -172,11 +174,13 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
     pub(super) async fn pending(&self) -> Result<Option<PendingCommit>, Error> {
         let resolved = self.resolve().await?;
         let poll = self.access.poll;
-        let Some(bundle) = poll.bundle_to_apply(&self.state, &resolved, &*self.files) else {
+        let Some(mut bundle) = poll.bundle_to_apply(&self.state, &resolved, &*self.files) else {
             return Ok(None);
         };
 
-        let (spec, plan) = self.predict(&resolved).await?;
+        // The caller holds the commit until a person has approved these.
+        let (spec, plan, losses) = self.predict(&resolved).await?;
+        bundle.accepted = losses;
         Ok(Some(PendingCommit { bundle, spec, plan }))
     }
 
@@ -258,8 +262,8 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
             return Err(Error::invalid("source", message));
         }
 
-        let ignored = self.builds.iter().find_map(|build| build.notice);
-        resolved.notices.extend(ignored.map(str::to_owned));
+        let ignored = self.builds.iter().find_map(|build| build.notice.clone());
+        resolved.notices.extend(ignored);
         if !self.values.is_empty() {
             resolved
                 .notices
@@ -307,7 +311,7 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
     async fn predict(
         &self,
         resolved: &ResolvedCommit,
-    ) -> Result<(DeploymentSpec, CommitPlan), Error> {
+    ) -> Result<(DeploymentSpec, CommitPlan, AcceptedLosses), Error> {
         let state = &self.state;
         let mut spec = resolved.spec.clone();
         let mut notices = resolved.notices.clone();
@@ -325,22 +329,22 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
 
         let bound = bind(&state.files, &Arc::new(spec.clone()))?;
         notices.extend(update_notices(state, &bound));
-        let mut warnings = losses::warnings(state, &spec);
-        warnings.extend(losses::of_defaults(state, &resolved.bundle, &spec));
-        warnings.extend(losses::of_stored_variables(state, &resolved.bundle, &spec));
+        let losses = losses::find(state, &resolved.bundle, &spec);
+        let mut warnings = Vec::from_iter(losses.iter().map(ToString::to_string));
 
         let running = state.lasting_deployment(&spec.name);
         for path in &resolved.committed_data {
             if running.is_none_or(|running| !running.spec().volumes.contains_key(path)) {
-                warnings.extend(bind_layout::empty_start(state, &spec, path));
+                let empty = bind_layout::empty_start(state, &spec, path);
+                warnings.extend(empty.as_ref().map(Notice::to_string));
             }
         }
         if let Some(running) = running {
             check_bind_kinds(running, &resolved.bundle)?;
             if self.access.poll.record().applied.is_none() {
-                warnings.extend(losses::of_new_source(running, &resolved.bundle));
+                warnings.extend(holds::of_new_source(running, &resolved.bundle));
             }
-            warnings.extend(losses::of_earlier_commit(running, self.files.id(), &bound));
+            warnings.extend(holds::of_earlier_commit(running, self.files.id(), &bound));
             warnings.extend(
                 self.builds
                     .iter()
@@ -358,6 +362,6 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
             warnings,
             notices,
         };
-        Ok((spec, plan))
+        Ok((spec, plan, AcceptedLosses::of(&losses)))
     }
 }

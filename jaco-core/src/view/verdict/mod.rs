@@ -4,7 +4,7 @@
 //! | module | conditions |
 //! |---|---|
 //! | `change` | all that holds up a revision, from `blockers`, `ports`, `replicas` and `rollouts` |
-//! | `serving` | outages, stops and maintenance |
+//! | `serving` | outages, stops and maintenance, and from `certificates` the routes without one |
 //! | `failing` | crash loops and failed runs, which can hide behind a complete change |
 //! | `data` | backups and standby copies |
 //! | `probation` | none: it returns the time for which a complete change must last |
@@ -22,6 +22,7 @@
 //! there is also the outage `service_down`, whose incident quotes the same reason.
 
 mod blockers;
+mod certificates;
 pub(crate) mod change;
 mod data;
 mod failing;

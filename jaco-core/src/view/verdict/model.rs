@@ -189,6 +189,8 @@ pub enum ConditionKind {
     PortPartlyTaken,
     RouteFailing,
     LoginServerMissing,
+    /// A route answers 503, because its first certificate could not be issued.
+    CertificateMissing,
     ScheduledJobFailing,
     /// A job has failed before the current change, which does not need it.
     JobFailed,
@@ -209,6 +211,8 @@ pub enum ConditionKind {
     AwaitsReplicas,
     AwaitsDependency,
     AwaitsTurn,
+    /// A route answers 503 until its first certificate is issued.
+    AwaitsCertificate,
     /// A one-off container or a global service has no node.
     Unplaced,
     Stopped,
@@ -234,9 +238,10 @@ impl ConditionKind {
     /// Returns the usual severity, and the effect on the current change.
     fn rules(self) -> (Severity, ChangeEffect) {
         match self {
-            Self::ServiceDown | Self::RouteFailing | Self::LoginServerMissing => {
-                (Severity::Outage, ChangeEffect::None)
-            }
+            Self::ServiceDown
+            | Self::RouteFailing
+            | Self::LoginServerMissing
+            | Self::CertificateMissing => (Severity::Outage, ChangeEffect::None),
             Self::PortClosed => (Severity::Outage, ChangeEffect::Delays),
             Self::RecordUnreadable
             | Self::VolumeLost
@@ -264,6 +269,7 @@ impl ConditionKind {
             | Self::AwaitsReplicas
             | Self::AwaitsDependency
             | Self::AwaitsTurn => (Severity::Progress, ChangeEffect::Delays),
+            Self::AwaitsCertificate => (Severity::Progress, ChangeEffect::None),
             Self::Stopped | Self::Maintenance | Self::Source | Self::VariablesPending => {
                 (Severity::Note, ChangeEffect::None)
             }
@@ -354,6 +360,7 @@ impl Verdict {
         obstacle(&self.conditions)
             .or_else(|| self.condition(ConditionKind::RouteFailing))
             .or_else(|| self.condition(ConditionKind::CrashLoop))
+            .or_else(|| self.condition(ConditionKind::AwaitsCertificate))
     }
 
     /// Returns true if a service is down, or one of its replicas or steps has failed.

@@ -168,15 +168,10 @@ fn ended_server(deployment: &Deployment, name: &ServiceName) -> Option<Deploymen
     })
 }
 
-/// Returns a condition for each route whose replicas all run, and refuse its connections.
+/// Returns a condition for each route or service whose replicas all run, and refuse connections.
 pub(super) fn closed_ports(deployment: &Deployment) -> Vec<DeploymentCondition> {
-    let closed = failing_routes::open_routes(deployment).filter(|route| {
-        let replicas = deployment.replicas_of(&route.service);
-        let mut serving = replicas.filter(|replica| replica.is_serving()).peekable();
-
-        serving.peek().is_some()
-            && serving.all(|replica| replica.observed.silent_ports().contains(&route.port))
-    });
+    let closed = failing_routes::open_routes(deployment)
+        .filter(|route| is_closed(deployment, &route.service, route.port));
 
     closed
         .map(|route| {
@@ -193,7 +188,40 @@ pub(super) fn closed_ports(deployment: &Deployment) -> Vec<DeploymentCondition> 
             condition.report_as(topic, condition.sentence(), advice.to_owned());
             condition
         })
+        .chain(closed_services(deployment))
         .collect()
+}
+
+/// Returns a condition for each service without a route that refuses all its published ports. One
+/// of several may be closed on purpose, like that of a debugger.
+fn closed_services(deployment: &Deployment) -> impl Iterator<Item = DeploymentCondition> {
+    let services = deployment.spec().services.iter();
+
+    services.filter_map(|(name, service)| {
+        let port = service.ports.first()?.container;
+        let mut ports = service.ports.iter();
+        if deployment.is_routed(name)
+            || !ports.all(|port| is_closed(deployment, name, port.container))
+        {
+            return None;
+        }
+
+        let message = format!("nothing listens on its published port {port}");
+        let mut condition =
+            DeploymentCondition::new(ConditionKind::PortClosed, name.as_str(), message);
+        let advice = "correct its `ports`, or make it listen on 0.0.0.0";
+        let topic = IncidentKind::ServiceDown.topic(&format!("{}/{name}", deployment.name));
+        condition.report_as(topic, condition.sentence(), advice.to_owned());
+        Some(condition)
+    })
+}
+
+fn is_closed(deployment: &Deployment, service: &ServiceName, port: u16) -> bool {
+    let replicas = deployment.replicas_of(service);
+    let mut serving = replicas.filter(|replica| replica.is_serving()).peekable();
+
+    serving.peek().is_some()
+        && serving.all(|replica| replica.observed.silent_ports().contains(&port))
 }
 
 /// Returns the current replicas of a service that neither run nor have completed.

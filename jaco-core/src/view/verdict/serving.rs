@@ -1,7 +1,7 @@
 //! Decides whether a deployment is available to its clients.
 
-use super::blockers;
 use super::model::{ConditionKind, DeploymentCondition, ServingState, Severity};
+use super::{blockers, certificates};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::state::ClusterState;
@@ -20,6 +20,7 @@ pub(super) fn conditions(
     let mut conditions = failing_routes(state, deployment);
     conditions.retain(|route| known.iter().all(|other| other.subject != route.subject));
     conditions.extend(login_server(state, deployment));
+    conditions.extend(certificates::conditions(state, deployment));
 
     if deployment.maintenance.is_some() {
         let message = "under maintenance until `jaco maintenance off`";
@@ -84,8 +85,9 @@ pub(super) fn summarize(
 
     let is_starting = |condition: &DeploymentCondition| {
         let service = condition.service.as_ref();
-        condition.severity == Severity::Progress
-            && service.is_some_and(|name| is_absent(state, deployment, name))
+        condition.kind == ConditionKind::AwaitsCertificate
+            || condition.severity == Severity::Progress
+                && service.is_some_and(|name| is_absent(state, deployment, name))
     };
 
     if conditions
@@ -138,7 +140,7 @@ fn failing_routes(state: &ClusterState, deployment: &Deployment) -> Vec<Deployme
             DeploymentKind::Api => "check `journalctl --unit jaco` on the nodes".to_owned(),
             _ => format!(
                 "see `jaco status {name}` and `jaco logs {name}/{} --tail 50`; if an update \
-                 caused it, run `jaco rollback {name} --previous`",
+                 caused it, run `jaco rollback {name}`",
                 failing.route.service
             ),
         };

@@ -4,6 +4,7 @@ use jaco_core::access::{Rights, Role};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::precheck::{check_inputs, check_revision, keep_open_routes};
 use jaco_core::id::NodeName;
+use jaco_core::losses::{self, Loss};
 use jaco_core::manifest::route_rules::RouteRules;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
 use jaco_core::manifest::{Bundle, parse};
@@ -15,6 +16,7 @@ use jaco_testkit::builders::Cluster;
 
 use crate::node::ingress::route_rules_props::{COMPOSE, jaco, served, spec};
 use crate::support::Project;
+use crate::support::texts;
 
 const BEHIND_LOGIN: &str = "domain: a.test, WEB, forward_auth: 'https://sso.test/check'";
 
@@ -89,7 +91,7 @@ fn login_server_does_not_follow_its_domain() {
         let notices = login_servers::pin(&cluster.state, &mut shop);
         cluster.deploy(shop).unwrap();
         cluster.settle();
-        String::from_iter(notices)
+        texts(&Vec::from_iter(notices)).concat()
     };
     let has_server = |cluster: &Cluster| {
         let table = table(&cluster.state, &node);
@@ -119,7 +121,17 @@ fn login_server_does_not_follow_its_domain() {
             .contains("deployment blog and not to login")
     );
 
-    assert!(apply(&mut cluster).contains("blog replaces login"));
+    let bundle = cluster.state.deployments["shop"].revision().bundle.clone();
+    let taken = Loss::LoginServer {
+        domain: "sso.test".to_owned(),
+        owner: "blog".into(),
+    };
+    assert_eq!(
+        losses::find(&cluster.state, &bundle, &spec(&[BEHIND_LOGIN])),
+        [taken]
+    );
+
+    apply(&mut cluster);
     assert!(has_server(&cluster));
 }
 
@@ -293,6 +305,7 @@ fn unusable_users_are_named() {
                  digest:realm:5ebe2294ecd0e0f08eab7690d2a6ee69\n";
 
     let notices = htpasswd::notices(users);
+    let notices = texts(&notices);
     let names: Vec<&str> = notices
         .iter()
         .filter_map(|notice| notice.split('"').nth(1))
@@ -312,7 +325,9 @@ fn apply_names_every_unusable_line() {
     let notices = htpasswd::notices_of(&spec, &[(String::new(), users)].into());
 
     assert_eq!(notices.len(), 2, "{notices:?}");
-    assert!(notices[0].contains("line 1") && notices[1].contains("\"ada\""));
+    assert!(
+        notices[0].to_string().contains("line 1") && notices[1].to_string().contains("\"ada\"")
+    );
 }
 
 #[test]
@@ -339,39 +354,14 @@ fn unusable_login_server_gets_a_notice() {
     ] {
         let mut shop = spec(&[BEHIND_LOGIN, &format!("domain: sso.test, {keys}")]);
 
-        let notices = String::from_iter(login_servers::pin(&Cluster::of(1).state, &mut shop));
+        let notices = texts(&Vec::from_iter(login_servers::pin(
+            &Cluster::of(1).state,
+            &mut shop,
+        )))
+        .concat();
 
         assert!(notices.contains("sso.test/check"), "{keys}: {notices}");
     }
-}
-
-#[test]
-fn indirect_ways_around_a_protection_get_a_notice() {
-    const GUARDED: &str = "domain: a.test, WEB, path: /admin, allow: 10.0.0.0/24";
-    let is_noticed = |others: &[&str]| {
-        let routes = [&[GUARDED], others].concat();
-        let resolved = Project::default().resolve(&jaco(&routes), COMPOSE);
-        !resolved.notices.is_empty()
-    };
-    let other_service = "domain: a.test, service: auth, port: 80, path: /admin/x";
-
-    assert!(is_noticed(&[
-        other_service,
-        "domain: a.test, WEB, path: /admin/x/y"
-    ]));
-    assert!(is_noticed(&[&format!(
-        "{other_service}, canary: {{service: web, percent: 5}}"
-    )]));
-    assert!(is_noticed(&[
-        "domain: a.test, WEB, path: /admin/x, allow: 10.0.0.0/8"
-    ]));
-    assert!(is_noticed(&[
-        "domain: a.test, WEB, path: /public, strip_path: true"
-    ]));
-    assert!(!is_noticed(&[
-        "domain: a.test, WEB",
-        "domain: a.test, WEB, path: /admin/x, allow: 10.0.0.7"
-    ]));
 }
 
 #[test]
@@ -467,7 +457,7 @@ fn salt_that_cannot_be_checked_is_named() {
     let notices = |salt: &str| htpasswd::notices(&format!("ada:$6${salt}${}\n", "a".repeat(86)));
 
     assert!(notices("my.salt").is_empty());
-    assert!(notices("my_salt")[0].contains("salt"));
+    assert!(notices("my_salt")[0].to_string().contains("salt"));
 }
 
 #[test]

@@ -161,7 +161,7 @@ fn other_spellings_cannot_bypass_a_protected_path() {
     let table = served(&[
         "domain: a.test, WEB",
         "domain: a.test, WEB, path: /admin, allow: private",
-        "domain: a.test, WEB, path: /admin/health",
+        "domain: a.test, WEB, path: /admin/health, public: true",
     ]);
     let is_stopped = |path: &str| {
         let route = table.find("a.test", &matched_path(path).unwrap()).unwrap();

@@ -56,8 +56,13 @@ fn started_replicas_resolve_until_one_is_healthy() {
 
 #[test]
 fn replacement_resolves_its_name_to_itself_only() {
-    let mut cluster = running("", "services: {web: {image: 'w:1'}}");
-    apply(&mut cluster, "", "services: {web: {image: 'w:2'}}").unwrap();
+    let mut cluster = running("", "services: {web: {image: 'w:1', ports: ['8080:80']}}");
+    apply(
+        &mut cluster,
+        "",
+        "services: {web: {image: 'w:2', ports: ['8080:80']}}",
+    )
+    .unwrap();
     cluster.schedule();
 
     let [_, new] = replicas(&cluster, "web").try_into().unwrap();

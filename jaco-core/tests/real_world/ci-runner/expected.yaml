@@ -27,6 +27,7 @@ services:
     init: true
     cgroup_parent: ci.slice
   sandbox:
+    restart: {condition: on_failure}
     image: docker:27-dind
     needs: privileged
     privileged: true

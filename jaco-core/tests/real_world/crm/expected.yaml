@@ -29,6 +29,8 @@ services:
     environment: 5
     networks: {"@nginx-proxy": , backend: }
   cron:
+    update: {order: stop-first}
+    rollback: {order: stop-first}
     image: handshake-crm:local
     entrypoint:
       - sh

@@ -20,15 +20,20 @@ services:
     depends_on: {broker: service_started, office: service_started}
     shares_volumes: true
   recognise:
+    update: {order: stop-first}
+    rollback: {order: stop-first}
+    restart: {condition: on_failure}
     image: paper-trail/vision:cuda12
     gpus: [{driver: nvidia, device_ids: ["0"], capabilities: [gpu]}]
     shm_size: 1g
     ipc: shareable
     environment: 1
   broker:
+    restart: {condition: on_failure}
     image: docker.io/library/redis:7
     command: [redis-server, --save, 60, 1]
     mounts: {/data: volume redis}
   office:
+    restart: {condition: on_failure}
     image: docker.io/papermill/office-to-pdf:8
     command: [papermill, convert, --offline, --paper=A4]

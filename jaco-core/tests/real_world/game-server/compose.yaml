@@ -35,7 +35,6 @@ services:
       - ./world:/world:ro
       - rendered:/srv/map
     cpus: '.5'
-    network_mode: bridge
     restart: unless-stopped
 
   voice:

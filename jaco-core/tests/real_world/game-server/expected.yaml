@@ -1,8 +1,6 @@
 # Ports of both protocols, ranges, a console on the loopback.
 valid: true
 ignored: [attach, name]
-notices:
-  - services.map.network_mode: network_mode bridge is ignored
 services:
   blocks:
     image: ghcr.io/cubeworld/server:java21

@@ -38,6 +38,8 @@ services:
     post_start: [{command: [/app/permit-join, "off"]}]
     shares_volumes: true
   flows:
+    depends_on: {broker: service_started}
+    restarts_with: [broker]
     restart: {condition: never}
     image: knotwork/flows:3.1-minimal
     ports: ["1880:1880"]

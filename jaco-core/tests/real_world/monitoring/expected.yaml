@@ -36,6 +36,7 @@ services:
     uts: host
     mounts: {/host: "bind / rslave, ro"}
   container-agent:
+    restart: {condition: on_failure}
     image: gcr.io/boxwatch/boxwatch:v0.49.1
     needs: privileged
     placement: global

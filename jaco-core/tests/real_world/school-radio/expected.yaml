@@ -1,6 +1,6 @@
 # Sound files beside the compose file are data: `init` says so, and they become a volume.
 valid: true
-routes: {street.example.org: "stream:8000"}
+routes: {street.example.org: "stream:8443"}
 services:
   studio:
     image: ghcr.io/airwave/studio:3

@@ -3,6 +3,7 @@ valid: false
 refused:
   - compose.yaml:6 services.files.volumes[0]: 'uses volume "files", which is not declared; declared volumes: music, über'
   - compose.yaml:8 services.files.volumes[2]: has too many colons
+  - compose.yaml:9 services.files.volumes[3]: unknown volume option "rx"
   - compose.yaml:10 services.files.volumes[4]: must be an absolute path
   - compose.yaml:14 services.files.tmpfs[0]: has more than one mount at "/music"
   - compose.yaml:15 services.files.secrets[1]: uses secret "token", which is not declared

@@ -6,6 +6,7 @@ notices:
 routes: {shop.example.org: "storefront:3000", www.shop.example.org: "storefront:3000"}
 services:
   proxy:
+    restart: {condition: on_failure}
     image: traefik:v2.11
     needs: privileged
     command:
@@ -47,6 +48,7 @@ services:
     mounts: {/run/secrets/db_password: secret shop_db_password of the cluster}
     networks: {private: }
   db:
+    restart: {condition: on_failure}
     image: mariadb:11
     environment: 1
     mounts:

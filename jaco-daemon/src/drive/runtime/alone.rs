@@ -74,7 +74,13 @@ impl Reconciler for AloneLoop {
             } else if !is_forked
                 && tasks.runtime.can_restart()
                 && wanted.is_some_and(|wanted| {
-                    restarts.is_due(state, wanted, &container, since.elapsed())
+                    restarts.is_due(
+                        state,
+                        wanted,
+                        &container,
+                        since.elapsed(),
+                        local.watched_since,
+                    )
                 })
             {
                 local

@@ -9,39 +9,49 @@ use jaco_core::cluster::command::Observed;
 use jaco_core::cluster::failed_run::{KEPT_LINES, LastLine, last_lines};
 use jaco_core::id::ReplicaId;
 use jaco_core::node::containers::{DesiredReplica, report};
+use jaco_core::ports::ContainerLogs;
 use jaco_core::ports::container_logs::LogOptions;
 
-use super::tasks::ReplicaTasks;
+use crate::member::LocalMember;
+use crate::services::blobs::BlobService;
 
 /// Maximum time to wait for a log, so that a slow engine does not delay the report.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The services from which the lines are read and redacted.
+#[derive(Clone, Copy)]
+pub(super) struct LineSources<'a> {
+    pub(super) member: &'a LocalMember,
+    pub(super) logs: &'a dyn ContainerLogs,
+    pub(super) blobs: &'a BlobService,
+}
+
 /// Attaches the last log lines to the observations of containers that have just failed.
 pub(super) async fn add(
-    tasks: &ReplicaTasks,
+    sources: LineSources<'_>,
     desired: &BTreeMap<ReplicaId, DesiredReplica>,
     changes: &mut [Observed],
 ) {
     let failed = changes
         .iter_mut()
         .filter(|seen| report::has_failed(desired, seen));
-    let reads = failed.map(async |seen| seen.last_lines = read(tasks, &seen.replica).await);
+    let reads = failed.map(async |seen| seen.last_lines = read(sources, &seen.replica).await);
     join_all(reads).await;
 }
 
 /// Reports the last lines of a container that never became healthy and is about to be removed.
-pub(super) async fn save(tasks: &ReplicaTasks, mut seen: Observed) {
-    seen.last_lines = read(tasks, &seen.replica).await;
+pub(super) async fn save(sources: LineSources<'_>, mut seen: Observed) {
+    seen.last_lines = read(sources, &seen.replica).await;
     if !seen.last_lines.is_empty() {
-        let member = &tasks.member;
+        let member = sources.member;
         let node = member.name.clone();
         let observations = vec![seen];
         member.write(Command::Observe { node, observations }).await;
     }
 }
 
-async fn read(tasks: &ReplicaTasks, replica: &ReplicaId) -> Vec<LastLine> {
-    let logs = &tasks.logs;
+async fn read(sources: LineSources<'_>, replica: &ReplicaId) -> Vec<LastLine> {
+    let logs = sources.logs;
     let options = LogOptions {
         tail: Some(KEPT_LINES),
         ..LogOptions::default()
@@ -60,12 +70,12 @@ async fn read(tasks: &ReplicaTasks, replica: &ReplicaId) -> Vec<LastLine> {
         }
 
         // Unlike the log, this output appears in `jaco why`.
-        let state = tasks.member.state();
+        let state = sources.member.state();
         let mut owners = state.deployments.values();
         if let Some(mut output) = logs.failed_check(replica).await?
             && let Some(owner) = owners.find(|owner| owner.replicas.contains_key(replica))
         {
-            output.text = tasks.blobs.secret_values(owner).await.mask(&output.text);
+            output.text = sources.blobs.secret_values(owner).await.mask(&output.text);
             lines.push(LastLine::of_check(&output));
         }
         Ok::<_, jaco_core::ports::RuntimeError>(())

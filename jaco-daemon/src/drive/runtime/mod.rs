@@ -123,7 +123,7 @@ impl Reconciler for RuntimeLoop {
         };
         changes.retain(|change| !busy.contains(&change.replica));
         explain_kills(tasks, &desired, &mut changes);
-        last_lines::add(tasks, &desired, &mut changes).await;
+        last_lines::add(tasks.line_sources(), &desired, &mut changes).await;
 
         // A new leader also gets the observations that have not changed.
         if state.led_term != self.reported_term {

@@ -103,6 +103,14 @@ pub(crate) struct ReplicaTasks {
 }
 
 impl ReplicaTasks {
+    pub(super) fn line_sources(&self) -> last_lines::LineSources<'_> {
+        last_lines::LineSources {
+            member: &self.member,
+            logs: &*self.logs,
+            blobs: &self.blobs,
+        }
+    }
+
     /// Removes a container and archives its log. If it never became healthy, also reports the end
     /// of its log.
     pub(super) async fn remove(
@@ -112,7 +120,7 @@ impl ReplicaTasks {
         unhealthy: Option<Observed>,
     ) {
         if let Some(seen) = unhealthy {
-            last_lines::save(&self, seen).await;
+            last_lines::save(self.line_sources(), seen).await;
         }
 
         tracing::info!(subsystem = "runtime", %replica, "removing container");

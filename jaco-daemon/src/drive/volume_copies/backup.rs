@@ -130,7 +130,9 @@ impl Copier {
                 }
             } else if expected == ExpectedRepository::Unused && files.has_snapshots(&id).await? {
                 let spec = state.deployment(&task.deployment)?.spec();
-                return Err(CopyError::Failed(backups::earlier_backups(spec, &id.1)));
+                return Err(CopyError::Failed(
+                    backups::earlier_backups(spec, &id.1).to_string(),
+                ));
             }
 
             self.volumes

@@ -15,6 +15,7 @@ use crate::access::Rights;
 use crate::access::entry::EntryCaller;
 use crate::cluster::addresses::Scope;
 use crate::cluster::audit::EventType;
+use crate::cluster::bind_kinds::check_bind_kinds;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::{Deployment, Replica, Revision, RevisionCause};
 use crate::cluster::expected_revision;
@@ -32,7 +33,6 @@ use crate::manifest::spec::{DeploymentSpec, ServiceKind};
 
 mod rules;
 
-pub(crate) use rules::check_bind_kinds;
 pub(super) use rules::{check, may_exec, may_run, may_use_files};
 
 /// Checks whether the cluster would accept this deployment now, from a caller with these rights.

@@ -6,7 +6,7 @@ use crate::access::Rights;
 use crate::access::entry::EntryCaller;
 use crate::cluster::addresses::{ADDRESSES_PER_NETWORK, Scope};
 use crate::cluster::claims::{Claims, HostPort, host_ports};
-use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::deployment::Replica;
 use crate::cluster::files::used;
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
@@ -14,7 +14,6 @@ use crate::id::{NetworkName, NodeName, ServiceName};
 use crate::manifest::bounds::{self, MAX_CLUSTER_REPLICAS};
 use crate::manifest::host_access::{self, Allowed, Class};
 use crate::manifest::spec::{DeploymentSpec, FileKind, Placement, ServiceSpec};
-use crate::manifest::{BindKind, Bundle};
 
 /// Checks that the cluster can accept this deployment in its current state.
 ///
@@ -228,31 +227,6 @@ fn check_shared_networks(state: &ClusterState, spec: &DeploymentSpec) -> Result<
     Err(error
         .with("network", name)
         .with("declared", known.join(", ")))
-}
-
-/// Rejects a relative bind whose inferred kind changed between data and config. The containers
-/// would lose sight of their data or their configuration.
-pub(crate) fn check_bind_kinds(old: &Deployment, new: &Bundle) -> Result<(), Error> {
-    for (path, bound) in new.binds.iter().filter(|(_, bound)| !bound.is_chosen) {
-        let mut revisions = old.revisions.values().rev();
-        let before = revisions.find_map(|revision| revision.bundle.binds.get(path));
-        if before.is_none_or(|before| before.kind == bound.kind) {
-            continue;
-        }
-
-        // The advice is never `config`, which drops the writes to a copy.
-        let change = match bound.kind {
-            BindKind::Data if new.is_from_source() => "config to data; commit its files, or",
-            BindKind::Data => "config to data, because its files are gone; put them back, or",
-            BindKind::Config => "data to config, because the files there have changed; to keep it,",
-        };
-        let message = format!(
-            "bind {path:?} would change from {change} set `binds: {{{path}: data}}` for its \
-             service in jaco.yaml"
-        );
-        return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", path));
-    }
-    Ok(())
 }
 
 /// Prevents a caller limited to certain deployments from adding a cluster secret to one of them,

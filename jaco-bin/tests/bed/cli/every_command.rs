@@ -1,4 +1,4 @@
-//! Every command prints JSON with `-o json`, whether it succeeds or fails.
+//! Every command prints JSON with `-o json`, and does the same with and without a terminal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -81,10 +81,13 @@ const SUCCEED: &[&str] = &[
     "network check",
     "image list",
     "image prune",
+    "deploy secure --no-wait",
     "cert list",
-    "cert renew shop.example.com",
+    "cert renew secure.example.com --no-wait",
     "cert import own.pem own.key",
-    "cert remove shop.example.com",
+    "deploy secure",
+    "cert remove secure.example.com",
+    "delete secure",
     "backup store {backups}",
     "backup create shop",
     "volume snapshots shop",
@@ -99,7 +102,7 @@ const SUCCEED: &[&str] = &[
     "restart shop/web",
     "maintenance on shop",
     "maintenance off shop",
-    "rollback shop",
+    "rollback shop --to 1",
     "history shop",
     "history shop --diff",
     "apply site-1/jaco.yaml --wait",
@@ -225,6 +228,19 @@ fn name(line: &str) -> String {
     names.join(" ")
 }
 
+/// Returns true if a line runs a command that waits for its change.
+fn waits(line: &str) -> bool {
+    let mut command = Cli::command();
+    for word in name(line).split(' ') {
+        command = command.find_subcommand(word).unwrap().clone();
+    }
+
+    !line.contains("--no-wait")
+        && command
+            .get_arguments()
+            .any(|flag| flag.get_id() == "no_wait")
+}
+
 #[test]
 fn every_command_is_listed_here() {
     let mut commands = BTreeSet::new();
@@ -241,6 +257,8 @@ struct User<'a> {
     home: Project,
     /// The replacements for `{key}` placeholders.
     values: BTreeMap<String, String>,
+    /// True if standard input is a terminal, on which every question gets a yes.
+    has_terminal: bool,
 }
 
 impl User<'_> {
@@ -249,8 +267,15 @@ impl User<'_> {
         for (key, value) in &self.values {
             line = line.replace(&format!("{{{key}}}"), value);
         }
-        let mut command = Command::new(env!("CARGO_BIN_EXE_jaco"));
-        command.args(line.split(' ')).args(["-o", "json"]);
+        let jaco = env!("CARGO_BIN_EXE_jaco");
+        let mut command = Command::new(if self.has_terminal { "sh" } else { jaco });
+        if self.has_terminal {
+            // The documents pass the terminal by, on descriptor 3.
+            let script = r#"exec script --quiet --return --command "$0" /dev/null 3>&1 >&2"#;
+            command.args(["-c", script, &format!("exec {jaco} {line} -o json >&3")]);
+        } else {
+            command.args(line.split(' ')).args(["-o", "json"]);
+        }
         command.envs(self.host.environment());
         command.env("HOME", self.home.dir());
         command.env_remove("XDG_CONFIG_HOME");
@@ -263,8 +288,12 @@ impl User<'_> {
     fn run(&mut self, line: &str) -> bool {
         println!("jaco {line}");
         let mut child = self.start(line);
-        // The input serves as a password or as a receiver's URL; most commands ignore it.
-        let input = format!("{}\n", self.values["url"]);
+        // The URL serves as a password or as a receiver's; other commands can only ask to continue.
+        let input = if ["registry login", "notify add"].contains(&&*name(line)) {
+            format!("{}\n", self.values["url"])
+        } else {
+            "y\n".to_owned()
+        };
         let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
         let done = child.wait_with_output().unwrap();
         let documents = Deserializer::from_slice(&done.stdout).into_iter();
@@ -281,6 +310,31 @@ impl User<'_> {
         done.status.success()
     }
 
+    /// Runs a command, and describes its outcome and the state at the instant at which it returns.
+    fn effect(&mut self, line: &str) -> String {
+        let has_succeeded = self.run(line) || CHECKS.contains(&line);
+        let read = |arguments| self.host.jaco_json(arguments).unwrap_or_default();
+        let column = |rows: &Value, key: &str| {
+            let rows = rows.as_array().into_iter().flatten();
+            Vec::from_iter(rows.map(|row| row[key].to_string()))
+        };
+
+        let status = read(&["status", "--consistent"]);
+        let verdicts = &status["verdicts"];
+        let changes = waits(line).then(|| column(verdicts, "change"));
+        let mut audit = read(&["audit"])["events"].take();
+        if let Some(events) = audit.as_array_mut() {
+            events.retain(|event| event["identity"] == "local");
+        }
+
+        format!(
+            "{line}: {has_succeeded} {:?} {:?} {changes:?} {:?}",
+            column(verdicts, "deployment"),
+            column(verdicts, "revision"),
+            column(&audit, "type"),
+        )
+    }
+
     /// Waits for the first document of a command, then kills it.
     fn serve(&self, line: &str) {
         let mut child = self.start(line);
@@ -292,10 +346,10 @@ impl User<'_> {
     }
 }
 
-/// Writes a project with a route, a certificate to order, and a yearly job.
+/// Writes a project with a route and a yearly job, and one with a certificate to order.
 fn write_shop(bed: &Bed, home: &Project) {
     let jaco = "deployment: shop\n\
-        routes: [{domain: shop.example.com, service: web, port: 80}]\n\
+        routes: [{domain: shop.example.com, service: web, port: 80, tls: off}]\n\
         backup: '0 0 1 1 *'\n\
         services: [{name: web}, {name: nightly, schedule: '0 0 1 1 *'}]\n";
     let compose = format!(
@@ -307,7 +361,12 @@ fn write_shop(bed: &Bed, home: &Project) {
     home.write("shop/jaco.yaml", jaco).unwrap();
     home.write("shop/compose.yaml", &compose).unwrap();
     home.write("seed/word", "secret").unwrap();
-    self_signed(home.dir(), "own", EC, &["shop.example.com"]).unwrap();
+
+    let jaco = "deployment: secure\nroutes: [{domain: secure.example.com, service: web, port: 80}]";
+    let compose = format!("services: {{web: {{image: '{}'}}}}", bed.image("web:1"));
+    home.write("secure/jaco.yaml", jaco).unwrap();
+    home.write("secure/compose.yaml", &compose).unwrap();
+    self_signed(home.dir(), "own", EC, &["secure.example.com"]).unwrap();
 }
 
 /// Writes two versions of a project whose updates hold at a canary.
@@ -326,9 +385,7 @@ fn write_site(bed: &Bed, home: &Project) {
     }
 }
 
-#[test]
-fn regression_every_command_prints_valid_json() {
-    let bed = bed("json", 2);
+fn user<'a>(bed: &'a Bed, name: &str, has_terminal: bool) -> User<'a> {
     let (host, second) = (bed.host(1), bed.host(2));
     host.load_image("sleep:1").unwrap();
     let registry = bed.registry().address().to_owned();
@@ -343,11 +400,52 @@ fn regression_every_command_prints_valid_json() {
         ("registry", registry),
         ("release", release.to_owned()),
     ];
-    let mut user = User {
+    User {
         host,
-        home: Project::new("json").unwrap(),
+        home: Project::new(name).unwrap(),
         values: values.map(|(key, value)| (key.to_owned(), value)).into(),
+        has_terminal,
+    }
+}
+
+#[test]
+fn script_and_terminal_reach_the_same_state() {
+    let effects = |name: &str, has_terminal: bool| {
+        let bed = bed(name, 2);
+        let mut user = user(&bed, name, has_terminal);
+        write_shop(&bed, &user.home);
+        write_site(&bed, &user.home);
+        bed.start_daemons().unwrap();
+
+        // A move that does not wait would race with the next command.
+        let lines = [SUCCEED, FAIL].concat().into_iter().map(|line| match line {
+            "volume move shop/data --no-wait" => "volume move shop/data",
+            "node remove node-2" => "node remove node-2 --force",
+            line => line,
+        });
+        Vec::from_iter(lines.map(|line| user.effect(line)))
     };
+
+    let (of_script, of_terminal) = std::thread::scope(|scope| {
+        let of_script = scope.spawn(|| effects("script", false));
+        let of_terminal = effects("terminal", true);
+        (of_script.join().unwrap(), of_terminal)
+    });
+
+    for (of_script, of_terminal) in of_script.iter().zip(&of_terminal) {
+        assert_eq!(of_script, of_terminal);
+    }
+    assert!(
+        of_script[SUCCEED.len() - 1].contains("node_remove"),
+        "the audit log was read"
+    );
+}
+
+#[test]
+fn regression_every_command_prints_valid_json() {
+    let bed = bed("json", 2);
+    let mut user = user(&bed, "json", false);
+
     // Most commands fail here, because neither the files nor the daemon exist yet.
     for line in SUCCEED {
         user.run(line);

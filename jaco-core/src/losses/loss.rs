@@ -1,0 +1,283 @@
+//! The kinds of loss, each with its remedy and the name that accepts it.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use crate::error::{Error, ErrorCode};
+use crate::id::{DeploymentName, ServiceName};
+use crate::manifest::bundle::AcceptedLosses;
+use crate::notice::Notice;
+
+/// Maximum number of losses that an error describes.
+const MAX_DESCRIBED: usize = 20;
+
+/// Something that a deployment has, and would no longer have after a change.
+///
+/// No variant contains the value of a variable.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Loss {
+    /// The files belong to another project, which would get the deployment's data.
+    Project {
+        deployment: DeploymentName,
+        sign: ForeignSign,
+    },
+    /// A service no longer finds its data at a path in its containers.
+    Data {
+        service: ServiceName,
+        target: String,
+        place: LostPlace,
+    },
+    /// A file of the project is missing, so an empty volume is mounted in its place.
+    ProjectFile {
+        service: ServiceName,
+        target: String,
+    },
+    /// A running service is removed, because its profile is not enabled.
+    Profile {
+        service: ServiceName,
+        profile: String,
+    },
+    /// The ports of a service close to other hosts, because its networks become internal.
+    Ports { service: ServiceName },
+    /// The compose file closes a port, and `jaco.yaml` keeps it open.
+    OpenPort { service: ServiceName, port: u16 },
+    /// A compose file of the last deploy is no longer read.
+    ComposeFile { name: String },
+    /// A move leaves these paths in a service's old containers, because no mount has them.
+    UnmountedFiles { service: ServiceName, paths: String },
+    /// After a move, a service or another container still mounts the original of a copied folder.
+    OutdatedMount { reader: String, folder: String },
+    /// Another deployment has taken the domain of a `forward_auth`, and would decide who enters.
+    LoginServer {
+        domain: String,
+        owner: DeploymentName,
+    },
+    /// A variable no longer has a value, so it is empty or takes its default.
+    Variable { name: String },
+    /// A stored variable is replaced by a file's value or a default.
+    StoredVariable { name: String },
+    /// A service got the stored variables in place of an env file, and no longer does.
+    UnreadVariable { name: String },
+    /// The deployment has stored variables, and its services would get other values.
+    IgnoredStore { deployment: DeploymentName },
+}
+
+/// The place of the data that a service loses.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LostPlace {
+    /// The volume with this Docker name.
+    Volume(String),
+    /// The volume with this Docker name, below a new mount.
+    HiddenIn(String),
+    /// A path of the host, or an external volume.
+    Host(String),
+    UnnamedVolume,
+}
+
+impl Loss {
+    /// Returns the name that accepts this loss: usually that of a service or a variable.
+    pub fn subject(&self) -> &str {
+        match self {
+            Self::Project { deployment, .. } => deployment.as_str(),
+            Self::IgnoredStore { .. } => "cluster",
+            Self::Data { service, .. }
+            | Self::ProjectFile { service, .. }
+            | Self::Profile { service, .. }
+            | Self::UnmountedFiles { service, .. }
+            | Self::OpenPort { service, .. }
+            | Self::Ports { service } => service.as_str(),
+            Self::OutdatedMount { reader, .. } => reader,
+            Self::LoginServer { domain, .. } => domain,
+            Self::ComposeFile { name }
+            | Self::Variable { name }
+            | Self::StoredVariable { name }
+            | Self::UnreadVariable { name } => name,
+        }
+    }
+
+    /// Returns the change to the files that avoids the loss.
+    fn remedy(&self) -> String {
+        match self {
+            Self::Project { .. } => "to deploy this one next to it, write another name after \
+                `deployment:` in jaco.yaml"
+                .into(),
+            Self::Data { target, place, .. } => match place {
+                LostPlace::Volume(name) => {
+                    format!("to keep it, mount a volume with `name: {name}` at {target}")
+                }
+                LostPlace::HiddenIn(_) => "move those files out of the way first".into(),
+                LostPlace::Host(_) => "to keep it, mount it again".into(),
+                LostPlace::UnnamedVolume => "save it first with `jaco cp`".into(),
+            },
+            Self::ProjectFile { .. } => "put the file back into the project".into(),
+            Self::Profile { profile, .. } => {
+                format!("pass --profile {profile}, or write `COMPOSE_PROFILES={profile}` in .env")
+            }
+            Self::Ports { .. } => "add a network without `internal`".into(),
+            Self::OpenPort { .. } => "change the service's `ports` in jaco.yaml too".into(),
+            Self::ComposeFile { .. } => {
+                "pass each file with --compose, or list them in `COMPOSE_FILE` in .env".into()
+            }
+            Self::IgnoredStore { .. } => "write `environment: [cluster]` in jaco.yaml, after \
+                `.env` if there is one; a list without `cluster` ignores them"
+                .into(),
+            Self::UnmountedFiles { .. } => "save them with `docker cp` and mount them, or list \
+                them under the service's `disposable` in jaco.yaml"
+                .into(),
+            Self::OutdatedMount { .. } => "give that folder an absolute path".into(),
+            Self::LoginServer { .. } => "name another server in `forward_auth`".into(),
+            Self::Variable { name } => format!(
+                "set it in its env file or with `jaco env set`, or write `{name}=` in that file"
+            ),
+            Self::StoredVariable { .. } => "move the env file away and list `cluster` under \
+                `environment` in jaco.yaml, or store the file's value"
+                .into(),
+            Self::UnreadVariable { .. } => "name it in the service's `environment`".into(),
+        }
+    }
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Project { deployment, sign } => {
+                write!(f, "{deployment} seems to belong to another project: {sign}")
+            }
+            Self::Data {
+                service,
+                target,
+                place,
+            } => match place {
+                LostPlace::Volume(name) | LostPlace::Host(name) => write!(
+                    f,
+                    "{service} no longer has its data at {target}, which stays in {name}"
+                ),
+                LostPlace::HiddenIn(name) => write!(
+                    f,
+                    "the new mount at {target} hides what {service} has there in {name}"
+                ),
+                LostPlace::UnnamedVolume => write!(
+                    f,
+                    "{service} no longer has the data of its unnamed volume at {target}"
+                ),
+            },
+            Self::ProjectFile { service, target } => write!(
+                f,
+                "{service} gets an empty volume in place of its files at {target}"
+            ),
+            Self::Profile { service, .. } => {
+                write!(f, "{service} is removed, because its profile is off")
+            }
+            Self::Ports { service } => write!(
+                f,
+                "the ports of {service} close to other hosts, because its networks are internal"
+            ),
+            Self::OpenPort { service, port } => write!(
+                f,
+                "port {port} of {service} stays open, although the compose file closes it"
+            ),
+            Self::ComposeFile { name } => {
+                write!(f, "the last deploy read {name:.200}, and this one does not")
+            }
+            Self::IgnoredStore { deployment } => {
+                write!(f, "the stored variables of {deployment} are not read")
+            }
+            Self::UnmountedFiles { service, paths } => write!(
+                f,
+                "{service} has files outside any mount, which stay in its old container: {paths}"
+            ),
+            Self::OutdatedMount { reader, folder } => {
+                write!(f, "{reader} will not see later changes of {folder}")
+            }
+            Self::LoginServer { domain, owner } => {
+                write!(f, "deployment {owner} becomes the login server at {domain}")
+            }
+            Self::Variable { name } => write!(f, "the variable {name:.200} loses its value"),
+            Self::StoredVariable { name } => {
+                write!(f, "a file or a default replaces the stored {name:.200}")
+            }
+            Self::UnreadVariable { name } => {
+                write!(f, "the stored {name:.200} no longer reaches its service")
+            }
+        }
+    }
+}
+
+impl From<&Loss> for Notice {
+    fn from(loss: &Loss) -> Self {
+        Self::AcceptedLoss {
+            loss: loss.to_string(),
+        }
+    }
+}
+
+impl AcceptedLosses {
+    /// Accepts these losses, as the approval of a held commit does.
+    pub(crate) fn of(losses: &[Loss]) -> Self {
+        Self {
+            subjects: losses.iter().map(|loss| loss.subject().into()).collect(),
+            data: false,
+        }
+    }
+
+    /// Checks that each loss is accepted.
+    ///
+    /// # Errors
+    ///
+    /// `loss_not_accepted`. Its detail `accept_loss` has the missing subjects.
+    pub fn check(&self, losses: &[Loss]) -> Result<(), Error> {
+        let refused: Vec<&Loss> = losses.iter().filter(|loss| !self.covers(loss)).collect();
+        if refused.is_empty() {
+            return Ok(());
+        }
+
+        let described: Vec<String> = refused
+            .iter()
+            .take(MAX_DESCRIBED)
+            .map(|loss| format!("{loss} ({})", loss.remedy()))
+            .collect();
+        let subjects: BTreeSet<&str> = refused.iter().map(|loss| loss.subject()).collect();
+        let subjects = Vec::from_iter(subjects).join(",");
+
+        let message = format!(
+            "{}; if this is intended, pass --accept-loss {subjects:.2000}",
+            described.join("; ")
+        );
+        Err(Error::new(ErrorCode::LossNotAccepted, message)
+            .with("accept_loss", format!("{subjects:.2000}")))
+    }
+
+    fn covers(&self, loss: &Loss) -> bool {
+        self.subjects.contains(loss.subject()) || self.data && matches!(loss, Loss::Data { .. })
+    }
+}
+
+/// The evidence that a deployment belongs to another project.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ForeignSign {
+    /// It was deployed from this other repository.
+    Repository(String),
+    /// The files give the compose project this new name.
+    Name(String),
+    /// The files have none of its services, by name or by image.
+    Services,
+    /// The files have none of its domains, and lack this service or give it another program.
+    DomainsAndService(ServiceName),
+    /// The project has no `jaco.yaml` yet, and no common repository shows that it is the same.
+    NewProject,
+}
+
+impl fmt::Display for ForeignSign {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Repository(url) => write!(f, "it was deployed from {url:.200}"),
+            Self::Name(name) => write!(f, "this compose project is named {name:.200}"),
+            Self::Services => f.write_str("these files have none of its services"),
+            Self::DomainsAndService(service) => write!(
+                f,
+                "these files have none of its domains, and not its service {service}"
+            ),
+            Self::NewProject => f.write_str("it exists, and this folder has no jaco.yaml yet"),
+        }
+    }
+}

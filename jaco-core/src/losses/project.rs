@@ -1,0 +1,128 @@
+//! Recognizes files of another project that has the same name, as two folders named `app` do.
+//!
+//! No key identifies a project, so this compares what a deploy has anyway: its repository, its
+//! compose name, its services and its domains.
+
+use std::collections::BTreeSet;
+
+use super::loss::{ForeignSign, Loss};
+use crate::cluster::deployment::Deployment;
+use crate::error::Error;
+use crate::id::{DeploymentName, ServiceName};
+use crate::images::reference::Reference;
+use crate::manifest::Bundle;
+use crate::manifest::annotations::SourceCommit;
+use crate::manifest::bundle::AcceptedLosses;
+use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
+use crate::manifest::starter::{deployment_name, is_trial_domain};
+
+/// Checks that a project without a `jaco.yaml` may take the name of an existing deployment. A
+/// pipeline that generates the file in every run passes, since its repository is the same.
+///
+/// # Errors
+///
+/// `loss_not_accepted`.
+pub fn check_new_project(
+    deployment: &DeploymentName,
+    running: Option<&SourceCommit>,
+    own: Option<&SourceCommit>,
+    accepted: &AcceptedLosses,
+) -> Result<(), Error> {
+    let commits = running.zip(own);
+    if commits.is_some_and(|(running, own)| is_same_repository(running, own) == Some(true)) {
+        return Ok(());
+    }
+
+    accepted.check(&[Loss::Project {
+        deployment: deployment.clone(),
+        sign: ForeignSign::NewProject,
+    }])
+}
+
+pub(super) fn find(running: &Deployment, bundle: &Bundle, spec: &DeploymentSpec) -> Option<Loss> {
+    // A preview comes from any fork, and has the name and the rules of its parent.
+    if !spec.name.is_ordinary() {
+        return None;
+    }
+
+    let sign = other_repository(running, bundle)
+        .or_else(|| other_name(running, bundle))
+        .or_else(|| other_content(running, bundle, spec))?;
+    Some(Loss::Project {
+        deployment: spec.name.clone(),
+        sign,
+    })
+}
+
+fn other_repository(running: &Deployment, bundle: &Bundle) -> Option<ForeignSign> {
+    let old = running.revision().bundle.commit()?;
+    let new = bundle.commit()?;
+
+    let differs = is_same_repository(&old, &new) == Some(false) && !new.has_same_id(&old);
+    old.repository
+        .filter(|_| differs)
+        .map(ForeignSign::Repository)
+}
+
+/// Compares the owner and the name, since SSH, HTTPS and a mirror reach a repository by different
+/// hosts. Returns `None` if a commit has no remote.
+fn is_same_repository(first: &SourceCommit, second: &SourceCommit) -> Option<bool> {
+    let path = |commit: &SourceCommit| {
+        let url = commit.repository.as_ref()?.to_lowercase();
+        let url = url.trim_end_matches('/').trim_end_matches(".git");
+        Some(Vec::from_iter(
+            url.rsplit(['/', ':']).take(2).map(str::to_owned),
+        ))
+    };
+
+    Some(path(first)? == path(second)?)
+}
+
+/// Under docker compose, another name starts a second project, such as staging.
+fn other_name(running: &Deployment, bundle: &Bundle) -> Option<ForeignSign> {
+    let name = bundle.project_name()?;
+    let is_own = deployment_name(&name).is_some_and(|name| name == running.name.as_str());
+
+    (!is_own && running.revision().bundle.project_name().as_ref() != Some(&name))
+        .then_some(ForeignSign::Name(name))
+}
+
+fn other_content(
+    running: &Deployment,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+) -> Option<ForeignSign> {
+    let old = running.spec();
+    let old_domains = domains(old);
+    if !old_domains.is_disjoint(&domains(spec)) {
+        return None;
+    }
+
+    let programs: BTreeSet<String> = spec.services.values().map(program).collect();
+    let is_off = |name: &ServiceName| bundle.inactive.contains(name.as_str());
+    let runs = |(name, service): (&ServiceName, &ServiceSpec)| {
+        is_off(name) || programs.contains(&program(service))
+    };
+
+    let mut services = old.services.iter();
+    if !services.any(|service| runs(service) || spec.services.contains_key(service.0)) {
+        return Some(ForeignSign::Services);
+    }
+
+    let (name, _) = old.services.iter().find(|service| !runs(*service))?;
+    (!old_domains.is_empty()).then(|| ForeignSign::DomainsAndService(name.clone()))
+}
+
+/// Returns the name of a service's image, without its version.
+fn program(service: &ServiceSpec) -> String {
+    Reference::parse(&service.container.image).repository
+}
+
+/// Returns the domains, except trial domains, which can differ between two runs of a command.
+fn domains(spec: &DeploymentSpec) -> BTreeSet<&str> {
+    spec.routes
+        .iter()
+        .map(|route| route.domain.as_str())
+        .filter(|domain| !is_trial_domain(domain))
+        .collect()
+}

@@ -1,0 +1,123 @@
+//! Finds the variables that lose their values, as in a fresh checkout that lacks an env file.
+//!
+//! A variable that is deleted from the compose file is not a loss: that edit states the intent.
+
+use std::collections::BTreeSet;
+
+use super::loss::Loss;
+use crate::cluster::deployment::Deployment;
+use crate::cluster::{ClusterState, variables};
+use crate::manifest::Bundle;
+use crate::manifest::interpolate::env_file_entry;
+use crate::manifest::spec::DeploymentSpec;
+
+pub(super) fn find(
+    running: Option<&Deployment>,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+) -> BTreeSet<Loss> {
+    // `.env` contradicts these. That file is usually a developer's own, or older than a rotation.
+    let mut stored = bundle.hidden_variables();
+    let (mut unset, mut unread) = (BTreeSet::new(), BTreeSet::new());
+
+    if let Some(running) = running {
+        let old = &running.revision().bundle;
+        if !bundle.has_placeholders() && !bundle.has_same_files(old) {
+            stored.extend(displaced(old, bundle));
+            unread = without_stand_in(running, bundle, spec);
+        }
+        unset = without_value(running, bundle, spec);
+    }
+
+    let unread = unread.difference(&stored).cloned();
+    let unset = unset.difference(&stored).cloned();
+    let mut losses = BTreeSet::from_iter(unset.map(|name| Loss::Variable { name }));
+    losses.extend(unread.map(|name| Loss::UnreadVariable { name }));
+    losses.extend(stored.into_iter().map(|name| Loss::StoredVariable { name }));
+    losses
+}
+
+/// Finds stored variables next to files that use variables, and do not list their sources.
+pub(super) fn ignored_store(
+    state: &ClusterState,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+) -> Option<Loss> {
+    variables::stored(&state.files, &spec.name)?;
+    let uses_variables = !bundle.defaults().is_empty() || bundle.mounted_variables().count() > 0;
+
+    (uses_variables && !bundle.lists_variable_sources()).then(|| Loss::IgnoredStore {
+        deployment: spec.name.clone(),
+    })
+}
+
+/// Returns the variables that had a value from a file, a command or the shell, and now have none.
+fn without_value(running: &Deployment, new: &Bundle, spec: &DeploymentSpec) -> BTreeSet<String> {
+    let old = &running.revision().bundle;
+    let (before, after) = (old.defaults(), new.defaults());
+    let (absent_before, absent) = (old.absent_env_files(), new.absent_env_files());
+    let stored = old.variable_uses().unwrap_or_default();
+
+    let mut names = BTreeSet::from_iter(new.reverted_variables(old));
+    for (name, service) in &spec.services {
+        let Some(previous) = running.spec().services.get(name) else {
+            continue;
+        };
+        let lacks_file = absent.get(name.as_str()).is_some_and(|files| {
+            !files.is_subset(absent_before.get(name.as_str()).unwrap_or(&BTreeSet::new()))
+        });
+
+        for variable in service.lost_variables(previous) {
+            let is_gone = !service.container.environment.contains_key(variable);
+            let was_in_file = before.contains_key(&env_file_entry(name.as_str(), variable));
+            let is_unset = after.get(variable) == Some(&false);
+
+            // Only an explicit command removes a stored variable.
+            let was_stored = stored.read.get(variable).is_some_and(Option::is_some)
+                || stored.supplied.contains_key(variable);
+            if !was_stored && (is_unset || is_gone && (was_in_file || lacks_file)) {
+                names.insert(variable.to_owned());
+            }
+        }
+    }
+    names
+}
+
+/// Returns the stored variables that the services have, and would now get from elsewhere.
+fn displaced(old: &Bundle, new: &Bundle) -> BTreeSet<String> {
+    let before = old.variable_uses().unwrap_or_default();
+    let after = new.variable_uses().unwrap_or_default();
+    let mut referenced: BTreeSet<String> = new.defaults().into_keys().collect();
+    referenced.extend(new.mounted_variables().map(|(name, _)| name.clone()));
+
+    before
+        .read
+        .iter()
+        .filter(|(name, hash)| hash.is_some() && referenced.contains(*name))
+        .map(|(name, _)| name.clone())
+        .filter(|name| !after.reads(name) && !after.overridden.contains(name))
+        .collect()
+}
+
+/// Returns the stored variables that stood in for an env file of a service that still names one.
+fn without_stand_in(running: &Deployment, new: &Bundle, spec: &DeploymentSpec) -> BTreeSet<String> {
+    let old = &running.revision().bundle;
+    let before = old.variable_uses().unwrap_or_default();
+    let after = new.variable_uses().unwrap_or_default();
+
+    let mut names = BTreeSet::new();
+    for service in new.absent_env_files().into_keys() {
+        let was_replaced =
+            before.stand_ins.contains_key(&service) && !after.stand_ins.contains_key(&service);
+        let versions = running.spec().services.get(service.as_str());
+        let versions = versions.zip(spec.services.get(service.as_str()));
+
+        if was_replaced && let Some((previous, next)) = versions {
+            let differs = |name: &&String| {
+                previous.container.environment.get(*name) != next.container.environment.get(*name)
+            };
+            names.extend(before.supplied.keys().filter(differs).cloned());
+        }
+    }
+    names
+}

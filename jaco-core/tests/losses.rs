@@ -1,0 +1,297 @@
+//! The changes that are refused until a person accepts their losses.
+
+use std::sync::Arc;
+
+use jaco_core::cluster::Command;
+use jaco_core::error::ErrorCode;
+use jaco_core::losses::{self, check_new_project};
+use jaco_core::manifest::annotations::SourceCommit;
+use jaco_core::manifest::bundle::AcceptedLosses;
+use jaco_core::manifest::{Bundle, parse};
+use jaco_testkit::builders::Cluster;
+
+use crate::support::shop::converge;
+use crate::support::{JACO, Project, lines};
+
+const COMPOSE: &str = "
+services:
+  db: {image: d, volumes: ['data:/data'], environment: {KEY: secret}}
+  web: {image: w}
+volumes: {data: {}, other: {}}
+";
+
+fn bundle(project: &Project, settings: &str, compose: &str) -> Bundle {
+    let resolved = project.resolve(&format!("{JACO}{settings}"), compose);
+
+    assert_eq!(lines(&resolved.report), "");
+    resolved.bundle.unwrap()
+}
+
+fn running(bundle: &Bundle) -> Cluster {
+    let mut cluster = Cluster::of(1);
+    cluster.must(Command::Apply {
+        spec: Arc::new(parse(bundle).unwrap()),
+        bundle: Arc::new(bundle.clone()),
+        privileged: false,
+    });
+
+    converge(&mut cluster, |_| {});
+    cluster
+}
+
+/// Describes what the deployment with the files `old` would lose with `new`.
+fn lost(old: &Bundle, new: &Bundle) -> String {
+    let found = losses::find(&running(old).state, new, &parse(new).unwrap());
+
+    Vec::from_iter(found.iter().map(ToString::to_string)).join("; ")
+}
+
+fn commit(id: char, remote: &str) -> SourceCommit {
+    SourceCommit::new(id.to_string().repeat(40), false, Some(remote))
+}
+
+#[test]
+fn data_that_a_service_no_longer_finds_is_a_loss() {
+    let left = "db no longer has its data at /data, which stays in jaco_shop_data";
+    let hidden = "the new mount at /data/x hides what db has there in jaco_shop_data";
+    let files = |compose: &str| bundle(&Project::default(), "", compose);
+
+    for (old, new, expected) in [
+        ("'data:", "'other:", left),
+        (":/data", ":/elsewhere", left),
+        ("'data:/data'", "", left),
+        ("  db:", "  #", left),
+        ("']", "', 'other:/data/x']", hidden),
+        ("KEY", "OTHER", ""),
+        ("secret", "''", ""),
+        ("  db:", "  renamed:", ""),
+        ("  web:", "  #", ""),
+    ] {
+        let edited = files(&COMPOSE.replace(old, new));
+        assert_eq!(lost(&files(COMPOSE), &edited), expected, "{new}");
+    }
+}
+
+#[test]
+fn error_names_a_line_and_a_flag_that_both_work() {
+    let files = |compose: &str| bundle(&Project::default(), "", compose);
+    let cluster = running(&files(COMPOSE));
+    let check = |compose: &str, subjects: &[&str], data: bool| {
+        let mut bundle = files(compose);
+        bundle.accepted = AcceptedLosses {
+            subjects: subjects.iter().map(ToString::to_string).collect(),
+            data,
+        };
+
+        let spec = parse(&bundle).unwrap();
+        let outcome = losses::check(&cluster.state, &mut bundle, &spec);
+        assert_eq!(bundle.accepted, AcceptedLosses::default());
+        outcome.map(|accepted| accepted.len())
+    };
+
+    let renamed = COMPOSE.replace("'data:", "'other:");
+    let error = check(&renamed, &["web"], false).unwrap_err();
+    assert_eq!(error.code, ErrorCode::LossNotAccepted);
+    assert_eq!(
+        check(&renamed, &[&error.details["accept_loss"]], false),
+        Ok(1)
+    );
+    assert_eq!(check(&renamed, &[], true), Ok(1));
+
+    let line = error.message.split('`').nth(1).unwrap();
+    let kept = renamed.replace("other: {}", &format!("other: {{{line}}}"));
+    assert_eq!(check(&kept.replace("data: {}, ", ""), &[], false), Ok(0));
+}
+
+#[test]
+fn mounted_file_that_git_ignores_is_a_loss() {
+    let compose = "services: {web: {image: w, volumes: ['./users:/etc/users:ro']}}";
+    let complete = bundle(&Project::default().file("users", "admin"), "", compose);
+
+    assert_eq!(
+        lost(&complete, &bundle(&Project::default(), "", compose)),
+        "web gets an empty volume in place of its files at /etc/users"
+    );
+}
+
+#[test]
+fn variable_that_loses_its_value_is_a_loss_in_every_form() {
+    for usage in [
+        "environment: ['A=${URL}']",
+        "environment: ['A=redis://:$URL@cache']",
+        "environment: {A: '${URL:-sqlite://}'}",
+        "environment: [URL]",
+        "environment: {URL: }",
+        "command: [serve, '${URL:+--remote}']",
+        "env_file: .env",
+    ] {
+        let compose = format!("services: {{web: {{image: w, {usage}}}}}");
+        let with = |text: &str| bundle(&Project::default().file(".env", text), "", &compose);
+        let old = with("URL=postgres://db");
+
+        assert_eq!(
+            lost(&old, &with("")),
+            "the variable URL loses its value",
+            "{usage}"
+        );
+        assert_eq!(lost(&old, &with("URL=")), "", "{usage}");
+        assert_eq!(lost(&old, &with("URL=other")), "", "{usage}");
+        assert_eq!(lost(&with("URL="), &with("")), "", "{usage}");
+    }
+}
+
+#[test]
+fn variable_that_the_compose_file_drops_is_no_loss() {
+    let project = Project::default()
+        .file(".env", "URL=x")
+        .file("web.env", "B=1");
+    let with = |usage: &str| {
+        let compose = format!("services: {{web: {{image: w, env_file: web.env, {usage}}}}}");
+        bundle(&project, "", &compose)
+    };
+
+    assert_eq!(lost(&with("environment: [URL, C=2]"), &with("")), "");
+}
+
+#[test]
+fn stored_variable_that_a_default_replaces_is_a_loss() {
+    let compose = "services: {web: {image: w, environment: ['A=${KEY:-weak}']}}";
+    let stored = |values: &[(&str, &str)]| {
+        let mut project = Project::default();
+        let values = values
+            .iter()
+            .map(|(name, value)| (name.to_string(), value.to_string()));
+        project.inputs.cluster = Some(values.collect());
+        bundle(&project, "environment: [cluster]", compose)
+    };
+    let old = stored(&[("KEY", "strong")]);
+
+    assert_eq!(
+        lost(&old, &bundle(&Project::default(), "", compose)),
+        "a file or a default replaces the stored KEY"
+    );
+    // Only `jaco env remove` leads here.
+    assert_eq!(lost(&old, &stored(&[])), "");
+}
+
+#[test]
+fn port_that_only_the_compose_file_closes_is_a_loss() {
+    let open = "port 8081 of web stays open, although the compose file closes it";
+    let files = |own: &str, ports: &str| {
+        let settings = format!("services: [{{name: web, ports: [{own}]}}]");
+        let compose = format!("services: {{web: {{image: w, ports: ['80:80', {ports}]}}}}");
+        bundle(&Project::default(), &settings, &compose)
+    };
+
+    for (own, ports, expected) in [
+        ("'8081:81'", "", open),
+        ("'8081:81'", "'127.0.0.1:8081:81'", open),
+        ("'8081:81'", "'8080-8090:80-90'", ""),
+        ("'127.0.0.1:8081:81'", "", ""),
+    ] {
+        let old = files("'8081:81'", "'8081:81'");
+        assert_eq!(lost(&old, &files(own, ports)), expected, "{ports}");
+    }
+}
+
+#[test]
+fn forgotten_compose_file_is_a_loss() {
+    let plain = bundle(&Project::default(), "", COMPOSE);
+    let with = |name: &str| {
+        let project = Project::default().merge_over(name, "services: {worker: {image: w}}");
+        bundle(&project, "", COMPOSE)
+    };
+
+    assert_eq!(
+        lost(&with("compose.live.yaml"), &plain),
+        "the last deploy read compose.live.yaml, and this one does not"
+    );
+    assert_eq!(lost(&with("compose.override.yaml"), &plain), "");
+}
+
+#[test]
+fn other_compose_name_is_another_project() {
+    let named = |name: &str| {
+        let project = Project::default().file(".env", &format!("COMPOSE_PROJECT_NAME={name}"));
+        bundle(&project, "", COMPOSE)
+    };
+
+    for (old, new, is_foreign) in [
+        ("live", "staging", true),
+        ("", "staging", true),
+        ("live", "Live", false),
+        ("live", "", false),
+        ("", "shop", false),
+    ] {
+        let found = lost(&named(old), &named(new));
+        assert_eq!(found.contains("is named staging"), is_foreign, "{found}");
+        assert_eq!(found.is_empty(), !is_foreign, "{found}");
+    }
+}
+
+#[test]
+fn service_of_a_forgotten_profile_is_a_loss() {
+    let compose = "services: {web: {image: w}, worker: {image: w, profiles: [jobs]}}";
+    let cluster = running(&bundle(&Project::default().profile("jobs"), "", compose));
+
+    let mut plain = bundle(&Project::default(), "", compose);
+    let spec = parse(&plain).unwrap();
+    let error = losses::check(&cluster.state, &mut plain, &spec).unwrap_err();
+    assert!(error.message.contains("--profile jobs"), "{error}");
+    assert_eq!(error.details["accept_loss"], "worker");
+}
+
+#[test]
+fn other_project_is_recognized_by_its_services_and_domains() {
+    let files = |(domain, service, image): (&str, &str, &str)| {
+        let routes = format!("routes: [{{domain: {domain}, service: {service}, port: 80}}]");
+        let compose = format!("services: {{{service}: {{image: '{image}'}}}}");
+        bundle(&Project::default(), &routes, &compose)
+    };
+    let shop = files(("shop.test", "web", "django:1"));
+
+    for (new, is_foreign) in [
+        (("blog.test", "web", "ghost:1"), true),
+        (("blog.test", "blog", "ghost:1"), true),
+        (("new.test", "web", "django:2"), false),
+        (("new.test", "app", "django:1"), false),
+        (("shop.test", "app", "rails:1"), false),
+    ] {
+        let found = lost(&shop, &files(new));
+        assert_eq!(found.contains("another project"), is_foreign, "{new:?}");
+    }
+}
+
+#[test]
+fn other_project_is_recognized_by_its_repository() {
+    let from = |id: char, remote: &str| {
+        let mut bundle = bundle(&Project::default(), "", COMPOSE);
+        bundle.set_commit(&commit(id, remote));
+        bundle
+    };
+    let shop = from('a', "git@git.test:team/shop.git");
+
+    assert_eq!(
+        lost(&shop, &from('b', "https://ci:key@git.test/Team/shop")),
+        ""
+    );
+    assert!(lost(&shop, &from('b', "git@git.test:team/blog.git")).contains("another project"));
+}
+
+#[test]
+fn new_project_takes_a_name_only_from_its_own_repository() {
+    let shop = commit('a', "git@git.test:team/shop.git");
+    let passes = |own: Option<SourceCommit>| {
+        check_new_project(
+            &"app".into(),
+            Some(&shop),
+            own.as_ref(),
+            &Default::default(),
+        )
+        .is_ok()
+    };
+
+    assert!(passes(Some(commit('b', "https://git.test/team/shop"))));
+    assert!(!passes(Some(commit('b', "https://git.test/team/blog"))));
+    assert!(!passes(None));
+}
