@@ -46,7 +46,7 @@ push_to_deploy() {
     echo .env >.gitignore
 
     jaco init --domain shop.example.com=nginx:80
-    sed -i "s/^environment: .*/$(guide git yaml 1)/" jaco.yaml
+    guide git yaml 1 >>jaco.yaml
     follow git 1
     start_git_server
     commit first
@@ -193,10 +193,10 @@ END
     for attempt in {0..10}; do
         JACO_COMMIT=2222222 expect 4 'division by zero' jaco deploy
         case $attempt in
-            1 | 7) jaco restart shop/worker ;;
+            1 | 7) jaco restart shop/worker --no-wait ;;
             3) jaco restart shop/postgres --wait ;;
             5) echo rotated | jaco secret set key - --wait ;;
-            *) jaco scale shop/worker=2 ;;
+            *) jaco scale shop/worker=2 --no-wait ;;
         esac
     done
     [[ $(comm -12 <(echo "$before") <(rows)) == '' ]]
