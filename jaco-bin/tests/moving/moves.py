@@ -122,7 +122,9 @@ def failed_move_restarts_old_stack(lab: Lab) -> None:
         # The test cluster has no certificate authority running.
         stack.jaco("init", "--domain", "shop.test=proxy:80")
         manifest = stack.folder / "jaco.yaml"
-        manifest.write_text(manifest.read_text().replace("port: 80\n", "port: 80\n    tls: off\n"))
+        text = manifest.read_text().replace("port: 80\n", "port: 80\n    tls: off\n")
+        # The image writes its page at each start.
+        manifest.write_text(text.replace("name: proxy\n", "name: proxy\n    disposable: [/www]\n"))
 
         with stack.under_writes("failed move"):
             stack.raise_release()
