@@ -27,6 +27,8 @@ pub(crate) fn bind(
     // some of the connections. Binding once without `SO_REUSEPORT` detects that.
     let probe = socket(address, false)?;
     let address = self::address(&probe)?;
+    // A child that another thread has just forked keeps the probe open until it calls `exec`.
+    probe.set_reuse_port(true)?;
     drop(probe);
     (0..workers).map(|_| socket(address, true)).collect()
 }
