@@ -58,7 +58,7 @@ pub struct PlanQuery {
     pub lose: Option<NodeName>,
     /// If true, image tags are resolved to digests again.
     pub pull: bool,
-    /// The subjects of the [losses](crate::losses) that the bundle may cause.
+    /// The subjects of the [losses] that the bundle may cause.
     pub accept_loss: BTreeSet<String>,
 }
 
