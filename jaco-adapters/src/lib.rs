@@ -49,7 +49,3 @@ pub mod transport;
 pub mod webhook;
 #[cfg(target_os = "linux")]
 pub mod wireguard;
-
-/// The former name of [`blobs`].
-#[cfg(target_os = "linux")]
-pub use blobs as contents;

@@ -113,9 +113,6 @@ pub fn without_covered(blocks: impl IntoIterator<Item = Block>) -> Vec<Block> {
     apart
 }
 
-/// The former name of [`without_covered`].
-pub use without_covered as apart;
-
 /// Returns the blocks that are not routed on the Internet.
 pub(crate) fn private() -> impl Iterator<Item = Block> {
     PRIVATE.into_iter().filter_map(Block::read)

@@ -31,7 +31,6 @@ pub mod previews;
 pub mod provision;
 pub mod random;
 pub mod release;
-mod renamed;
 pub mod scheduler;
 #[doc(hidden)]
 pub mod secret;

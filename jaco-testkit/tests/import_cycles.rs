@@ -46,7 +46,7 @@ const LAYERS: [(&str, &str); 7] = [
     ),
     (
         "interfaces",
-        "context embed migration moving ports provision renamed use_cases",
+        "context embed migration moving ports provision use_cases",
     ),
 ];
 

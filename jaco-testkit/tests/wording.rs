@@ -32,8 +32,7 @@ fn texts() -> Vec<(String, String)> {
             fs::read_to_string(root().join(name)).unwrap(),
         ));
     }
-    // `renamed.rs` has to spell the former names of methods.
-    found.retain(|(path, _)| path != file!() && path != "jaco-core/src/renamed.rs");
+    found.retain(|(path, _)| path != file!());
     found
 }
 

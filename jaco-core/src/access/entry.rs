@@ -38,9 +38,6 @@ pub enum EntryRequirement<'a> {
     Named(&'a Identity),
 }
 
-/// The former name of [`EntryRequirement`].
-pub use EntryRequirement as Need;
-
 /// Returns the author or right that `command` requires.
 pub fn need(command: &Command) -> EntryRequirement<'_> {
     Operation::of(command).need()
@@ -335,9 +332,6 @@ pub fn may_forward(member: &NodeName, author: &Author, command: &Command) -> Res
     let message = format!("member \"{member}\" is not allowed to forward this command");
     Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "its own reports"))
 }
-
-/// The former name of [`may_forward`].
-pub use may_forward as may_pass_on;
 
 /// Returns the error for a command that an older leader would drop or write only in part.
 pub fn newer_than_leader() -> Error {

@@ -54,9 +54,6 @@ pub use preflight::{
 pub use renewal::{RenewalAdvice, renew_at, renewal};
 pub use staging::StagingOutage;
 
-/// The former name of [`no_dns_record`].
-pub use no_dns_record as nowhere;
-
 /// The production directory of Let's Encrypt.
 pub const PRODUCTION: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// The staging directory of Let's Encrypt.
@@ -86,9 +83,6 @@ pub struct CertSettings {
     /// The contact address for deployments that do not specify one.
     pub email: Option<String>,
 }
-
-/// The former name of [`CertSettings`].
-pub use CertSettings as Settings;
 
 impl CertSettings {
     /// Creates the settings from the daemon's configuration. An empty `ca` selects Let's Encrypt,
@@ -138,9 +132,6 @@ pub enum CertAction {
     /// Commit a state change without contacting the CA.
     Commit(Command),
 }
-
-/// The former name of [`CertAction`].
-pub use CertAction as Action;
 
 impl CertAction {
     /// Returns the domain that the action applies to.

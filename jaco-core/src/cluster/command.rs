@@ -433,9 +433,6 @@ pub struct OpenedIncident {
     pub at: Timestamp,
 }
 
-/// The former name of [`OpenedIncident`].
-pub use OpenedIncident as Begun;
-
 /// An observation of one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Observed {

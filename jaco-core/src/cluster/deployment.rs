@@ -24,9 +24,6 @@ pub use super::replica::{
     Cause, Observation, Phase, RESET_FAILURES_AFTER, Replacement, Replica, ReplicaState, Restarts,
 };
 
-/// The former name of [`RESET_FAILURES_AFTER`].
-pub use RESET_FAILURES_AFTER as FORGIVEN_AFTER;
-
 /// Number of revisions kept for `jaco history` and `jaco rollback`.
 pub const KEPT_REVISIONS: usize = 10;
 

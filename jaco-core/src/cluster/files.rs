@@ -56,9 +56,6 @@ pub fn kind_name(kind: FileKind) -> &'static str {
     }
 }
 
-/// The former name of [`kind_name`].
-pub use kind_name as word;
-
 /// Returns the map key of a file. It includes the kind, since a secret and a config can share a
 /// name.
 pub fn key(kind: FileKind, name: &str) -> String {

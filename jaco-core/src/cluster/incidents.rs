@@ -115,9 +115,6 @@ pub enum NotifiedState {
     Over,
 }
 
-/// The former name of [`NotifiedState`].
-pub use NotifiedState as Told;
-
 /// The identity of a problem, which stays the same when its description changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "StoredTopic", into = "StoredTopic")]

@@ -44,9 +44,6 @@ pub enum MembershipAction {
     },
 }
 
-/// The former name of [`MembershipAction`].
-pub use MembershipAction as Action;
-
 /// The time since which each follower has been caught up. Kept in the leader's memory only.
 #[derive(Clone, Debug, Default)]
 pub struct CaughtUp(BTreeMap<MemberId, Timestamp>);

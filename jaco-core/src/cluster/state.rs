@@ -154,9 +154,6 @@ pub struct CompletedWrite {
     pub outcome: Outcome,
 }
 
-/// The former name of [`CompletedWrite`].
-pub use CompletedWrite as Written;
-
 /// The owner of a certificate that the cluster's CA has signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CertificateStatus {

@@ -43,9 +43,6 @@ pub struct MeasuredUsage {
     pub used: Resources,
 }
 
-/// The former name of [`MeasuredUsage`].
-pub use MeasuredUsage as Measured;
-
 /// A dimension of [`Resources`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dimension {

@@ -22,9 +22,6 @@ pub struct MemberStanding {
     pub caught_up_for: Duration,
 }
 
-/// The former name of [`MemberStanding`].
-pub use MemberStanding as Member;
-
 /// Returns the desired number of voters for a cluster of this size.
 pub fn target(members: usize) -> usize {
     match members {

@@ -30,9 +30,6 @@ pub struct DigestLookup {
     pub nodes: BTreeMap<NodeName, LocalImage>,
 }
 
-/// The former name of [`DigestLookup`].
-pub use DigestLookup as Answer;
-
 /// The place to look up an image's digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DigestSource {
@@ -69,9 +66,6 @@ pub fn images_to_look_up(
 
     questions
 }
-
-/// The former name of [`images_to_look_up`].
-pub use images_to_look_up as questions;
 
 /// Pins the images of `new` using the results of its [`images_to_look_up`]. Returns notices for the
 /// operator about images that remain tags or keep their previous digest.

@@ -31,9 +31,6 @@ pub struct PruneSettings {
     pub disk: u8,
 }
 
-/// The former name of [`PruneSettings`].
-pub use PruneSettings as Settings;
-
 /// The images that a node has pulled for the cluster, by id. Stored on the node's disk, because
 /// Docker does not track who pulled an image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

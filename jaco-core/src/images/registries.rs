@@ -239,9 +239,6 @@ pub fn with_login_hint(image: &str, reason: &str) -> String {
     }
 }
 
-/// The former name of [`with_login_hint`].
-pub use with_login_hint as explained;
-
 /// Selects the credentials for an image: those with the longest matching registry prefix.
 pub fn credential<'a>(
     all: &'a RegistryCredentials,

@@ -145,17 +145,6 @@ pub struct Mount {
     pub read_only: bool,
 }
 
-impl Mount {
-    /// Returns true for a single writable file, of which each container gets its own copy.
-    #[deprecated(note = "match on the fields of the mount")]
-    pub fn is_writable_file(&self) -> bool {
-        match &self.source {
-            MountSource::Files(tree) => !self.read_only && tree.is_file(),
-            _ => false,
-        }
-    }
-}
-
 /// The source of a mount.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

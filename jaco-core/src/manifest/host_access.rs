@@ -52,9 +52,6 @@ pub struct HostAccessDemand {
     pub value: String,
 }
 
-/// The former name of [`HostAccessDemand`].
-pub use HostAccessDemand as Demand;
-
 impl HostAccessDemand {
     /// Creates a demand for the right `host`.
     pub(crate) fn host(key: &str, value: String) -> Self {

@@ -95,6 +95,3 @@ pub use starter::DomainChoice;
 pub use starter::{
     Starter, StarterSecret, deployment_name, is_private, trial_address, trial_domain,
 };
-
-/// The former name of [`unredacted`].
-pub use unredacted as shown;

@@ -44,12 +44,6 @@ pub struct WebhookReply {
     pub text: String,
 }
 
-/// The former name of [`RESOLVE_AFTER`].
-pub use RESOLVE_AFTER as ENDS_AFTER;
-
-/// The former name of [`OPEN_AFTER`].
-pub use OPEN_AFTER as BEGINS_AFTER;
-
 /// Maximum number of incidents per message, since chat services truncate long ones.
 const MAX_INCIDENTS_PER_MESSAGE: usize = 20;
 /// Maximum length of a message with several lines. Rocket.Chat refuses more than 5,000 characters,
@@ -207,9 +201,6 @@ pub fn delivery_result(reply: Result<WebhookReply, String>) -> Result<(), String
         },
     )
 }
-
-/// The former name of [`delivery_result`].
-pub use delivery_result as verdict;
 
 #[cfg(test)]
 mod tests {

@@ -499,9 +499,6 @@ pub struct CreatedCluster {
     pub state_key_path: String,
 }
 
-/// The former name of [`CreatedCluster`].
-pub use CreatedCluster as Formed;
-
 /// A request for this daemon to join a cluster.
 #[derive(Clone, Debug)]
 pub struct JoinRequest {

@@ -40,7 +40,7 @@ pub mod webhook;
 mod worker_steps;
 
 pub use crate::manifest::project_files;
-pub use crate::random as ids;
+pub use crate::random::Ids;
 pub use backup_store::{BackupStore, BackupStoreError};
 pub use blob_store::{BlobStore, DataDisk};
 pub use bridge_networks::BridgeNetworks;
@@ -56,7 +56,6 @@ pub use dns_responder::DnsResponder;
 pub use firewall::Firewall;
 pub use host_lookup::HostLookup;
 pub use host_network::{HostError, HostNetwork};
-pub use ids::Ids;
 pub use ingress_proxy::IngressProxy;
 pub use log_archive::LogArchive;
 pub use mailer::Mailer;

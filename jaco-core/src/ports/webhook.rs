@@ -15,6 +15,3 @@ pub trait Webhook: Send + Sync + 'static {
     /// secret.
     async fn post(&self, url: &str, json: String) -> Result<WebhookReply, String>;
 }
-
-/// The former name of [`WebhookReply`].
-pub use WebhookReply as Reply;

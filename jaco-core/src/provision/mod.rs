@@ -40,9 +40,6 @@ pub enum HostInspection {
     Host(Box<Facts>),
 }
 
-/// The former name of [`HostInspection`].
-pub use HostInspection as Answer;
-
 /// A probe of one host, with the caller's clock readings before and after it.
 #[derive(Clone, Debug)]
 pub struct InspectedHost {
@@ -52,9 +49,6 @@ pub struct InspectedHost {
     pub end: Timestamp,
     pub answer: HostInspection,
 }
-
-/// The former name of [`InspectedHost`].
-pub use InspectedHost as Visit;
 
 impl InspectedHost {
     /// Returns the facts about the host, if the probe succeeded.
@@ -149,9 +143,6 @@ pub fn cluster_survives_without(visit: &InspectedHost, all: &[InspectedHost]) ->
     members.any(|row| !going.contains(row.hostname.as_str()))
 }
 
-/// The former name of [`cluster_survives_without`].
-pub use cluster_survives_without as goes_on_without;
-
 /// Returns a finding if the host could not be probed, because the login or sudo failed.
 pub fn unreachable_finding(visit: &InspectedHost) -> Option<Finding> {
     let (problem, advice) = match &visit.answer {
@@ -173,9 +164,6 @@ pub fn unreachable_finding(visit: &InspectedHost) -> Option<Finding> {
     Some(Finding::on(&visit.target, problem, &advice))
 }
 
-/// The former name of [`unreachable_finding`].
-pub use unreachable_finding as silent;
-
 /// Returns a finding if the host's membership is unknown because its daemon does not respond.
 /// Removing JACO from it could leave a dead member behind.
 pub fn unresponsive_daemon_finding(visit: &InspectedHost) -> Option<Finding> {
@@ -188,15 +176,6 @@ pub fn unresponsive_daemon_finding(visit: &InspectedHost) -> Option<Finding> {
         Finding::on(&visit.target, problem, advice)
     })
 }
-
-/// The former name of [`unresponsive_daemon_finding`].
-pub use unresponsive_daemon_finding as deaf;
-
-/// The former name of [`unreachable_peers`].
-pub use unreachable_peers as apart;
-
-/// The former name of [`not_ready`].
-pub use not_ready as unready;
 
 /// Formats a target as an argument for `ssh`, which accepts a port only in a URL.
 fn ssh_argument(target: &str) -> String {

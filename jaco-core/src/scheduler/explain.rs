@@ -54,9 +54,6 @@ pub fn will_relocate(state: &ClusterState, deployment: &Deployment, replica: &Re
             .any(|(node, why)| *node != replica.node && why.is_none())
 }
 
-/// The former name of [`will_relocate`].
-pub use will_relocate as goes_elsewhere;
-
 /// Returns the reason why a service has too few replicas, or `None` if it has enough.
 pub fn pending(
     state: &ClusterState,

@@ -87,9 +87,6 @@ pub struct Shortfall {
     pub reason: String,
 }
 
-/// The former name of [`Shortfall`].
-pub use Shortfall as Short;
-
 /// Predicts the outcome of a scenario at `now`.
 ///
 /// # Errors

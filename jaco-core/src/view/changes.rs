@@ -13,9 +13,6 @@ use crate::notice::Notice;
 
 pub use crate::cluster::changes::{Change, ChangeAction};
 
-/// The former name of [`ChangeAction`].
-pub use ChangeAction as Action;
-
 /// The output of `jaco deploy`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AppliedRevision {
@@ -29,9 +26,6 @@ pub struct AppliedRevision {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub converged: Option<bool>,
 }
-
-/// The former name of [`AppliedRevision`].
-pub use AppliedRevision as Applied;
 
 impl AppliedRevision {
     /// Builds the response to a command that creates a revision.

@@ -480,6 +480,3 @@ pub fn exec_target<'a>(state: &'a ClusterState, target: &str) -> Result<&'a Arc<
             Error::new(ErrorCode::ReplicaNotFound, message)
         })
 }
-
-/// The former name of [`exec_target`].
-pub use exec_target as entered;

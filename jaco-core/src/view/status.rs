@@ -255,9 +255,3 @@ pub fn first_failure_reason(status: &Status) -> Option<String> {
     let mut reasons = idle.filter_map(|row| Some(format!("{}: {}", row.id, row.message.as_ref()?)));
     reasons.next()
 }
-
-/// The former name of [`first_failure_reason`].
-pub use first_failure_reason as first_obstacle;
-
-/// The former name of [`wait_outcome`].
-pub use wait_outcome as verdict;

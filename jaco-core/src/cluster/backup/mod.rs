@@ -24,9 +24,6 @@ pub use restore::{reseal_all, restored, without_tokens};
 /// stale.
 pub const RESTORE_TERM_OFFSET: u64 = 1000;
 
-/// The former name of [`RESTORE_TERM_OFFSET`].
-pub use RESTORE_TERM_OFFSET as TERMS_AHEAD;
-
 /// The metadata of a backup. It is stored unencrypted so that operators can read it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupMeta {

@@ -47,9 +47,6 @@ pub enum Recurrence {
     Cron(String),
 }
 
-/// The former name of [`Recurrence`].
-pub use Recurrence as Rhythm;
-
 /// The backup schedule of a cluster and its latest results.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSchedule {
@@ -72,9 +69,6 @@ pub struct BackupAttempts {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<BackupFailure>,
 }
-
-/// The former name of [`BackupAttempts`].
-pub use BackupAttempts as Attempts;
 
 /// A backup that was read back and passed a test restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -23,9 +23,6 @@ pub use super::key_records::{
     HeldKeys, KeyStep, Keys, PreviousCa, Request, Resealed, SealedRecord,
 };
 
-/// The former name of [`PreviousCa`].
-pub use PreviousCa as FormerCa;
-
 /// The lifetime of a member's certificate.
 pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
 /// The record name under which the CA's private key is encrypted.
@@ -171,9 +168,6 @@ pub fn pending_key_actions(cluster: &Cluster, own: &OwnKeys, now: Timestamp) -> 
     }
     duties
 }
-
-/// The former name of [`pending_key_actions`].
-pub use pending_key_actions as duties;
 
 /// Returns the leader's next key rotation tasks. Empty while members are still catching up.
 pub fn tasks(state: &ClusterState, own: &OwnKeys) -> Vec<Task> {

@@ -23,9 +23,6 @@ pub struct DependencyGate {
     pub satisfied: bool,
 }
 
-/// The former name of [`DependencyGate`].
-pub use DependencyGate as Gate;
-
 /// Returns the gates of a replica, sorted by service.
 pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<DependencyGate> {
     let Some(service) = deployment.service_of(replica) else {

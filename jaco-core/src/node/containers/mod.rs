@@ -70,9 +70,6 @@ pub struct DesiredReplica {
     pub deployment: Arc<Deployment>,
 }
 
-/// The former name of [`DesiredReplica`].
-pub use DesiredReplica as Desired;
-
 impl DesiredReplica {
     /// Returns the replica's service spec. `None` means that its revision is missing, which `apply`
     /// prevents.
@@ -114,9 +111,6 @@ pub enum ContainerAction {
     /// Create and start the replica's container.
     Start { replica: ReplicaId },
 }
-
-/// The former name of [`ContainerAction`].
-pub use ContainerAction as Action;
 
 impl ContainerAction {
     /// Returns the replica that the action applies to.
@@ -210,9 +204,6 @@ pub fn cleanup_report_index(
     };
     observed.iter().all(wanted).then_some(state.index)
 }
-
-/// The former name of [`cleanup_report_index`].
-pub use cleanup_report_index as swept;
 
 /// Returns the running container whose network a running sidecar should share.
 ///

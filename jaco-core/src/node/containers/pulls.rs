@@ -29,9 +29,6 @@ pub struct PullFailure {
     pub revision: u64,
 }
 
-/// The former name of [`PullFailure`].
-pub use PullFailure as Failure;
-
 /// The action to take for an image before starting a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fetch {
@@ -59,9 +56,6 @@ pub struct ImageNeed<'a> {
     /// True if Docker is known to have the image.
     pub is_here: bool,
 }
-
-/// The former name of [`ImageNeed`].
-pub use ImageNeed as Need;
 
 impl PullFailures {
     /// Updates the credentials. If they changed, clears all failures, since missing credentials may

@@ -18,9 +18,6 @@ use crate::time::Timestamp;
 /// Uptime after which a container counts as healthy if no better signal is available.
 pub const ASSUMED_HEALTHY_AFTER: Duration = Duration::from_secs(5);
 
-/// The former name of [`ASSUMED_HEALTHY_AFTER`].
-pub use ASSUMED_HEALTHY_AFTER as SETTLED_AFTER;
-
 /// Interval between port probes while a replica is starting.
 pub const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -44,9 +41,6 @@ pub struct ProbeHistory {
     /// The current number of consecutive failures.
     pub misses: u32,
 }
-
-/// The former name of [`ProbeHistory`].
-pub use ProbeHistory as Probe;
 
 impl ProbeHistory {
     /// Records the result of a probe.

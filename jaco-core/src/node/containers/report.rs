@@ -39,9 +39,6 @@ pub enum ReplicaActivity {
     Removing,
 }
 
-/// The former name of [`ReplicaActivity`].
-pub use ReplicaActivity as Work;
-
 /// The node-local inputs for building observations.
 #[derive(Clone, Debug, Default)]
 pub struct LocalReportInputs {
@@ -67,9 +64,6 @@ pub struct LocalReportInputs {
     pub unnamed: BTreeMap<ReplicaId, BTreeSet<String>>,
 }
 
-/// The former name of [`LocalReportInputs`].
-pub use LocalReportInputs as Local;
-
 /// A container start that Docker rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StartRefusal {
@@ -81,9 +75,6 @@ pub struct StartRefusal {
     /// The number of consecutive starts of this generation that have failed.
     attempts: u32,
 }
-
-/// The former name of [`StartRefusal`].
-pub use StartRefusal as Refusal;
 
 impl LocalReportInputs {
     /// Records that Docker rejected a replica's start, or did not respond to it.

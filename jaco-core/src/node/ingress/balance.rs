@@ -24,9 +24,6 @@ pub struct UpstreamLoad {
     pub ejected: bool,
 }
 
-/// The former name of [`UpstreamLoad`].
-pub use UpstreamLoad as Load;
-
 /// Picks an upstream for a request: the less busy of two random ones, preferring a local one on a
 /// tie. `tried` holds the indices to exclude.
 pub fn power_of_two(
@@ -112,9 +109,6 @@ pub struct AttemptFailure {
     /// True if the connection came from the pool, so the replica may simply have closed it.
     pub pooled: bool,
 }
-
-/// The former name of [`AttemptFailure`].
-pub use AttemptFailure as Failure;
 
 /// The response to a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

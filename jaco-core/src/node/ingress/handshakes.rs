@@ -14,9 +14,6 @@ pub const PER_ADDRESS: usize = 16;
 /// Maximum number of concurrent handshakes from all addresses that do not belong to members.
 pub const MAX_TOTAL: usize = 1_024;
 
-/// The former name of [`MAX_TOTAL`].
-pub use MAX_TOTAL as IN_ALL;
-
 /// Identifies a handshake. Later handshakes get greater tickets.
 pub type Ticket = u64;
 

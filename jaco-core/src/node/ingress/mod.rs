@@ -67,8 +67,6 @@ pub mod trust;
 mod upstreams;
 pub mod versions;
 
-/// The former name of [`route_rules`].
-pub use route_rules as policy;
 pub use upstreams::Upstream;
 
 /// The default timeout for a replica to start its response.
@@ -260,12 +258,6 @@ impl RouteTable {
     /// Returns true if any domain is routed, so the HTTP listener is needed.
     pub fn needs_http(&self) -> bool {
         !self.domains.is_empty()
-    }
-
-    /// Returns true if any domain has a certificate or can get one, so the TLS listener is needed.
-    #[deprecated(note = "check the routes and certificates of the table")]
-    pub fn needs_https(&self) -> bool {
-        !self.certificates.is_empty() || self.has_on_demand()
     }
 }
 

@@ -43,9 +43,6 @@ pub enum UpstreamProtocol {
     H2c,
 }
 
-/// The former name of [`UpstreamProtocol`].
-pub use UpstreamProtocol as Protocol;
-
 /// Decides how a request is forwarded to a replica.
 pub fn choose(known: KnownProtocol, request: RequestKind) -> UpstreamProtocol {
     match known {

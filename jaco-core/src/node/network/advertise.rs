@@ -36,9 +36,6 @@ pub enum InterfaceKind {
     Internal,
 }
 
-/// The former name of [`InterfaceKind`].
-pub use InterfaceKind as Kind;
-
 impl InterfaceKind {
     /// Classifies an interface by its kernel link kind, which is `None` for a physical card.
     ///
@@ -143,9 +140,6 @@ pub fn egress_addresses(interfaces: &[Interface]) -> BTreeSet<IpAddr> {
     let addresses = outer.flat_map(|interface| &interface.addresses).copied();
     addresses.filter(|address| !address.is_loopback()).collect()
 }
-
-/// The former name of [`egress_addresses`].
-pub use egress_addresses as outward;
 
 /// Checks that a member still has its advertised address.
 ///

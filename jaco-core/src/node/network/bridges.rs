@@ -52,9 +52,6 @@ pub enum BridgeAction {
     Remove(String),
 }
 
-/// The former name of [`BridgeAction`].
-pub use BridgeAction as Action;
-
 /// Returns the name of the Docker network for a scope.
 pub fn engine_name(scope: &Scope) -> String {
     let network = scope.network.as_str().trim_start_matches('@');
@@ -109,12 +106,6 @@ fn bridge(
     })
 }
 
-/// Returns the name of a network's bridge, which is the same on every node.
-#[deprecated(note = "use `interfaces`")]
-pub fn interface_of(state: &ClusterState, scope: &Scope) -> Option<String> {
-    interfaces(state).remove(scope)
-}
-
 /// Returns the bridge names of all scopes. Hash collisions are resolved in scope order, so every
 /// node computes the same names.
 pub fn interfaces(state: &ClusterState) -> BTreeMap<Scope, String> {
@@ -151,9 +142,6 @@ const NO_RULE: &str = "iptables failed: ";
 pub fn is_orphaned(interface: &str, reason: &str, observed: &[ObservedBridge]) -> bool {
     reason.contains(NO_RULE) && observed.iter().all(|seen| seen.interface != interface)
 }
-
-/// The former name of [`is_orphaned`].
-pub use is_orphaned as is_left_over;
 
 /// The text before the ID and the bridge of the other network, in a conflict of Docker's driver.
 const DRIVER_CONFLICT: &str = "conflicts with network ";

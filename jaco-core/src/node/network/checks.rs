@@ -251,6 +251,3 @@ pub fn unreachable_row(node: &NodeName, reason: &str) -> CheckRow {
         detail: reason.to_owned(),
     }
 }
-
-/// The former name of [`unreachable_row`].
-pub use unreachable_row as silent;

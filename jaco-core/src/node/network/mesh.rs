@@ -41,9 +41,6 @@ pub struct DesiredMesh {
     pub engine_rules: Vec<EngineRule>,
 }
 
-/// The former name of [`DesiredMesh`].
-pub use DesiredMesh as Mesh;
-
 /// A WireGuard peer: another node of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
@@ -192,9 +189,6 @@ pub fn dial_address(
     node.report.as_ref()?.mesh.as_ref()?;
     Some(node.mesh_address)
 }
-
-/// The former name of [`dial_address`].
-pub use dial_address as dialled_at;
 
 /// Resolves the host part of `host:port`.
 pub(super) fn resolved(address: &str, resolve: &impl Fn(&str) -> Option<IpAddr>) -> Option<IpAddr> {

@@ -21,8 +21,6 @@ pub use filter::{Rejection, reject};
 pub use occupancy::{Occupancy, PlacementRequest};
 pub use place::place;
 
-/// The former name of [`PlacementRequest`].
-pub use PlacementRequest as Demand;
 pub(super) use place::{is_misplaced, place_at, place_despite_drain, verdicts};
 
 pub(crate) use filter::excluded;

@@ -28,9 +28,6 @@ pub enum QueryKind {
     Other,
 }
 
-/// The former name of [`QueryKind`].
-pub use QueryKind as Kind;
-
 /// The response to a DNS question.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DnsAnswer<'a> {
@@ -45,9 +42,6 @@ pub enum DnsAnswer<'a> {
     /// The name is not a cluster name, so the query goes to an upstream.
     Forward,
 }
-
-/// The former name of [`DnsAnswer`].
-pub use DnsAnswer as Answer;
 
 impl Zones {
     /// Answers a question that `client` sent to a bridge's gateway.

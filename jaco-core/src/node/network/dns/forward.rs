@@ -11,9 +11,6 @@ use crate::error::{Error, ErrorCode};
 /// Time for which an upstream is tried last after it fails.
 pub const FAILED_UPSTREAM_PENALTY: Duration = Duration::from_secs(5);
 
-/// The former name of [`FAILED_UPSTREAM_PENALTY`].
-pub use FAILED_UPSTREAM_PENALTY as HELD_BACK;
-
 /// Maximum time for which an answer is cached, in seconds.
 pub const MAX_CACHE_TTL_SECONDS: u32 = 300;
 
@@ -59,9 +56,6 @@ pub enum ForwardOutcome {
     /// The upstream answered with this response code.
     Answered(u16),
 }
-
-/// The former name of [`ForwardOutcome`].
-pub use ForwardOutcome as Outcome;
 
 /// The next step after querying an upstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,9 +175,6 @@ pub fn after(outcome: ForwardOutcome) -> Next {
 pub fn should_deprioritise(outcome: ForwardOutcome) -> bool {
     outcome == ForwardOutcome::Failed
 }
-
-/// The former name of [`should_deprioritise`].
-pub use should_deprioritise as is_dead;
 
 /// Returns the time to cache a final answer, in seconds. Zero means that it must not be cached.
 ///

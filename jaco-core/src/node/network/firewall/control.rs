@@ -31,9 +31,6 @@ pub struct LocalFirewallInputs {
     pub allow: Vec<Block>,
 }
 
-/// The former name of [`LocalFirewallInputs`].
-pub use LocalFirewallInputs as Local;
-
 impl LocalFirewallInputs {
     /// Parses the values of `isolation.deny`: IPv4 addresses, or networks without host bits.
     ///

@@ -314,9 +314,6 @@ pub enum FirewallStep {
     Repair(Vec<String>),
 }
 
-/// The former name of [`FirewallStep`].
-pub use FirewallStep as Step;
-
 /// Decides on an action by comparing the desired, last verified and actual tables.
 pub fn step(wanted: &Ruleset, verified: Option<&Ruleset>, found: &Ruleset) -> FirewallStep {
     if wanted == found {
