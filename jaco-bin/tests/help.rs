@@ -70,7 +70,7 @@ fn mistakes_are_answered_with_the_command_that_was_meant() {
         ("down", 2, "`jaco stop`"),
         ("down -v --remove-orphans", 2, "`jaco delete shop`"),
         ("pull", 2, "`jaco deploy --pull`"),
-        ("up root@a --pakage x", 2, "'--package'"),
+        ("up root@a", 2, "`jaco cluster up`"),
         ("deploy jaco.staging.yaml", 1, "--env staging"),
         ("validate jaco.staging.yaml", 1, "--env staging"),
         ("apply compose.yaml", 1, "--compose compose.yaml"),

@@ -1,6 +1,5 @@
 //! Advice for commands of docker compose that `jaco` lacks, or that mean something else here.
 
-use jaco_core::notice::Notice;
 use std::ffi::OsString;
 
 use clap::CommandFactory;
@@ -8,14 +7,10 @@ use clap::error::{ContextKind, ErrorKind};
 use jaco_client::project;
 
 use crate::args::Cli;
-use crate::context::Context;
 
 /// Replaces the parse error of a line such as `jaco up -d` with the command that was meant.
 pub(crate) fn explained(error: clap::Error, arguments: &[OsString]) -> clap::Error {
-    let has_host = arguments
-        .iter()
-        .any(|word| word.to_string_lossy().contains('@'));
-    if !error.use_stderr() || has_host {
+    if !error.use_stderr() {
         return error;
     }
 
@@ -37,30 +32,18 @@ pub(crate) fn explained(error: clap::Error, arguments: &[OsString]) -> clap::Err
     }
 }
 
-/// Prints the advice for `jaco up web` in a project. That line is valid, since `web` may be a host.
-pub(crate) fn note(context: &Context, command: &str, hosts: &[String]) {
-    let may_be_services = hosts.iter().all(|host| !host.contains(['@', '.']));
-
-    if may_be_services
-        && project::read_for_init(&[]).is_ok()
-        && let Some(advice) = advice(command)
-    {
-        context.printer.notice(&Notice::ComposeHabit { advice });
-    }
-}
-
 fn advice(command: &str) -> Option<String> {
     let meant = match command {
         "up" => {
             let advice = "to start or update this project, run `jaco deploy`\n\
-                          `jaco up` is short for `jaco cluster up`, which installs JACO on hosts";
+                          to install JACO on hosts, run `jaco cluster up`";
             return Some(advice.to_owned());
         }
         "down" => {
             let name = project::local_deployment().unwrap_or_else(|| "<deployment>".to_owned());
             return Some(format!(
                 "to stop this project, run `jaco stop`; to remove it, `jaco delete {name}`\n\
-                 `jaco down` is short for `jaco cluster down`, which uninstalls JACO from hosts"
+                 to uninstall JACO from hosts, run `jaco cluster down`"
             ));
         }
         "restore" => {

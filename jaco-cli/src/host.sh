@@ -1,4 +1,4 @@
-# Runs as root on a host for `jaco up` and `jaco down`. Takes a function name and its arguments.
+# Runs as root on a host for `jaco cluster up` and `down`. Takes a function name and its arguments.
 # shellcheck shell=sh
 set -eu
 unset JACO_COMPAT
@@ -160,7 +160,7 @@ jaco_json() {
 }
 
 # Prints the results of the network check, even if it fails.
-check() { jaco_json net check || true; }
+check() { jaco_json network check || true; }
 
 # Reads the token from standard input to keep it out of the process list.
 join() {

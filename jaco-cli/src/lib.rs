@@ -56,7 +56,7 @@ use clap::{CommandFactory, FromArgMatches};
 use futures::future::LocalBoxFuture;
 use jaco_core::manifest::spec::FileKind;
 
-use args::{CliCommand, ClusterCommand, Format, GetCommand, environment};
+use args::{CliCommand, Format, GetCommand, environment};
 use context::Context;
 use ports::CliPorts;
 use printer::Printer;
@@ -172,19 +172,8 @@ fn report(printer: Printer, failure: &Failure) -> u8 {
 
 async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure> {
     match command {
-        CliCommand::Up(args) => {
-            habits::note(context, "up", &args.hosts);
-            commands::up::run(context, args).await
-        }
-        CliCommand::Down(args) => {
-            habits::note(context, "down", &args.hosts);
-            commands::up::down::run(context, args).await
-        }
         CliCommand::Cluster(command) => commands::cluster::run(context, command).await,
         CliCommand::Node(command) => commands::node::run(context, command).await,
-        CliCommand::State(command) => {
-            commands::cluster::run(context, ClusterCommand::State(command)).await
-        }
         CliCommand::Deploy(args) => commands::deploy::run(context, args).await,
         CliCommand::MoveOut(args) => commands::moving::outbound::run(context, &args).await,
         CliCommand::Init(args) => commands::init::run(context, &args).await,
@@ -194,7 +183,6 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Ps { target } => commands::status::ps(context, target.as_deref()).await,
         CliCommand::Ls => commands::get::run(context, GetCommand::Deployments).await,
         CliCommand::Get(command) => commands::get::run(context, command).await,
-        CliCommand::Net(command) => commands::net::run(context, command).await,
         CliCommand::Network(command) => commands::network::run(context, command).await,
         CliCommand::Top { slow: false } => commands::top::run(context).await,
         CliCommand::Top { slow: true } => commands::top::slow(context).await,
@@ -221,7 +209,7 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         }
         CliCommand::Volume(command) => commands::volume::run(context, command).await,
         CliCommand::Backup(args) => commands::backup::run(context, args).await,
-        CliCommand::Restore(args) => commands::backup::restore_cluster(context, args).await,
+        CliCommand::Restore(args) => commands::backup::import_state(context, &args).await,
         CliCommand::Exec(args) => commands::exec::exec(context, args).await,
         CliCommand::Run(args) => commands::exec::run(context, args).await,
         CliCommand::Cp(args) => commands::copy::run(context, &args).await,
@@ -263,8 +251,6 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Audit(args) => commands::audit::run(context, &args).await,
         #[cfg(target_os = "linux")]
         CliCommand::SelfUpgrade(args) => commands::self_upgrade::run(context, &args).await,
-        #[cfg(target_os = "linux")]
-        CliCommand::Migrate(command) => commands::migrate::run(context, command),
         CliCommand::Explain { code } => commands::explain::explain(context, &code),
         #[cfg(target_os = "linux")]
         CliCommand::ManPages { directory } => commands::explain::man_pages(context, &directory),
@@ -274,9 +260,8 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         #[cfg(target_os = "linux")]
         CliCommand::DialStdio => commands::dial_stdio::run(context),
         #[cfg(not(target_os = "linux"))]
-        CliCommand::SelfUpgrade(_)
-        | CliCommand::Migrate(_)
-        | CliCommand::ManPages { .. }
-        | CliCommand::DialStdio => Err(exit::needs_node()),
+        CliCommand::SelfUpgrade(_) | CliCommand::ManPages { .. } | CliCommand::DialStdio => {
+            Err(exit::needs_node())
+        }
     }
 }

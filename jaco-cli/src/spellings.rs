@@ -1,4 +1,4 @@
-//! Alternative flag spellings, for scripts written for earlier versions of `jaco`.
+//! The Go version's spelling of `--format`.
 
 use std::ffi::OsString;
 

@@ -388,8 +388,6 @@ pub enum Notice {
     DeclaredReplicas { service: String, replicas: u32 },
     #[display("found no lines of removed containers of {targets}")]
     NoPreviousLogs { targets: String },
-    #[display("{advice}")]
-    ComposeHabit { advice: String },
     #[display("a notice depends on the variables of the cluster; `jaco plan` shows it")]
     DependsOnVariables,
     #[display("too many notices; the rest are not shown")]

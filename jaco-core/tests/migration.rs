@@ -1,4 +1,4 @@
-//! Tests migration from the Go version: unlabelled volumes and the report of `jaco migrate check`.
+//! Tests migration from the Go version: unlabelled volumes and the report of `jaco cluster from-go check`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Tests the preflight checks of `jaco up`.
+//! Tests the preflight checks of `jaco cluster up`.
 
 use std::collections::BTreeSet;
 

@@ -110,9 +110,9 @@ fn fixed_failures_stay_fixed() {
 
 #[test]
 fn failed_cleanup_does_not_fail_the_test_of_a_snapshot() {
-    let text = "project database backup\nsettle\nkeep volumes busy\njaco volume snapshot shop/data";
+    let text = "project database backup\nsettle\nkeep volumes busy\njaco backup create shop/data";
     let timeline = story::play(&text.parse().unwrap()).to_string();
-    let (_, after) = timeline.split_once("jaco volume snapshot").unwrap();
+    let (_, after) = timeline.split_once("jaco backup create").unwrap();
 
     assert!(after.contains("Success"), "{timeline}");
     assert!(!after.contains("already in progress"), "{timeline}");

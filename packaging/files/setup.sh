@@ -77,7 +77,7 @@ purge() {
                 done
         done
     fi
-    # Close the firewall ports that `jaco up` opened.
+    # Close the firewall ports that `jaco cluster up` opened.
     if [ -e /etc/ufw/applications.d/jaco ]; then
         ufw delete allow jaco >/dev/null 2>&1 || true
         rm /etc/ufw/applications.d/jaco

@@ -17,7 +17,7 @@ main() {
         echo "row $number" >"$number.txt"
         get --header 'Host: gallery.test' --form "file=@$number.txt" http://127.0.0.1/ >/dev/null
     done
-    jaco volume snapshot django
+    jaco backup create django
     jaco exec django/postgres -- psql -Atc 'SELECT id, file FROM gallery_upload ORDER BY id' >~/rows
     eventually prints ' [4-6] +django' jaco backup list
 

@@ -19,15 +19,15 @@ store_files() { find "$store" -type f -printf '%p %T@\n' | sort; }
 
 total_loss() {
     init
-    jaco volume store "$store" --save-password store-password
-    omits "$(<store-password)" jaco volume store "$store" --password-file store-password
+    jaco backup store "$store" --save-password store-password
+    omits "$(<store-password)" jaco backup store "$store" --password-file store-password
     write_shop 'backup: "0 0 1 1 *"'
     add_built_service
     jaco env set shop WORD=kept
     jaco token issue before-the-loss --all
     jaco deploy
     put saved
-    jaco volume snapshot shop
+    jaco backup create shop
 
     eventually prints ' 2 +shop' jaco backup list
     data_directory_is_lost
@@ -48,14 +48,14 @@ total_loss() {
     prints kept jaco env list shop --show-secrets
 
     omits before-the-loss jaco token list
-    fails 'another --at' jaco restore "$store" --password-file store-password --at 2099-01-01
+    fails 'another --at' jaco backup restore-cluster "$store" --password-file store-password --at 2099-01-01
     put later
     follow 'Everything is lost'
     prints later row
-    jaco volume snapshot shop
+    jaco backup create shop
 
     jaco env remove shop WORD
-    jaco volume restore-deployment shop
+    jaco backup restore shop
     prints kept jaco env list shop --show-secrets
 
     daemon start 1
@@ -67,15 +67,15 @@ undo_newest_backup() {
     before=$(date --utc +%FT%TZ)
     sleep 1
     put damaged
-    jaco volume snapshot shop
-    jaco volume restore shop/db --at "$before"
+    jaco backup create shop
+    jaco backup restore shop/db --at "$before"
     await_saved_state
 }
 
 # The backup is from before a rotation, and the volume is newer than its snapshot.
 data_directory_is_lost() {
     jaco backup --output state.backup
-    jaco state rotate-key
+    jaco cluster rotate-key
     put newest
     cp "$HOSTS/1/state.key" .
 
@@ -93,7 +93,7 @@ drill() {
     production=$(on 1 address)
     init
     printf '%064d\n' 0 >wrong-password
-    fails 'does not open' jaco restore "$store" --password-file wrong-password
+    fails 'does not open' jaco backup restore-cluster "$store" --password-file wrong-password
     fails 'still respond' follow 'Everything is lost'
 
     # Only the drill could write to the store from here on.
@@ -102,7 +102,7 @@ drill() {
     prints 'The drill took' follow 'Rehearse it'
     prints saved row
     put drill
-    fails 'takes no backups' jaco volume snapshot shop
+    fails 'takes no backups' jaco backup create shop
     [[ $(store_files) == "$before" ]]
 
     daemon start 1
@@ -131,7 +131,7 @@ grown_cluster() {
     sed -i "1s/^{/{\"advertise_addr\": \"${old}3\",/" "$HOSTS/3/jacod.yaml"
     follow 'A host has a new address'
     eventually prints "${old}3" jaco cluster status
-    eventually jaco net check
+    eventually jaco network check
 
     power_off 1
     eventually prints built jaco exec shop/app -- cat /origin
@@ -141,14 +141,14 @@ grown_cluster() {
 damaged_store_and_surviving_volume() {
     local chunk
     init
-    jaco volume store "$store-old" --save-password old-password
+    jaco backup store "$store-old" --save-password old-password
     write_shop 'backup: "0 0 1 1 *"'
     jaco apply jaco.yaml --wait
     put saved
-    jaco volume snapshot shop
-    jaco volume store "$store" --new --save-password store-password
+    jaco backup create shop
+    jaco backup store "$store" --new --save-password store-password
     eventually prints ' 1 +shop +node-1.*shop/db' jaco backup list
-    jaco volume snapshot shop
+    jaco backup create shop
 
     chunk=$(find "$store/jaco_cluster" -type f -size +100k -print -quit)
     truncate --size 10 "$chunk"

@@ -116,22 +116,22 @@ old_volume() {
 
 old_host() {
     start_shop 'backup: {schedule: "0 0 1 1 *", keep: 1}'
-    jaco volume store "$store" --save-password store-password
-    jaco volume snapshot shop
+    jaco backup store "$store" --save-password store-password
+    jaco backup create shop
     save_disk
 
     eventually put second
-    jaco volume snapshot shop
+    jaco backup create shop
     await_saved_state
     boot_from_old_disk
     eventually fails 'older than its last copy' jaco doctor
     eventually fails 'has gone backwards' jaco doctor
     fails . row
-    fails 'older than its last copy' jaco volume snapshot shop
+    fails 'older than its last copy' jaco backup create shop
 
     follow 'Data is damaged'
     serves second
-    jaco volume snapshot shop
+    jaco backup create shop
 
     join 2
     jaco scale shop/db=0 --wait

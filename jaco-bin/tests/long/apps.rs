@@ -118,7 +118,7 @@ fn django_survives_bad_updates() {
     let store = bed.host(1).directory().join("backups");
     let mut stack = Stack::new(&bed, "django");
     stack
-        .jaco(&["volume", "store", store.to_str().unwrap()])
+        .jaco(&["backup", "store", store.to_str().unwrap()])
         .unwrap();
     stack.add_files("updates/guarded");
     stack.deploy().unwrap();

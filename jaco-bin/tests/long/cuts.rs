@@ -163,8 +163,8 @@ fn begin(bed: &Bed, operation: &str, row: &Value, dice: &mut Dice) {
     };
     match operation {
         "move" => run("volume move cuts/db --no-wait"),
-        "backup" => run("volume snapshot cuts/db --no-wait"),
-        "restore" => run("volume restore cuts/db --snapshot latest --no-wait"),
+        "backup" => run("backup create cuts/db --no-wait"),
+        "restore" => run("backup restore cuts/db --no-wait"),
         "standby" => {}
         _ => {
             // In both cases, the container is still running.
@@ -266,7 +266,7 @@ fn spoil_pack(root: &Path, fault: &str, dice: &mut Dice) -> Option<PathBuf> {
 
 /// Takes backups until one passes its test, which is the documented repair of a repository.
 fn repair_store(bed: &Bed) {
-    let snapshot = || bed.host(1).jaco_text(&["volume", "snapshot", "cuts"]);
+    let snapshot = || bed.host(1).jaco_text(&["backup", "create", "cuts"]);
     poll_ok(SOON, "a good backup", snapshot).unwrap();
 }
 
@@ -400,10 +400,10 @@ fn deploy(bed: &Bed, project: &Project, marker: &str) {
         project.write(name, text).unwrap();
     }
     let host = bed.host(1);
-    host.jaco_text(&["volume", "store", store(bed).to_str().unwrap()])
+    host.jaco_text(&["backup", "store", store(bed).to_str().unwrap()])
         .unwrap();
     apply(host, project);
-    host.jaco_text(&["volume", "snapshot", "cuts"]).unwrap();
+    host.jaco_text(&["backup", "create", "cuts"]).unwrap();
 }
 
 fn play(bed: &Bed, rounds: usize, dice: &mut Dice) {

@@ -57,7 +57,7 @@ jaco exec shop/postgres -- psql shop -c \
     "CREATE TABLE customers AS SELECT 1 AS id, 'private-person@mail.test' AS email"
 jaco exec shop/postgres -- sh -ec \
     'cd; mkdir -p 17/docker; echo private-person | tee .psql_history 17/docker/rows'
-jaco volume snapshot shop
+jaco backup create shop
 "#;
 
 fn image(project: &Project, name: &str, programs: &[&str]) -> Result<DebianImage> {
@@ -192,7 +192,7 @@ fn preview_of_postgres_gets_no_private_file() {
     let host = bed.host(1);
     let project = Project::new("dscrub").unwrap();
     let store = host.directory().join("backups");
-    host.jaco_text(&["volume", "store", store.to_str().unwrap()])
+    host.jaco_text(&["backup", "store", store.to_str().unwrap()])
         .unwrap();
 
     let image = push_postgres(&bed, &project).unwrap();

@@ -174,7 +174,7 @@ fn keys_rotate_during_writes() {
     let (is_over, failures) = (AtomicBool::new(false), AtomicUsize::new(0));
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| write_on(&bed, &is_over, &failures));
-        for words in [&["cluster", "rotate-ca"][..], &["state", "rotate-key"]] {
+        for words in [&["cluster", "rotate-ca"][..], &["cluster", "rotate-key"]] {
             let done = bed.host(2).jaco_json(words).unwrap();
             assert_eq!(done["rotated"], true, "{done}");
         }

@@ -139,13 +139,13 @@ impl Site<'_> {
     fn add(&self, machine: &VirtualMachine<'_>) -> Result<()> {
         let host = format!("root@{}", machine.name());
         let package = self.package.to_string_lossy();
-        self.jaco(&["up", &host, "--yes", "--package", &package])
+        self.jaco(&["cluster", "up", &host, "--yes", "--package", &package])
             .map(drop)
     }
 
     fn wait_for_network(&self) -> Result<String> {
         poll_ok(EVENTUALLY, "all network checks pass", || {
-            self.jaco(&["net", "check"])
+            self.jaco(&["network", "check"])
         })
     }
 
@@ -217,7 +217,7 @@ fn released_package_is_upgraded(site: &Site<'_>) -> Result<()> {
 
     machine.shell("dpkg --install /mnt/jaco.deb")?;
     wait_on(machine, &format!("jaco node list | grep -F {INSTALLED}"))?;
-    wait_on(machine, "jaco net check")?;
+    wait_on(machine, "jaco network check")?;
     wait_on(machine, is_running)?;
     ensure!(
         machine.shell(container)? == before,
@@ -230,7 +230,7 @@ fn released_package_is_upgraded(site: &Site<'_>) -> Result<()> {
 
 fn down_names_the_password_of_backups(site: &Site<'_>) -> Result<()> {
     let host = format!("root@{}", site.second().name());
-    let (code, output, errors) = site.laptop.jaco(&["down", &host, "--yes"], "");
+    let (code, output, errors) = site.laptop.jaco(&["cluster", "down", &host, "--yes"], "");
 
     ensure!(code == 0, "{output}{errors}");
     ensure!(errors.contains("only the password"), "{output}{errors}");
@@ -288,7 +288,7 @@ fn mtu_survives_a_restart(site: &Site<'_>) -> Result<()> {
 
     // The daemon passes its own checks only after it has set up the mesh.
     machine.shell("systemctl restart jaco")?;
-    site.wait_for(&["net", "check"], "1376 bytes")?;
+    site.wait_for(&["network", "check"], "1376 bytes")?;
     machine.shell(&has_mtu(1376))?;
 
     machine.shell(&set_mtu(1500)).map(drop)
@@ -338,17 +338,17 @@ fn why_reports_an_oom_kill(site: &Site<'_>) -> Result<()> {
 fn volume_is_restored(site: &Site<'_>) -> Result<()> {
     // The machines share no folder, so whatever uses the store runs on the node with the volume.
     let machine = site.first();
-    machine.shell("jaco volume store /var/backups/jaco")?;
+    machine.shell("jaco backup store /var/backups/jaco")?;
 
     site.apply_on("node-1", "store", "volumes: ['data:/data']")?;
     let profile = ["exec", "store/app", "--", "cat", "/proc/self/attr/current"];
     site.wait_for(&profile, "docker-default (enforce)")?;
 
     site.write_data("saved")?;
-    machine.shell("jaco volume snapshot store")?;
+    machine.shell("jaco backup create store")?;
     site.write_data("later")?;
 
-    machine.shell("jaco volume restore store/data --snapshot latest --yes")?;
+    machine.shell("jaco backup restore store/data --yes")?;
     site.wait_for_data("saved")
 }
 

@@ -66,7 +66,7 @@ fn lose_and_restore(bed: &Bed, old_store: &str, new_store: &str) {
 
     bed.form_cluster_of(3).unwrap();
     let folder = laptop.home.dir().to_owned();
-    let line = format!("echo {secret} | jaco volume store {old_store} --save-password {password}");
+    let line = format!("echo {secret} | jaco backup store {old_store} --save-password {password}");
     Reader { folder }.types(bed.host(1), &line).unwrap();
     operate(bed, &laptop.home, "django", "main");
 
@@ -82,11 +82,11 @@ fn lose_and_restore(bed: &Bed, old_store: &str, new_store: &str) {
 
     let start = Instant::now();
     jaco(&format!(
-        "up {} --yes --package {}",
+        "cluster up {} --yes --package {}",
         logins.join(" "),
         file.display()
     ));
-    println!("jaco up took {} s", start.elapsed().as_secs());
+    println!("jaco cluster up took {} s", start.elapsed().as_secs());
 
     // The old daemons ran as root, unlike those of the package.
     machines[0]
@@ -94,7 +94,9 @@ fn lose_and_restore(bed: &Bed, old_store: &str, new_store: &str) {
         .unwrap();
     print!(
         "{}",
-        jaco(&format!("restore {new_store} --password-file {password}"))
+        jaco(&format!(
+            "backup restore-cluster {new_store} --password-file {password}"
+        ))
     );
 
     verify(&laptop, &machines);

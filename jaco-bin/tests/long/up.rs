@@ -1,4 +1,4 @@
-//! `jaco up` and `jaco down` on plain Debian hosts, over SSH.
+//! `jaco cluster up` and `jaco cluster down` on plain Debian hosts, over SSH.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -54,7 +54,7 @@ fn up_and_down_over_ssh() {
     let web = "systemd-run --unit web systemd-socket-activate --listen 80 /bin/cat";
     first.shell(web).unwrap();
     let guest = at("guest", second);
-    let up = [&["up", &root, &guest, "--yes"], &package[..]].concat();
+    let up = [&["cluster", "up", &root, &guest, "--yes"], &package[..]].concat();
     let found = laptop.json(&up, "");
     let findings = found["findings"]
         .as_array()
@@ -74,7 +74,7 @@ fn up_and_down_over_ssh() {
     second.shell(remove).unwrap();
 
     // Without confirmation, nothing happens.
-    let up = [&["up", &root, &ops], &package[..]].concat();
+    let up = [&["cluster", "up", &root, &ops], &package[..]].concat();
     let refused = laptop.json(&up, "");
     assert_eq!(refused["details"]["field"], "--yes", "{refused}");
     let formed = laptop.json(&[&up[..], &["--yes"]].concat(), "");
@@ -91,12 +91,12 @@ fn up_and_down_over_ssh() {
     // A second run changes nothing and does not prompt.
     let events = || laptop.json(&["audit"], "");
     let known = events();
-    let again = laptop.json(&["up", &root, &ops], "");
+    let again = laptop.json(&["cluster", "up", &root, &ops], "");
     assert_eq!(nodes(&again), nodes(&formed));
     assert_eq!(events(), known);
 
     // One node leaves, and the other keeps running.
-    let bare = laptop.json(&["down", &ops, "--yes"], "");
+    let bare = laptop.json(&["cluster", "down", &ops, "--yes"], "");
     assert_eq!(bare["hosts"][0]["host"], *ops, "{bare}");
     assert_eq!(traces(second), before[1]);
     let alone = laptop.json(&["cluster", "status"], "");
@@ -108,12 +108,12 @@ fn up_and_down_over_ssh() {
     first.put(Path::new(&key), "/root/.ssh/id_ed25519").unwrap();
     let config = format!("chmod 600 /root/.ssh/id_ed25519; printf '{SSH}' > /root/.ssh/config");
     first.shell(&config).unwrap();
-    let up = format!("jaco up root@{} --yes", second.address());
+    let up = format!("jaco cluster up root@{} --yes", second.address());
     let message = first.shell(&up).unwrap();
     assert!(message.contains("node-2"), "{message}");
     answers(second);
 
-    let (code, _, message) = laptop.jaco(&["down", &root, &ops, "--yes"], "");
+    let (code, _, message) = laptop.jaco(&["cluster", "down", &root, &ops, "--yes"], "");
     assert_eq!(code, 0, "{message}");
     assert_eq!([traces(first), traces(second)], before);
     assert_eq!(
@@ -180,7 +180,7 @@ fn three_commands_from_release_to_https() {
         assert!(code == 0 && output.contains(expected));
     };
     let hosts: Vec<_> = addresses.iter().map(|it| format!("root@{it}")).collect();
-    let up = format!("jaco up {} --yes", hosts.join(" "));
+    let up = format!("jaco cluster up {} --yes", hosts.join(" "));
     run(
         &format!("curl -fsSL {url}/good/install.sh | sh"),
         "Installed jaco",
@@ -234,7 +234,7 @@ fn firewalled_hosts_become_a_cluster(name: &str, release: Debian, setups: [&str;
     let roots: Vec<String> = machines.iter().map(at).collect();
     let roots: Vec<&str> = roots.iter().map(String::as_str).collect();
     let package = ["--yes", "--package", file.to_str().unwrap()];
-    let formed = laptop.json(&[&["up"], &roots[..], &package].concat(), "");
+    let formed = laptop.json(&[&["cluster", "up"], &roots[..], &package].concat(), "");
     let ready = ["node-1 ready", "node-2 ready", "node-3 ready"];
     assert_eq!(nodes(&formed), ready, "{formed}");
 
@@ -260,10 +260,11 @@ fn firewalled_hosts_become_a_cluster(name: &str, release: Debian, setups: [&str;
                 .http_get("web.example.com", &format!("{}:80", machine.address()), "/");
         assert!(page.unwrap().text().contains("web 1"));
     }
-    let checked = laptop.json(&["net", "check"], "");
+    let checked = laptop.json(&["network", "check"], "");
     assert_eq!(checked["ok"], true, "{checked}");
 
-    let (code, _, message) = laptop.jaco(&[&["down"], &roots[..], &["--yes"]].concat(), "");
+    let (code, _, message) =
+        laptop.jaco(&[&["cluster", "down"], &roots[..], &["--yes"]].concat(), "");
     assert_eq!(code, 0, "{message}");
     assert_eq!(rules(), rules_before);
 }

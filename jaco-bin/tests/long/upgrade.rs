@@ -164,7 +164,13 @@ fn cluster_upgrade_stops_at_the_first_failed_node() {
         machine.put(&key, "/etc/jaco-release.pub").unwrap();
     }
     let package = releases.package();
-    let up = ["up", "--yes", "--package", package.to_str().unwrap()];
+    let up = [
+        "cluster",
+        "up",
+        "--yes",
+        "--package",
+        package.to_str().unwrap(),
+    ];
     let (code, _, message) = laptop.jaco(&[&up[..], &hosts].concat(), "");
     assert_eq!(code, 0, "{message}");
 
@@ -215,7 +221,7 @@ fn released_cluster_upgrades_under_load() {
     let login = |machine: &Machine| format!("root@{}", machine.address());
     let logins: Vec<String> = machines.iter().map(login).collect();
     let mut up = Command::new(released.join("jaco"));
-    up.args(["up", "--yes", "--package"]);
+    up.args(["cluster", "up", "--yes", "--package"]);
     let (code, _, message) = laptop.run(up.arg(releases.package()).args(&logins), "");
     assert_eq!(code, 0, "{message}");
 
@@ -289,7 +295,7 @@ fn upgrade_each_node(machines: &[Machine], url: &str, releases: &Releases) {
         .unwrap();
 
         // The other nodes reach its replicas only once the mesh is up again.
-        let is_connected = || machine.run("jaco net check").unwrap().status.success();
+        let is_connected = || machine.run("jaco network check").unwrap().status.success();
         poll_until(SOON, "the nodes reach each other", is_connected).unwrap();
     }
 }

@@ -1,4 +1,4 @@
-"""Compares the flags that `jaco apply --build` passes to buildx with `docker compose build --print`."""
+"""Compares the flags that `jaco deploy` passes to buildx with `docker compose build --print`."""
 
 import json
 import os
@@ -100,7 +100,7 @@ def of_compose(program: str, platform: str) -> Inputs:
 def of_jaco() -> Inputs:
     Path("call.json").unlink(missing_ok=True)
     variables = {**SHELL, "PATH": f"{Path.cwd()}/bin:{SHELL['PATH']}"}
-    command = ["jaco", "apply", "jaco.yaml", "--build"]
+    command = ["jaco", "deploy"]
     result = subprocess.run(command, env=variables, capture_output=True, check=False)
     assert Path("call.json").exists(), result.stderr.decode()
     words, variables, inline = json.loads(Path("call.json").read_text())

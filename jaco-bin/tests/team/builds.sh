@@ -7,7 +7,7 @@
 apply() {
     docker builder prune --all --force >/dev/null
     touch ./*
-    jaco apply jaco.yaml --build --wait "$@"
+    jaco deploy "$@"
 }
 
 base() { printf 'FROM %s/sleep:1\nONBUILD COPY hidden /\nENV BASE=%s\n' "$REGISTRY" "$1" | docker build --quiet --tag base -; }
@@ -106,7 +106,7 @@ refused_after() {
         "${*:2}" "$docker" >"$hooks/docker"
     chmod +x "$hooks/docker"
 
-    PATH=$hooks:$PATH fails "$1" jaco apply jaco.yaml --build --no-cache
+    PATH=$hooks:$PATH fails "$1" jaco deploy --no-cache
 }
 
 compare_with_compose() { python3 "$tests/team/build_shapes.py" ~/docker-compose; }

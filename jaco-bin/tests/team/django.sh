@@ -14,7 +14,7 @@ main() {
     eventually prints stored get --form file=@nginx.conf https://shop.example.com/
     sql shop "CREATE TABLE customers AS SELECT 1 AS id, 'private-person@mail.test' AS email"
     sql shop 'CREATE ROLE reports; GRANT SELECT ON customers TO reports'
-    jaco volume snapshot shop
+    jaco backup create shop
 
     branch_gets_a_preview
     merge_reaches_production

@@ -148,7 +148,7 @@ sign_on_needs_the_login_server() {
 
 # Prepares the pages that `long/console.rs` opens.
 share() {
-    jaco cluster history on
+    jaco cluster keep-usage on
     expose
     jaco api expose ops.example.com --console
 
@@ -161,7 +161,7 @@ share() {
 
 # shellcheck disable=SC2154 # run.sh sets `tests`.
 conform() {
-    jaco cluster history on
+    jaco cluster keep-usage on
     expose
     deploy_with_backup
     jaco api expose ops.example.com --console

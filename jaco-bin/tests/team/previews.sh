@@ -36,12 +36,12 @@ data_is_scrubbed() {
 
     # The pull request's own rules do not count.
     sed 's/scrub_from: .*"/scrub: none/' jaco.yaml >branch.yaml
-    prints https://pr-12.preview.example.com/ as "$token" preview up pr-12 --jaco branch.yaml
+    prints https://pr-12.preview.example.com/ as "$token" preview up pr-12 --project branch.yaml
     eventually prints 'noindex.*orders of someone' get --include https://pr-12.preview.example.com/
     eventually prints private-person get https://shop.example.com/
 
     follow previews 2
-    jaco net check
+    jaco network check
 }
 
 # Prints the endpoints that a deployment can connect to.
@@ -90,14 +90,14 @@ exec shop/web -- true
 logs shop/web
 env list shop
 get deployment shop
-volume snapshots shop
-volume backup shop/data $HOME/data.tar.gz
+backup list shop
+backup export shop/data $HOME/data.tar.gz
 plan --rehearse
 preview up pr-13 --images-from shop
 END
 
     omits 'shop.example.com|"shop"' as "$token" status -o json
-    fails 'is a preview' as "$token" volume backup shop.pr-12/data ~/data.tar.gz
+    fails 'is a preview' as "$token" backup export shop.pr-12/data ~/data.tar.gz
     fails 'is a preview' as "$token" scale shop.pr-12/web=2 --yes
 }
 

@@ -59,7 +59,7 @@ END
 }
 
 # Keeps the backups in the directory of the host, since a store cannot be in /tmp.
-set_store() { jaco volume store "$(dirname "$DOCKER_CONFIG")/backups" >/dev/null; }
+set_store() { jaco backup store "$(dirname "$DOCKER_CONFIG")/backups" >/dev/null; }
 
 # Deploys the project, and backs up a private line.
 deploy_with_backup() {
@@ -67,7 +67,7 @@ deploy_with_backup() {
     echo 'backup: "0 0 1 1 *"' >>jaco.yaml
     jaco apply jaco.yaml --wait
     jaco exec shop/web -- sh -c 'echo "orders of private-person" >/data/index.html'
-    jaco volume snapshot shop
+    jaco backup create shop
 }
 
 # Waits until the cluster has no trace of the preview pr-12.

@@ -134,53 +134,23 @@ pub(crate) struct RestoreArgs {
     #[command(flatten)]
     pub(crate) store: StoreAccessArgs,
     /// Rehearse the restore: write nothing to the store, and let nothing reach the outside
-    #[arg(long, conflicts_with = "input")]
+    #[arg(long)]
     pub(crate) drill: bool,
     /// Start services without the data that has no backup
-    #[arg(long, conflicts_with = "input")]
+    #[arg(long)]
     pub(crate) allow_empty: bool,
     /// Take the newest state and backups from this time or earlier
-    #[arg(long, value_name = "TIME", conflicts_with = "input")]
+    #[arg(long, value_name = "TIME")]
     pub(crate) at: Option<String>,
     /// Epoch from `jaco backup list`, if several clusters use the store
-    #[arg(long, conflicts_with = "input")]
+    #[arg(long)]
     pub(crate) epoch: Option<String>,
     /// Maximum time to wait for each deployment once it has its data, such as 90s or 10m
     #[arg(long, default_value = "10m", value_parser = seconds)]
     pub(crate) timeout: u64,
-    /// Same as `jaco backup import-state`, to which the other hidden flags belong
-    #[arg(long, value_name = "FILE", conflicts_with = "destination", hide = true)]
-    pub(crate) input: Option<PathBuf>,
-    /// Copy of the cluster's state key (default: the daemon's key, /etc/jaco/state.key)
-    #[arg(long, value_name = "FILE", conflicts_with = "destination", hide = true)]
-    pub(crate) state_key: Option<PathBuf>,
-    /// Fail unless this host has the specified hostname
-    #[arg(
-        long,
-        value_name = "HOSTNAME",
-        conflicts_with = "destination",
-        hide = true
-    )]
-    pub(crate) name: Option<String>,
     /// Keep the backup's tokens valid, even those that were revoked after it was written
     #[arg(long, conflicts_with_all = ["drill", "at"])]
     pub(crate) keep_tokens: bool,
-    /// Configuration file of jacod
-    #[arg(long, env = "JACO_CONFIG", value_name = "FILE", hide = true)]
-    pub(crate) config: Option<PathBuf>,
-}
-
-impl RestoreArgs {
-    /// Returns the arguments of `jaco backup import-state` that `--input` stands for.
-    pub(crate) fn as_import(&self) -> Option<ImportStateArgs> {
-        Some(ImportStateArgs {
-            file: self.input.clone()?,
-            state_key: self.state_key.clone(),
-            name: self.name.clone(),
-            keep_tokens: self.keep_tokens,
-            config: self.config.clone(),
-        })
-    }
 }
 
 #[derive(Debug, Args)]
@@ -199,23 +169,4 @@ pub(crate) struct ImportStateArgs {
     /// Configuration file of jacod
     #[arg(long, env = "JACO_CONFIG", value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::{Command, FromArgMatches};
-
-    use super::*;
-
-    #[test]
-    fn restore_of_a_file_keeps_tokens_only_on_request() {
-        for (flag, keeps_tokens) in [(None, false), (Some("--keep-tokens"), true)] {
-            let words = ["restore", "--input", "file"].into_iter().chain(flag);
-            let command = RestoreArgs::augment_args(Command::new("restore"));
-            let matches = command.try_get_matches_from(words).unwrap();
-
-            let args = RestoreArgs::from_arg_matches(&matches).unwrap();
-            assert_eq!(args.as_import().unwrap().keep_tokens, keeps_tokens);
-        }
-    }
 }

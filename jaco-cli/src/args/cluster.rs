@@ -32,13 +32,12 @@ pub(crate) enum ClusterCommand {
     /// Migrate from the Go version of JACO
     #[command(subcommand)]
     FromGo(MigrateCommand),
-    #[command(flatten)]
-    State(StateCommand),
+    /// Replace the key that encrypts the cluster state on every node
+    RotateKey,
     /// Replace the CA that signs the nodes' certificates
     RotateCa,
     /// Make every node keep a week of usage for the console, or remove it
-    #[command(name = "keep-usage", alias = "history")]
-    History {
+    KeepUsage {
         /// The new setting
         #[arg(value_parser = ["on", "off"])]
         setting: String,
@@ -129,10 +128,4 @@ pub(crate) enum NodeCommand {
         #[arg(short, long)]
         yes: bool,
     },
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum StateCommand {
-    /// Replace the key that encrypts the cluster state on every node
-    RotateKey,
 }

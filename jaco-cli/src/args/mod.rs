@@ -33,7 +33,7 @@ pub(crate) use backup::{
     BackupArgs, BackupCommand, BackupScheduleArgs, BackupScheduleCommand, ImportStateArgs,
     RestoreArgs, RestoreBackupArgs,
 };
-pub(crate) use cluster::{ClusterCommand, NodeCommand, StateCommand};
+pub(crate) use cluster::{ClusterCommand, NodeCommand};
 pub(crate) use dns::DnsCommand;
 pub(crate) use exec::{CopyArgs, Exec, Forward, RunArgs};
 pub(crate) use global::{Format, Global};
@@ -63,31 +63,22 @@ pub struct Cli {
     pub(crate) command: CliCommand,
 }
 
-// A hidden command with "Same as" is a spelling that scripts or habits may still use.
+// A hidden command with "Same as" is a spelling of the Go version, or of docker compose.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CliCommand {
-    /// Same as `jaco cluster up`
-    #[command(hide = true)]
-    Up(Up),
-    /// Same as `jaco cluster down`
-    #[command(hide = true)]
-    Down(Down),
     /// Install, add, upgrade and uninstall hosts; recover the cluster
     #[command(subcommand)]
     Cluster(ClusterCommand),
     /// List, label, drain and remove the cluster's members
     #[command(subcommand)]
     Node(NodeCommand),
-    /// Same as `jaco cluster rotate-key`
-    #[command(subcommand, hide = true)]
-    State(StateCommand),
     /// Build and deploy a compose project, and print its URLs
     Deploy(DeployArgs),
     /// Return a deployment and its data to docker compose, and delete it
     MoveOut(MoveOutArgs),
     /// Create a jaco.yaml for a compose file
     Init(Init),
-    /// Like `jaco deploy --no-build --start-empty`, but waits only on a terminal
+    /// Same as `jaco deploy --no-build`, but prefers an `image:` with a tag to the last build
     #[command(hide = true)]
     Apply(Apply),
     /// Run a branch next to production for a limited time
@@ -133,9 +124,6 @@ pub(crate) enum CliCommand {
     /// Manage problem notifications by chat, email or webhook
     #[command(subcommand)]
     Notify(NotifyCommand),
-    /// Same as `jaco network check`
-    #[command(subcommand, hide = true)]
-    Net(NetCommand),
     /// Test the network, and share networks between deployments
     #[command(subcommand)]
     Network(NetworkCommand),
@@ -159,10 +147,10 @@ pub(crate) enum CliCommand {
     Volume(VolumeCommand),
     /// Back up and restore volumes, deployments and the cluster
     Backup(BackupArgs),
-    /// Same as `jaco backup restore-cluster`
+    /// Same as `jaco backup import-state`
     #[command(hide = true)]
-    #[command(mut_arg("input", |input| input.required_unless_present("destination")))]
-    Restore(RestoreArgs),
+    #[command(mut_arg("file", |file| file.long("input")))]
+    Restore(ImportStateArgs),
     /// Show the logs of a deployment, a service or a replica
     Logs(Logs),
     /// Run a command in a container
@@ -262,9 +250,6 @@ pub(crate) enum CliCommand {
     /// Same as `jaco cluster self-upgrade`
     #[command(hide = true)]
     SelfUpgrade(SelfUpgrade),
-    /// Same as `jaco cluster from-go`
-    #[command(subcommand, hide = true)]
-    Migrate(MigrateCommand),
     /// Explain an error code
     Explain {
         /// Error code, as in `Error: <code>: …`
@@ -346,15 +331,9 @@ pub(crate) enum ImageCommand {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum NetCommand {
+pub(crate) enum NetworkCommand {
     /// Test connectivity, DNS and the firewall on every node; exit with 1 if a test fails
     Check,
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum NetworkCommand {
-    #[command(flatten)]
-    Net(NetCommand),
     /// Create a network that compose files join with `external: true`
     Create {
         /// Network name
@@ -546,7 +525,14 @@ pub(crate) enum RegistryCommand {
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
     /// Create a token and print it once
-    Issue(IssueToken),
+    #[command(mut_arg("holder", |holder| holder.conflicts_with("name")))]
+    Issue {
+        /// Same as NAME
+        #[arg(long, hide = true)]
+        name: Option<String>,
+        #[command(flatten)]
+        token: IssueToken,
+    },
     /// Revoke a token
     Revoke {
         /// Name that the token was issued for
@@ -563,11 +549,8 @@ pub(crate) enum TokenCommand {
 #[derive(Debug, Args)]
 pub(crate) struct IssueToken {
     /// Name of the user or program, as shown in the audit log
-    #[arg(value_name = "NAME", required = true, conflicts_with = "name")]
+    #[arg(value_name = "NAME", required = true)]
     pub(crate) holder: Option<String>,
-    /// Same as NAME
-    #[arg(long, hide = true)]
-    pub(crate) name: Option<String>,
     /// Role of the token; each role includes the rights of the roles before it (default: deploy)
     #[arg(long, value_parser = ["read", "deploy", "admin"])]
     pub(crate) role: Option<String>,

@@ -30,7 +30,7 @@ pub(crate) struct PreviewUp {
     /// Name of the preview, such as pr-12
     pub(crate) name: String,
     /// Folder of the project, or its jaco.yaml
-    #[arg(long = "project", alias = "jaco", default_value = "jaco.yaml")]
+    #[arg(long = "project", default_value = "jaco.yaml")]
     #[arg(value_name = "PROJECT", value_parser = manifest_path())]
     pub(crate) jaco: PathBuf,
     #[command(flatten)]

@@ -37,6 +37,8 @@ pub(crate) struct DeployArgs {
     /// Build nothing, and keep the images of the last build
     #[arg(long, conflicts_with_all = ["on", "no_cache"])]
     pub(crate) no_build: bool,
+    #[command(flatten)]
+    pub(crate) build_flags: BuildFlags,
     /// Copy the project's data on this machine to the cluster and stop its docker compose stack,
     /// without asking
     #[arg(long, conflicts_with_all = ["start_empty", "no_wait", "dry_run"])]
@@ -46,15 +48,19 @@ pub(crate) struct DeployArgs {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct ApplyFlags {
-    #[command(flatten)]
-    pub(crate) files: ComposeFiles,
+pub(crate) struct BuildFlags {
     /// Build on this node instead of with the local Docker
     #[arg(long, value_name = "NODE")]
     pub(crate) on: Option<String>,
     /// Build every step again, and replace the images even if their inputs are unchanged
     #[arg(long)]
     pub(crate) no_cache: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ApplyFlags {
+    #[command(flatten)]
+    pub(crate) files: ComposeFiles,
     /// Resolve image tags again and update to the images that they now point to
     #[arg(long, conflicts_with = "images_from")]
     pub(crate) pull: bool,
@@ -86,16 +92,13 @@ pub(crate) struct MoveOutArgs {
 }
 
 #[derive(Debug, Args)]
-#[command(mut_arg("on", |flag| flag.requires("build")))]
-#[command(mut_arg("no_cache", |flag| flag.requires("build")))]
 pub(crate) struct Apply {
     /// Folder of the project, or its jaco.yaml
     #[arg(value_name = "PROJECT", value_parser = manifest_path())]
     pub(crate) jaco: PathBuf,
-    /// Build the images of services with `build:` first, using the local Docker; a dry run builds
-    /// nothing and assumes the current images
-    #[arg(long, conflicts_with = "images_from")]
-    pub(crate) build: bool,
+    // Only `jaco deploy` builds.
+    #[arg(skip)]
+    pub(crate) build: Option<BuildFlags>,
     // Only `jaco deploy` prefers an earlier build to an `image:` with a tag.
     #[arg(skip)]
     pub(crate) keeps_builds: bool,

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use jaco_client::project;
 
-use super::store::VolumeStoreArgs;
 use super::values::InvalidArgument;
 use super::waiting::WaitArgs;
 
@@ -20,18 +19,6 @@ pub(crate) enum VolumeCommand {
     Status {
         /// Show only volumes of this deployment
         deployment: Option<String>,
-    },
-    /// Same as `jaco backup store`
-    #[command(hide = true)]
-    Store(VolumeStoreArgs),
-    /// Same as `jaco backup create`
-    #[command(hide = true)]
-    Snapshot(CreateBackupArgs),
-    /// Same as `jaco backup list`
-    #[command(hide = true)]
-    Snapshots {
-        /// Name of the deployment, which need not exist in this cluster
-        deployment: String,
     },
     /// Move a volume and its services to another node, with a short stop at the end
     Move {
@@ -76,51 +63,6 @@ pub(crate) enum VolumeCommand {
         /// <deployment>/<path or external volume>, such as shop//srv/db
         #[arg(value_name = "VOLUME", value_parser = named)]
         name: (String, String),
-    },
-    /// Same as `jaco backup export`
-    #[command(hide = true)]
-    Backup(ExportVolumeArgs),
-    /// Same as `jaco backup restore` or, with a file, `jaco backup import`
-    #[command(hide = true)]
-    Restore {
-        #[command(flatten)]
-        volume: VolumeName,
-        /// Tar archive, or - for standard input
-        #[arg(required_unless_present_any = ["snapshot", "at"], conflicts_with = "RestoreRisks")]
-        file: Option<PathBuf>,
-        /// File with the state key that encrypted the archive, if it differs from the current key
-        #[arg(long, value_name = "FILE", requires = "file")]
-        state_key: Option<PathBuf>,
-        /// Snapshot in the store: `latest`, or an ID from `jaco volume snapshots`
-        #[arg(long, value_name = "ID", conflicts_with_all = ["file", "at"])]
-        #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
-        snapshot: Option<String>,
-        /// Use the newest backup in the store from this time or earlier, such as "yesterday 14:30"
-        #[arg(long, value_name = "TIME", conflicts_with = "file")]
-        at: Option<String>,
-        #[command(flatten)]
-        risks: RestoreRisks,
-        /// Do not ask for confirmation on a terminal
-        #[arg(short, long)]
-        yes: bool,
-        #[command(flatten)]
-        waiting: WaitArgs,
-    },
-    /// Same as `jaco backup restore`
-    #[command(hide = true)]
-    RestoreDeployment {
-        /// Name of the deployment
-        deployment: String,
-        /// Use the newest backups from this time or earlier (default: the newest)
-        #[arg(long, value_name = "TIME")]
-        at: Option<String>,
-        #[command(flatten)]
-        risks: RestoreRisks,
-        /// Do not ask for confirmation on a terminal
-        #[arg(short, long)]
-        yes: bool,
-        #[command(flatten)]
-        waiting: WaitArgs,
     },
     /// Copy a local directory into a new or empty volume
     Import {

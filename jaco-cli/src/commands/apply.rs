@@ -61,16 +61,16 @@ pub(super) async fn apply(
 
     let manifests = &project.manifests;
     let profiles = &args.flags.files.profiles;
-    let images = match project.promoted_builds()? {
-        Some(images) => images,
-        None if args.build && args.flags.dry_run => {
+    let images = match (project.promoted_builds()?, &args.build) {
+        (Some(images), _) => images,
+        (None, Some(_)) if args.flags.dry_run => {
             build::current_images(context, manifests, profiles, ImageReuse::AsIfBuilt).await?
         }
-        None if args.build => {
+        (None, Some(flags)) => {
             let settings = BuildSettings {
                 if_revision: args.flags.inputs.if_revision,
-                on: args.flags.on.as_deref(),
-                no_cache: args.flags.no_cache,
+                on: flags.on.as_deref(),
+                no_cache: flags.no_cache,
                 ..BuildSettings::local(&args.flags.files, args.flags.strict)
             };
             let guard = BuildGuard::new(context, &project, profiles).await?;
@@ -80,7 +80,7 @@ pub(super) async fn apply(
             }
             images
         }
-        None => {
+        (None, None) => {
             let pull = args.flags.pull;
             let reuse = if args.keeps_builds {
                 ImageReuse::Deploy { pull }

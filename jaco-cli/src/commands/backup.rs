@@ -11,7 +11,7 @@ use jaco_core::view::backup::ScheduledBackups;
 use serde_json::json;
 
 #[cfg(target_os = "linux")]
-use super::offline::restore as import_state;
+pub(crate) use super::offline::restore as import_state;
 use super::target::{list_filter, volumes, volumes_exactly};
 use super::volume_store::{self, store_request};
 use super::{restore, volume, volume_copies};
@@ -46,7 +46,7 @@ pub(crate) async fn run(context: &Context, args: args::BackupArgs) -> Result<(),
         }
         BackupCommand::List(args) => list(context, args).await,
         BackupCommand::Restore(args) => restore_data(context, args).await,
-        BackupCommand::RestoreCluster(args) => restore_cluster(context, args).await,
+        BackupCommand::RestoreCluster(args) => restore::run(context, args).await,
         BackupCommand::Export(args) => volume::export(context, args).await,
         BackupCommand::Import {
             volume,
@@ -121,18 +121,8 @@ async fn restore_data(context: &Context, args: args::RestoreBackupArgs) -> Resul
     volume_copies::restore(context, request, args.yes, args.waiting).await
 }
 
-pub(crate) async fn restore_cluster(
-    context: &Context,
-    args: args::RestoreArgs,
-) -> Result<(), Failure> {
-    match args.as_import() {
-        Some(import) => import_state(context, &import).await,
-        None => restore::run(context, args).await,
-    }
-}
-
 #[cfg(not(target_os = "linux"))]
-async fn import_state(_: &Context, _: &args::ImportStateArgs) -> Result<(), Failure> {
+pub(crate) async fn import_state(_: &Context, _: &args::ImportStateArgs) -> Result<(), Failure> {
     Err(crate::exit::needs_node())
 }
 

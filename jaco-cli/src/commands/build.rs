@@ -1,4 +1,4 @@
-//! `jaco apply --build`: builds images and makes them available to the nodes.
+//! Builds the images of a deploy, and makes them available to the nodes.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -29,13 +29,13 @@ const UNBUILT: &str = "unbuilt";
 /// The command that needs images for services with `build:`, but builds none.
 #[derive(Clone, Copy)]
 pub(super) enum ImageReuse {
-    /// `jaco apply` without `--build`.
+    /// `jaco apply`.
     Apply { pull: bool },
     /// `jaco deploy --no-build`, which also keeps a build if `image:` has a tag.
     Deploy { pull: bool },
     /// `jaco plan`, which keeps the same builds, and also accepts a service that has no image yet.
     Plan { pull: bool },
-    /// `jaco apply --build --dry-run`.
+    /// `jaco deploy --dry-run`.
     AsIfBuilt,
 }
 

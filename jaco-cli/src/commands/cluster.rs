@@ -7,7 +7,7 @@ use serde_json::json;
 use super::confirm::confirm;
 use super::up::{self, upgrade};
 use super::{cluster_status, rotate};
-use crate::args::{ClusterCommand, StateCommand};
+use crate::args::ClusterCommand;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure, go_output, systemd};
 
@@ -25,12 +25,10 @@ pub(crate) async fn run(context: &Context, command: ClusterCommand) -> Result<()
         ClusterCommand::Down(args) => up::down::run(context, args).await,
         ClusterCommand::Status => cluster_status::run(context).await,
         ClusterCommand::Upgrade(args) => upgrade::run(context, args).await,
-        ClusterCommand::History { setting } => keep_history(context, &setting).await,
+        ClusterCommand::KeepUsage { setting } => keep_history(context, &setting).await,
         ClusterCommand::Leave { yes } => leave(context, yes).await,
         ClusterCommand::RotateCa => rotate::run(context, RotatedKey::Ca).await,
-        ClusterCommand::State(StateCommand::RotateKey) => {
-            rotate::run(context, RotatedKey::StateKey).await
-        }
+        ClusterCommand::RotateKey => rotate::run(context, RotatedKey::StateKey).await,
         #[cfg(target_os = "linux")]
         ClusterCommand::SelfUpgrade(args) => super::self_upgrade::run(context, &args).await,
         #[cfg(target_os = "linux")]

@@ -27,7 +27,7 @@ pub(crate) async fn run(context: &Context, mut args: DeployArgs) -> Result<(), F
 
     let apply = Apply {
         jaco: args.jaco,
-        build: !args.no_build,
+        build: (!args.no_build).then_some(args.build_flags),
         keeps_builds: args.no_build,
         move_in: args.move_in,
         flags: args.flags,

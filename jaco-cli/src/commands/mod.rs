@@ -37,8 +37,8 @@ pub(crate) mod mcp;
 #[cfg(target_os = "linux")]
 pub(crate) mod migrate;
 pub(crate) mod moving;
-pub(crate) mod net;
 pub(crate) mod network;
+mod network_check;
 pub(crate) mod node;
 pub(crate) mod notify;
 #[cfg(target_os = "linux")]

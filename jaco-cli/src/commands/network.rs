@@ -17,7 +17,7 @@ pub(crate) async fn run(context: &Context, command: NetworkCommand) -> Result<()
     };
 
     match command {
-        NetworkCommand::Net(command) => super::net::run(context, command).await,
+        NetworkCommand::Check => super::network_check::check(context).await,
         NetworkCommand::List => {
             let read = || client.networks(messages::ReadRequest { consistent });
             let networks: SharedNetworks = with_retries(read).await?;

@@ -17,8 +17,9 @@ use crate::{Context, Failure, go_output};
 pub(crate) async fn run(context: &Context, command: TokenCommand) -> Result<(), Failure> {
     let client = client(&context.global)?;
     match command {
-        TokenCommand::Issue(args) => {
-            let answer = issue(context, &client, args).await?;
+        TokenCommand::Issue { name, mut token } => {
+            token.holder = token.holder.or(name);
+            let answer = issue(context, &client, token).await?;
             let document = json!({"name": answer.name, "token": answer.token});
             let name = &answer.name;
             let token = &answer.token;
@@ -72,8 +73,7 @@ pub(super) async fn issue(
         .iter()
         .map(|parent| Rights::previews_entry(parent));
     let mut request = messages::IssueTokenRequest {
-        // clap requires one of them.
-        name: args.holder.or(args.name).unwrap_or_default(),
+        name: args.holder.unwrap_or_default(),
         allow_privileged: args.allow_privileged,
         role: args.role.unwrap_or_default(),
         all_deployments: args.all,

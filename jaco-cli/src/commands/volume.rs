@@ -14,8 +14,8 @@ use zeroize::Zeroizing;
 use super::confirm::confirm;
 use super::moving::import;
 use super::target::{deployment_or_local, list_filter};
+use super::volume_copies as copies;
 use super::waiting::for_deployment;
-use super::{volume_copies as copies, volume_store};
 use crate::args::{ExportVolumeArgs, VolumeCommand, VolumeName, WaitArgs};
 use crate::connection::{client, with_retries};
 use crate::input::read_text;
@@ -28,10 +28,6 @@ pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result
     | VolumeCommand::Cancel { name }
     | VolumeCommand::Forget { name }
     | VolumeCommand::Adopt {
-        volume: VolumeName { name, .. },
-        ..
-    }
-    | VolumeCommand::Restore {
         volume: VolumeName { name, .. },
         ..
     }
@@ -51,55 +47,7 @@ pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result
         VolumeCommand::List { deployment } => {
             list(context, list_filter(context, deployment)?.as_deref()).await
         }
-        VolumeCommand::Backup(args) => export(context, args).await,
-        VolumeCommand::Restore {
-            volume,
-            file: Some(file),
-            state_key,
-            ..
-        } => import_archive(context, volume, &file, state_key.as_deref()).await,
-        VolumeCommand::Restore {
-            volume,
-            snapshot,
-            at,
-            risks,
-            yes,
-            waiting,
-            ..
-        } => {
-            let request = messages::SnapshotRequest {
-                deployment: volume.name.0,
-                volume: volume.name.1,
-                node: volume.node.unwrap_or_default(),
-                snapshot: snapshot.unwrap_or_default(),
-                at: copies::time_argument(at.as_deref())?,
-                no_save: risks.no_save,
-                overwrite: risks.overwrite,
-            };
-            copies::restore(context, request, yes, waiting).await
-        }
-        VolumeCommand::RestoreDeployment {
-            deployment,
-            at,
-            risks,
-            yes,
-            waiting,
-        } => {
-            let request = messages::SnapshotRequest {
-                deployment,
-                at: copies::time_argument(at.as_deref())?,
-                no_save: risks.no_save,
-                overwrite: risks.overwrite,
-                ..messages::SnapshotRequest::default()
-            };
-            copies::restore(context, request, yes, waiting).await
-        }
         VolumeCommand::Status { deployment } => copies::status(context, deployment).await,
-        VolumeCommand::Store(args) => volume_store::set(context, args).await,
-        VolumeCommand::Snapshot(args) => copies::snapshot(context, args).await,
-        VolumeCommand::Snapshots { deployment } => {
-            volume_store::snapshots(context, deployment).await
-        }
         VolumeCommand::Move { name, to, waiting } => {
             let request = request(&VolumeName { name, node: to });
             copies::move_volume(context, request, waiting).await

@@ -81,14 +81,14 @@ pub(super) const CHECKS: [(&str, Check); 16] = [
     ("published ports", published_ports),
     ("ingress", ingress),
     ("internal networks", internal_networks),
-    ("net check", net_check),
+    ("network check", net_check),
     ("exec", exec),
     ("logs", logs),
     ("volumes", volumes),
     ("image push", image_push),
     ("apply --pull", apply_pull),
-    ("apply --build", apply_build),
-    ("apply --on", apply_on_node),
+    ("build", apply_build),
+    ("build on a node", apply_on_node),
     ("engine restart", engine_restart),
     ("clean-up", clean_up),
 ];
@@ -111,15 +111,14 @@ impl<'a> Cluster<'a> {
     }
 
     /// Writes a deployment of this name and applies it.
-    fn apply(&self, name: &str, manifest: &str, compose: &str, flags: &[&str]) -> Result<Value> {
+    fn apply(&self, name: &str, manifest: &str, compose: &str) -> Result<Value> {
         let compose = compose.replace("IMAGE", &self.bed.image("web:1"));
         let compose = compose.replace("LOCAL", &self.bed.image(LOCAL_IMAGE));
         let folder = |file: &str| format!("{name}/{file}");
         self.project.write(&folder("jaco.yaml"), manifest)?;
         self.project.write(&folder("compose.yaml"), &compose)?;
         let file = self.project.path(&folder("jaco.yaml"));
-        let words = [&["apply", &file, "--wait"], flags].concat();
-        self.bed.host(1).jaco_json(&words)
+        self.bed.host(1).jaco_json(&["deploy", &file])
     }
 
     /// Returns the containers of a service on all hosts.
@@ -176,7 +175,7 @@ impl Container<'_> {
 }
 
 fn apply(cluster: &Cluster<'_>) -> Result<()> {
-    cluster.apply("smoke", MANIFEST, COMPOSE, &[])?;
+    cluster.apply("smoke", MANIFEST, COMPOSE)?;
     let hosts = cluster.containers("web")?;
     ensure!(hosts.len() == 2, "{} replicas of web run", hosts.len());
     ensure!(
@@ -259,10 +258,10 @@ fn internal_networks(cluster: &Cluster<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Runs `net check`, which must also detect a firewall that drops only container traffic.
+/// Runs `network check`, which must also detect a firewall that drops only container traffic.
 fn net_check(cluster: &Cluster<'_>) -> Result<()> {
     let (one, two) = (cluster.bed.host(1), cluster.bed.host(2));
-    let checked = one.jaco_json(&["net", "check"])?;
+    let checked = one.jaco_json(&["network", "check"])?;
     ensure!(checked["ok"] == true, "{checked}");
     let rules = [
         ["INPUT", "-i", "jaco-+", "-p", "udp", "-j", "DROP"],
@@ -277,7 +276,7 @@ fn net_check(cluster: &Cluster<'_>) -> Result<()> {
         Ok(())
     };
     iptables("-I")?;
-    let checked = one.jaco(&["net", "check", "--format", "json"]);
+    let checked = one.jaco(&["network", "check", "--format", "json"]);
     iptables("-D")?;
     let checked: Value = serde_json::from_slice(&checked?.stdout)?;
     let rows = checked["checks"].as_array().context("no checks")?;
@@ -313,9 +312,9 @@ fn volumes(cluster: &Cluster<'_>) -> Result<()> {
         cluster.project.path("a.tar.gz"),
         cluster.project.path("b.tar.gz"),
     );
-    host.jaco_text(&["volume", "backup", "smoke/data", &first])?;
-    host.jaco_text(&["volume", "restore", "copy/data", &first])?;
-    host.jaco_text(&["volume", "backup", "copy/data", &second])?;
+    host.jaco_text(&["backup", "export", "smoke/data", &first])?;
+    host.jaco_text(&["backup", "import", "copy/data", &first])?;
+    host.jaco_text(&["backup", "export", "copy/data", &second])?;
     let mut read = Command::new("tar");
     let read = read.args(["--extract", "--to-stdout", "--file", &second, "volume/file"]);
     let text = String::from_utf8(read.output()?.stdout)?;
@@ -339,7 +338,7 @@ fn push_local_image(cluster: &Cluster<'_>, image: &str) -> Result<()> {
 
 fn image_push(cluster: &Cluster<'_>) -> Result<()> {
     push_local_image(cluster, "web:1")?;
-    cluster.apply("local", "deployment: local\n", LOCAL_COMPOSE, &[])?;
+    cluster.apply("local", "deployment: local\n", LOCAL_COMPOSE)?;
     cluster.wait_for_output("app", "echo version $VERSION", "version 1")
 }
 
@@ -358,7 +357,7 @@ fn apply_build(cluster: &Cluster<'_>) -> Result<()> {
         .project
         .write("built/page/Dockerfile", &dockerfile)?;
     cluster.project.write("built/page/page", "made here")?;
-    let apply = || cluster.apply("built", "deployment: built\n", BUILT_COMPOSE, &["--build"]);
+    let apply = || cluster.apply("built", "deployment: built\n", BUILT_COMPOSE);
     apply()?;
     cluster.wait_for_output("page", "cat /built", "made here")?;
     let again = apply()?;
@@ -382,7 +381,7 @@ fn apply_on_node(cluster: &Cluster<'_>) -> Result<()> {
 /// Builds and applies, and checks that only one layer is read and sent to `receiver`.
 fn apply_one_layer(cluster: &Cluster<'_>, flags: &[&str], receiver: &str) -> Result<()> {
     let file = cluster.project.path("built/jaco.yaml");
-    let words = [&["apply", &file, "--wait", "--build"], flags].concat();
+    let words = [&["deploy", &file], flags].concat();
     let applied = cluster.bed.host(1).jaco(&words)?;
 
     let log = String::from_utf8_lossy(&applied.stderr);

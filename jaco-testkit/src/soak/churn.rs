@@ -136,7 +136,7 @@ fn status(host: &Host) -> Result<Status> {
 /// Returns the first difference that persists.
 pub fn check_hosts_match_state(bed: &Bed) -> Result<()> {
     poll_ok(SOON, "the hosts match the state", || {
-        let checked = bed.host(1).jaco_json(&["net", "check"])?;
+        let checked = bed.host(1).jaco_json(&["network", "check"])?;
         let rows = checked["checks"].as_array().cloned().unwrap_or_default();
         let tables = rows.iter().filter(|row| row["check"] == "tables");
         ensure!(tables.clone().count() == bed.hosts().len(), "{rows:?}");

@@ -18,7 +18,7 @@ use crate::support::{bed, voters};
 
 /// Exports a context line for a new identity on a node.
 fn line(bed: &Bed, words: &[&str]) -> String {
-    let words = [&["context", "export", "--name"], words].concat();
+    let words = [&["context", "export"], words].concat();
     bed.host(1).jaco_text(&words).unwrap()
 }
 

@@ -146,7 +146,7 @@ fn relative_binds_need_only_jaco_init() {
         })
         .unwrap();
     };
-    jaco(&["volume", "backup", "wordpress-like/db", "db.tar.gz"]);
+    jaco(&["backup", "export", "wordpress-like/db", "db.tar.gz"]);
     let refused = host
         .jaco(&["volume", "remove", "wordpress-like/db"])
         .unwrap();
@@ -175,7 +175,7 @@ fn relative_binds_need_only_jaco_init() {
         .jaco_json(&["volume", "list", "wordpress-like"])
         .unwrap();
     assert_eq!(volumes["volumes"].as_array().unwrap().len(), 0, "{volumes}");
-    jaco(&["volume", "restore", "wordpress-like/db", "db.tar.gz"]);
+    jaco(&["backup", "import", "wordpress-like/db", "db.tar.gz"]);
     scaled(1);
     poll_ok(SOON, "it runs again, with its data", || {
         ensure!(starts() == 4);

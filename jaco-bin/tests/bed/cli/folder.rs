@@ -145,7 +145,7 @@ node-1$ ! jaco stop shop --env staging
 node-1$ ! jaco apply jaco.yaml --env staging --allow-commands --if-revision 0
   is at revision 1
 
-node-1$ jaco context export --all --name review --role read > line; jaco env set test WORD=changed
+node-1$ jaco context export --all review --role read > line; jaco env set test WORD=changed
 laptop$ jaco context add < line; ! jaco env list test --show-secrets
   permission_denied
 laptop$ jaco plan --env staging --strict --allow-commands -o markdown

@@ -40,9 +40,9 @@ fn one_on_each(bed: &Bed) -> bool {
     })
 }
 
-/// Runs `net check` on a host and returns its exit code and rows.
+/// Runs `network check` on a host and returns its exit code and rows.
 fn net_check(host: &Host) -> (Option<i32>, Vec<Value>) {
-    let output = host.jaco(&["net", "check", "-o", "json"]).unwrap();
+    let output = host.jaco(&["network", "check", "-o", "json"]).unwrap();
     let checked: Value = serde_json::from_slice(&output.stdout).unwrap();
     let rows = checked["checks"].as_array().unwrap().clone();
     assert_eq!(checked["ok"], rows.iter().all(|row| row["ok"] == true));
@@ -58,7 +58,7 @@ fn net_check_finds_the_partitioned_host() {
     let of = |kind: &str| rows.iter().filter(|row| row["check"] == kind).count();
     let counts = ["mesh", "mtu", "dns", "isolation"].map(of);
     assert_eq!(counts, [6, 6, 3, 3], "{rows:?}");
-    let table = bed.host(1).jaco_text(&["net", "check"]).unwrap();
+    let table = bed.host(1).jaco_text(&["network", "check"]).unwrap();
     assert!(table.starts_with("NODE"), "{table}");
 
     bed.partition(&[3], &[1, 2]).unwrap();

@@ -199,13 +199,12 @@ fn released_copies_restore_and_promote() {
     poll_ok(SOON, "the promotion", promote).unwrap();
     assert_eq!(inside(host, "wc -l </db/rows"), "500001");
 
-    host.jaco_text(&["volume", "restore", "shop/db", "--snapshot", "latest"])
-        .unwrap();
+    host.jaco_text(&["backup", "restore", "shop/db"]).unwrap();
     assert_eq!(
         inside(host, "seq 500000 | cmp - /db/rows && echo same"),
         "same"
     );
-    host.jaco_text(&["volume", "snapshot", "shop"]).unwrap();
+    host.jaco_text(&["backup", "create", "shop"]).unwrap();
 }
 
 #[test]

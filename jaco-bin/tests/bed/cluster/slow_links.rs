@@ -19,7 +19,7 @@ fn distant_leader_can_be_kept_from_voting() {
     bed.slow_down(ROUND_TRIP, 0.0).unwrap();
 
     let checked = poll_ok(SOON, "all checks pass", || {
-        bed.host(1).jaco_json(&["net", "check"])
+        bed.host(1).jaco_json(&["network", "check"])
     });
     let checked: NetworkCheck = serde_json::from_value(checked.unwrap()).unwrap();
     let measured = checked.checks.iter().filter_map(round_trip::of_row);

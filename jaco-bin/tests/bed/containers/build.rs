@@ -36,8 +36,7 @@ const DISK: usize = 256 << 20;
 
 fn apply(host: &Host, project: &Project) -> Value {
     let file = project.dir().join("jaco.yaml").display().to_string();
-    host.jaco_json(&["apply", &file, "--build", "--wait"])
-        .unwrap()
+    host.jaco_json(&["deploy", &file]).unwrap()
 }
 
 fn changed(applied: &Value) -> Vec<&str> {

@@ -96,7 +96,7 @@ const AFTER_THE_LOSS: &str = r"
 node-1~ jaco node list | grep node-2
   UNREACHABLE
 node-1~ jaco node remove node-2 --force
-node-1~ jaco state rotate-key
+node-1~ jaco cluster rotate-key
 node-1~ jaco logs shop/worker --previous
   [shop-worker-1@node-2 archived
   FATAL cart total is NaN

@@ -101,7 +101,7 @@ fn client_that_resolved_once_keeps_its_service() {
     .unwrap();
 
     poll_until(SOON, "the network passes its checks", || {
-        host.jaco(&["net", "check"]).unwrap().status.success()
+        host.jaco(&["network", "check"]).unwrap().status.success()
     })
     .unwrap();
 

@@ -371,7 +371,7 @@ fn imported_certificate_is_served_until_removed() {
     wait_until_served(&bed, &project.path("ec.pem"), "shop.test");
 
     // A restarted daemon has to decrypt the key again.
-    host.jaco_text(&["state", "rotate-key"]).unwrap();
+    host.jaco_text(&["cluster", "rotate-key"]).unwrap();
     poll_until(SOON, "the rotation", || {
         let status = host.jaco_json(&["cluster", "status"]).unwrap();
         !events(host, "state_key_rotated").is_empty()

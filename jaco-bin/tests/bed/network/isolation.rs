@@ -62,7 +62,7 @@ fn regression_ruleset_is_idempotent_and_repaired() {
         before = listing(host);
         before.contains("!= @jaco_welcome")
             && !before.contains("former address")
-            && host.jaco_text(&["net", "check"]).is_ok()
+            && host.jaco_text(&["network", "check"]).is_ok()
             && listing(host) == before
     })
     .unwrap();
@@ -98,9 +98,9 @@ fn regression_ruleset_is_idempotent_and_repaired() {
     // A restarted daemon loads the same table and writes no audit event.
     host.stop_daemon().unwrap();
     host.start_daemon().unwrap();
-    // The node's row can predate the restart; `net check` queries the running daemon.
+    // The node's row can predate the restart; `network check` queries the running daemon.
     poll_until(SOON, "the same table is verified", || {
-        host.jaco_text(&["net", "check"]).is_ok() && listing(host) == before
+        host.jaco_text(&["network", "check"]).is_ok() && listing(host) == before
     })
     .unwrap();
     assert_eq!(events(host, REPAIRS).len(), by_others.len());

@@ -89,7 +89,7 @@ fn mesh_adapts_to_a_smaller_mtu() {
     let (mut receiver, _) = listener.accept().unwrap();
     receiver.set_read_timeout(Some(SOON)).unwrap();
     receiver.read_exact(&mut bytes).unwrap();
-    let checked = bed.host(1).jaco_text(&["net", "check"]).unwrap();
+    let checked = bed.host(1).jaco_text(&["network", "check"]).unwrap();
     assert!(checked.contains("1376 bytes"), "{checked}");
 }
 

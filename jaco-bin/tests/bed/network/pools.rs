@@ -58,7 +58,10 @@ fn regression_257th_network_exhausts_the_pool() {
     // A container still works with firewall rules for 256 networks.
     apply(host, &project);
     assert!(verified(&bed));
-    assert_eq!(host.jaco(&["net", "check"]).unwrap().status.code(), Some(0));
+    assert_eq!(
+        host.jaco(&["network", "check"]).unwrap().status.code(),
+        Some(0)
+    );
 }
 
 /// Returns the addresses of all running replicas.
@@ -93,7 +96,10 @@ fn all_addresses_of_a_network_are_in_use_at_once() {
     let error = refusal(host, &["scale", "crowd/idle=254"]);
     assert_eq!(error["code"], "subnet_pool_exhausted", "{error}");
     assert_eq!(error["details"]["pool"], "crowd/_default", "{error}");
-    assert_eq!(host.jaco(&["net", "check"]).unwrap().status.code(), Some(0));
+    assert_eq!(
+        host.jaco(&["network", "check"]).unwrap().status.code(),
+        Some(0)
+    );
     host.jaco_text(&["delete", "crowd"]).unwrap();
     poll_until(SOON, "nothing is left", || {
         bed.hosts().iter().all(|host| containers(host).is_empty())

@@ -60,7 +60,7 @@ fn set_store(bed: &Bed, project: &Project, arguments: &str) -> anyhow::Result<()
     store::serve(listener, project.dir());
     let (user, secret) = store::USER;
     let line = format!(
-        "echo {secret} | jaco volume store s3://kept/volumes --access-key {user} \
+        "echo {secret} | jaco backup store s3://kept/volumes --access-key {user} \
          --endpoint http://{endpoint} {arguments}"
     );
     let folder = project.dir().to_owned();
@@ -203,8 +203,7 @@ fn restore_elsewhere(bed: &Bed, project: &Project, acked: &Acknowledged, backup_
     let refused = set_store(bed, project, "").unwrap_err();
     assert!(refused.to_string().contains("--password-file"), "{refused}");
     set_store(bed, project, "--password-file password").unwrap();
-    host.jaco_text(&["volume", "restore-deployment", "shop"])
-        .unwrap();
+    host.jaco_text(&["backup", "restore", "shop"]).unwrap();
     check_rows(host, acked, backup_at);
     let secrets = [
         "exec",
@@ -220,10 +219,10 @@ fn restore_elsewhere(bed: &Bed, project: &Project, acked: &Acknowledged, backup_
     );
 
     query(host, PORT, "INSERT INTO acked VALUES (0)").unwrap();
-    host.jaco_text(&["volume", "restore", "shop/db", "--at", &now().to_string()])
+    host.jaco_text(&["backup", "restore", "shop/db", "--at", &now().to_string()])
         .unwrap();
     assert!(!rows(host).contains(&0));
-    let list = host.jaco_json(&["volume", "snapshots", "shop"]).unwrap();
+    let list = host.jaco_json(&["backup", "list", "shop"]).unwrap();
     let replaced = list["volumes"]["jaco_shop_db"]
         .as_array()
         .unwrap()
@@ -231,7 +230,7 @@ fn restore_elsewhere(bed: &Bed, project: &Project, acked: &Acknowledged, backup_
         .unwrap();
     assert_eq!(replaced["is_replaced"], true, "{list}");
     let id = replaced["id"].as_str().unwrap();
-    host.jaco_text(&["volume", "restore", "shop/db", "--snapshot", &id[..8]])
+    host.jaco_text(&["backup", "restore", "shop/db", "--snapshot", &id[..8]])
         .unwrap();
     assert!(rows(host).contains(&0));
 }
@@ -255,9 +254,9 @@ fn postgres_outlives_its_host_and_its_cluster() {
     let backup_at = thread::scope(|scope| {
         let _over = Over(&is_over);
         scope.spawn(|| write_rows(&first, &acked, &is_over));
-        host.jaco_text(&["volume", "snapshot", "shop"]).unwrap();
+        host.jaco_text(&["backup", "create", "shop"]).unwrap();
         drain_with_volumes(&first, &acked);
-        let taken = host.jaco_json(&["volume", "snapshot", "shop/db"]).unwrap();
+        let taken = host.jaco_json(&["backup", "create", "shop/db"]).unwrap();
         let backup = &taken["volumes"][0]["backup"];
         assert_eq!(taken["volumes"][0]["tested_at"], backup["at"], "{taken}");
         let bytes = |key: &str| backup[key].as_u64().unwrap();

@@ -43,7 +43,7 @@ fn exec(host: &Host, line: &str, input: Option<&[u8]>) -> (i32, String, String) 
 /// rotation.
 fn check_sealed(host: &Host, project: &Project) {
     let file = project.path("db.sealed");
-    host.jaco_text(&["volume", "backup", "other/db", &file, "--sealed"])
+    host.jaco_text(&["backup", "export", "other/db", &file, "--sealed"])
         .unwrap();
     let whole = std::fs::read(&file).unwrap();
     let mut changed = whole.clone();
@@ -54,16 +54,16 @@ fn check_sealed(host: &Host, project: &Project) {
     ] {
         let damaged = project.path(name);
         std::fs::write(&damaged, bytes).unwrap();
-        let refused = refusal(host, &["volume", "restore", "sealed/db", &damaged]);
+        let refused = refusal(host, &["backup", "import", "sealed/db", &damaged]);
         assert_eq!(refused["code"], "backup_invalid", "{name}: {refused}");
     }
     let key = project.path("state.key");
-    host.jaco_text(&["volume", "restore", "sealed/db", &file])
+    host.jaco_text(&["backup", "import", "sealed/db", &file])
         .unwrap();
     host.jaco_text(&["volume", "remove", "sealed/db"]).unwrap();
 
-    host.jaco_text(&["state", "rotate-key"]).unwrap();
-    let restore = ["volume", "restore", "sealed/db", &file];
+    host.jaco_text(&["cluster", "rotate-key"]).unwrap();
+    let restore = ["backup", "import", "sealed/db", &file];
     poll_until(SOON, "the old key is retired", || {
         let text = std::fs::read_to_string(host.daemon().state_key());
         text.is_ok_and(|text| text.contains("retired="))
@@ -75,7 +75,7 @@ fn check_sealed(host: &Host, project: &Project) {
     let with_key = [&restore[..], &["--state-key", &key]].concat();
     host.jaco_text(&with_key).unwrap();
     let (plain, files) = (project.path("sealed.tar.gz"), "volume/deep/er");
-    host.jaco_text(&["volume", "backup", "sealed/db", &plain])
+    host.jaco_text(&["backup", "export", "sealed/db", &plain])
         .unwrap();
     let mut read = Command::new("tar");
     let read = read.args(["--extract", "--to-stdout", "--file", &plain, files]);
@@ -136,7 +136,7 @@ fn exec_forward_and_volumes_work_across_nodes() {
     // A backup pauses the writer only for the duration of the copy. The engine reports a paused
     // container as unhealthy until its next check.
     let file = project.path("db.tar.gz");
-    host.jaco_text(&["volume", "backup", "data/db", &file])
+    host.jaco_text(&["backup", "export", "data/db", &file])
         .unwrap();
     let lines = || {
         exec(host, "wc -l < /data/lines", None)
@@ -163,7 +163,7 @@ fn exec_forward_and_volumes_work_across_nodes() {
     assert_eq!(containers(bed.host(2)), before, "it was not replaced");
 
     // A truncated archive and an interrupted upload both leave no volume behind.
-    let used = refusal(host, &["volume", "restore", "data/db", &file]);
+    let used = refusal(host, &["backup", "import", "data/db", &file]);
     assert_eq!(used["details"]["used_by"], "data-db-1");
     let mut cut = Command::new(env!("CARGO_BIN_EXE_jaco"));
     cut.args([
@@ -189,10 +189,10 @@ fn exec_forward_and_volumes_work_across_nodes() {
     child.kill().unwrap();
     child.wait().unwrap();
     poll_until(SOON, "the partial volume is removed", || volumes() == 0).unwrap();
-    host.jaco_text(&["volume", "restore", "other/db", &file])
+    host.jaco_text(&["backup", "import", "other/db", &file])
         .unwrap();
     let again = project.path("again.tar.gz");
-    host.jaco_text(&["volume", "backup", "other/db", &again])
+    host.jaco_text(&["backup", "export", "other/db", &again])
         .unwrap();
     let mut list = Command::new("tar");
     let listed = list.args(["--list", "--verbose", "--numeric-owner", "--file", &again]);

@@ -155,7 +155,7 @@ fn pauses_end_and_health_checks_go_on() {
 
     // An export keeps the container paused for as long as its client does not read.
     let mut export = Command::new(env!("CARGO_BIN_EXE_jaco"));
-    export.args(["volume", "backup", "shop/data", "-"]);
+    export.args(["backup", "export", "shop/data", "-"]);
     export.envs(home.environment()).stdout(Stdio::piped());
 
     let grow = [
@@ -264,12 +264,12 @@ fn disk_that_returns_after_a_restore_is_not_used() {
     reboot_with("mv $DATA $DISK; mkdir $DATA; mount --bind $DISK $DATA");
     run("echo old >/data/age");
     let archive = project.path("data.tar.gz");
-    host.jaco_text(&["volume", "backup", "shop/data", &archive])
+    host.jaco_text(&["backup", "export", "shop/data", &archive])
         .unwrap();
 
     reboot_with("umount $DATA");
     wait_until_missing(host);
-    let restore = ["volume", "restore", "shop/data", &archive];
+    let restore = ["backup", "import", "shop/data", &archive];
     poll_ok(SOON, "the restore", || host.jaco_text(&restore)).unwrap();
     run("echo new >/data/age");
 

@@ -36,7 +36,7 @@ fn faults_of_the_store_never_cost_live_data() {
     // The last step has moved the store here.
     let host = bed.host(1);
     fs::remove_dir_all(host.daemon().data().with_extension("store")).unwrap();
-    let refused = refusal(host, &["volume", "snapshots", "shop"]);
+    let refused = refusal(host, &["backup", "list", "shop"]);
     assert_eq!(refused["code"], "volume_copy_failed");
 }
 
@@ -88,9 +88,9 @@ fn disk_that_returns_during_a_restore_keeps_its_data() {
 /// The service has no network, because the restore would re-create it while Docker is stopping.
 /// Docker can then keep half of a network, whose bridge it never creates again.
 const BEFORE_THE_LOSS: &str = "
-node-1$ jaco volume store $DATA.store; project shop \"backup: '0 0 1 1 *'\"
+node-1$ jaco backup store $DATA.store; project shop \"backup: '0 0 1 1 *'\"
 node-1$ sed -i 's/db: {/&network_mode: none, /' compose.yaml
-node-1$ jaco apply jaco.yaml --wait; inside 'echo old >table'; jaco volume snapshot shop
+node-1$ jaco apply jaco.yaml --wait; inside 'echo old >table'; jaco backup create shop
 node-1$ inside 'echo new >table'
 ";
 
@@ -99,7 +99,7 @@ const STUCK_RESTORE: &str = "
 node-1~ jaco volume status
   is missing
 node-1$ for file in $DATA.store/shop/*/index/*; do rm $file; mkfifo $file; done
-node-1$ jaco volume restore shop/data --snapshot latest --no-wait
+node-1$ jaco backup restore shop/data --no-wait
 node-1~ docker volume inspect jaco_shop_data
 ";
 

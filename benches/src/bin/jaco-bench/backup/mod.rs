@@ -46,7 +46,7 @@ fn compare(data_set: DataSet) -> Result<()> {
     let host = bed.host(1);
     let project = Project::new("bbackup")?;
     let store = host.directory().join("backups");
-    host.jaco_text(&["volume", "store", &store.to_string_lossy()])?;
+    host.jaco_text(&["backup", "store", &store.to_string_lossy()])?;
 
     let data = deploy(&bed, &project)?;
     data_set.write(&data, 0, 1)?;
@@ -56,7 +56,7 @@ fn compare(data_set: DataSet) -> Result<()> {
 
     // A restore first saves the current data, which restic does not do.
     data_sets::empty(&data)?;
-    let command = "volume restore big/db --snapshot latest --yes";
+    let command = "backup restore big/db --yes";
     let is_in_place = || fs::read_dir(&data).is_ok_and(|mut files| files.next().is_some());
     let restore = ours(host, &store, command, is_in_place)?;
 
@@ -182,7 +182,7 @@ fn our_backup(host: &Host, store: &Path) -> Result<BackupCost> {
     let count = || fs::read_dir(&snapshots).map_or(0, Iterator::count);
 
     let before = count();
-    let cost = ours(host, store, "volume snapshot big", || count() > before)?;
+    let cost = ours(host, store, "backup create big", || count() > before)?;
 
     // The command returns before the scratch volume of that test is removed.
     let deadline = Instant::now() + CLEAN_UP_TIMEOUT;

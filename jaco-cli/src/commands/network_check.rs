@@ -3,7 +3,6 @@
 use jaco_client::messages;
 use jaco_core::view::check::NetworkCheck;
 
-use crate::args::NetCommand;
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table, upper};
 use crate::{Context, Failure};
@@ -11,13 +10,7 @@ use crate::{Context, Failure};
 /// Exit code when a check failed. The table has the details.
 const FAILED: u8 = 1;
 
-pub(crate) async fn run(context: &Context, command: NetCommand) -> Result<(), Failure> {
-    match command {
-        NetCommand::Check => check(context).await,
-    }
-}
-
-async fn check(context: &Context) -> Result<(), Failure> {
+pub(super) async fn check(context: &Context) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let checked: NetworkCheck = with_retries(|| client.check_network(messages::Empty {})).await?;
     context.printer.document(&checked, render)?;
