@@ -16,19 +16,6 @@ const TEXT_FIELDS: &[&str] = &[
     "SetFileRequest.data",
 ];
 
-/// The messages that can gain fields.
-const OPEN_MESSAGES: &[&str] = &[
-    "BuildingSourceRequest",
-    "ClusterRestoreRequest",
-    "CommitRequest",
-    "PromoteRequest",
-    "ReleaseRollbackRequest",
-    "RollbackPlanRequest",
-    "ScaleServicesRequest",
-    "ServiceReplicas",
-    "UpdateImageRequest",
-];
-
 /// Reads the sections with JSON responses as (client, rpc, response type).
 macro_rules! calls {
     (
@@ -43,7 +30,8 @@ macro_rules! calls {
     };
     ($(
         $(#[$doc:meta])*
-        $name:ident = $client:ident :: $rpc:ident($request:ident) -> $answer:ty;
+        $name:ident = $client:ident :: $rpc:ident($request:ident) -> $answer:ty
+            $(, since $since:expr)?;
     )*) => {
         pub(crate) const ROWS: &[(&str, &str, &str)] =
             &[$((stringify!($client), stringify!($rpc), stringify!($answer))),*];
@@ -58,10 +46,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let paths = FILES.iter().map(|file| Path::new(ROOT).join(file));
     let mut descriptors = protox::compile(paths, [ROOT])?;
     let mut builder = with_json_requests(tonic_prost_build::configure());
-    for message in OPEN_MESSAGES {
-        builder = builder.message_attribute(format!(".jaco.v1.{message}"), "#[non_exhaustive]");
-    }
-    builder = builder.message_attribute(".jaco.internal.v1.TunnelChunk", "#[non_exhaustive]");
 
     let public = descriptors
         .file

@@ -210,7 +210,7 @@ async fn listed(names: CompletionKind, global: &Global) -> Result<Vec<String>, F
         }
         CompletionKind::Tokens => {
             let rows = client(global)?.tokens(read).await?.tokens;
-            names_of(rows, |row| row.row.name)
+            names_of(rows, |row| row.name)
         }
         CompletionKind::Secrets => {
             let rows = client(global)?.files(file("secret")).await?.files;

@@ -4,8 +4,8 @@
 //! `stubs.rs` turns each row into a method of [`Client`](super::Client). A caller or handler that
 //! uses a different type does not compile. Paths of response types are relative to `jaco_core`.
 //!
-//! A released response type cannot grow. Its call then gets a second row, whose type reads the same
-//! document with the newer fields.
+//! Protobuf drops the fields that a daemon does not know. A write whose request has gained one
+//! therefore ends with `since <version>`, and the client does not send it to an older daemon.
 //!
 //! Calls that carry bytes (archives, logs and exec) have protobuf responses and are defined in
 //! `client.rs`.
@@ -45,25 +45,16 @@ calls! {
         rotate_keys = ClusterClient::rotate_keys(RotateKeysRequest)
             -> view::receipt::RotationsStarted;
         /// Validates and commits manifests.
-        apply = DeployClient::apply(ApplyRequest) -> view::changes::AppliedRevision;
-        /// Applies a bundle with conditions. A daemon that would ignore them rejects the call.
-        apply_checked = DeployClient::apply_checked(ApplyRequest) -> view::changes::AppliedRevision;
+        apply = DeployClient::apply(ApplyRequest) -> view::changes::AppliedRevision,
+            since Version::new(0, 4, 0);
         /// Sets and removes variables of a deployment.
         change_variables = FileClient::change_variables(ChangeVariablesRequest)
             -> view::variables::VariableList;
         /// Stops and deletes a deployment.
         delete = DeployClient::delete(NameRequest) -> view::receipt::DeploymentDeleting;
-        /// Restores an older revision.
-        rollback = DeployClient::rollback(RollbackRequest) -> view::changes::AppliedRevision;
-        /// Restores an older revision with the data that was saved when it was replaced.
-        rollback_data = DeployClient::rollback_data(RollbackDataRequest)
-            -> view::changes::AppliedRevision;
-        /// Returns to an earlier release. Scales, stops and secrets stay as they are.
-        rollback_release = ReleasesClient::rollback(ReleaseRollbackRequest)
-            -> view::changes::AppliedRevision;
-        /// Scales several services, all or none.
-        scale_services = ReleasesClient::scale(ScaleServicesRequest)
-            -> view::changes::AppliedRevision;
+        /// Returns to an earlier revision or release, with or without its data.
+        rollback = DeployClient::rollback(RollbackRequest) -> view::changes::AppliedRevision,
+            since Version::new(0, 4, 0);
         /// Applies the stored variables to the current release.
         apply_variables = ReleasesClient::apply_variables(ChangeVariablesRequest)
             -> view::changes::AppliedRevision;
@@ -73,13 +64,9 @@ calls! {
         /// Brings back a deployment that was deleted in the last week.
         undelete = ReleasesClient::undelete(NameRequest) -> view::changes::AppliedRevision;
         /// Promotes the canaries of a deployment.
-        promote_rollout = DeployClient::promote_rollout(NameRequest)
-            -> view::changes::AppliedRevision;
-        /// Promotes the canaries of a deployment, unless it is at another revision.
-        promote_revision = CanaryClient::promote(PromoteRequest) -> view::changes::AppliedRevision;
-        /// Stops and starts the existing containers, which keep all their files.
-        restart_in_place = ContainersClient::restart(RestartRequest)
-            -> view::changes::AppliedRevision;
+        promote_rollout = DeployClient::promote_rollout(PromoteRequest)
+            -> view::changes::AppliedRevision,
+            since Version::new(0, 4, 0);
         /// Drops the recorded nodes of a path of the host, or of an external volume.
         forget_host_data = HostDataClient::forget(VolumeRequest)
             -> view::receipt::HostDataForgotten;
@@ -110,15 +97,17 @@ calls! {
         /// Removes an imported certificate.
         remove_certificate = DeployClient::remove_certificate(NameRequest)
             -> view::receipt::CertificateRemoved;
-        /// Changes the replica count of a service.
-        scale = DeployClient::scale(ScaleRequest) -> view::changes::AppliedRevision;
-        /// Replaces replicas with new ones.
-        restart = DeployClient::restart(RestartRequest) -> view::changes::AppliedRevision;
+        /// Changes the replica count of one or more services.
+        scale = DeployClient::scale(ScaleRequest) -> view::changes::AppliedRevision,
+            since Version::new(0, 4, 0);
+        /// Replaces replicas with new ones, or restarts their containers in place.
+        restart = DeployClient::restart(RestartRequest) -> view::changes::AppliedRevision,
+            since Version::new(0, 4, 0);
         /// Starts or ends the maintenance of a deployment's routes.
         maintenance = DeployClient::maintenance(MaintenanceRequest)
             -> view::receipt::MaintenanceSet;
         /// Starts a run of a scheduled service.
-        run_now = DeployClient::run_now(RestartRequest) -> view::receipt::RunStarted;
+        run_now = DeployClient::run_now(RunRequest) -> view::receipt::RunStarted;
         /// Sets a secret or config.
         set_file = FileClient::set(SetFileRequest) -> view::receipt::FileStored;
         /// Removes an unused secret or config.
@@ -153,7 +142,8 @@ calls! {
         /// Creates or updates a rehearsal.
         rehearse = PreviewClient::rehearse(RehearseRequest) -> view::changes::AppliedRevision;
         /// Sets the git branch that a deployment follows.
-        add_source = SourceClient::add(SourceRequest) -> view::sources::SourceList;
+        add_source = SourceClient::add(SourceRequest) -> view::sources::SourceList,
+            since Version::new(0, 4, 0);
         /// Removes the source of a deployment.
         remove_source = SourceClient::remove(NameRequest) -> view::sources::SourceList;
         /// Applies the branch of a deployment, even if its files were rolled back.
@@ -162,9 +152,6 @@ calls! {
         pause_source = SourceClient::pause(NameRequest) -> view::sources::SourceList;
         /// Applies the commits of a deployment again.
         resume_source = SourceClient::resume(NameRequest) -> view::sources::SourceList;
-        /// Adds a source with a node that builds its commits.
-        add_building_source = CommitsClient::add_source(BuildingSourceRequest)
-            -> view::sources::SourceList;
         /// Approves a held commit.
         approve_commit = CommitsClient::approve(CommitRequest) -> view::sources::SourceList;
         /// Also notifies a receiver of successful deploys.
@@ -186,20 +173,18 @@ calls! {
         list_store = DisastersClient::list_store(VolumeStoreRequest)
             -> view::recovery::StoreListing;
         /// Returns the target and the changes of a rollback.
-        plan_rollback = ReleasesClient::plan_rollback(RollbackPlanRequest)
+        plan_rollback = ReleasesClient::plan_rollback(RollbackRequest)
             -> view::rollback::RollbackPlan;
         /// Returns the cluster and its members.
         cluster_status = ClusterClient::status(ReadRequest) -> view::cluster::ClusterStatus;
         /// Lists the nodes with their resources and versions.
-        nodes = ClusterClient::nodes(ReadRequest) -> view::cluster::NodeInventory;
+        nodes = ClusterClient::nodes(ReadRequest) -> view::cluster::NodeList;
         /// Lists the shared networks.
         networks = ClusterClient::networks(ReadRequest) -> view::network::SharedNetworks;
         /// Runs the network checks on every node.
         check_network = ClusterClient::check_network(Empty) -> view::check::NetworkCheck;
-        /// Returns current and upcoming problems.
-        diagnose = ClusterClient::diagnose(ReadRequest) -> view::doctor::Diagnosis;
         /// Returns current and upcoming problems, each with its severity.
-        rated_diagnosis = ClusterClient::diagnose(ReadRequest) -> view::doctor::RatedDiagnosis;
+        diagnose = ClusterClient::diagnose(ReadRequest) -> view::doctor::Diagnosis;
         /// Returns the resource usage of nodes and replicas.
         top = ClusterClient::top(ReadRequest) -> view::top::Top;
         /// Returns the slow requests of all nodes by path.
@@ -215,16 +200,13 @@ calls! {
         #[doc(hidden)]
         plan_push = DeployClient::plan_push(ImagePiece) -> view::image_transfer::PushPlan;
         /// Predicts the effect of an apply, or of losing a node.
-        plan = DeployClient::plan(PlanRequest) -> view::plan::DetailedForecast;
+        plan = DeployClient::plan(PlanRequest) -> scheduler::forecast::Forecast;
         /// Describes the latest update of a deployment.
         rollout = DeployClient::rollout(NameRequest) -> view::rollout::RolloutReport;
-        /// Returns deployments, replicas, routes and certificates.
-        status = DeployClient::status(StatusRequest) -> view::status::Status;
         /// Returns deployments with their verdicts, replicas, routes and certificates.
-        #[doc(hidden)]
-        sent_report = DeployClient::status(StatusRequest) -> view::status::StatusReport;
+        report = DeployClient::status(StatusRequest) -> view::status::StatusReport;
         /// Lists the retained revisions of a deployment.
-        history = DeployClient::history(NameRequest) -> view::commits::CommitHistory;
+        history = DeployClient::history(NameRequest) -> view::history::History;
         /// Compares two revisions of a deployment.
         diff = DeployClient::diff(DiffRequest) -> view::revision_diff::RevisionDiff;
         /// Returns the images of a deployment that has rolled out.
@@ -252,11 +234,11 @@ calls! {
         preview_restore = VolumeClient::preview_restore(SnapshotRequest)
             -> view::volume_copies::CopyStatus;
         /// Lists the operator tokens.
-        tokens = TokenClient::list(ReadRequest) -> view::cluster::DetailedTokenList;
+        tokens = TokenClient::list(ReadRequest) -> view::cluster::TokenList;
         /// Returns the caller's name and rights.
         own_rights = TokenClient::own(Empty) -> view::cluster::OwnRights;
         /// Returns the audit log.
-        audit = AuditClient::list(AuditRequest) -> view::cluster::AuditLog;
+        audit = AuditClient::list(AuditRequest) -> view::audit::AuditLog;
         /// Lists the previews of one or all deployments.
         previews = PreviewClient::list(NameRequest) -> view::previews::PreviewList;
         /// Lists the git sources of one or all deployments.
@@ -281,13 +263,10 @@ calls! {
     }
     // Calls with a stream of JSON responses.
     streams {
-        /// Streams the current status, then the status after each change.
-        watch_status = WatchClient::status(StatusRequest) -> view::status::Status;
-        /// Streams the status with its verdicts.
-        #[doc(hidden)]
-        sent_reports = WatchClient::status(StatusRequest) -> view::status::StatusReport;
+        /// Streams the current report, then that after each change.
+        watch_reports = WatchClient::status(StatusRequest) -> view::status::StatusReport;
         /// Streams matching audit events, including future ones.
-        follow_audit = AuditClient::follow(AuditRequest) -> cluster::audit::Event;
+        follow_audit = AuditClient::follow(AuditRequest) -> view::audit::AuditRow;
     }
     // Calls with a stream of requests and a single JSON response.
     uploads {

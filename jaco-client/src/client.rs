@@ -12,6 +12,7 @@ use jaco_core::images::push::{PushedImage, is_kept};
 use jaco_core::ports::container_exec::ExecInputs;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::{Admission, AdmissionRequest};
+use jaco_core::release::Version;
 use jaco_core::trace::TraceParent;
 use jaco_core::view::cluster::ClusterStatus;
 use jaco_core::view::image::ImagePush;
@@ -89,8 +90,8 @@ impl GetQuery {
 ///
 /// ```no_run
 /// # use jaco_client::{CallError, Client};
-/// # use jaco_core::view::cluster::NodeInventory;
-/// async fn read(client: &Client) -> Result<NodeInventory, CallError> {
+/// # use jaco_core::view::cluster::NodeList;
+/// async fn read(client: &Client) -> Result<NodeList, CallError> {
 ///     client.nodes(Default::default()).await
 /// }
 /// ```
@@ -268,6 +269,24 @@ impl Client {
             Error::new(ErrorCode::ValidationFailed, format!("peer: {error}")).with("field", "peer")
         })?;
         Ok(Self::over([channel], address))
+    }
+
+    /// Fails if the daemon is older than `needed`, and would ignore parts of a request.
+    pub(crate) async fn require_version(&self, needed: Version) -> Result<(), CallError> {
+        let own = self.own_rights(proto::Empty {}).await?;
+        if own
+            .daemon_version
+            .parse()
+            .is_ok_and(|version: Version| version >= needed)
+        {
+            return Ok(());
+        }
+
+        let message = format!(
+            "this request needs JACO {needed} on the node that receives it; upgrade the cluster \
+             first, or use its version of `jaco`"
+        );
+        Err(Error::invalid("version", message).into())
     }
 
     /// Sends a write with an ID, so that a retry has no second effect.

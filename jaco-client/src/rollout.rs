@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::{Stream, StreamExt, TryStreamExt};
+use futures::StreamExt;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::bundle::take_bytes;
@@ -74,8 +74,7 @@ impl Client {
         with_retries(commit, self.on_retry).await
     }
 
-    /// Sends the `request` for a bundle with the losses that it accepts, through a call that
-    /// enforces its conditions.
+    /// Sends the `request` for a bundle with the losses that it accepts.
     #[doc(hidden)]
     pub async fn apply_for(
         &self,
@@ -85,35 +84,16 @@ impl Client {
         request.accept_loss = Vec::from_iter(bundle.accepted.subjects.iter().cloned());
         request.start_empty = bundle.accepted.data;
 
-        if bundle.needs_checked_apply() {
-            self.apply_checked(request).await
-        } else {
-            self.apply(request).await
-        }
+        self.apply(request).await
     }
 
-    /// Returns the status, with the verdict on each deployment.
+    /// Returns the tables of a [`report`](Self::report), without its verdicts.
     ///
     /// # Errors
     ///
     /// Fails if no daemon is reachable, or the deployment does not exist.
-    pub async fn report(&self, request: StatusRequest) -> Result<StatusReport, CallError> {
-        self.sent_report(request).await.map(StatusReport::completed)
-    }
-
-    /// Streams the current [`report`](Self::report), then that after each change.
-    ///
-    /// # Errors
-    ///
-    /// Fails if no daemon is reachable.
-    pub async fn watch_reports(
-        &self,
-        request: StatusRequest,
-    ) -> Result<impl Stream<Item = Result<StatusReport, CallError>> + use<>, CallError> {
-        Ok(self
-            .sent_reports(request)
-            .await?
-            .map_ok(StatusReport::completed))
+    pub async fn status(&self, request: StatusRequest) -> Result<Status, CallError> {
+        Ok(self.report(request).await?.status)
     }
 
     /// Waits until a revision is complete, or its canary waits for an operator, and passes each new

@@ -13,13 +13,11 @@ macro_rules! calls {
         use crate::transport::json_calls::JsonCall;
         use crate::transport::proto::v1 as proto;
         use crate::transport::proto::v1::audit_client::AuditClient;
-        use crate::transport::proto::v1::canary_client::CanaryClient;
         use crate::transport::proto::v1::dns_records_client::DnsRecordsClient;
         use crate::transport::proto::v1::host_data_client::HostDataClient;
         use crate::transport::proto::v1::imports_client::ImportsClient;
         use crate::transport::proto::v1::cluster_client::ClusterClient;
         use crate::transport::proto::v1::commits_client::CommitsClient;
-        use crate::transport::proto::v1::containers_client::ContainersClient;
         use crate::transport::proto::v1::deploy_client::DeployClient;
         use crate::transport::proto::v1::disasters_client::DisastersClient;
         use crate::transport::proto::v1::exposure_client::ExposureClient;
@@ -32,16 +30,16 @@ macro_rules! calls {
         use crate::transport::proto::v1::volume_client::VolumeClient;
         use crate::transport::proto::v1::watch_client::WatchClient;
         use jaco_core::access::rpc::{RPCS, Rpc};
-        use jaco_core::{cluster, view};
+        use jaco_core::release::Version;
+        use jaco_core::{scheduler, view};
 
         $($section! { $($rows)* })*
 
         /// Returns the calls that the exposed domain serves as JSON.
         pub fn json_calls() -> impl Iterator<Item = (&'static Rpc, &'static JsonCall)> {
             RPCS.iter().filter(|rpc| rpc.is_exposed()).filter_map(|rpc| {
-                // The last row of a call has its newest type.
                 let mut all = READS.iter().chain([&GET]).chain(WRITES);
-                Some((rpc, all.rfind(|call| call.is_for(rpc))?))
+                Some((rpc, all.find(|call| call.is_for(rpc))?))
             })
         }
     };
@@ -60,7 +58,8 @@ macro_rules! json_call {
 macro_rules! documents {
     ($(
         $(#[$doc:meta])*
-        $name:ident = $client:ident :: $rpc:ident($request:ident) -> $answer:ty;
+        $name:ident = $client:ident :: $rpc:ident($request:ident) -> $answer:ty
+            $(, since $since:expr)?;
     )*) => {
         static WRITES: &[JsonCall] =
             &[$(json_call!($(#[$doc])* $client::$rpc($request) -> $answer)),*];
@@ -71,6 +70,8 @@ macro_rules! documents {
                 &self,
                 message: proto::$request,
             ) -> Result<$answer, CallError> {
+                $(self.require_version($since).await?;)?
+
                 let send = async |channel, request| {
                     let mut client = $client::new(channel)
                         .max_decoding_message_size(MAX_MESSAGE)
@@ -98,7 +99,7 @@ macro_rules! reads {
                 let mut client = $client::new(daemon.channel())
                     .max_decoding_message_size(MAX_MESSAGE)
                     .max_encoding_message_size(MAX_MESSAGE);
-                parse(&daemon.message(client.$rpc(self.signed(message)).await)?.cast())
+                parse(&daemon.message(client.$rpc(self.signed(message)).await)?)
             }
         )*}
     };
@@ -119,7 +120,7 @@ macro_rules! streams {
                 let mut client = $client::new(daemon.channel())
                     .max_decoding_message_size(MAX_MESSAGE);
                 let documents = daemon.messages(client.$rpc(self.signed(message)).await)?;
-                Ok(documents.map(|document| parse(&document?.cast())))
+                Ok(documents.map(|document| parse(&document?)))
             }
         )*}
     };

@@ -18,7 +18,8 @@ pub const SIGNATURE: &str = "SHA256SUMS.minisig";
 pub struct Version([u32; 3]);
 
 impl Version {
-    pub(crate) const fn new(major: u32, minor: u32, patch: u32) -> Self {
+    /// Creates a version from its three numbers.
+    pub const fn new(major: u32, minor: u32, patch: u32) -> Self {
         Self([major, minor, patch])
     }
 

@@ -196,7 +196,8 @@ impl Site {
     }
 
     fn problems(&self) -> String {
-        let findings = doctor::examine(&self.cluster.state, &ConsensusStatus::default()).findings;
+        let findings =
+            doctor::diagnose(&self.cluster.state, &ConsensusStatus::default(), None).findings;
         let problems = findings.into_iter().map(|finding| finding.problem);
         problems
             .filter(|problem| problem.contains("example.com"))

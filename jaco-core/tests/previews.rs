@@ -666,10 +666,12 @@ fn branch_cannot_drop_the_protection_of_production() {
 fn restore_ends_previews_and_pauses_sources() {
     let mut cluster = shop::running(POLICY, COMPOSE);
     up(&mut cluster, "pr-1").unwrap();
-    let mut source = GitSource::default();
-    source.url = "https://git.test/shop".to_owned();
-    source.branch = "main".to_owned();
-    source.every = HOUR;
+    let source = GitSource {
+        url: "https://git.test/shop".to_owned(),
+        branch: "main".to_owned(),
+        every: HOUR,
+        ..GitSource::default()
+    };
     cluster.must(use_cases::sources::add(&"shop".into(), source, None));
 
     let (state, _) = restored(&cluster.state, &new_node("new"), cluster.now).unwrap();

@@ -4,14 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::{Caller, Rights, Role};
+use jaco_core::cluster::fork::ClusterFork;
+use jaco_core::cluster::sources::GitSource;
 use jaco_core::cluster::variables::VariableChange;
 use jaco_core::cluster::{ClusterState, Command, Entry, Outcome, Proposal, apply};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
+use jaco_core::images::building::NodeBuild;
+use jaco_core::images::layers::{ImageOffer, LayerPush};
 use jaco_core::images::push::PushedImage;
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::schedule::{Concurrency, Schedule};
@@ -21,12 +26,22 @@ use jaco_core::ports::RuntimeError;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
+use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::container_runtime::ImageEvents;
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
+use jaco_core::ports::{NodeApi, NodeError};
+use jaco_core::scheduler::forecast::Forecast;
+use jaco_core::secret::Secret;
+use jaco_core::use_cases::SameThread;
+use jaco_core::use_cases::releases::{RollbackOrder, roll_back};
 use jaco_core::use_cases::{Offload, PlanQuery, UseCases, variables};
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::image::ImagePush;
-use jaco_core::view::plan::DetailedForecast;
+use jaco_core::view::image_transfer::PushPlan;
 use jaco_core::view::revision_diff::RevisionRange;
+use jaco_core::view::rollback::RollbackScope;
+use jaco_core::view::source_commits::CommitPlan;
+use jaco_core::view::usage_history::UsageHistory;
 use jaco_testkit::builders::{Cluster, deployment, service};
 
 use crate::dns_records::Site;
@@ -35,6 +50,10 @@ use crate::support::texts;
 
 const FROM_CLUSTER: &str = "deployment: shop\nenvironment: [cluster]";
 const COMPOSE: &str = "services: {web: {image: nginx, deploy: {replicas: 2}}}";
+
+fn to_revision(to: Option<u64>) -> RollbackOrder {
+    RollbackOrder::new(shop(), RollbackScope::Revision, to)
+}
 
 #[test]
 fn scale_reports_the_new_count_despite_lag() {
@@ -75,7 +94,7 @@ fn plan_of_a_loss_describes_what_clients_see() {
                 lose: Some(lost.into()),
                 ..PlanQuery::default()
             };
-            ready(node.plan_in_detail(caller, query, &CountingExecutor::default()))
+            ready(node.plan(caller, query, &CountingExecutor::default()))
                 .unwrap()
                 .clients
                 .concat()
@@ -98,7 +117,7 @@ fn plan_of_a_loss_covers_adopted_names_and_ports() {
     let node = Follower::new();
     *node.local.lock().unwrap() = site.cluster.state;
 
-    let plan = ready(node.plan_in_detail(&root(), query, &CountingExecutor::default())).unwrap();
+    let plan = ready(node.plan(&root(), query, &CountingExecutor::default())).unwrap();
     assert!(plan.clients[0].starts_with("shop.example.com: all clients would fail"));
     assert!(plan.clients[1].starts_with("port 25: all clients would fail"));
 }
@@ -116,11 +135,11 @@ fn rollback_picks_its_target_from_the_leaders_state() {
     node.scale_web(2);
     node.scale_web(3);
     *node.local.lock().unwrap() = stale;
-    let error = ready(node.rollback(&root(), &shop(), None)).unwrap_err();
+    let error = ready(roll_back(&node, &root(), &to_revision(None))).unwrap_err();
     assert_eq!(error.details["revisions"], "1, 2, 3");
-    let applied = ready(node.rollback(&root(), &shop(), Some(2))).unwrap();
+    let applied = ready(roll_back(&node, &root(), &to_revision(Some(2)))).unwrap();
     assert_eq!(applied.changes[0].replicas, Some([3, 2]));
-    let applied = ready(node.rollback(&root(), &shop(), Some(1))).unwrap();
+    let applied = ready(roll_back(&node, &root(), &to_revision(Some(1)))).unwrap();
     assert_eq!(applied.changes[0].replicas, Some([2, 1]));
 }
 
@@ -128,7 +147,7 @@ fn rollback_picks_its_target_from_the_leaders_state() {
 fn rollback_checks_rights_before_revisions() {
     let node = Follower::new();
     let code = |caller| {
-        ready(node.rollback(&caller, &shop(), None))
+        ready(roll_back(&node, &caller, &to_revision(None)))
             .unwrap_err()
             .code
     };
@@ -200,7 +219,8 @@ fn plan_rejects_a_deployment_outside_the_callers_scope() {
 fn showing_secrets_needs_the_deploy_role_and_is_audited() {
     let node = Follower::new();
     let state = ready(node.state(false)).unwrap();
-    let describe = |caller, secrets| ready(node.describe(&caller, &state, &shop(), secrets));
+    let describe =
+        |caller, secrets| ready(node.describe(&caller, &state, &shop(), secrets, &SameThread));
     describe(reader(), false).unwrap();
     assert_eq!(
         describe(reader(), true).unwrap_err().code,
@@ -220,8 +240,8 @@ fn redaction_is_offloaded() {
     let executor = CountingExecutor::default();
     let range = RevisionRange::default();
 
-    ready(node.describe_on(&reader(), &state, &shop(), false, &executor)).unwrap();
-    ready(node.diff_on(&reader(), &state, &shop(), range, false, &executor)).unwrap();
+    ready(node.describe(&reader(), &state, &shop(), false, &executor)).unwrap();
+    ready(node.diff(&reader(), &state, &shop(), range, false, &executor)).unwrap();
     assert_eq!(*executor.0.lock().unwrap(), 2);
 }
 
@@ -269,17 +289,11 @@ fn reader_plans_with_variables_that_it_cannot_read() {
         .bundle
         .unwrap();
     let plan = node.plan_as_reader(&bundle).unwrap();
-    assert_eq!(
-        (plan.current_revision, plan.forecast.revision),
-        (Some(2), Some(2))
-    );
+    assert_eq!((plan.current_revision, plan.revision), (Some(2), Some(2)));
 
     node.set_variable("KEY", "hunter3").unwrap();
     let plan = node.plan_as_reader(&bundle).unwrap();
-    assert_eq!(
-        plan.forecast.changes[0].keys,
-        ["command", "environment", "mounts"]
-    );
+    assert_eq!(plan.changes[0].keys, ["command", "environment", "mounts"]);
     assert!(plan.changed_variables["web"].contains("URL"));
 }
 
@@ -408,7 +422,7 @@ impl Follower {
     }
 
     fn scale_web(&self, replicas: u32) -> AppliedRevision {
-        ready(self.scale(&root(), &shop(), ServiceName::new("web"), replicas)).unwrap()
+        ready(self.scale(&root(), &shop(), vec![("web".into(), replicas)])).unwrap()
     }
 
     fn set_variable(&self, name: &str, value: &str) -> Result<(), Error> {
@@ -423,7 +437,7 @@ impl Follower {
     fn project(&self, show_secrets: bool) -> Project {
         let list = ready(variables::list(self, &root(), &shop(), show_secrets)).unwrap();
         let state = ready(self.state(true)).unwrap();
-        let current = ready(self.describe(&reader(), &state, &shop(), false)).unwrap();
+        let current = ready(self.describe(&reader(), &state, &shop(), false, &SameThread)).unwrap();
 
         let mut project = Project::default();
         project.inputs.cluster = Some(list.into_values());
@@ -431,16 +445,16 @@ impl Follower {
         project
     }
 
-    fn plan_as_reader(&self, bundle: &Bundle) -> Result<DetailedForecast, Error> {
+    fn plan_as_reader(&self, bundle: &Bundle) -> Result<Forecast, Error> {
         self.plan_as(&reader(), bundle)
     }
 
-    fn plan_as(&self, caller: &Caller, bundle: &Bundle) -> Result<DetailedForecast, Error> {
+    fn plan_as(&self, caller: &Caller, bundle: &Bundle) -> Result<Forecast, Error> {
         let query = PlanQuery {
             bundle: Some(serde_json::to_vec(bundle).unwrap()),
             ..PlanQuery::default()
         };
-        ready(self.plan_in_detail(caller, query, &CountingExecutor::default()))
+        ready(self.plan(caller, query, &CountingExecutor::default()))
     }
 
     fn last_index(&self) -> u64 {
@@ -488,6 +502,30 @@ impl StateCalls for Follower {
 
     async fn logs(&self, _: &ReplicaId, _: &LogOptions) -> Result<Box<dyn LogLines>, RuntimeError> {
         unreachable!()
+    }
+
+    fn fork(&self) -> Option<ClusterFork> {
+        None
+    }
+
+    async fn unreachable_nodes(&self) -> BTreeSet<NodeName> {
+        BTreeSet::new()
+    }
+
+    async fn fetch_blob(&self, hash: &str) -> Option<Vec<u8>> {
+        self.contents([hash.to_owned()].into()).await.remove(hash)
+    }
+
+    async fn usage_history(
+        &self,
+        _caller: &Caller,
+        _range: Duration,
+    ) -> Result<UsageHistory, Error> {
+        Ok(UsageHistory::default())
+    }
+
+    fn node_api(&self, _node: &NodeName) -> Result<Arc<dyn NodeApi>, NodeError> {
+        Err(NodeError::NotFound)
     }
 }
 
@@ -577,5 +615,66 @@ impl DeploymentCalls for Follower {
         _: bool,
     ) -> Vec<Notice> {
         vec![Notice::Rendered("pinned".to_owned())]
+    }
+
+    async fn rehearse(
+        &self,
+        _caller: &Caller,
+        _name: DeploymentName,
+        _bundle: Option<Bundle>,
+        _pull: bool,
+    ) -> Result<AppliedRevision, Error> {
+        Err(Error::internal("this control plane cannot rehearse"))
+    }
+
+    async fn add_source(
+        &self,
+        _caller: &Caller,
+        _name: &DeploymentName,
+        _source: GitSource,
+        _credential: Option<Secret>,
+    ) -> Result<(), Error> {
+        Err(Error::internal("this control plane cannot read git"))
+    }
+
+    async fn plan_head(
+        &self,
+        _caller: &Caller,
+        _name: &DeploymentName,
+    ) -> Result<CommitPlan, Error> {
+        Err(Error::internal("this control plane cannot read git"))
+    }
+
+    async fn registry_digests(
+        &self,
+        _images: BTreeSet<String>,
+    ) -> Result<BTreeMap<String, Result<String, String>>, Error> {
+        Err(Error::internal(
+            "this control plane cannot query registries",
+        ))
+    }
+
+    async fn plan_push(&self, _caller: &Caller, _offer: &ImageOffer) -> Result<PushPlan, Error> {
+        Err(Error::internal("this control plane cannot push layers"))
+    }
+
+    async fn push_layers(
+        &self,
+        _caller: &Caller,
+        _push: LayerPush,
+        _parts: Box<dyn Parts>,
+        _events: &dyn ImageEvents,
+    ) -> Result<ImagePush, Error> {
+        Err(Error::internal("this control plane cannot push layers"))
+    }
+
+    async fn build_image(
+        &self,
+        _caller: &Caller,
+        _build: &NodeBuild,
+        _context: Box<dyn Archive>,
+        _events: &dyn ImageEvents,
+    ) -> Result<ImageOffer, Error> {
+        Err(Error::internal("this control plane cannot build images"))
     }
 }

@@ -11,8 +11,9 @@ use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::notice::Notice;
 use jaco_core::ports::control_plane::DeployOptions;
+use jaco_core::use_cases::releases::RollbackOrder;
 use jaco_core::use_cases::{UseCases, releases};
-use jaco_core::view::rollback::{RollbackScope, plan};
+use jaco_core::view::rollback::plan;
 use jaco_core::view::verdict::verdict;
 use jaco_daemon::Daemon;
 use jaco_testkit::builders::serving_images;
@@ -119,9 +120,13 @@ impl Incident {
     async fn go_back(&self) {
         let api = self.daemon.control_plane();
 
-        releases::roll_back(&*api, &self.root, &self.name, None, None)
-            .await
-            .unwrap();
+        releases::roll_back(
+            &*api,
+            &self.root,
+            &RollbackOrder::new(self.name.clone(), RollbackScope::Release, None),
+        )
+        .await
+        .unwrap();
         pass_a_minute().await;
     }
 
@@ -144,9 +149,13 @@ impl Incident {
     async fn roll_back_to(&self, revision: u64) {
         let api = self.daemon.control_plane();
 
-        api.rollback(&self.root, &self.name, Some(revision))
-            .await
-            .unwrap();
+        releases::roll_back(
+            &*api,
+            &self.root,
+            &RollbackOrder::new(self.name.clone(), RollbackScope::Revision, Some(revision)),
+        )
+        .await
+        .unwrap();
         pass_a_minute().await;
     }
 
@@ -243,7 +252,7 @@ async fn stopped_deployment_starts_no_service_of_an_older_release() {
     let incident = Incident::after_update("", compose).await;
     let sizes = vec![("web".into(), 0), ("worker-2".into(), 0)];
     let api = incident.daemon.control_plane();
-    releases::scale_together(&*api, &incident.root, &incident.name, sizes)
+    api.scale(&incident.root, &incident.name, sizes)
         .await
         .unwrap();
 
@@ -405,7 +414,8 @@ async fn rollback_that_cannot_keep_a_variable_is_refused() {
     incident.set_key(7).await.unwrap();
 
     let api = incident.daemon.control_plane();
-    let refused = api.rollback(&incident.root, &incident.name, Some(2)).await;
+    let order = RollbackOrder::new(incident.name.clone(), RollbackScope::Revision, Some(2));
+    let refused = releases::roll_back(&*api, &incident.root, &order).await;
     assert!(
         refused
             .unwrap_err()

@@ -42,7 +42,7 @@ const LAYERS: [(&str, &str); 7] = [
     (
         "decisions",
         "images losses node notify previews scheduler sources view codec::messages::checks \
-         codec::messages::status dns_records",
+         dns_records",
     ),
     (
         "interfaces",

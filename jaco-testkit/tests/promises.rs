@@ -39,9 +39,9 @@ const EXCUSED_CALLS: &[(&str, &str)] = &[
          Volume/RestoreDeployment Imports/Prepare Disasters/Restore Disasters/Leave",
     ),
     (
-        "the fake engine cannot attach to a container, restart it, build, or check a login",
+        "the fake engine cannot attach to a container, build, or check a login",
         "Exec/Run Exec/RunOneOff Deploy/BuildImage Cluster/LogInToRegistry \
-         Cluster/LogOutOfRegistry Containers/Restart Commits/AddSource",
+         Cluster/LogOutOfRegistry",
     ),
     (
         "stories approve no commit, and their receiver takes only incidents",
@@ -56,10 +56,6 @@ const EXCUSED_CALLS: &[(&str, &str)] = &[
         "the project has no shared network, label of a node, uploaded file or archive of an image",
         "Cluster/CreateNetwork Cluster/RemoveNetwork Cluster/LabelNode Deploy/Send \
          Deploy/PushImage",
-    ),
-    (
-        "stories go back by releases, not by revisions; `team/undo.sh` makes this call",
-        "Deploy/Rollback",
     ),
     (
         "no story copies data from one host to another, or gives up writes",

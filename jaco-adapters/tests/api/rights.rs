@@ -112,7 +112,7 @@ fn request(rpc: &Rpc) -> Vec<u8> {
     };
     let offer = SampleImage::new("jaco/other/hush:1", &[]).offer;
     match rpc.path {
-        "Deploy/Apply" | "Deploy/ApplyChecked" => proto::ApplyRequest {
+        "Deploy/Apply" => proto::ApplyRequest {
             bundle: serde_json::to_vec(&jaco_testkit::builders::bundle()).unwrap(),
             ..proto::ApplyRequest::default()
         }
@@ -155,8 +155,6 @@ fn request(rpc: &Rpc) -> Vec<u8> {
         | "File/Variables"
         | "File/ChangeVariables"
         | "Releases/PlanRollback"
-        | "Releases/Rollback"
-        | "Releases/Scale"
         | "Releases/ApplyVariables"
         | "Releases/UpdateImage"
         | "Releases/Undelete"
@@ -175,15 +173,16 @@ fn request(rpc: &Rpc) -> Vec<u8> {
             ..proto::DiffRequest::default()
         }
         .encode_to_vec(),
-        "Deploy/Rollback" | "Deploy/RollbackData" => proto::RollbackRequest {
+        "Deploy/Rollback" => proto::RollbackRequest {
             deployment: name(),
-            to: None,
+            ..proto::RollbackRequest::default()
         }
         .encode_to_vec(),
         "Deploy/Scale" => proto::ScaleRequest {
             deployment: name(),
             service: hush(),
             replicas: 2,
+            others: Vec::new(),
         }
         .encode_to_vec(),
         "Deploy/Maintenance" => proto::MaintenanceRequest {
@@ -191,7 +190,7 @@ fn request(rpc: &Rpc) -> Vec<u8> {
             ..proto::MaintenanceRequest::default()
         }
         .encode_to_vec(),
-        "Containers/Restart" | "Deploy/Restart" | "Deploy/RunNow" => proto::RestartRequest {
+        "Deploy/Restart" | "Deploy/RunNow" => proto::RunRequest {
             deployment: name(),
             service: hush(),
         }

@@ -2,14 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::backup::schedule::BackupPlan;
+use jaco_core::cluster::fork::ClusterFork;
 use jaco_core::cluster::incidents::ReceiverKind;
+use jaco_core::cluster::sources::GitSource;
 use jaco_core::cluster::{ClusterState, Command, Entry, Outcome, Proposal, apply};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, NodeName, ReceiverName, ReplicaId, ServiceName};
+use jaco_core::images::building::NodeBuild;
+use jaco_core::images::layers::{ImageOffer, LayerPush};
 use jaco_core::images::push::PushedImage;
 use jaco_core::images::registries::RegistryName;
 use jaco_core::manifest::Bundle;
@@ -20,18 +25,28 @@ use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::container_runtime::ImageEvents;
 use jaco_core::ports::control_plane::{
     Admission, AdmissionRequest, BackupOptions, ClusterCalls, CreatedCluster, DeployOptions,
     DeploymentCalls, IssuedJoinToken, JoinRequest, JoinTokenRequest, NotifyCalls, Parts,
     StateCalls, VolumeCalls,
 };
+use jaco_core::ports::{NodeApi, NodeError};
 use jaco_core::secret::Secret;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::check::NetworkCheck;
 use jaco_core::view::image::{ImageList, ImagePush};
+use jaco_core::view::image_transfer::PushPlan;
+use jaco_core::view::receipt::CertificateImported;
 use jaco_core::view::receiver::ReceiverTests;
+use jaco_core::view::recovery::{ClusterRestore, StoreListing};
+use jaco_core::view::source_commits::CommitPlan;
+use jaco_core::view::usage_history::UsageHistory;
 use jaco_core::view::volume::{VolumeList, VolumeRow};
 use jaco_core::volumes::Wanted;
+use jaco_core::volumes::cluster_restore::RestoreOrder;
+use jaco_core::volumes::restores::RestoreRequest;
+use jaco_core::volumes::store::{SnapshotHistory, StoreRequest};
 
 /// A daemon with an in-memory cluster state, to which writes are applied immediately.
 pub struct Daemon {
@@ -85,6 +100,30 @@ impl StateCalls for Daemon {
     async fn logs(&self, _: &ReplicaId, _: &LogOptions) -> Result<Box<dyn LogLines>, RuntimeError> {
         Err(RuntimeError::Unreachable("no engine".to_owned()))
     }
+
+    fn fork(&self) -> Option<ClusterFork> {
+        None
+    }
+
+    async fn unreachable_nodes(&self) -> BTreeSet<NodeName> {
+        BTreeSet::new()
+    }
+
+    async fn fetch_blob(&self, hash: &str) -> Option<Vec<u8>> {
+        self.contents([hash.to_owned()].into()).await.remove(hash)
+    }
+
+    async fn usage_history(
+        &self,
+        _caller: &Caller,
+        _range: Duration,
+    ) -> Result<UsageHistory, Error> {
+        Ok(UsageHistory::default())
+    }
+
+    fn node_api(&self, _node: &NodeName) -> Result<Arc<dyn NodeApi>, NodeError> {
+        Err(NodeError::NotFound)
+    }
 }
 
 #[async_trait]
@@ -129,6 +168,20 @@ impl ClusterCalls for Daemon {
 
     async fn check_network(&self) -> Result<NetworkCheck, Error> {
         Ok(NetworkCheck::of(Vec::new()))
+    }
+
+    async fn import_certificate(
+        &self,
+        caller: &Caller,
+        chain: String,
+        key: Secret,
+    ) -> Result<CertificateImported, Error> {
+        let _ = (caller, chain, key);
+        Err(Error::internal("this daemon cannot import certificates"))
+    }
+
+    async fn leave_fork(&self) -> Result<(), Error> {
+        Err(Error::internal("this daemon cannot leave its cluster"))
     }
 }
 
@@ -232,6 +285,57 @@ impl DeploymentCalls for Daemon {
     ) -> Vec<Notice> {
         Vec::new()
     }
+
+    async fn add_source(
+        &self,
+        _caller: &Caller,
+        _name: &DeploymentName,
+        _source: GitSource,
+        _credential: Option<Secret>,
+    ) -> Result<(), Error> {
+        Err(Error::internal("this control plane cannot read git"))
+    }
+
+    async fn plan_head(
+        &self,
+        _caller: &Caller,
+        _name: &DeploymentName,
+    ) -> Result<CommitPlan, Error> {
+        Err(Error::internal("this control plane cannot read git"))
+    }
+
+    async fn registry_digests(
+        &self,
+        _images: BTreeSet<String>,
+    ) -> Result<BTreeMap<String, Result<String, String>>, Error> {
+        Err(Error::internal(
+            "this control plane cannot query registries",
+        ))
+    }
+
+    async fn plan_push(&self, _caller: &Caller, _offer: &ImageOffer) -> Result<PushPlan, Error> {
+        Err(Error::internal("this control plane cannot push layers"))
+    }
+
+    async fn push_layers(
+        &self,
+        _caller: &Caller,
+        _push: LayerPush,
+        _parts: Box<dyn Parts>,
+        _events: &dyn ImageEvents,
+    ) -> Result<ImagePush, Error> {
+        Err(Error::internal("this control plane cannot push layers"))
+    }
+
+    async fn build_image(
+        &self,
+        _caller: &Caller,
+        _build: &NodeBuild,
+        _context: Box<dyn Archive>,
+        _events: &dyn ImageEvents,
+    ) -> Result<ImageOffer, Error> {
+        Err(Error::internal("this control plane cannot build images"))
+    }
 }
 
 #[async_trait]
@@ -260,5 +364,42 @@ impl VolumeCalls for Daemon {
 
     async fn remove_volume(&self, _: &Caller, _: &Wanted) -> Result<VolumeRow, Error> {
         unimplemented_call()
+    }
+
+    async fn prepare_volume(
+        &self,
+        caller: &Caller,
+        wanted: &Wanted,
+        archive: Box<dyn Archive>,
+    ) -> Result<VolumeRow, Error> {
+        self.fill_volume(caller, wanted, archive).await
+    }
+
+    async fn set_store(&self, _caller: &Caller, _request: StoreRequest) -> Result<Secret, Error> {
+        Err(Error::internal("this daemon keeps no snapshots of volumes"))
+    }
+
+    async fn list_store(&self, _store: Option<StoreRequest>) -> Result<StoreListing, Error> {
+        Err(Error::internal("this daemon keeps no snapshots of volumes"))
+    }
+
+    async fn restore_cluster(
+        &self,
+        _caller: &Caller,
+        _order: RestoreOrder,
+    ) -> Result<ClusterRestore, Error> {
+        Err(Error::internal("this daemon keeps no snapshots of volumes"))
+    }
+
+    async fn snapshot_history(&self, _name: &DeploymentName) -> Result<SnapshotHistory, Error> {
+        Err(Error::internal("this daemon keeps no snapshots of volumes"))
+    }
+
+    async fn restore_from_store(
+        &self,
+        _caller: &Caller,
+        _request: &RestoreRequest,
+    ) -> Result<Vec<Notice>, Error> {
+        Err(Error::internal("this daemon keeps no snapshots of volumes"))
     }
 }

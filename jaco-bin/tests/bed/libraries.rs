@@ -129,7 +129,12 @@ fn daemon_restarts_inside_its_program() {
 
             let create = async |client: Client| client.create_network(named(network)).await;
             client.retry(create).await.unwrap();
-            open_streams.push(client.watch_status(StatusRequest::default()).await.unwrap());
+            open_streams.push(
+                client
+                    .watch_reports(StatusRequest::default())
+                    .await
+                    .unwrap(),
+            );
 
             if network == "shut-down" {
                 daemon.shut_down().await;

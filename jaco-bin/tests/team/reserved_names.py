@@ -53,7 +53,7 @@ def only(events):
     yield
 
     for event in jaco("audit")["events"][known:]:
-        name = event["payload"].get("exact_type", event["type"])
+        name = event["type"]
         assert name in events or name.startswith(("certificate_", "call_refused")), event
     assert protected() == before
 

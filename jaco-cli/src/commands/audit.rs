@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use jaco_client::messages;
-use jaco_core::cluster::audit::Event;
 use jaco_core::time::Timestamp;
+use jaco_core::view::audit::{AuditLog, AuditRow};
 use jaco_core::view::brief::brief;
-use jaco_core::view::cluster::AuditLog;
 
 use super::target::{TimeFlags, time_field};
 use crate::args::Audit;
@@ -77,16 +76,17 @@ impl AuditPosition {
     }
 }
 
-fn payload(event: &Event) -> String {
+fn payload(event: &AuditRow) -> String {
     let pairs: Vec<String> = event
-        .details()
+        .payload
+        .iter()
         .map(|(key, value)| format!("{key}={}", brief(value)))
         .collect();
     pairs.join(" ")
 }
 
-fn line(event: &Event) -> String {
-    let kind = event.exact_type();
+fn line(event: &AuditRow) -> String {
+    let kind = &event.kind;
     format!(
         "{} {} {kind} {} {}\n",
         event.index,
@@ -101,7 +101,7 @@ fn render(log: &AuditLog) -> String {
         row![
             event.index,
             event.at,
-            event.exact_type(),
+            event.kind,
             event.identity,
             payload(event)
         ]

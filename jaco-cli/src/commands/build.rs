@@ -14,7 +14,7 @@ use jaco_core::images::push::built_name;
 use jaco_core::images::short;
 use jaco_core::manifest::{Build, Builds, ServiceBuild};
 use jaco_core::notice::Notice;
-use jaco_core::view::deployment::RevisionRow;
+use jaco_core::view::history::RevisionRow;
 use jaco_core::view::image_transfer::ImageEvent;
 
 use super::{push, source_commits};
@@ -207,7 +207,7 @@ async fn current_revision(
 ) -> Result<Option<RevisionRow>, Failure> {
     let found = super::history::find(context, deployment.as_str()).await?;
 
-    Ok(found.and_then(|found| found.history.revisions.into_iter().find(|row| row.current)))
+    Ok(found.and_then(|found| found.revisions.into_iter().find(|row| row.current)))
 }
 
 /// Returns the architectures to build for, best first: that of the node `on`, or those of all.
@@ -218,7 +218,7 @@ async fn architectures(context: &Context, on: Option<&str>) -> Result<Vec<String
         .nodes;
     let of_nodes: Vec<String> = nodes
         .into_iter()
-        .filter(|row| on.is_none_or(|on| row.node.hostname.as_str() == on))
+        .filter(|row| on.is_none_or(|on| row.hostname.as_str() == on))
         .filter_map(|row| row.arch)
         .collect();
 
@@ -298,7 +298,7 @@ async fn is_available(
         ..Default::default()
     };
 
-    let report = client.sent_report(request).await;
+    let report = client.report(request).await;
     report.is_ok_and(|report| {
         !report
             .verdicts

@@ -10,7 +10,7 @@ use jaco_core::images::rebuilt::kept_images;
 use jaco_core::manifest::Builds;
 use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::commits::CommitHistory;
+use jaco_core::view::history::History;
 
 use super::history;
 use super::inputs::{LoadedProject, stored_variables};
@@ -20,7 +20,7 @@ use crate::{Context, Failure, git};
 
 /// The deployment and the project from before a build.
 pub(super) struct BuildGuard<'a> {
-    history: Option<CommitHistory>,
+    history: Option<History>,
     project: &'a LoadedProject<'a>,
 }
 
@@ -57,7 +57,7 @@ impl<'a> BuildGuard<'a> {
         let Some(earlier) = &self.history else {
             return Ok(());
         };
-        let name = earlier.history.deployment.as_str();
+        let name = earlier.deployment.as_str();
         let current = history::find(context, name).await?.ok_or_else(|| {
             let message = format!("{name} was deleted during the build; deploy again to create it");
             Error::invalid("deployment", message)
@@ -140,7 +140,7 @@ pub(super) async fn refuse_rebuilt_images(
     let Some(found) = history::find(context, planned.deployment.as_str()).await? else {
         return Ok(());
     };
-    let mut kept = kept_images(&found.history, &planned.changes);
+    let mut kept = kept_images(&found, &planned.changes);
     kept.retain(|image| !built.contains_key(image.service.as_str()));
 
     let inspections = join_all(kept.iter().map(|image| compose::local_image(&image.name))).await;

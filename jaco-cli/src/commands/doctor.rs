@@ -15,7 +15,7 @@ pub(crate) async fn run(context: &Context) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let consistent = context.global.consistent;
     let request = messages::ReadRequest { consistent };
-    let mut diagnosis = with_retries(|| client.rated_diagnosis(request)).await?;
+    let mut diagnosis = with_retries(|| client.diagnose(request)).await?;
     diagnosis
         .findings
         .splice(..0, second_writers(&compose::running().await));
@@ -24,7 +24,7 @@ pub(crate) async fn run(context: &Context) -> Result<(), Failure> {
         let findings = diagnosis.findings.iter();
         join(
             findings
-                .map(|rated| format!("[{}] {}", rated.severity.as_str(), describe(&rated.finding))),
+                .map(|finding| format!("[{}] {}", finding.severity.as_str(), describe(finding))),
         )
     })?;
 

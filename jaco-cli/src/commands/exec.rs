@@ -83,7 +83,7 @@ fn with_variables(variables: Vec<String>, command: Vec<String>) -> Vec<String> {
 async fn run_now(context: &Context, target: &str, wait: WaitArgs) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let (deployment, service) = target.split_once('/').unwrap_or((target, ""));
-    let request = messages::RestartRequest {
+    let request = messages::RunRequest {
         deployment: deployment.to_owned(),
         service: service.to_owned(),
     };

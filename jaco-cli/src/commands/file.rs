@@ -99,7 +99,7 @@ async fn await_users(
     let mut failures = Vec::new();
 
     for name in &file.deployments {
-        let history = with_retries(|| client.history(named(name))).await?.history;
+        let history = with_retries(|| client.history(named(name))).await?;
         let Some(revision) = renewed_in(&history, kind, file) else {
             continue;
         };

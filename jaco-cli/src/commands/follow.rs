@@ -111,7 +111,7 @@ async fn print_report(
         name: name.to_string(),
         consistent: false,
     };
-    // An older daemon lacks this call.
+    // The outcome is known, so a failure of this call must not change it.
     let Ok(report) = client.rollout(request).await else {
         return;
     };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jaco_client::{Client, messages};
 use jaco_core::error::ErrorCode;
 use jaco_core::view::changes::ChangeAction;
-use jaco_core::view::commits::CommitHistory;
+use jaco_core::view::history::History;
 use jaco_core::view::revision_diff::{FileDiff, RevisionDiff};
 use serde_json::{Value, json};
 use similar::TextDiff;
@@ -41,7 +41,7 @@ pub(crate) async fn run(context: &Context, args: HistoryArgs) -> Result<(), Fail
 }
 
 /// Returns the history of a deployment, including its latest revision.
-pub(super) async fn read(context: &Context, deployment: &str) -> Result<CommitHistory, Failure> {
+pub(super) async fn read(context: &Context, deployment: &str) -> Result<History, Failure> {
     let client = client(&context.global)?;
     let request = messages::NameRequest {
         name: deployment.to_owned(),
@@ -52,10 +52,7 @@ pub(super) async fn read(context: &Context, deployment: &str) -> Result<CommitHi
 }
 
 /// Works like [`read`], but returns `None` if the deployment does not exist.
-pub(super) async fn find(
-    context: &Context,
-    deployment: &str,
-) -> Result<Option<CommitHistory>, Failure> {
+pub(super) async fn find(context: &Context, deployment: &str) -> Result<Option<History>, Failure> {
     match read(context, deployment).await {
         Err(Failure::Error(error)) if error.code == ErrorCode::DeploymentNotFound => Ok(None),
         outcome => outcome.map(Some),
@@ -72,7 +69,7 @@ async fn list(context: &Context, deployment: String) -> Result<(), Failure> {
     let answer = with_retries(|| client.history(request.clone())).await?;
 
     context.printer.document(&answer, |answer| {
-        let rows = answer.history.revisions.iter().map(|row| {
+        let rows = answer.revisions.iter().map(|row| {
             let commit = answer.commits.get(&row.revision).map(ToString::to_string);
             let current = if row.current { "*" } else { "" };
             let images = row
@@ -102,7 +99,7 @@ async fn list(context: &Context, deployment: String) -> Result<(), Failure> {
 }
 
 /// Returns the release of a revision, with its outcome in the row that has applied it.
-fn release(history: &CommitHistory, revision: u64) -> String {
+fn release(history: &History, revision: u64) -> String {
     match history.releases.get(&revision) {
         None => String::new(),
         Some(release) if *release != revision => release.to_string(),

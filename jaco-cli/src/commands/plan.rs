@@ -12,7 +12,6 @@ use jaco_core::notice::Notice;
 use jaco_core::scheduler::forecast::Forecast;
 use jaco_core::time::format_duration;
 use jaco_core::use_cases::rehearsal::RehearsalReport;
-use jaco_core::view::plan::DetailedForecast;
 use jaco_core::view::replica::ReplicaDetail;
 use jaco_core::view::verdict::DeploymentCondition;
 use serde::Serialize;
@@ -41,7 +40,7 @@ struct PlannedFiles {
 #[derive(Serialize)]
 struct PlanOutput<'a> {
     #[serde(flatten)]
-    plan: &'a DetailedForecast,
+    plan: &'a Forecast,
     #[serde(skip_serializing_if = "Option::is_none")]
     rehearsal: Option<RehearsalReport>,
 }
@@ -76,18 +75,11 @@ pub(crate) async fn run(context: &Context, args: &PlanArgs) -> Result<(), Failur
         accept_loss: Vec::from_iter(args.inputs.accepted_losses().subjects),
     };
     let plan = with_retries(|| client.plan(request.clone())).await?;
-    let forecast = &plan.forecast;
-    if args.inputs.if_revision.is_some() && args.inputs.if_revision != plan.current_revision {
-        let message = "the cluster cannot check --if-revision; run `jaco cluster upgrade` first";
-        return Err(Error::new(ErrorCode::ValidationFailed, message)
-            .with("field", "version")
-            .into());
-    }
-    context.printer.notices(&forecast.notices);
+    context.printer.notices(&plan.notices);
 
     let mut text = format_plan(&plan);
     let mut rehearsal = None;
-    if let Some(parent) = forecast.deployment.as_ref().filter(|_| args.rehearse) {
+    if let Some(parent) = plan.deployment.as_ref().filter(|_| args.rehearse) {
         let update = RehearsedUpdate {
             parent,
             request: &request,
@@ -164,8 +156,8 @@ async fn read_files(
     })
 }
 
-fn format_plan(plan: &DetailedForecast) -> String {
-    let mut text = format_forecast(&plan.forecast);
+fn format_plan(plan: &Forecast) -> String {
+    let mut text = format_forecast(plan);
 
     if !plan.clients.is_empty() {
         text.push_str(&format!("Clients:\n  {}\n", plan.clients.join("\n  ")));

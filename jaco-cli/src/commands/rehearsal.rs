@@ -106,6 +106,7 @@ impl RehearsalCopy for RemoteCopy<'_> {
         let request = messages::RollbackRequest {
             deployment: self.name.to_string(),
             to: Some(revision),
+            ..messages::RollbackRequest::default()
         };
         with_retries(|| self.client.rollback(request.clone())).await
     }
@@ -115,7 +116,7 @@ impl RehearsalCopy for RemoteCopy<'_> {
 
         let request = messages::RestartRequest {
             deployment: self.name.to_string(),
-            service: String::new(),
+            ..messages::RestartRequest::default()
         };
         with_retries(|| self.client.restart(request.clone())).await
     }

@@ -107,6 +107,7 @@ pub(crate) async fn scale(
         deployment: name,
         service: target.service,
         replicas: target.replicas,
+        others: Vec::new(),
     };
     let applied: AppliedRevision = with_retries(|| client.scale(request.clone())).await?;
 
@@ -182,12 +183,11 @@ async fn restart_targets(
 
     require_declared(&targets, &declared)?;
 
-    // Each service restarts in its own call, so a refusal must be found before the first one. An
-    // older daemon lacks this call.
-    if let Ok(update) = client.rollout(named(&deployment.row.name)).await
-        && let Some(refusal) = targets
-            .iter()
-            .find_map(|target| update.restart_refusals.get(target.service.as_str()))
+    // Each service restarts in its own call, so a refusal must be found before the first one.
+    let update = with_retries(|| client.rollout(named(&deployment.row.name))).await?;
+    if let Some(refusal) = targets
+        .iter()
+        .find_map(|target| update.restart_refusals.get(target.service.as_str()))
     {
         return Err(refusal.clone().into());
     }
@@ -247,13 +247,10 @@ async fn restart_target(
     let request = messages::RestartRequest {
         deployment: target.deployment.clone(),
         service: target.service.clone(),
+        in_place,
     };
 
-    if in_place {
-        with_retries(|| client.restart_in_place(request.clone())).await
-    } else {
-        with_retries(|| client.restart(request.clone())).await
-    }
+    with_retries(|| client.restart(request.clone())).await
 }
 
 /// Prints what a revision changes, and waits for it.

@@ -1,8 +1,7 @@
 //! `jaco rollback`: shows its target and its changes, and then returns to it.
 
-use jaco_client::{Client, messages};
+use jaco_client::messages;
 use jaco_core::notice::Notice;
-use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::rollback::RollbackPlan;
 use jaco_core::view::rollout::SavedData;
 
@@ -22,11 +21,13 @@ pub(crate) async fn run(context: &Context, mut args: RollbackArgs) -> Result<(),
     let deployment = deployment_or_local(context, args.deployment.take())?;
     let client = client(&context.global)?;
 
-    let mut query = messages::RollbackPlanRequest::default();
-    query.deployment.clone_from(&deployment);
-    query.to = args.to;
-    query.data = args.data;
-    query.release = args.to.is_none() && !args.data;
+    let query = messages::RollbackRequest {
+        deployment: deployment.clone(),
+        to: args.to,
+        release: args.to.is_none() && !args.data,
+        data: args.data,
+        ..messages::RollbackRequest::default()
+    };
 
     let mut plan = with_retries(|| client.plan_rollback(query.clone())).await?;
     if args.dry_run {
@@ -53,15 +54,12 @@ pub(crate) async fn run(context: &Context, mut args: RollbackArgs) -> Result<(),
     }
     confirm(context, "The data in volumes stays as it is.", args.yes)?;
 
-    let mut applied = if query.release {
-        to_release(&client, &deployment, plan.from, plan.to).await?
-    } else {
-        let request = messages::RollbackRequest {
-            deployment: deployment.clone(),
-            to: args.to,
-        };
-        with_retries(|| client.rollback(request.clone())).await?
+    let request = messages::RollbackRequest {
+        to: args.to,
+        if_revision: query.release.then_some(plan.from),
+        ..query
     };
+    let mut applied = with_retries(|| client.rollback(request.clone())).await?;
     super::source::note_pause(context, &client, &deployment).await;
 
     let go = format!("Rolled back to revision: {}\n", applied.revision);
@@ -69,21 +67,6 @@ pub(crate) async fn run(context: &Context, mut args: RollbackArgs) -> Result<(),
     conclude(context, &mut applied, args.waiting, line)
         .await
         .map(drop)
-}
-
-/// Returns to the release of revision `to`, unless another revision has followed `from`.
-pub(super) async fn to_release(
-    client: &Client,
-    deployment: &str,
-    from: u64,
-    to: u64,
-) -> Result<AppliedRevision, Failure> {
-    let mut request = messages::ReleaseRollbackRequest::default();
-    deployment.clone_into(&mut request.deployment);
-    request.to = Some(to);
-    request.if_revision = Some(from);
-
-    with_retries(|| client.rollback_release(request.clone())).await
 }
 
 pub(super) fn lines(plan: &RollbackPlan) -> Vec<String> {
@@ -137,13 +120,15 @@ async fn with_data(
         )?;
     }
 
-    let request = messages::RollbackDataRequest {
+    let request = messages::RollbackRequest {
         deployment,
+        data: true,
         to: saved.map(|saved| saved.revision).or(args.to),
         no_save: args.risks.no_save,
         overwrite: args.risks.overwrite,
+        ..messages::RollbackRequest::default()
     };
-    let mut applied = with_retries(|| client.rollback_data(request.clone())).await?;
+    let mut applied = with_retries(|| client.rollback(request.clone())).await?;
     super::source::note_pause(context, &client, &request.deployment).await;
 
     let line = format!("Applied revision: {}\n", applied.revision);

@@ -30,16 +30,11 @@ pub(crate) async fn run(context: &Context, command: RolloutCommand) -> Result<()
             if_revision,
             waiting,
         } => {
-            let request = request(deployment)?;
-            let applied = match if_revision {
-                Some(revision) => {
-                    let mut checked = messages::PromoteRequest::default();
-                    checked.deployment = request.name;
-                    checked.revision = revision;
-                    with_retries(|| client.promote_revision(checked.clone())).await?
-                }
-                None => with_retries(|| client.promote_rollout(request.clone())).await?,
+            let request = messages::PromoteRequest {
+                name: request(deployment)?.name,
+                if_revision,
             };
+            let applied = with_retries(|| client.promote_rollout(request.clone())).await?;
 
             let line = format!("Promoted revision: {}\n", applied.revision);
             finish(context, applied, waiting, line).await

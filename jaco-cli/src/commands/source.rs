@@ -108,10 +108,7 @@ async fn add(context: &Context, client: &Client, args: &AddSource) -> Result<Sou
     let before = before.sources.pop();
 
     let request = request(args, before.as_ref()).await?;
-    match with_builder(&request, args, before.as_ref())? {
-        Some(request) => with_retries(|| client.add_building_source(request.clone())).await?,
-        None => with_retries(|| client.add_source(request.clone())).await?,
-    };
+    with_retries(|| client.add_source(request.clone())).await?;
     context.printer.note(&format!("Added the source of {name}"));
 
     let known = before.and_then(|row| row.revision);
@@ -141,38 +138,6 @@ async fn add(context: &Context, client: &Client, args: &AddSource) -> Result<Sou
     }
 }
 
-/// Adds the builder to a request, if the flags or the current settings name one.
-fn with_builder(
-    source: &messages::SourceRequest,
-    args: &AddSource,
-    current: Option<&SourceRow>,
-) -> Result<Option<messages::BuildingSourceRequest>, Error> {
-    let mut request = messages::BuildingSourceRequest::default();
-    request.source = Some(source.clone());
-    request.node = args
-        .build_on
-        .clone()
-        .or_else(|| Some(current?.build_on.as_ref()?.to_string()))
-        .unwrap_or_default();
-    request.memory_bytes = args.build_memory;
-    request.disk_bytes = args.build_disk;
-    request.timeout_seconds = args.build_timeout;
-
-    if request.node.is_empty()
-        && args
-            .build_memory
-            .or(args.build_disk)
-            .or(args.build_timeout)
-            .is_some()
-    {
-        return Err(Error::invalid(
-            "source",
-            "the limits of a build need --build-on",
-        ));
-    }
-    Ok(Some(request).filter(|request| !request.node.is_empty()))
-}
-
 /// Fails if a pause, a stop or maintenance keeps an approved commit from running.
 fn require_applied(list: SourceList, args: &FollowedSource) -> Result<SourceList, Failure> {
     let head = list.sources.first().and_then(|row| row.head.as_ref());
@@ -188,7 +153,7 @@ fn require_applied(list: SourceList, args: &FollowedSource) -> Result<SourceList
 
 /// Prints a notice if the deployment's source is paused, as it is after a rollback.
 pub(super) async fn note_pause(context: &Context, client: &Client, deployment: &str) {
-    // An older daemon lacks this call.
+    // The change is made, so a failure of this call must not fail the command.
     let list = client.sources(named(deployment)).await;
 
     if list.is_ok_and(|list| list.sources.iter().any(|row| row.is_paused)) {
@@ -221,6 +186,10 @@ async fn request(
         .env
         .as_ref()
         .or(current.and_then(|row| row.environment.as_ref()));
+    let builder = args
+        .build_on
+        .clone()
+        .or_else(|| Some(current?.build_on.as_ref()?.to_string()));
 
     Ok(messages::SourceRequest {
         deployment: args.followed.deployment.clone(),
@@ -233,13 +202,19 @@ async fn request(
         credential: credential.trim_end().replace('\r', ""),
         host_keys: host_keys(&args.url, args.known_hosts.as_deref()).await?,
         allow_host: args.allow_host,
+        build_on: builder.unwrap_or_default(),
+        build_memory_bytes: args.build_memory,
+        build_disk_bytes: args.build_disk,
+        build_timeout_seconds: args.build_timeout,
     })
 }
 
 /// Returns the keys that the user already trusts for an SSH server.
 async fn host_keys(url: &str, known_hosts: Option<&Path>) -> Result<String, Failure> {
-    let mut source = GitSource::default();
-    source.url = url.to_owned();
+    let source = GitSource {
+        url: url.to_owned(),
+        ..GitSource::default()
+    };
     let Some(host) = source.ssh_host() else {
         return Ok(String::new());
     };

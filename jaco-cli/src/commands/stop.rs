@@ -5,7 +5,8 @@ use jaco_core::error::ErrorCode;
 use jaco_core::id::ServiceName;
 use jaco_core::notice::Notice;
 use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::deployment::{DeploymentDetail, History};
+use jaco_core::view::deployment::DeploymentDetail;
+use jaco_core::view::history::History;
 use jaco_core::view::status::Status;
 use jaco_core::view::stopping;
 use serde::Serialize;
@@ -71,7 +72,7 @@ pub(crate) async fn start(
     for service in stopping::services_to_start(&deployment, &status, service_of(&target).as_ref()) {
         let before = match &history.stopped {
             Some(stopped) => stopped.get(service).copied(),
-            None => replicas_before_stop(context, &history.history, service).await?,
+            None => replicas_before_stop(context, &history, service).await?,
         };
         let replicas = before.unwrap_or_else(|| declared_replicas(context, &deployment, service));
         if replicas > 0 {
@@ -123,12 +124,11 @@ async fn services_to_stop(
     let only = service_of(target);
 
     let client = client(&context.global)?;
-    // An older daemon lacks this call, and has no canaries.
-    let update = client.rollout(named(&deployment.row.name)).await.ok();
+    let update = with_retries(|| client.rollout(named(&deployment.row.name))).await?;
     Ok(stopping::services_to_stop(
         &deployment,
         &status,
-        update.as_ref(),
+        &update,
         only.as_ref(),
     )?)
 }
@@ -144,6 +144,7 @@ async fn scale_service(
         deployment: deployment.to_owned(),
         service: service.to_string(),
         replicas,
+        others: Vec::new(),
     };
 
     with_retries(|| client.scale(request.clone())).await
@@ -221,7 +222,8 @@ async fn scale_all(
     name: &str,
     sizes: &[(ServiceName, u32)],
 ) -> Result<u64, Failure> {
-    if history::read(context, name).await?.stopped.is_none() {
+    let history = history::read(context, name).await?;
+    if history.stopped.is_none() {
         let mut revision = 0;
         for (service, replicas) in sizes {
             revision = scale_service(context, name, service, *replicas)
@@ -231,17 +233,24 @@ async fn scale_all(
         return Ok(revision);
     }
 
-    let mut request = messages::ScaleServicesRequest::default();
-    name.clone_into(&mut request.deployment);
-    for (service, replicas) in sizes {
-        let mut size = messages::ServiceReplicas::default();
-        size.service = service.to_string();
-        size.replicas = *replicas;
-        request.services.push(size);
-    }
+    let mut sizes = sizes
+        .iter()
+        .map(|(service, replicas)| messages::ServiceReplicas {
+            service: service.to_string(),
+            replicas: *replicas,
+        });
+    let Some(first) = sizes.next() else {
+        return Ok(history.current_revision());
+    };
+    let request = messages::ScaleRequest {
+        deployment: name.to_owned(),
+        service: first.service,
+        replicas: first.replicas,
+        others: sizes.collect(),
+    };
 
     let client = client(&context.global)?;
-    Ok(with_retries(|| client.scale_services(request.clone()))
+    Ok(with_retries(|| client.scale(request.clone()))
         .await?
         .revision)
 }

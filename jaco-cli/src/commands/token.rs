@@ -5,7 +5,7 @@ use jaco_core::access::{Rights, TokenScope};
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::time::Timestamp;
-use jaco_core::view::cluster::DetailedTokenList;
+use jaco_core::view::cluster::TokenList;
 use serde_json::json;
 
 use super::target::local_deployment;
@@ -43,7 +43,7 @@ pub(crate) async fn run(context: &Context, command: TokenCommand) -> Result<(), 
         }
         TokenCommand::List => {
             let consistent = context.global.consistent;
-            let list: DetailedTokenList =
+            let list: TokenList =
                 with_retries(|| client.tokens(messages::ReadRequest { consistent })).await?;
             context.printer.document(&list, render)
         }
@@ -103,10 +103,9 @@ pub(super) async fn issue(
     answer
 }
 
-fn render(list: &DetailedTokenList) -> String {
+fn render(list: &TokenList) -> String {
     let time = |at: Option<Timestamp>| at.map_or("-".to_owned(), |at| at.to_string());
-    let rows = list.tokens.iter().map(|detailed| {
-        let token = &detailed.row;
+    let rows = list.tokens.iter().map(|token| {
         let rights = &token.rights;
         let scopes: Vec<String> = rights.scopes().map(|scope| scope.to_string()).collect();
         let names = scopes.iter().map(String::as_str).collect();
@@ -118,7 +117,7 @@ fn render(list: &DetailedTokenList) -> String {
             .iter()
             .filter(|(has, _)| *has)
             .map(|(_, name)| *name)
-            .chain(detailed.domains.iter().map(String::as_str))
+            .chain(token.domains.iter().map(String::as_str))
             .collect();
 
         let or = |words: Vec<&str>, none: &str| {

@@ -43,9 +43,8 @@ pub(super) async fn set(context: &Context, args: VolumeStoreArgs) -> Result<(), 
         return Err(Error::new(ErrorCode::ValidationFailed, message).into());
     }
 
-    let set = &receipt.set;
     if let Some(path) = &args.save_password {
-        save_password(path, &set.password).map_err(|error| {
+        save_password(path, &receipt.password).map_err(|error| {
             context.printer.note(
                 "The store was set. Repeat the command with another file, and without --new.",
             );
@@ -53,7 +52,7 @@ pub(super) async fn set(context: &Context, args: VolumeStoreArgs) -> Result<(), 
         })?;
     }
 
-    let place = &set.destination;
+    let place = &receipt.destination;
     let summary = if args.read_only {
         format!("Restores read from {place}. Nothing is backed up while the store is read-only.")
     } else {
@@ -68,7 +67,7 @@ pub(super) async fn set(context: &Context, args: VolumeStoreArgs) -> Result<(), 
     context.printer.document(&receipt, |_| {
         match args.save_password.or(args.password_file) {
             Some(path) => format!("The password is in {}\n", path.display()),
-            None => format!("{}\n", set.password),
+            None => format!("{}\n", receipt.password),
         }
     })
 }

@@ -30,12 +30,6 @@ impl<T> Json<T> {
         serde_json::from_str(&self.0.json)
     }
 
-    /// Treats the document as another type, which has more or fewer of its fields.
-    #[doc(hidden)]
-    pub fn cast<U>(self) -> Json<U> {
-        Json(self.0, PhantomData)
-    }
-
     pub(crate) fn from_untyped(document: Document) -> Self {
         Self(document, PhantomData)
     }

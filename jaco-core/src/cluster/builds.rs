@@ -25,7 +25,6 @@ pub struct SourceBuilder {
 
 /// The limits of one image's build.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BuildLimits {
     /// In bytes. The default is half of the node's memory.
     pub memory: Option<u64>,

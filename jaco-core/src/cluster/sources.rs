@@ -24,7 +24,6 @@ const MAX_CREDENTIAL: u64 = 16 << 10;
 
 /// The settings of `jaco source add`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct GitSource {
     pub url: String,
     pub branch: String,

@@ -22,7 +22,6 @@ pub enum UpdateAction {
 /// The safeguards that a rollback with data does without.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RollbackRisks {
     /// If true, the data of the newer version is not saved.
     pub skips_save: bool,

@@ -102,8 +102,8 @@ impl Bundle {
         self.variables.remove(EXPECTED_REVISION);
     }
 
-    /// Returns true if the bundle has a condition that a daemon of version 0.1 would ignore.
-    pub fn needs_checked_apply(&self) -> bool {
+    /// Returns true if the bundle has a condition that must be checked against the latest state.
+    pub fn has_conditions(&self) -> bool {
         self.has_expected_revision() || self.variables.contains_key(PROMOTED_IMAGES)
     }
 

@@ -76,48 +76,23 @@ impl EventKind {
 }
 
 impl Event {
-    /// Returns the name of the event, such as `api_expose`. [`Self::kind`] has only the nearest of
-    /// a fixed set of types, such as `config_set`.
-    pub fn exact_type(&self) -> &str {
-        match self.payload.get(EXACT_TYPE) {
-            Some(name) => name,
-            None => self.exact_kind().as_str(),
-        }
-    }
-
-    /// Returns the fields of the payload that add something to [`Self::exact_type`].
-    pub fn details(&self) -> impl Iterator<Item = (&str, &str)> {
+    /// Returns the payload with the event's deployment, and without the marks of its kind.
+    pub(crate) fn details(&self) -> BTreeMap<String, String> {
         let kind = self.exact_kind();
         let mut marks = BTreeMap::new();
         kind.store(&mut marks);
 
-        self.payload
-            .iter()
-            .filter(move |(key, value)| marks.get(*key) != Some(value))
-            .map(|(key, value)| (key.as_str(), value.as_str()))
-            .filter(move |field| match field {
-                (EXACT_TYPE, _) | ("deployment", API_DEPLOYMENT) => false,
-                ("name", _) => kind != EventKind::VariablesSet,
-                _ => true,
-            })
-    }
-
-    /// Returns the event as the API reports it: its payload has the deployment, and the exact type
-    /// if that differs.
-    #[must_use]
-    pub fn completed(&self) -> Self {
-        let mut event = self.clone();
-
-        let name = self.exact_type();
-        if name != self.kind.as_str() {
-            event.payload.insert(EXACT_TYPE.to_owned(), name.to_owned());
-        }
-        if let Some(name) = self.deployment() {
-            event
-                .payload
-                .insert("deployment".to_owned(), name.to_string());
-        }
-        event
+        let mut details = self.payload.clone();
+        details.extend(
+            self.deployment()
+                .map(|name| ("deployment".to_owned(), name.to_string())),
+        );
+        details.retain(|key, value| match (key.as_str(), value.as_str()) {
+            (EXACT_TYPE, _) | ("deployment", API_DEPLOYMENT) => false,
+            ("name", _) => kind != EventKind::VariablesSet,
+            _ => marks.get(key) != Some(value),
+        });
+        details
     }
 
     /// Returns the deployment whose tokens see the event.

@@ -103,19 +103,4 @@ impl Topic {
             .find_map(|kind| Some((kind, kind.subject_in(self)?)))
             .unwrap_or_else(|| (IncidentKind::Basic(self.kind), self.subject.clone()))
     }
-
-    /// Returns the `kind` and `subject` of a webhook message, which keep the values of version 0.2.
-    pub(crate) fn released(&self) -> (IncidentKind, String) {
-        use IncidentKind::{
-            ImageOutdated, ImageUnchecked, RouteFailing, SourceDrift, SourceFailing,
-        };
-
-        let (kind, subject) = self.exact();
-        match kind {
-            RouteFailing | ImageOutdated | ImageUnchecked | SourceFailing | SourceDrift => {
-                (kind, subject)
-            }
-            _ => (IncidentKind::Basic(self.kind), self.subject.clone()),
-        }
-    }
 }

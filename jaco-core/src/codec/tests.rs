@@ -405,7 +405,6 @@ fn every_kind_of_event_round_trips() {
         };
 
         assert_eq!(event.exact_kind(), kind);
-        assert_eq!(event.completed().exact_type(), kind.as_str());
 
         let page = include_str!("../../../docs/reference/states.md");
         assert!(page.contains(&format!("`{}`", kind.as_str())), "{kind:?}");

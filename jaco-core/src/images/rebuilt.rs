@@ -11,7 +11,7 @@ use crate::cluster::changes::{Change, ChangeAction};
 use crate::error::Error;
 use crate::id::ServiceName;
 use crate::time::Timestamp;
-use crate::view::deployment::History;
+use crate::view::history::History;
 
 /// An image that a deploy leaves at its digest.
 #[derive(Clone, Debug, PartialEq, Eq)]

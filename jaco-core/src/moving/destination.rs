@@ -6,7 +6,7 @@ use super::stack::ComposeStack;
 use crate::cluster::node::NodeStatus;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, Placement, ServiceSpec};
-use crate::view::cluster::{NodeInventory, NodeRow};
+use crate::view::cluster::{NodeList, NodeRow};
 use crate::view::volume::VolumeList;
 use crate::volumes::bind_layout::below;
 
@@ -15,7 +15,7 @@ pub(super) fn node_for(
     spec: &DeploymentSpec,
     key: &str,
     stack: &ComposeStack,
-    inventory: &NodeInventory,
+    inventory: &NodeList,
     existing: &VolumeList,
 ) -> Option<NodeName> {
     let users = connected_services(spec, key);
@@ -30,7 +30,6 @@ pub(super) fn node_for(
     inventory
         .nodes
         .iter()
-        .map(|row| &row.node)
         .filter(|node| node.status == NodeStatus::Ready)
         .filter(|node| users.iter().all(|name| suits(node, &spec.services[*name])))
         .min_by_key(|node| {

@@ -6,7 +6,7 @@ use super::comparison::Comparison;
 use super::destination::node_for;
 use super::stack::{ComposeContainer, ComposeStack, PlannedImport};
 use super::unmounted;
-use crate::cluster::audit::{Event, EventType};
+use crate::cluster::audit::EventType;
 use crate::cluster::volumes::{sibling_key, split_sibling, unnamed_key};
 use crate::error::Error;
 use crate::id::ServiceName;
@@ -19,7 +19,8 @@ use crate::manifest::{BindKind, is_same_path};
 use crate::notice::Notice;
 use crate::release::Version;
 use crate::shell;
-use crate::view::cluster::NodeInventory;
+use crate::view::audit::AuditRow;
+use crate::view::cluster::NodeList;
 use crate::view::status::DeployedParts;
 use crate::view::volume::VolumeList;
 use crate::volumes::bind_layout::below;
@@ -94,7 +95,7 @@ impl MoveIn {
 }
 
 /// Returns true if all nodes can receive the stream of `ports::volume_worker::tree_stream`.
-pub fn supports_streams(inventory: &NodeInventory) -> bool {
+pub fn supports_streams(inventory: &NodeList) -> bool {
     inventory.nodes.iter().all(|row| {
         let version: Option<Version> = row.version.as_ref().and_then(|text| text.parse().ok());
         version >= Some(Version::new(0, 3, 0))
@@ -120,7 +121,7 @@ pub fn has_new_parts(spec: &DeploymentSpec, deployed: &DeployedParts) -> bool {
 pub fn plan(
     (bundle, spec): (&Bundle, &DeploymentSpec),
     stack: &ComposeStack,
-    inventory: &NodeInventory,
+    inventory: &NodeList,
     existing: &VolumeList,
     is_requested: bool,
 ) -> Result<MoveIn, Error> {
@@ -300,27 +301,27 @@ pub fn keep_imported_kinds(planned: &Bundle, last: &mut Bundle) {
 
 /// Returns true if the audit log proves that no container has had the volumes of a move that began
 /// at the log index `began_at`: it still has an import, and no apply.
-pub fn are_imports_unused(events: &[Event], deployment: &str, began_at: u64) -> bool {
+pub fn are_imports_unused(events: &[AuditRow], deployment: &str, began_at: u64) -> bool {
     let has = |kind| {
-        events.iter().any(|event| {
-            event.kind == kind && event.index > began_at && concerns(event, deployment)
-        })
+        events
+            .iter()
+            .any(|event| event.is_a(kind) && event.index > began_at && concerns(event, deployment))
     };
 
     has(EventType::VolumeRestore) && !has(EventType::Apply) && !has(EventType::Delete)
 }
 
 /// Returns true if the audit log has an import for a deployment, and no later deletion of it.
-pub fn has_import_since_deletion(events: &[Event], deployment: &str) -> bool {
+pub fn has_import_since_deletion(events: &[AuditRow], deployment: &str) -> bool {
     events
         .iter()
-        .filter(|event| matches!(event.kind, EventType::VolumeRestore | EventType::Delete))
+        .filter(|event| event.is_a(EventType::VolumeRestore) || event.is_a(EventType::Delete))
         .filter(|event| concerns(event, deployment))
         .max_by_key(|event| event.index)
-        .is_some_and(|event| event.kind == EventType::VolumeRestore)
+        .is_some_and(|event| event.is_a(EventType::VolumeRestore))
 }
 
-fn concerns(event: &Event, deployment: &str) -> bool {
+fn concerns(event: &AuditRow, deployment: &str) -> bool {
     event
         .payload
         .get("deployment")

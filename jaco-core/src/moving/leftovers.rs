@@ -2,12 +2,11 @@
 
 use super::stack::ComposeContainer;
 use crate::manifest::storage::is_volatile;
-use crate::view::doctor::{Finding, RatedFinding};
-use crate::view::verdict::Severity;
+use crate::view::doctor::Finding;
 
 /// Returns a finding for each container of docker compose that writes to the same place as the
 /// deployment with its project's name. `running` are the containers of one machine.
-pub fn second_writers(running: &[ComposeContainer]) -> Vec<RatedFinding> {
+pub fn second_writers(running: &[ComposeContainer]) -> Vec<Finding> {
     let finding = |old: &ComposeContainer| {
         let path = running
             .iter()
@@ -15,18 +14,13 @@ pub fn second_writers(running: &[ComposeContainer]) -> Vec<RatedFinding> {
             .flat_map(written_paths)
             .find(|path| written_paths(old).any(|own| own == *path))?;
 
-        Some(RatedFinding {
-            severity: Severity::Failure,
-            deployment: None,
-            finding: Finding {
-                node: None,
-                problem: format!(
-                    "{} also runs under docker compose, and both write to {path}",
-                    old.project
-                ),
-                advice: format!("run `docker stop {}` on this machine", old.name),
-            },
-        })
+        Some(Finding::new(
+            format!(
+                "{} also runs under docker compose, and both write to {path}",
+                old.project
+            ),
+            format!("run `docker stop {}` on this machine", old.name),
+        ))
     };
 
     running

@@ -30,15 +30,11 @@ struct Message<'a> {
 struct Row<'a> {
     id: u64,
     state: NotifiedState,
-    /// The nearest kind that version 0.2 reported.
     kind: IncidentKind,
-    exact_kind: IncidentKind,
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<&'a NodeName>,
     #[serde(skip_serializing_if = "str::is_empty")]
     subject: String,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    exact_subject: String,
     problem: &'a str,
     advice: &'a str,
     began_at: Timestamp,
@@ -75,17 +71,14 @@ pub(super) fn incident_report(
         .map(|(_, incident, _)| line(incident))
         .collect();
     let rows = changes.iter().map(|(number, incident, told)| {
-        let (kind, subject) = incident.topic.released();
-        let (exact_kind, exact_subject) = incident.topic.exact();
+        let (kind, subject) = incident.topic.exact();
 
         Row {
             id: *number,
             state: *told,
             kind,
-            exact_kind,
             node: incident.topic.node.as_ref(),
             subject,
-            exact_subject,
             problem: &incident.problem,
             advice: &incident.advice,
             began_at: incident.began_at,

@@ -16,7 +16,6 @@ use super::container_logs::{LogLines, LogOptions};
 use super::container_runtime::{Archive, ImageEvents};
 use super::{NodeApi, NodeError, RuntimeError};
 use crate::access::Caller;
-use crate::cluster::backup::destination::Destination;
 use crate::cluster::backup::schedule::BackupPlan;
 use crate::cluster::fork::ClusterFork;
 use crate::cluster::incidents::ReceiverKind;
@@ -43,11 +42,9 @@ use crate::view::recovery::{ClusterRestore, StoreListing};
 use crate::view::source_commits::CommitPlan;
 use crate::view::usage_history::UsageHistory;
 use crate::view::volume::{VolumeList, VolumeRow};
-use crate::view::volume_copies::SnapshotList;
 use crate::volumes::Wanted;
 use crate::volumes::cluster_restore::RestoreOrder;
 use crate::volumes::restores::RestoreRequest;
-use crate::volumes::snapshots::SnapshotChoice;
 use crate::volumes::store::{SnapshotHistory, StoreRequest};
 
 /// A daemon, as the API server sees it. Until the daemon is a member, every method that can fail
@@ -76,14 +73,10 @@ pub trait StateCalls: Send + Sync + 'static {
     fn consensus(&self) -> ConsensusStatus;
 
     /// Returns the fork that has stopped this node, if there is one.
-    fn fork(&self) -> Option<ClusterFork> {
-        None
-    }
+    fn fork(&self) -> Option<ClusterFork>;
 
     /// Returns the nodes that this one currently cannot connect to.
-    async fn unreachable_nodes(&self) -> BTreeSet<NodeName> {
-        BTreeSet::new()
-    }
+    async fn unreachable_nodes(&self) -> BTreeSet<NodeName>;
 
     /// Waits until the state is newer than `index`.
     async fn changed_after(&self, index: u64);
@@ -92,18 +85,10 @@ pub trait StateCalls: Send + Sync + 'static {
     async fn contents(&self, hashes: BTreeSet<String>) -> BTreeMap<String, Vec<u8>>;
 
     /// Returns the bytes of a blob. A daemon that lacks it asks the other members.
-    async fn fetch_blob(&self, hash: &str) -> Option<Vec<u8>> {
-        self.contents([hash.to_owned()].into()).await.remove(hash)
-    }
+    async fn fetch_blob(&self, hash: &str) -> Option<Vec<u8>>;
 
     /// Returns the usage of the last `range`, as this node has recorded it.
-    async fn usage_history(
-        &self,
-        _caller: &Caller,
-        _range: Duration,
-    ) -> Result<UsageHistory, Error> {
-        Ok(UsageHistory::default())
-    }
+    async fn usage_history(&self, caller: &Caller, range: Duration) -> Result<UsageHistory, Error>;
 
     /// Runs a command in a replica's container on any node.
     async fn exec(
@@ -121,9 +106,7 @@ pub trait StateCalls: Send + Sync + 'static {
     ) -> Result<Box<dyn LogLines>, RuntimeError>;
 
     /// Returns the API of a node, which may be this one. It checks no rights.
-    fn node_api(&self, _node: &NodeName) -> Result<Arc<dyn NodeApi>, NodeError> {
-        Err(NodeError::NotFound)
-    }
+    fn node_api(&self, node: &NodeName) -> Result<Arc<dyn NodeApi>, NodeError>;
 }
 
 /// Creates the cluster and manages its nodes.
@@ -164,10 +147,7 @@ pub trait ClusterCalls: Send + Sync + 'static {
         caller: &Caller,
         chain: String,
         key: Secret,
-    ) -> Result<CertificateImported, Error> {
-        let _ = (caller, chain, key);
-        Err(Error::internal("this daemon cannot import certificates"))
-    }
+    ) -> Result<CertificateImported, Error>;
 
     /// Returns an encrypted archive of the state and the blobs that it refers to.
     async fn back_up(&self, caller: &Caller) -> Result<Box<dyn Archive>, Error>;
@@ -185,9 +165,7 @@ pub trait ClusterCalls: Send + Sync + 'static {
     async fn check_network(&self) -> Result<NetworkCheck, Error>;
 
     /// Begins to delete the state and the containers of a node that a fork has stopped.
-    async fn leave_fork(&self) -> Result<(), Error> {
-        Err(Error::internal("this daemon cannot leave its cluster"))
-    }
+    async fn leave_fork(&self) -> Result<(), Error>;
 }
 
 /// Changes the state, mostly deployments.
@@ -238,33 +216,23 @@ pub trait DeploymentCalls: Send + Sync + 'static {
     /// Creates or updates the rehearsal `name`, with new files of its parent or the current ones.
     async fn rehearse(
         &self,
-        _caller: &Caller,
-        _name: DeploymentName,
-        _bundle: Option<Bundle>,
-        _pull: bool,
-    ) -> Result<AppliedRevision, Error> {
-        Err(Error::internal("this control plane cannot rehearse"))
-    }
+        caller: &Caller,
+        name: DeploymentName,
+        bundle: Option<Bundle>,
+        pull: bool,
+    ) -> Result<AppliedRevision, Error>;
 
     /// Checks that a branch can be read, and makes a deployment follow it.
     async fn add_source(
         &self,
-        _caller: &Caller,
-        _name: &DeploymentName,
-        _source: GitSource,
-        _credential: Option<Secret>,
-    ) -> Result<(), Error> {
-        Err(Error::internal("this control plane cannot read git"))
-    }
+        caller: &Caller,
+        name: &DeploymentName,
+        source: GitSource,
+        credential: Option<Secret>,
+    ) -> Result<(), Error>;
 
     /// Predicts the effect of a sync of a deployment's source.
-    async fn plan_head(
-        &self,
-        _caller: &Caller,
-        _name: &DeploymentName,
-    ) -> Result<CommitPlan, Error> {
-        Err(Error::internal("this control plane cannot read git"))
-    }
+    async fn plan_head(&self, caller: &Caller, name: &DeploymentName) -> Result<CommitPlan, Error>;
 
     /// Returns the hashes of the image chunks that this node has cached from earlier pushes.
     async fn uploaded(&self) -> Result<BTreeSet<String>, Error>;
@@ -277,45 +245,31 @@ pub trait DeploymentCalls: Send + Sync + 'static {
     ) -> Result<ImagePush, Error>;
 
     /// Returns the digest that each tag has in its registry, or the registry's error.
-    #[doc(hidden)]
     async fn registry_digests(
         &self,
-        _images: BTreeSet<String>,
-    ) -> Result<BTreeMap<String, Result<String, String>>, Error> {
-        Err(Error::internal(
-            "this control plane cannot query registries",
-        ))
-    }
+        images: BTreeSet<String>,
+    ) -> Result<BTreeMap<String, Result<String, String>>, Error>;
 
     /// Returns the layers of an image that each node lacks.
-    #[doc(hidden)]
-    async fn plan_push(&self, _caller: &Caller, _offer: &ImageOffer) -> Result<PushPlan, Error> {
-        Err(Error::internal("this control plane cannot push layers"))
-    }
+    async fn plan_push(&self, caller: &Caller, offer: &ImageOffer) -> Result<PushPlan, Error>;
 
     /// Sends each node the layers that it lacks.
-    #[doc(hidden)]
     async fn push_layers(
         &self,
-        _caller: &Caller,
-        _push: LayerPush,
-        _parts: Box<dyn Parts>,
-        _events: &dyn ImageEvents,
-    ) -> Result<ImagePush, Error> {
-        Err(Error::internal("this control plane cannot push layers"))
-    }
+        caller: &Caller,
+        push: LayerPush,
+        parts: Box<dyn Parts>,
+        events: &dyn ImageEvents,
+    ) -> Result<ImagePush, Error>;
 
     /// Builds an image on a node.
-    #[doc(hidden)]
     async fn build_image(
         &self,
-        _caller: &Caller,
-        _build: &NodeBuild,
-        _context: Box<dyn Archive>,
-        _events: &dyn ImageEvents,
-    ) -> Result<ImageOffer, Error> {
-        Err(Error::internal("this control plane cannot build images"))
-    }
+        caller: &Caller,
+        build: &NodeBuild,
+        context: Box<dyn Archive>,
+        events: &dyn ImageEvents,
+    ) -> Result<ImageOffer, Error>;
 
     /// Pins each image of a deployment to the digest that an apply would choose, and returns
     /// notices for the operator. Queries registries only if the caller is allowed to deploy.
@@ -357,95 +311,33 @@ pub trait VolumeCalls: Send + Sync + 'static {
         caller: &Caller,
         wanted: &Wanted,
         archive: Box<dyn Archive>,
-    ) -> Result<VolumeRow, Error> {
-        self.fill_volume(caller, wanted, archive).await
-    }
+    ) -> Result<VolumeRow, Error>;
 
     /// Removes a volume that no replica uses, including its data.
     async fn remove_volume(&self, caller: &Caller, wanted: &Wanted) -> Result<VolumeRow, Error>;
 
     /// Sets the store for backups of volumes, and returns its password.
-    async fn set_store(&self, _caller: &Caller, _request: StoreRequest) -> Result<Secret, Error> {
-        Err(no_snapshots())
-    }
+    async fn set_store(&self, caller: &Caller, request: StoreRequest) -> Result<Secret, Error>;
 
     /// Lists what a store holds, by default that of the cluster.
-    async fn list_store(&self, _store: Option<StoreRequest>) -> Result<StoreListing, Error> {
-        Err(no_snapshots())
-    }
+    async fn list_store(&self, store: Option<StoreRequest>) -> Result<StoreListing, Error>;
 
     /// Takes all deployments from a store, and begins to restore their volumes.
     async fn restore_cluster(
         &self,
-        _caller: &Caller,
-        _order: RestoreOrder,
-    ) -> Result<ClusterRestore, Error> {
-        Err(no_snapshots())
-    }
+        caller: &Caller,
+        order: RestoreOrder,
+    ) -> Result<ClusterRestore, Error>;
 
     /// Lists the snapshots of a deployment in the store, with the verdicts of their tests.
-    async fn snapshot_history(&self, _name: &DeploymentName) -> Result<SnapshotHistory, Error> {
-        Err(no_snapshots())
-    }
+    async fn snapshot_history(&self, name: &DeploymentName) -> Result<SnapshotHistory, Error>;
 
     /// Begins to restore a volume or a deployment from the store. Returns notices.
     async fn restore_from_store(
         &self,
-        _caller: &Caller,
-        _request: &RestoreRequest,
-    ) -> Result<Vec<Notice>, Error> {
-        Err(no_snapshots())
-    }
-
-    /// Calls [`Self::set_store`]. Without `password`, the current one is kept or a new one is
-    /// generated.
-    async fn set_volume_store(
-        &self,
         caller: &Caller,
-        destination: Destination,
-        secret_key: Secret,
-        password: Option<Secret>,
-    ) -> Result<Secret, Error> {
-        let mut request = StoreRequest::new(destination, secret_key);
-        request.password = password;
-        self.set_store(caller, request).await
-    }
-
-    /// Returns the snapshots of [`Self::snapshot_history`].
-    async fn snapshots(&self, deployment: &DeploymentName) -> Result<SnapshotList, Error> {
-        Ok(self.snapshot_history(deployment).await?.list)
-    }
-
-    /// Calls [`Self::restore_from_store`] for one volume.
-    async fn restore_snapshot(
-        &self,
-        caller: &Caller,
-        wanted: &Wanted,
-        choice: &SnapshotChoice,
-    ) -> Result<(), Error> {
-        let request = RestoreRequest::new(wanted.clone(), choice.clone());
-        self.restore_from_store(caller, &request).await.map(drop)
-    }
-
-    /// Calls [`Self::restore_from_store`] for a deployment.
-    async fn restore_deployment(
-        &self,
-        caller: &Caller,
-        deployment: &DeploymentName,
-        choice: &SnapshotChoice,
-    ) -> Result<Vec<Notice>, Error> {
-        let wanted = Wanted {
-            deployment: deployment.clone(),
-            key: String::new(),
-            node: None,
-        };
-        let request = RestoreRequest::new(wanted, choice.clone());
-        self.restore_from_store(caller, &request).await
-    }
-}
-
-fn no_snapshots() -> Error {
-    Error::internal("this daemon keeps no snapshots of volumes")
+        request: &RestoreRequest,
+    ) -> Result<Vec<Notice>, Error>;
 }
 
 /// Adds and tests the receivers of incident notifications.

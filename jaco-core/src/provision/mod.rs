@@ -85,11 +85,10 @@ pub fn examine(
     let mut found = Vec::new();
     let lacks_package = |visit: &InspectedHost| visit.facts().is_some_and(|it| it.jaco.is_none());
     if package.is_none() && visits.iter().any(lacks_package) {
-        found.push(Finding {
-            node: None,
-            problem: "no package to install: this `jaco` was not installed from one".to_owned(),
-            advice: "pass --package <file>, or --release-url <url> for a release".to_owned(),
-        });
+        found.push(Finding::new(
+            "no package to install: this `jaco` was not installed from one",
+            "pass --package <file>, or --release-url <url> for a release",
+        ));
     }
     let clocks = clocks(visits);
     let mut names: BTreeMap<&str, &str> = BTreeMap::new();

@@ -103,11 +103,7 @@ fn upgrade_blockers(status: &ClusterStatus, visits: &[InspectedHost]) -> Vec<Fin
         found.extend(left_out);
     }
     if status.leader.is_none() {
-        found.push(Finding {
-            node: None,
-            problem: "there is no leader".to_owned(),
-            advice: "run `jaco doctor`".to_owned(),
-        });
+        found.push(Finding::new("there is no leader", "run `jaco doctor`"));
     }
     found
 }

@@ -12,6 +12,7 @@ use super::{Planner, decide, explain};
 use crate::cluster::command::{Applied, Entry, Observed, Outcome, Proposal};
 use crate::cluster::consensus::{ConsensusError, ConsensusStatus, MAX_ENTRY};
 use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, ReplicaState};
+use crate::cluster::expected_revision;
 use crate::cluster::node::NodeCondition;
 use crate::cluster::stranded::is_stranded;
 use crate::cluster::update::UpdateRecord;
@@ -70,6 +71,45 @@ pub struct Forecast {
     /// The outlook for each volume of the lost node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<String>,
+    /// The number for `--if-revision`, which is 0 for a new deployment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub current_revision: Option<u64>,
+    /// The names of the variables that each existing service would gain, lose or see changed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub changed_variables: BTreeMap<ServiceName, BTreeSet<String>>,
+    /// The effect of the lost node on the clients of each domain.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clients: Vec<String>,
+}
+
+impl Forecast {
+    /// Compares `spec` with the current revision.
+    fn compare(&mut self, state: &ClusterState, spec: &DeploymentSpec) {
+        self.current_revision = Some(expected_revision::current(state, &spec.name));
+        let Some(current) = state
+            .deployments
+            .get(&spec.name)
+            .filter(|current| !current.deleting)
+        else {
+            return;
+        };
+
+        for (service, planned) in &spec.services {
+            let Some(running) = current.spec().services.get(service) else {
+                continue;
+            };
+            let old = &running.container.environment;
+            let new = &planned.container.environment;
+
+            let names = old.keys().chain(new.keys());
+            for name in names.filter(|name| old.get(*name) != new.get(*name)) {
+                self.changed_variables
+                    .entry(service.clone())
+                    .or_default()
+                    .insert(name.clone());
+            }
+        }
+    }
 }
 
 /// A replica that would be placed.
@@ -117,6 +157,7 @@ pub fn predict(
     if let Some((identity, command)) = &scenario.change {
         if let Command::Apply { spec, .. } = command {
             forecast.notices = stage_notices(state, spec);
+            forecast.compare(state, spec);
         }
         let outcome = dry_run.commit(identity, command.clone())?;
         if let Outcome::Revision {

@@ -19,11 +19,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 
 use crate::access::{Caller, Role};
-use crate::cluster::apply::{admits, previous_release};
+use crate::cluster::apply::admits;
 use crate::cluster::deployment::Maintenance;
-use crate::cluster::kept_variables::RollbackTarget;
 use crate::cluster::operation::Operation;
-use crate::cluster::update_action::{RollbackRisks, UpdateAction};
+use crate::cluster::update_action::UpdateAction;
 use crate::cluster::{ClusterState, Command, Outcome, precheck};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ServiceName};
@@ -39,15 +38,13 @@ use crate::view;
 use crate::view::changes::AppliedRevision;
 use crate::view::deployment::DeploymentDetail;
 use crate::view::image_updates::TagList;
-use crate::view::plan::DetailedForecast;
 use crate::view::receipt::MaintenanceSet;
 use crate::view::receipt::RunStarted;
 use crate::view::revision_diff::{self, RevisionDiff, RevisionRange};
-use crate::volumes::{bind_layout, undo};
-use offload::SameThread;
-use revisions::{commit_revision, release_rollback, renewed_rollback};
+use crate::volumes::bind_layout;
+use revisions::commit_revision;
 
-pub use offload::Offload;
+pub use offload::{Offload, SameThread};
 
 /// The input of `jaco plan`.
 #[derive(Clone, Default)]
@@ -72,17 +69,6 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         query: PlanQuery,
         executor: &impl Offload,
     ) -> Result<Forecast, Error> {
-        Ok(self.plan_in_detail(caller, query, executor).await?.forecast)
-    }
-
-    /// Predicts like [`Self::plan`], and adds the current revision and the changed variables.
-    async fn plan_in_detail(
-        &self,
-        caller: &Caller,
-        query: PlanQuery,
-        executor: &impl Offload,
-    ) -> Result<DetailedForecast, Error> {
-        let mut plan = DetailedForecast::default();
         let complete = self.state(false).await?;
         let state = complete.visible_to(&caller.rights);
         let mut scenario = Scenario {
@@ -103,7 +89,6 @@ pub trait UseCases: StateCalls + DeploymentCalls {
                     .offload(move || with_values(bundle, &values))
                     .await?;
             }
-            plan.compare(&state, &spec);
 
             digests::pin_promoted(&bundle, &mut spec)?;
             notices = self.pin_images(caller, &state, &mut spec, query.pull).await;
@@ -129,12 +114,12 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         if let Some(lost) = &forecast.node {
             let visible = complete.visible_to(&caller.rights);
             notices.extend(recovery::image_notices(self, &visible, lost).await);
-            plan.clients =
+            forecast.clients =
                 view::domain_reach::after_loss(&complete, &visible, &self.consensus(), lost);
             forecast.account_for_majority(&visible, &self.consensus());
         }
         forecast.notices.extend(notices);
-        Ok(DetailedForecast { forecast, ..plan })
+        Ok(forecast)
     }
 
     /// Compares the images of one deployment, or of all `visible` ones, with their registries.
@@ -163,73 +148,27 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         })
     }
 
-    /// Sets the replica count of a service in a new revision.
+    /// Sets the replica counts of services in this order, all or none. Each gets its own revision.
     async fn scale(
         &self,
         caller: &Caller,
         deployment: &DeploymentName,
-        service: ServiceName,
-        replicas: u32,
+        sizes: Vec<(ServiceName, u32)>,
     ) -> Result<AppliedRevision, Error> {
-        let command = Command::Scale {
-            deployment: deployment.clone(),
-            service,
-            replicas,
+        if BTreeSet::from_iter(sizes.iter().map(|(service, _)| service)).len() < sizes.len() {
+            let message = format!("name each service of {deployment} at most once");
+            return Err(Error::invalid("services", message));
+        }
+
+        let command = match &sizes[..] {
+            [(service, replicas)] => Command::Scale {
+                deployment: deployment.clone(),
+                service: service.clone(),
+                replicas: *replicas,
+            },
+            _ => Operation::ScaleTogether(deployment, sizes).into_command(),
         };
         commit_revision(self, caller, deployment, command).await
-    }
-
-    /// Restores revision `to`, or else the release that served before the current one.
-    async fn rollback(
-        &self,
-        caller: &Caller,
-        deployment: &DeploymentName,
-        to: Option<u64>,
-    ) -> Result<AppliedRevision, Error> {
-        // Read consistently, since a lagging node could mistake an earlier revision for the
-        // current one.
-        let state = self.state(true).await?;
-        caller.require(&state, Role::Deploy, Some(deployment))?;
-
-        let from = state.deployment(deployment)?.current;
-        let Some(to) = to else {
-            let to = previous_release(&state, deployment)?;
-            let command = release_rollback(&state, caller, deployment, from, to)?;
-            return commit_revision(self, caller, deployment, command).await;
-        };
-        let target = RollbackTarget::Revision(to);
-
-        let renewed = renewed_rollback(&state, caller, deployment, from, target)?;
-        let command = renewed.unwrap_or_else(|| Command::Rollback {
-            deployment: deployment.clone(),
-            to: Some(to),
-        });
-        commit_revision(self, caller, deployment, command).await
-    }
-
-    /// Restores revision `to` with its data, or else the latest revision whose data was saved.
-    async fn rollback_data(
-        &self,
-        caller: &Caller,
-        deployment: &DeploymentName,
-        to: Option<u64>,
-        risks: RollbackRisks,
-    ) -> Result<AppliedRevision, Error> {
-        let state = self.state(true).await?;
-        caller.require(&state, Role::Deploy, Some(deployment))?;
-
-        let running = state.deployment(deployment)?;
-        let to = match to {
-            Some(to) => to,
-            None => undo::target(running, None)?.base,
-        };
-        let target = RollbackTarget::Data(to, risks);
-        let command = renewed_rollback(&state, caller, deployment, running.current, target)?
-            .unwrap_or_else(|| UpdateAction::RollBackData(to, risks).command(deployment));
-
-        let mut applied = commit_revision(self, caller, deployment, command).await?;
-        applied.notices = view::rollout::unstoppable_steps(&state, running);
-        Ok(applied)
     }
 
     /// Performs an action on the latest update, and returns the revision that is current then.
@@ -322,18 +261,6 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         visible: &ClusterState,
         name: &DeploymentName,
         show_secrets: bool,
-    ) -> Result<DeploymentDetail, Error> {
-        self.describe_on(caller, visible, name, show_secrets, &SameThread)
-            .await
-    }
-
-    /// Describes like [`Self::describe`], and redacts the manifests on `executor`.
-    async fn describe_on(
-        &self,
-        caller: &Caller,
-        visible: &ClusterState,
-        name: &DeploymentName,
-        show_secrets: bool,
         executor: &impl Offload,
     ) -> Result<DeploymentDetail, Error> {
         if show_secrets {
@@ -353,18 +280,6 @@ pub trait UseCases: StateCalls + DeploymentCalls {
     /// Compares two revisions of a deployment of the `visible` state. Showing secrets has the same
     /// conditions as in [`Self::describe`].
     async fn diff(
-        &self,
-        caller: &Caller,
-        visible: &ClusterState,
-        (name, range): (&DeploymentName, RevisionRange),
-        show_secrets: bool,
-    ) -> Result<RevisionDiff, Error> {
-        self.diff_on(caller, visible, name, range, show_secrets, &SameThread)
-            .await
-    }
-
-    /// Compares like [`Self::diff`], and redacts the manifests on `executor`.
-    async fn diff_on(
         &self,
         caller: &Caller,
         visible: &ClusterState,

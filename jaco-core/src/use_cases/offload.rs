@@ -15,7 +15,7 @@ pub trait Offload: Sync {
 }
 
 /// An executor that stays on the caller's thread.
-pub(super) struct SameThread;
+pub struct SameThread;
 
 #[async_trait]
 impl Offload for SameThread {

@@ -3,16 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::revisions::{commit_revision, release_rollback};
+use super::revisions::{commit_revision, release_rollback, renewed_rollback};
 use super::variables;
 use crate::access::{Caller, Role};
-use crate::cluster::ClusterState;
 use crate::cluster::apply::{previous_release, service_not_found};
 use crate::cluster::deleted::{DeletionRecord, unnamed_volumes};
 use crate::cluster::deployment::Deployment;
+use crate::cluster::kept_variables::RollbackTarget;
 use crate::cluster::operation::Operation;
+use crate::cluster::resizing::RollbackScope;
+use crate::cluster::update_action::{RollbackRisks, UpdateAction};
 use crate::cluster::variables::VariableChange;
 use crate::cluster::volumes::of_service;
+use crate::cluster::{ClusterState, Command};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::images::Digest;
@@ -20,30 +23,93 @@ use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::{Bundle, parse};
 use crate::notice::Notice;
 use crate::ports::ControlPlane;
-use crate::ports::control_plane::DeployOptions;
+use crate::ports::control_plane::{DeployOptions, DeploymentCalls, StateCalls};
 use crate::view::changes::{AppliedRevision, changes};
+use crate::view::rollout::unstoppable_steps;
 use crate::view::variables::outdated_notice;
+use crate::volumes::undo;
 
-/// Returns to the release of revision `to`, or else to the previous release that served.
+/// An operator's request to go back.
+#[derive(Clone, Debug)]
+pub struct RollbackOrder {
+    pub deployment: DeploymentName,
+    /// The revision to restore. By default, the release that served before the current one, or the
+    /// latest revision whose data was saved.
+    pub to: Option<u64>,
+    pub scope: RollbackScope,
+    /// The revision that must be current, for [`RollbackScope::Release`].
+    pub if_revision: Option<u64>,
+    /// The safeguards to do without, for [`RollbackScope::Data`].
+    pub risks: RollbackRisks,
+}
+
+impl RollbackOrder {
+    /// Creates an order without a condition or a risk.
+    pub fn new(deployment: DeploymentName, scope: RollbackScope, to: Option<u64>) -> Self {
+        Self {
+            deployment,
+            to,
+            scope,
+            if_revision: None,
+            risks: RollbackRisks::default(),
+        }
+    }
+
+    fn check(&self) -> Result<(), Error> {
+        if self.if_revision.is_some() && self.scope != RollbackScope::Release {
+            let message = "`if_revision` applies only to a rollback with `release`";
+            return Err(Error::invalid("if_revision", message));
+        }
+        if self.risks != RollbackRisks::default() && self.scope != RollbackScope::Data {
+            let message = "`no_save` and `overwrite` apply only to a rollback with `data`";
+            return Err(Error::invalid("data", message));
+        }
+        Ok(())
+    }
+}
+
+/// Returns to an earlier revision or release, with or without its data.
 ///
 /// # Errors
 ///
-/// `no_previous_revision`, or `validation_failed` if `from` is no longer the current revision.
+/// `no_previous_revision`, or `validation_failed` if the order's condition does not hold.
 pub async fn roll_back(
-    plane: &dyn ControlPlane,
+    plane: &(impl StateCalls + DeploymentCalls + ?Sized),
     caller: &Caller,
-    name: &DeploymentName,
-    from: Option<u64>,
-    to: Option<u64>,
+    order: &RollbackOrder,
 ) -> Result<AppliedRevision, Error> {
+    order.check()?;
+
+    // A lagging node could mistake an earlier revision for the current one.
     let state = plane.state(true).await?;
+    let name = &order.deployment;
     caller.require(&state, Role::Deploy, Some(name))?;
 
-    let from = from.unwrap_or(state.deployment(name)?.current);
-    let to = to.map_or_else(|| previous_release(&state, name), Ok)?;
+    let running = state.deployment(name)?;
+    let from = order.if_revision.unwrap_or(running.current);
+    let renewed = |target| renewed_rollback(&state, caller, name, from, target);
+    let command = match (order.scope, order.to) {
+        (RollbackScope::Data, to) => {
+            let to = to.map_or_else(|| undo::target(running, None).map(|point| point.base), Ok)?;
+            renewed(RollbackTarget::Data(to, order.risks))?
+                .unwrap_or_else(|| UpdateAction::RollBackData(to, order.risks).command(name))
+        }
+        (RollbackScope::Revision, Some(to)) => renewed(RollbackTarget::Revision(to))?
+            .unwrap_or_else(|| Command::Rollback {
+                deployment: name.clone(),
+                to: Some(to),
+            }),
+        (_, to) => {
+            let to = to.map_or_else(|| previous_release(&state, name), Ok)?;
+            release_rollback(&state, caller, name, from, to)?
+        }
+    };
 
-    let command = release_rollback(&state, caller, name, from, to)?;
-    commit_revision(plane, caller, name, command).await
+    let mut applied = commit_revision(plane, caller, name, command).await?;
+    if order.scope == RollbackScope::Data {
+        applied.notices = unstoppable_steps(&state, running);
+    }
+    Ok(applied)
 }
 
 /// Gives the files of a backup the stored variables that the deployment runs with, if it exists.
@@ -60,35 +126,6 @@ pub fn with_running_variables(
         bundle.keep_variables_of(&running.revision().bundle)?;
     }
     Ok(bundle)
-}
-
-/// Scales several services in this order, all or none. Each gets its own revision.
-///
-/// # Errors
-///
-/// The error of the first scale that is refused.
-pub async fn scale_together(
-    plane: &dyn ControlPlane,
-    caller: &Caller,
-    name: &DeploymentName,
-    sizes: Vec<(ServiceName, u32)>,
-) -> Result<AppliedRevision, Error> {
-    let state = plane.state(false).await?;
-    caller.require(&state, Role::Deploy, Some(name))?;
-    if sizes.len() > state.deployment(name)?.spec().services.len() {
-        return Err(Error::invalid(
-            "services",
-            format!("name each service of {name} at most once"),
-        ));
-    }
-
-    commit_revision(
-        plane,
-        caller,
-        name,
-        Operation::ScaleTogether(name, sizes).into_command(),
-    )
-    .await
 }
 
 /// Brings back a deployment that was deleted in the last week.

@@ -1,10 +1,53 @@
-//! Selects the events of `jaco audit`.
+//! The events of `jaco audit`.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use crate::cluster::ClusterState;
-use crate::cluster::audit::Event;
+use crate::cluster::audit::{Event, EventType};
 use crate::cluster::event_kind::EventKind;
 use crate::error::Error;
+use crate::id::Identity;
 use crate::time::Timestamp;
+
+/// The output of `jaco audit`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AuditLog {
+    pub events: Vec<AuditRow>,
+}
+
+/// An event in the output of `jaco audit`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AuditRow {
+    pub index: u64,
+    pub at: Timestamp,
+    /// The type of the event, such as `api_expose`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub identity: Identity,
+    pub payload: BTreeMap<String, String>,
+}
+
+impl AuditRow {
+    /// Returns true for an event of this type or of a special case of it, as `scale` is of `apply`.
+    pub(crate) fn is_a(&self, general: EventType) -> bool {
+        EventKind::parse(&self.kind).is_some_and(|kind| kind.store(&mut BTreeMap::new()) == general)
+    }
+}
+
+impl From<&Event> for AuditRow {
+    fn from(event: &Event) -> Self {
+        Self {
+            index: event.index,
+            at: event.at,
+            kind: event.exact_kind().as_str().to_owned(),
+            identity: event.identity.clone(),
+            payload: event.details(),
+        }
+    }
+}
 
 /// A selection of audit events by time and type.
 #[derive(Clone, Debug)]
@@ -14,7 +57,7 @@ pub struct AuditFilter {
 }
 
 impl AuditFilter {
-    /// Creates a filter. A name matches an event's `type` or its exact type; none matches all.
+    /// Creates a filter. An empty `types` matches all events.
     ///
     /// # Errors
     ///
@@ -28,16 +71,19 @@ impl AuditFilter {
         Ok(Self { since, kinds })
     }
 
-    /// Returns the matching events after the log index `after`, each [`Event::completed`].
-    pub fn events(&self, state: &ClusterState, after: u64) -> Vec<Event> {
-        super::cluster::audit(state, after, self.since, &[])
+    /// Returns the matching events after the log index `after`.
+    pub fn events(&self, state: &ClusterState, after: u64) -> Vec<AuditRow> {
+        let matches = |event: &&Event| {
+            event.index > after
+                && self.since.is_none_or(|since| event.at >= since)
+                && (self.kinds.is_empty() || self.kinds.contains(&event.exact_kind()))
+        };
+
+        state
+            .audit
             .iter()
-            .filter(|event| {
-                self.kinds.is_empty()
-                    || self.kinds.contains(&event.kind.into())
-                    || self.kinds.contains(&event.exact_kind())
-            })
-            .map(Event::completed)
+            .filter(matches)
+            .map(AuditRow::from)
             .collect()
     }
 }

@@ -1,4 +1,4 @@
-//! Views of the cluster, its nodes, its tokens and its audit log.
+//! Views of the cluster, its nodes and its tokens.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use super::doctor;
 use super::keys::{self, Rotation};
 use crate::access::Rights;
-use crate::cluster::audit::{Event, EventType};
 use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::console_logins::LINK_TTL;
 use crate::cluster::deployment::Replica;
@@ -75,33 +74,6 @@ pub enum Suffrage {
 
 /// The output of `jaco node list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
-pub struct NodeInventory {
-    pub nodes: Vec<InventoryRow>,
-}
-
-/// A node in the output of `jaco node list`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
-pub struct InventoryRow {
-    #[serde(flatten)]
-    pub node: NodeRow,
-    /// The JACO version that the node last reported, or `None` before its first report.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub version: Option<String>,
-    /// The architecture of its engine, such as `amd64`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub arch: Option<String>,
-    /// The floating addresses that it holds.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub floating_addresses: Vec<IpAddr>,
-    /// True while another node is taking over one of them.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub handing_over: bool,
-}
-
-/// The state and resources of all nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeList {
     pub nodes: Vec<NodeRow>,
 }
@@ -127,6 +99,18 @@ pub struct NodeRow {
     /// The drain progress, while the node is being drained.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<DrainRow>,
+    /// The JACO version that the node last reported, or `None` before its first report.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// The architecture of its engine, such as `amd64`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arch: Option<String>,
+    /// The floating addresses that it holds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub floating_addresses: Vec<IpAddr>,
+    /// True while another node is taking over one of them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub handing_over: bool,
 }
 
 impl NodeRow {
@@ -178,7 +162,7 @@ pub struct Usage {
 }
 
 /// The output of `jaco token list`. Contains no secrets.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TokenList {
     pub tokens: Vec<TokenRow>,
 }
@@ -194,38 +178,9 @@ pub struct TokenRow {
     pub revoked_at: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Timestamp>,
-}
-
-/// A [`TokenList`] with the domains of each token.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
-pub struct DetailedTokenList {
-    pub tokens: Vec<DetailedTokenRow>,
-}
-
-/// A token with the domains that its routes are limited to.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
-pub struct DetailedTokenRow {
-    #[serde(flatten)]
-    pub row: TokenRow,
+    /// The domains that its routes are limited to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub domains: Vec<String>,
-}
-
-impl From<TokenList> for DetailedTokenList {
-    fn from(list: TokenList) -> Self {
-        let detailed = |row: TokenRow| DetailedTokenRow {
-            domains: row.rights.domains().map(str::to_owned).collect(),
-            row: TokenRow {
-                rights: row.rights.without_domains(),
-                ..row
-            },
-        };
-        Self {
-            tokens: list.tokens.into_iter().map(detailed).collect(),
-        }
-    }
 }
 
 /// The identity and rights of the caller.
@@ -234,12 +189,9 @@ pub struct OwnRights {
     pub name: Identity,
     #[serde(flatten)]
     pub rights: Rights,
-}
-
-/// The output of `jaco audit`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct AuditLog {
-    pub events: Vec<Event>,
+    /// The version of the daemon that has answered, or empty before 0.4.
+    #[serde(default)]
+    pub daemon_version: String,
 }
 
 /// Returns the status of the cluster as seen by this member.
@@ -297,28 +249,6 @@ pub fn hash(state: &ClusterState) -> String {
     sha256_hex(&serde_json::to_vec(state).unwrap_or_default())
 }
 
-/// Returns every node with its resources and its JACO version.
-pub fn inventory(state: &ClusterState) -> NodeInventory {
-    let rows = nodes(state).nodes.into_iter().map(|row| {
-        let node = state.nodes.get(&row.hostname);
-        let report = node.and_then(|node| node.report.as_ref());
-        let version = report.map(|report| report.version.clone());
-        let arch = node.and_then(|node| Some(node.engine()?.arch.clone()));
-
-        InventoryRow {
-            floating_addresses: floating::held_by(state, &row.hostname),
-            handing_over: floating::is_handing_over(state, &row.hostname),
-            node: row,
-            version,
-            arch,
-        }
-    });
-
-    NodeInventory {
-        nodes: rows.collect(),
-    }
-}
-
 /// Returns every node with its resources.
 pub fn nodes(state: &ClusterState) -> NodeList {
     let mut reserved: BTreeMap<&NodeName, (u64, u64)> = BTreeMap::new();
@@ -365,6 +295,10 @@ pub fn nodes(state: &ClusterState) -> NodeList {
                 used: used.map(|used| used.memory_bytes),
             },
             drain: drain_row(state, node),
+            version: node.report.as_ref().map(|report| report.version.clone()),
+            arch: node.engine().map(|engine| engine.arch.clone()),
+            floating_addresses: floating::held_by(state, &node.name),
+            handing_over: floating::is_handing_over(state, &node.name),
         }
     });
     NodeList {
@@ -399,7 +333,8 @@ pub fn tokens(state: &ClusterState) -> TokenList {
         .values()
         .map(|token| TokenRow {
             name: token.identity.clone(),
-            rights: token.rights.clone(),
+            domains: token.rights.domains().map(str::to_owned).collect(),
+            rights: token.rights.clone().without_domains(),
             issued_at: token.issued_at,
             revoked_at: token.revoked_at,
             expires_at: token.expires_at,
@@ -408,26 +343,12 @@ pub fn tokens(state: &ClusterState) -> TokenList {
 
     tokens.extend(state.open_links().map(|link| TokenRow {
         name: link.identity,
-        rights: link.rights,
+        domains: link.rights.domains().map(str::to_owned).collect(),
+        rights: link.rights.without_domains(),
         issued_at: Timestamp(link.expires_at.0.saturating_sub(LINK_TTL.as_secs() * 1_000)),
         revoked_at: None,
         expires_at: Some(link.expires_at),
     }));
     tokens.sort_by(|a, b| (&a.name, a.issued_at).cmp(&(&b.name, b.issued_at)));
     TokenList { tokens }
-}
-
-/// Returns the events after index `after`, filtered by time and type. An empty `types` matches all.
-pub fn audit(
-    state: &ClusterState,
-    after: u64,
-    since: Option<Timestamp>,
-    types: &[EventType],
-) -> Vec<Event> {
-    let wanted = |event: &&Event| {
-        event.index > after
-            && since.is_none_or(|since| event.at >= since)
-            && (types.is_empty() || types.contains(&event.kind))
-    };
-    state.audit.iter().filter(wanted).cloned().collect()
 }

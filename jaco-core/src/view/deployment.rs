@@ -6,13 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::status::{DeploymentRow, ServiceProgress, progress, status};
-use crate::cluster::deployment::Revision;
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
-use crate::id::{DeploymentName, Identity, ServiceName};
-use crate::images::PinnedImage;
+use crate::id::DeploymentName;
 use crate::manifest::redact::RedactedSettings;
-use crate::time::Timestamp;
 
 /// The output of `jaco get deployment`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -24,27 +21,6 @@ pub struct DeploymentDetail {
     pub jaco: String,
     /// The resolved compose document. Values are redacted unless secrets were requested.
     pub compose: serde_json::Value,
-}
-
-/// The output of `jaco history`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct History {
-    pub deployment: DeploymentName,
-    /// The kept revisions, newest first.
-    pub revisions: Vec<RevisionRow>,
-}
-
-/// A revision in the output of `jaco history`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct RevisionRow {
-    pub revision: u64,
-    pub current: bool,
-    pub at: Timestamp,
-    pub identity: Identity,
-    pub cause: String,
-    /// The image of each service.
-    #[serde(default)]
-    pub images: BTreeMap<ServiceName, PinnedImage>,
 }
 
 /// Returns the details of a deployment. `contents` are its blobs by hash, which are needed to
@@ -79,34 +55,5 @@ pub fn detail(
         services: progress(state, deployment),
         jaco,
         compose,
-    })
-}
-
-/// Returns the kept revisions of a deployment.
-///
-/// # Errors
-///
-/// `deployment_not_found`.
-pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<History, Error> {
-    let deployment = state.deployment(name)?;
-    let row = |revision: &std::sync::Arc<Revision>| RevisionRow {
-        revision: revision.number,
-        current: revision.number == deployment.current,
-        at: revision.at,
-        identity: revision
-            .update()
-            .aborted_by
-            .unwrap_or_else(|| revision.identity.clone()),
-        cause: revision.cause.clone(),
-        images: {
-            let services = revision.spec.services.iter();
-            let images = services.map(|(name, service)| (name.clone(), service.container.pinned()));
-            images.collect()
-        },
-    };
-    let revisions = deployment.revisions.values().rev().map(row).collect();
-    Ok(History {
-        deployment: name.clone(),
-        revisions,
     })
 }

@@ -40,46 +40,28 @@ pub struct Diagnosis {
     pub findings: Vec<Finding>,
 }
 
-/// The output of `jaco doctor`, with the severity of each finding.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
-pub struct RatedDiagnosis {
-    /// The findings, most severe first.
-    pub findings: Vec<RatedFinding>,
-}
-
-impl RatedDiagnosis {
+impl Diagnosis {
     /// Returns the diagnosis on a node that a fork has stopped. Any other advice would come from an
     /// outdated state.
     pub fn of_fork(node: &NodeName, fork: &ClusterFork) -> Self {
         let finding = Finding::on(node.as_str(), fork.problem(), &fork.advice());
 
         Self {
-            findings: vec![RatedFinding {
+            findings: vec![Finding {
                 severity: Severity::Outage,
-                deployment: None,
-                finding,
+                ..finding
             }],
         }
     }
 }
 
-/// A finding and its severity.
+/// A problem that needs the operator's attention.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
-pub struct RatedFinding {
-    #[serde(default)]
+pub struct Finding {
     pub severity: Severity,
     /// The affected deployment, or `None` for a problem of a node or of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployment: Option<DeploymentName>,
-    #[serde(flatten)]
-    pub finding: Finding,
-}
-
-/// A problem that needs the operator's attention.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Finding {
     /// The affected node, or `None` for a cluster-wide problem.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
@@ -89,12 +71,22 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// Creates a finding about one host.
+    /// Creates a failure that concerns no particular node.
+    pub fn new(problem: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self {
+            severity: Severity::Failure,
+            deployment: None,
+            node: None,
+            problem: problem.into(),
+            advice: advice.into(),
+        }
+    }
+
+    /// Creates a failure of one host.
     pub fn on(host: &str, problem: String, advice: &str) -> Self {
         Self {
             node: Some(NodeName::new(host)),
-            problem,
-            advice: advice.to_owned(),
+            ..Self::new(problem, advice)
         }
     }
 }
@@ -110,29 +102,15 @@ impl Problem {
     fn new(topic: Topic, problem: impl Into<String>, advice: impl Into<String>) -> Self {
         let finding = Finding {
             node: topic.node.clone(),
-            problem: problem.into(),
-            advice: advice.into(),
+            ..Finding::new(problem, advice)
         };
         Self { topic, finding }
     }
 
-    fn rated(self, severity: Severity, owner: Option<DeploymentName>) -> (Topic, RatedFinding) {
-        let rated = RatedFinding {
-            severity,
-            deployment: owner.filter(|name| name.kind() != DeploymentKind::Api),
-            finding: self.finding,
-        };
-        (self.topic, rated)
-    }
-}
-
-/// Returns all problems that are visible in the state.
-pub fn examine(state: &ClusterState, consensus: &ConsensusStatus) -> Diagnosis {
-    let problems = problems(state, consensus).into_iter();
-    let findings = locked_out_groups(state).chain(problems.map(|problem| problem.finding));
-
-    Diagnosis {
-        findings: findings.collect(),
+    fn rated(mut self, severity: Severity, owner: Option<DeploymentName>) -> Self {
+        self.finding.severity = severity;
+        self.finding.deployment = owner.filter(|name| name.kind() != DeploymentKind::Api);
+        self
     }
 }
 
@@ -141,27 +119,21 @@ pub fn diagnose(
     state: &ClusterState,
     consensus: &ConsensusStatus,
     network: Option<&NetworkCheck>,
-) -> RatedDiagnosis {
-    let of_state = rated_problems(state, consensus).into_iter();
+) -> Diagnosis {
+    let of_state = problems(state, consensus).into_iter();
     // Without a leader, the state does not show which hosts are off.
     let of_network = network
         .filter(|_| !consensus.is_cut_off())
         .into_iter()
         .flat_map(|checked| of_network(state, checked));
 
-    let rate = |severity, finding| RatedFinding {
-        severity,
-        deployment: None,
-        finding,
-    };
-    let mut findings: Vec<RatedFinding> = locked_out_groups(state)
-        .map(|finding| rate(Severity::Warning, finding))
-        .chain(of_state.map(|(_, rated)| rated))
-        .chain(of_network.map(|finding| rate(Severity::Failure, finding)))
+    let mut findings: Vec<Finding> = locked_out_groups(state)
+        .chain(of_state.map(|problem| problem.finding))
+        .chain(of_network)
         .collect();
 
-    findings.sort_by_key(|rated| rated.severity);
-    RatedDiagnosis { findings }
+    findings.sort_by_key(|finding| finding.severity);
+    Diagnosis { findings }
 }
 
 /// Returns the groups of single sign-on that have no active token. They open no incident, since an
@@ -174,6 +146,8 @@ fn locked_out_groups(state: &ClusterState) -> impl Iterator<Item = Finding> {
         .flat_map(|sign_on| sign_on.groups)
         .filter(|(_, token)| state.active_token(token).is_none())
         .map(|(group, token)| Finding {
+            severity: Severity::Warning,
+            deployment: None,
             node: None,
             problem: format!(
                 "the group \"{group}\" cannot sign in to the console: its token \"{token}\" has \
@@ -252,17 +226,6 @@ fn finding(row: &CheckRow) -> Finding {
 
 /// Returns all problems with their topics. No two have the same topic.
 pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Problem> {
-    let rated = rated_problems(state, consensus).into_iter();
-
-    rated
-        .map(|(topic, rated)| Problem {
-            topic,
-            finding: rated.finding,
-        })
-        .collect()
-}
-
-fn rated_problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<(Topic, RatedFinding)> {
     let rate = |problem: Problem| {
         let severity = severity(state, &problem.topic);
         let deployment = owner(state, &problem.topic);
@@ -318,7 +281,7 @@ fn severity(state: &ClusterState, topic: &Topic) -> Severity {
 }
 
 /// Returns the incidents of a verdict. The cause of an outage is as severe as the outage.
-fn of_deployment(state: &ClusterState, deployment: &Deployment) -> Vec<(Topic, RatedFinding)> {
+fn of_deployment(state: &ClusterState, deployment: &Deployment) -> Vec<Problem> {
     let verdict = verdict(state, deployment);
 
     let problems = verdict.conditions.iter().filter_map(|condition| {

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cluster::InventoryRow;
+use super::cluster::NodeRow;
 use super::replica::ReplicaRow;
 use super::status::StatusReport;
 use super::verdict::{ChangeState, ConditionKind, DeploymentCondition};
@@ -153,9 +153,9 @@ pub fn displaced<'a>(
 
 /// Describes the replicas whose data keeps them running on a draining node, with the remedy.
 /// Previews and runs that have ended do not count.
-pub fn describe_staying(row: &InventoryRow, report: &StatusReport) -> Option<String> {
-    let node = &row.node.hostname;
-    let staying = &row.node.drain.as_ref()?.staying;
+pub fn describe_staying(row: &NodeRow, report: &StatusReport) -> Option<String> {
+    let node = &row.hostname;
+    let staying = &row.drain.as_ref()?.staying;
 
     let ids: Vec<&str> = report
         .status

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::deployment::History;
+use super::history::History;
 use crate::cluster::deployment::RevisionCause;
 use crate::cluster::file_users::users;
 use crate::cluster::files::FileVersion;

@@ -23,7 +23,6 @@ pub mod cert;
 pub mod changes;
 pub mod check;
 pub mod cluster;
-pub mod commits;
 pub mod deployment;
 pub mod dns_records;
 pub mod doctor;
@@ -34,6 +33,7 @@ pub mod exposure;
 pub(crate) mod failing_routes;
 pub mod file;
 pub mod floating;
+pub mod history;
 pub mod image;
 #[doc(hidden)]
 pub mod image_transfer;
@@ -45,7 +45,6 @@ pub mod network;
 #[doc(hidden)]
 pub mod node_loss;
 pub mod one_off;
-pub mod plan;
 pub mod previews;
 #[doc(hidden)]
 pub mod progress;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::verdict::{self, ChangeState, ConditionKind, Verdict};
 use super::{cert, replica, route};
 use crate::cluster::consensus::ConsensusStatus;
-use crate::cluster::deployment::{Deployment, ReplicaState};
+use crate::cluster::deployment::Deployment;
 use crate::cluster::lineage::LineageRecord;
 use crate::cluster::state::ClusterState;
 use crate::cluster::{bind_owners, written_binds};
@@ -18,7 +18,6 @@ pub use super::status_rows::{
     DeployedParts, DeploymentList, DeploymentRow, DeploymentStatus, ReplicaList, RouteList,
     ScheduledJobRow, Status, StatusReport,
 };
-pub use crate::codec::messages::status::{WaitOutcome, wait_outcome};
 
 /// Returns the [`status`] with the verdict on each deployment, as one member sees it.
 ///
@@ -246,12 +245,4 @@ fn details(verdict: &Verdict) -> BTreeMap<String, String> {
             .or_insert_with(|| condition.message.clone());
     }
     details
-}
-
-/// Returns the message of the first replica that is not running.
-pub fn first_failure_reason(status: &Status) -> Option<String> {
-    let present = status.replicas.iter().filter(|row| row.counts());
-    let idle = present.filter(|row| row.state != ReplicaState::Running);
-    let mut reasons = idle.filter_map(|row| Some(format!("{}: {}", row.id, row.message.as_ref()?)));
-    reasons.next()
 }

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::deployment::{DeploymentDetail, History};
+use super::deployment::DeploymentDetail;
+use super::history::History;
 use super::revision_diff::RevisionDiff;
 use super::rollout::RolloutReport;
 use super::status::{ServiceProgress, Status};
@@ -23,7 +24,7 @@ use crate::id::ServiceName;
 pub fn services_to_stop(
     deployment: &DeploymentDetail,
     status: &Status,
-    update: Option<&RolloutReport>,
+    update: &RolloutReport,
     only: Option<&ServiceName>,
 ) -> Result<Vec<ServiceName>, Error> {
     let running = selected(deployment, only).rev().filter(|row| {
@@ -31,7 +32,7 @@ pub fn services_to_stop(
     });
     let services: Vec<ServiceName> = running.map(|row| row.service.clone()).collect();
 
-    let mut rollouts = update.into_iter().flat_map(|update| &update.services);
+    let mut rollouts = update.services.iter();
     let Some(held) = rollouts.find(|row| row.canary.is_some() && services.contains(&row.service))
     else {
         return Ok(services);

@@ -23,7 +23,6 @@ use crate::notice::Notice;
 use crate::shell::Suggestion;
 use crate::time::{Timestamp, format_duration};
 use crate::volumes::group::VolumeGroup;
-pub use crate::volumes::snapshots::SnapshotList;
 pub use crate::volumes::store::SnapshotHistory;
 use crate::volumes::store::StoreRequest;
 use crate::volumes::tasks::next_backup;
@@ -93,17 +92,9 @@ pub struct TransferRow {
 
 /// The output of `jaco backup store`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct VolumeStoreSet {
+pub struct StoreReceipt {
     pub destination: String,
     pub password: String,
-}
-
-/// The output of `jaco backup store`, with the options that the daemon has honoured.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
-pub struct StoreReceipt {
-    #[serde(flatten)]
-    pub set: VolumeStoreSet,
     /// True if the password is a new one.
     #[serde(default)]
     pub is_new: bool,
@@ -119,10 +110,8 @@ impl StoreReceipt {
     /// Creates the receipt for a request that has succeeded.
     pub fn new(request: &StoreRequest, password: String) -> Self {
         Self {
-            set: VolumeStoreSet {
-                destination: request.destination.to_string(),
-                password,
-            },
+            destination: request.destination.to_string(),
+            password,
             is_new: request.is_new,
             min_age_seconds: request.min_age.map(|age| age.as_secs()),
             notices: Vec::new(),
@@ -140,7 +129,7 @@ impl StoreReceipt {
             .collect();
 
         if let Some(old) = &before.volume_copies.store
-            && old.destination.to_string() != self.set.destination
+            && old.destination.to_string() != self.destination
             && !names.is_empty()
         {
             self.notices.push(Notice::SnapshotsInOldStore {

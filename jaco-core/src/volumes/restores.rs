@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::group::VolumeGroup;
-use super::snapshots::{SnapshotChoice, SnapshotList};
+use super::snapshots::SnapshotChoice;
 use super::store::SnapshotHistory;
 use super::transfers::{is_down, plan_restore, promotion, refused, restored_with};
 use super::unprotected::DataPlace;
@@ -132,7 +132,7 @@ pub fn choose(
             }
         }
         chosen.snapshots = choice
-            .select_together(&usable, &volumes)
+            .select_together(&usable.volumes, &volumes)
             .unwrap_or_default();
         volumes
     };
@@ -210,7 +210,7 @@ fn unlisted_notice(last: &VolumeSnapshot, listed: &[VolumeSnapshot]) -> Option<N
 /// copies of this cluster. Returns a notice for each volume for which that changes the choice.
 fn prefer_own(
     state: &ClusterState,
-    list: &mut SnapshotList,
+    list: &mut SnapshotHistory,
     choice: &SnapshotChoice,
 ) -> BTreeMap<String, Notice> {
     let is_own = state.own_history();

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::ClusterState;
@@ -17,13 +16,6 @@ use crate::manifest::Bundle;
 use crate::manifest::spec::{Content, FileKind, MountSource};
 use crate::notice::Notice;
 use crate::time::Timestamp;
-
-/// The output of `jaco backup list`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct SnapshotList {
-    /// The snapshots by the Docker name of their volume, oldest first.
-    pub volumes: BTreeMap<String, Vec<VolumeSnapshot>>,
-}
 
 /// The snapshot that an operator asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,14 +50,11 @@ impl SnapshotChoice {
     /// or earlier.
     pub fn select_together(
         &self,
-        list: &SnapshotList,
+        list: &BTreeMap<String, Vec<VolumeSnapshot>>,
         volumes: &[String],
     ) -> Option<BTreeMap<String, VolumeSnapshot>> {
         let select = |choice: &Self, volume: &String| {
-            Some((
-                volume.clone(),
-                choice.select(list.volumes.get(volume)?)?.clone(),
-            ))
+            Some((volume.clone(), choice.select(list.get(volume)?)?.clone()))
         };
 
         let (first, others) = volumes.split_first()?;

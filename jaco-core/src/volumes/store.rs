@@ -2,13 +2,11 @@
 //! setting a store.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Deref;
 use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::snapshots::SnapshotList;
 use crate::cluster::ClusterState;
 use crate::cluster::backup::destination::Destination;
 use crate::cluster::volume_copies::VolumeSnapshot;
@@ -148,22 +146,14 @@ impl TestResult {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct SnapshotHistory {
-    #[serde(flatten)]
-    pub list: SnapshotList,
+    /// The snapshots by the Docker name of their volume, oldest first.
+    pub volumes: BTreeMap<String, Vec<VolumeSnapshot>>,
     /// The verdicts of the snapshots that were tested, by ID.
     #[serde(default)]
     pub tests: BTreeMap<String, TestResult>,
     /// The IDs of the snapshots that another cluster has taken, such as a restored one.
     #[serde(default)]
     pub foreign: BTreeSet<String>,
-}
-
-impl Deref for SnapshotHistory {
-    type Target = SnapshotList;
-
-    fn deref(&self) -> &SnapshotList {
-        &self.list
-    }
 }
 
 impl SnapshotHistory {
@@ -177,14 +167,13 @@ impl SnapshotHistory {
                 }
             }
         }
-        self.list.volumes.insert(volume, snapshots);
+        self.volumes.insert(volume, snapshots);
     }
 
     /// Marks the snapshots that are not part of this cluster's history.
     pub fn mark_foreign(&mut self, state: &ClusterState) {
         let is_own = state.own_history();
         let others = self
-            .list
             .volumes
             .values()
             .flatten()
@@ -197,8 +186,8 @@ impl SnapshotHistory {
         self.tests.get(&snapshot.id) == Some(&TestResult::Failed)
     }
 
-    pub(super) fn without_failed(&self) -> SnapshotList {
-        let mut list = self.list.clone();
+    pub(super) fn without_failed(&self) -> Self {
+        let mut list = self.clone();
         for snapshots in list.volumes.values_mut() {
             snapshots.retain(|snapshot| !self.has_failed(snapshot));
         }

@@ -10,7 +10,7 @@ use jaco_core::cluster::{Applied, Command, Entry, Proposal, apply, precheck};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
 use jaco_core::use_cases::exposure::expose;
-use jaco_core::view::audit::AuditFilter;
+use jaco_core::view::audit::{AuditFilter, AuditRow};
 use jaco_core::view::cluster::tokens;
 use jaco_testkit::builders::Cluster;
 use serde_json::json;
@@ -79,7 +79,7 @@ fn caller(cluster: &Cluster, hash: &str) -> Result<Caller, Error> {
     Caller::of_token(&cluster.state, hash, cluster.now)
 }
 
-fn events(cluster: &Cluster, rights: &Rights, kind: &str) -> Vec<Event> {
+fn events(cluster: &Cluster, rights: &Rights, kind: &str) -> Vec<AuditRow> {
     let visible = Arc::new(cluster.state.clone()).visible_to(rights);
 
     AuditFilter::new(None, &[kind.to_owned()])
@@ -188,13 +188,12 @@ fn token_sees_the_pushes_of_its_images() {
 }
 
 #[test]
-fn event_has_its_exact_type_next_to_the_released_one() {
+fn event_has_one_type() {
     let cluster = shared("0.3.0");
     let exposed = events(&cluster, &Rights::every(), "api_expose");
 
-    assert_eq!(exposed, events(&cluster, &Rights::every(), "config_set"));
-    assert_eq!(json!(exposed[0])["type"], "config_set");
-    assert_eq!(exposed[0].payload["exact_type"], "api_expose");
+    assert_eq!(json!(exposed[0])["type"], "api_expose");
+    assert_eq!(events(&cluster, &Rights::every(), "config_set"), []);
 }
 
 #[test]

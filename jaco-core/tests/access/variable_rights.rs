@@ -108,11 +108,13 @@ fn files(source: &str, keys: &str) -> Command {
 }
 
 fn source(allow_host: bool) -> Command {
-    let mut source = GitSource::default();
-    source.url = "https://git.test/shop".into();
-    source.branch = "main".into();
-    source.every = Duration::from_secs(60);
-    source.allow_host = allow_host;
+    let source = GitSource {
+        url: "https://git.test/shop".into(),
+        branch: "main".into(),
+        every: Duration::from_secs(60),
+        allow_host: allow_host,
+        ..GitSource::default()
+    };
 
     sources::add(&"shop".into(), source, None)
 }

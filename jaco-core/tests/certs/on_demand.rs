@@ -139,7 +139,7 @@ fn failed_first_order_blocks_the_host_and_then_frees_its_place() {
     fail(&mut cluster, "a.test");
     assert_eq!(next(&cluster, "a.test"), DemandStep::Finish);
     assert!(!demand(&mut cluster, "b.test"));
-    let report = doctor::examine(&cluster.state, &Default::default());
+    let report = doctor::diagnose(&cluster.state, &Default::default(), None);
     assert!(!format!("{report:?}").contains("a.test"));
     cluster.now = cluster.now + MINUTE * 16;
     assert_eq!(order(&cluster, "a.test"), None);

@@ -14,7 +14,7 @@ use jaco_core::id::NodeName;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::time::Timestamp;
 use jaco_core::view::backup::scheduled;
-use jaco_core::view::doctor::examine;
+use jaco_core::view::doctor::diagnose;
 use jaco_testkit::builders::{Cluster, new_node};
 use proptest::prelude::*;
 
@@ -220,7 +220,9 @@ fn findings(cluster: &Cluster) -> Vec<String> {
         voters: (1..=3).collect(),
         ..ConsensusStatus::default()
     };
-    let findings = examine(&cluster.state, &consensus).findings.into_iter();
+    let findings = diagnose(&cluster.state, &consensus, None)
+        .findings
+        .into_iter();
     let texts = findings.map(|it| it.problem);
     texts.filter(|text| text.contains("backup")).collect()
 }

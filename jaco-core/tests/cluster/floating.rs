@@ -106,9 +106,7 @@ fn trouble(cluster: &Cluster) -> Option<(Severity, String)> {
     let problem = status.floating_addresses.first()?.problem.clone()?;
 
     let findings = doctor::diagnose(&cluster.state, &consensus, None).findings;
-    let rated = findings
-        .iter()
-        .find(|rated| rated.finding.problem == problem);
+    let rated = findings.iter().find(|finding| finding.problem == problem);
     Some((rated.unwrap().severity, problem))
 }
 

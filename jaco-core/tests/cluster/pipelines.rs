@@ -41,7 +41,7 @@ fn promote(cluster: &Cluster, image: &str) -> Result<DeploymentSpec, Error> {
     let mut spec = resolved.spec.unwrap();
 
     running_images(&cluster.state, &"shop".into())?.promote(&spec, &mut bundle)?;
-    assert!(bundle.needs_checked_apply());
+    assert!(bundle.has_conditions());
     digests::pin_promoted(&bundle, &mut spec)?;
     Ok(spec)
 }

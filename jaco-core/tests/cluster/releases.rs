@@ -10,13 +10,13 @@ use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::{Command, precheck};
 use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::notice::Notice;
-use jaco_core::view::commits::history;
+use jaco_core::view::history::history;
 use jaco_core::view::promotion::running_images;
 use jaco_core::view::rollback::{RollbackPlan, RollbackScope, plan};
-use jaco_core::view::status::WaitOutcome;
 use jaco_core::view::verdict::verdict;
 use jaco_testkit::builders::Cluster;
 
+use crate::support::updates::WaitOutcome;
 use crate::support::updates::{
     act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
 };

@@ -14,11 +14,11 @@ use jaco_core::node::network::dns::zones;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::use_cases::decode_bundle;
 use jaco_core::view::doctor;
-use jaco_core::view::status::WaitOutcome;
 use jaco_testkit::builders::{Cluster, bundle};
 use serde_json::json;
 
 use crate::support::shop;
+use crate::support::updates::WaitOutcome;
 use crate::support::updates::{act, deployed, end_hook, outcome, run, serving, update};
 
 const COMPOSE: &str = "services: {web: {image: 'app:TAG', scale: 2}}";

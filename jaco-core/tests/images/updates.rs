@@ -118,7 +118,7 @@ impl WatchedShop {
     }
 
     fn problems(&self) -> String {
-        let findings = doctor::examine(&self.cluster.state, &Default::default()).findings;
+        let findings = doctor::diagnose(&self.cluster.state, &Default::default(), None).findings;
         let problems = findings.into_iter().map(|finding| finding.problem);
 
         problems.filter(|text| text.contains("app:1")).collect()
@@ -173,7 +173,7 @@ fn image_that_was_rolled_back_stays_back() {
     let mut shop = WatchedShop::new(ROLL, compose);
     shop.publish("b", 25);
     shop.end_hooks(ReplicaState::Failed);
-    let diagnosis = doctor::examine(&shop.cluster.state, &Default::default());
+    let diagnosis = doctor::diagnose(&shop.cluster.state, &Default::default(), None);
     assert!(format!("{diagnosis:?}").contains("again with --pull"));
 
     shop.apply(false);

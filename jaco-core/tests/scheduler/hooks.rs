@@ -9,11 +9,11 @@ use jaco_core::node::containers::report::{LocalReportInputs, changes};
 use jaco_core::node::containers::{desired, diff};
 use jaco_core::notice::Notice;
 use jaco_core::ports::container_runtime::{ContainerStatus, ObservedContainer};
-use jaco_core::view::commits::history;
+use jaco_core::view::history::history;
 use jaco_core::view::rollout::{report, unstoppable_steps};
-use jaco_core::view::status::WaitOutcome;
 use jaco_testkit::builders::{Cluster, seen};
 
+use crate::support::updates::WaitOutcome;
 use crate::support::updates::{
     act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
 };

@@ -14,9 +14,11 @@ use jaco_core::manifest::spec::{DeploymentSpec, Placement, ServiceKind, VolumeSp
 use jaco_core::node::containers::workloads::Workloads;
 use jaco_core::node::containers::{self, gates};
 use jaco_core::view::one_off::has_started;
-use jaco_core::view::status::{progress, status, wait_outcome};
+use jaco_core::view::status::{progress, status};
 use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
 use proptest::prelude::*;
+
+use crate::support::updates::{WaitOutcome, outcome};
 
 fn shop(replicas: u32, hash: &str) -> DeploymentSpec {
     let mut db = service(1, "db");
@@ -125,10 +127,7 @@ fn failed_one_off_does_not_degrade_its_deployment() {
     let row = seen.replicas.iter().find(|row| row.id == id).unwrap();
     assert!(row.one_off && row.service.as_str() == "web");
     assert!(row.code.is_none(), "a one-off is never retried: {row:?}");
-    assert_eq!(
-        wait_outcome(&seen),
-        jaco_core::view::status::WaitOutcome::Steady
-    );
+    assert_eq!(outcome(&cluster), WaitOutcome::Steady);
     let progress = progress(&cluster.state, deployed(&cluster));
     assert!(progress.iter().all(|service| service.failed == 0));
     // If the caller never ends the one-off, it expires and is not restarted.

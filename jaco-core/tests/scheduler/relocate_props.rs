@@ -7,9 +7,11 @@ use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::deployment::{Replica, ReplicaState};
 use jaco_core::id::{DeploymentName, NodeName};
 use jaco_core::manifest::spec::{NetworkMode, Placement, ServiceKind, ServiceSpec};
-use jaco_core::view::status::{WaitOutcome, status, wait_outcome};
+use jaco_core::view::status::status;
 use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
 use proptest::prelude::*;
+
+use crate::support::updates::{WaitOutcome, outcome};
 
 fn web(cluster: &mut Cluster, service: ServiceSpec) {
     let base = jaco_testkit::builders::service(1, "base");
@@ -92,30 +94,23 @@ fn replica_failing_everywhere_is_not_moved() {
     web(&mut cluster, service(3, "a"));
     run(&mut cluster, &bad(&[1, 2, 3]));
     assert_eq!(moves(&cluster), 0);
-    let name = DeploymentName::new("d");
-    let status = status(&cluster.state, Some(&name), None).unwrap();
-    assert!(matches!(wait_outcome(&status), WaitOutcome::Stuck(_)));
+    assert!(matches!(outcome(&cluster), WaitOutcome::Stuck(_)));
 }
 
 #[test]
 fn replica_about_to_relocate_is_not_shown_as_exhausted() {
     let mut cluster = Cluster::of(2);
     web(&mut cluster, service(1, "a"));
-    let name = DeploymentName::new("d");
-    let verdict_now = |cluster: &Cluster| {
-        let status = status(&cluster.state, Some(&name), None).unwrap();
-        wait_outcome(&status)
-    };
     cluster.schedule();
     let sick = BTreeSet::from([replicas(&cluster)[0].node.clone()]);
     while moves(&cluster) == 0 {
         execute_with_failures(&mut cluster, &sick);
-        assert_eq!(verdict_now(&cluster), WaitOutcome::Moving);
+        assert_eq!(outcome(&cluster), WaitOutcome::Moving);
         cluster.now.0 += 60_000;
         cluster.schedule();
     }
     run(&mut cluster, &sick);
-    assert_eq!(verdict_now(&cluster), WaitOutcome::Steady);
+    assert_eq!(outcome(&cluster), WaitOutcome::Steady);
     assert!(!sick.contains(&replicas(&cluster)[0].node));
 }
 

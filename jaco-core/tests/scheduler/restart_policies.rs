@@ -6,10 +6,11 @@ use jaco_core::cluster::Outcome;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::error::ErrorCode;
 use jaco_core::node::containers::gates::gates;
-use jaco_core::view::status::{Status, WaitOutcome, status, wait_outcome};
+use jaco_core::view::status::{Status, status};
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop::{apply, observe, only, replicas, restart, running};
+use crate::support::updates::{WaitOutcome, outcome};
 
 const AWAITS_JOB: &str =
     "  web: {image: w, depends_on: {job: {condition: service_completed_successfully}}}\n";
@@ -62,7 +63,7 @@ fn restarts_continue_with_a_growing_delay() {
         assert!((15..25).contains(&runs), "{keys}: {runs}");
         assert_eq!(fail(&mut cluster, "app"), 10, "{keys}");
 
-        let WaitOutcome::Stuck(reason) = wait_outcome(&shop_status(&cluster)) else {
+        let WaitOutcome::Stuck(reason) = outcome(&cluster) else {
             panic!("a client would wait forever");
         };
         assert!(reason.contains("restarts, which continue"), "{reason}");

@@ -7,7 +7,7 @@ use jaco_core::cluster::deployment::{Deployment, Phase, ReplicaState};
 use jaco_core::cluster::rollout::RolloutStatus;
 use jaco_core::id::{DeploymentName, NodeName};
 use jaco_core::ports::consensus::ConsensusStatus;
-use jaco_core::view::doctor::examine;
+use jaco_core::view::doctor::diagnose;
 use jaco_core::view::progress::RolloutProgress;
 use jaco_core::view::status::status;
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
@@ -114,19 +114,10 @@ fn rollback_names_the_failed_service_once() {
         run(&mut cluster);
     }
 
-    let mut row = status(&cluster.state, None, None)
-        .unwrap()
-        .deployments
-        .remove(0);
-    let failure = row.rollout_failure().unwrap();
+    let failure = crate::support::updates::details(&cluster);
     assert!(failure.starts_with("web: rolled back: d-web-"), "{failure}");
-    assert_eq!(row.reasons(), [failure.as_str()]);
 
-    row.status_details
-        .insert("worker".to_owned(), "waiting".to_owned());
-    assert_eq!(row.reasons(), ["worker: waiting", &failure]);
-
-    let findings = examine(&cluster.state, &ConsensusStatus::default()).findings;
+    let findings = diagnose(&cluster.state, &ConsensusStatus::default(), None).findings;
     let mut problems = findings.iter().map(|finding| &finding.problem);
     assert!(
         problems.any(|problem| problem.contains("was rolled back: web: ")),

@@ -13,12 +13,13 @@ use jaco_core::node::containers;
 use jaco_core::scheduler::Planner;
 use jaco_core::time::Timestamp;
 use jaco_core::view::deployment::detail;
-use jaco_core::view::status::{WaitOutcome, status, wait_outcome};
+use jaco_core::view::status::status;
 use jaco_core::view::stopping::services_to_start;
 use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
 use proptest::prelude::*;
 
 use crate::support::Project;
+use crate::support::updates::{WaitOutcome, outcome};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -185,8 +186,7 @@ fn schedule_respects_time_zone_and_daylight_saving() {
 fn runs_start_when_due_and_the_last_five_are_kept() {
     let mut cluster = every_ten_minutes(Concurrency::Forbid);
     assert_eq!(begun(&cluster), 0, "the run is not due yet");
-    let seen = status(&cluster.state, None, None).unwrap();
-    assert_eq!(wait_outcome(&seen), WaitOutcome::Steady);
+    assert_eq!(outcome(&cluster), WaitOutcome::Steady);
     for run in 1..9 {
         pass(&mut cluster, 10 * MINUTE);
         assert_eq!(begun(&cluster), run);

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::rollout::RolloutStatus;
-use jaco_core::view::status::WaitOutcome;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop::{apply, observe, replicas};
+use crate::support::updates::WaitOutcome;
 use crate::support::updates::{deployed, end_hook, outcome, run, run_nodes, serving};
 
 const DATABASES: &str = "

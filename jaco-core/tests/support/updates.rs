@@ -8,7 +8,8 @@ use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::{Applied, Command};
 use jaco_core::node::containers::gates::gates;
 use jaco_core::node::containers::replacement;
-use jaco_core::view::status::{WaitOutcome, status, wait_outcome};
+use jaco_core::view::status::{report, status};
+use jaco_core::view::verdict::{ChangeState, DeploymentCondition};
 use jaco_testkit::builders::{Cluster, seen, serving_images};
 
 use super::shop;
@@ -86,14 +87,34 @@ pub fn serving(cluster: &Cluster, service: &str) -> Vec<String> {
     serving_images(&cluster.state, Some(service))
 }
 
+/// The state of a change, as a waiting client sees it.
+#[derive(Debug, PartialEq, Eq)]
+pub enum WaitOutcome {
+    Steady,
+    Moving,
+    Stuck(String),
+}
+
+/// Returns the outcome in the verdict on the first deployment.
 pub fn outcome(cluster: &Cluster) -> WaitOutcome {
-    wait_outcome(&status(&cluster.state, None, None).unwrap())
+    let report = report(&cluster.state, &Default::default(), None, None).unwrap();
+    let verdict = &report.verdicts[0];
+
+    match verdict.change {
+        ChangeState::Complete => WaitOutcome::Steady,
+        ChangeState::Blocked => {
+            let obstacle = verdict.obstacle().or(verdict.conditions.first());
+            WaitOutcome::Stuck(obstacle.map(DeploymentCondition::sentence).unwrap())
+        }
+        _ => WaitOutcome::Moving,
+    }
 }
 
 pub fn details(cluster: &Cluster) -> String {
-    status(&cluster.state, None, None).unwrap().deployments[0]
-        .reasons()
-        .join("; ")
+    let status = status(&cluster.state, None, None).unwrap();
+    let details = status.deployments[0].status_details.iter();
+
+    Vec::from_iter(details.map(|(subject, why)| format!("{subject}: {why}"))).join("; ")
 }
 
 pub fn act(cluster: &mut Cluster, action: UpdateAction) -> Applied {

@@ -8,7 +8,7 @@ use jaco_core::cluster::node::{MeshBackend, Node, NodeCondition};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::NodeName;
 use jaco_core::ports::consensus::ConsensusStatus;
-use jaco_core::view::doctor::examine;
+use jaco_core::view::doctor::diagnose;
 use jaco_testkit::builders::Cluster;
 
 /// Returns the findings when the members with ids up to `voters` vote.
@@ -18,7 +18,7 @@ fn found(state: &ClusterState, voters: u64) -> Vec<String> {
         leader: Some(1),
         ..ConsensusStatus::default()
     };
-    let findings = examine(state, &consensus).findings.into_iter();
+    let findings = diagnose(state, &consensus, None).findings.into_iter();
     let line = findings.map(|it| {
         assert!(!it.advice.is_empty(), "{} has no advice", it.problem);
         let node = it.node.map(|node| format!("{node}: ")).unwrap_or_default();
@@ -79,7 +79,7 @@ fn regression_legacy_backup_entry_counts() {
 
 #[test]
 fn missing_leader_is_reported() {
-    let findings = examine(&healthy(3).state, &ConsensusStatus::default()).findings;
+    let findings = diagnose(&healthy(3).state, &ConsensusStatus::default(), None).findings;
     assert!(findings[0].problem.contains("no leader"), "{findings:?}");
 }
 

@@ -2,7 +2,7 @@
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState;
-use jaco_core::view::cluster::inventory;
+use jaco_core::view::cluster::nodes;
 use jaco_core::view::evacuation::{Evacuation, describe_staying};
 use jaco_core::view::status::{StatusReport, report};
 use jaco_core::view::volume::{VolumeList, VolumeRow};
@@ -93,10 +93,10 @@ fn node_with_a_database_is_not_drained() {
         drain: true,
     });
 
-    for row in inventory(&cluster.state).nodes {
+    for row in nodes(&cluster.state).nodes {
         let reason = describe_staying(&row, &shop_report(&cluster)).unwrap_or_default();
         let is_named = reason.contains(replica.id.as_str()) && reason.contains("--move-volumes");
 
-        assert_eq!(is_named, row.node.hostname == replica.node, "{reason}");
+        assert_eq!(is_named, row.hostname == replica.node, "{reason}");
     }
 }

@@ -10,13 +10,14 @@ use jaco_core::cluster::traffic::{Responses, Traffic};
 use jaco_core::manifest::spec::Resources;
 use jaco_core::notify::{Watch, due};
 use jaco_core::ports::consensus::ConsensusStatus;
-use jaco_core::view::doctor::examine;
-use jaco_core::view::status::{WaitOutcome, report, status, wait_outcome};
+use jaco_core::view::doctor::diagnose;
+use jaco_core::view::status::{report, status};
 use jaco_core::view::waiting::RevisionWait;
 use jaco_testkit::builders::Cluster;
 use serde_json::Value;
 
 use crate::support::Project;
+use crate::support::updates::{WaitOutcome, details, outcome};
 
 const INTERVAL: Duration = Duration::from_secs(30);
 
@@ -61,7 +62,7 @@ fn serve(cluster: &mut Cluster, requests: u64, errors: u64) {
 }
 
 fn is_reported(cluster: &Cluster) -> bool {
-    let findings = examine(&cluster.state, &consensus()).findings;
+    let findings = diagnose(&cluster.state, &consensus(), None).findings;
 
     findings
         .iter()
@@ -79,8 +80,8 @@ fn route_is_reported_when_most_requests_fail() {
 
     let seen = status(&cluster.state, None, None).unwrap();
     let reason = "route shop.test: 44 of the last 52 requests failed with 5xx";
-    assert_eq!(seen.deployments[0].reasons(), [reason]);
-    assert_eq!(wait_outcome(&seen), WaitOutcome::Steady);
+    assert_eq!(details(&cluster), reason);
+    assert_eq!(outcome(&cluster), WaitOutcome::Steady);
 
     cluster.must(Command::Maintenance {
         deployment: "shop".into(),

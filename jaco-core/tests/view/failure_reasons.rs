@@ -6,8 +6,10 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Cause, Phase, ReplicaState};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, NodeName};
-use jaco_core::view::status::{Status, WaitOutcome, first_failure_reason, status, wait_outcome};
+use jaco_core::view::status::{Status, status};
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
+
+use crate::support::updates::{WaitOutcome, outcome};
 
 /// Advances time while every container fails to start.
 fn fail(cluster: &mut Cluster) {
@@ -53,7 +55,6 @@ fn stale_pull_failure_does_not_end_the_wait() {
     });
     let (node, observations) = (replica.node.clone(), vec![failed]);
     cluster.must(Command::Observe { node, observations });
-    let outcome = |cluster: &Cluster| wait_outcome(&status(&cluster.state, None, None).unwrap());
     assert!(matches!(outcome(&cluster), WaitOutcome::Stuck(_)));
 
     let services = [("web", service(1, "a")), ("worker", service(1, "b"))];
@@ -78,12 +79,7 @@ fn regression_failed_apply_shows_first_reason() {
         "{why}"
     );
     assert!(why.ends_with("a is broken"), "{why}");
-    assert!(
-        first_failure_reason(&first)
-            .unwrap()
-            .ends_with("a is broken")
-    );
-    let WaitOutcome::Stuck(reason) = wait_outcome(&first) else {
+    let WaitOutcome::Stuck(reason) = outcome(&cluster) else {
         panic!("{first:?}");
     };
     assert!(reason.ends_with("a is broken"), "{reason}");

@@ -24,9 +24,10 @@ use jaco_core::notify::{OPEN_AFTER, Watch, due};
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::scheduler::forecast::{self, Scenario};
 use jaco_core::time::Timestamp;
+use jaco_core::view::audit::{AuditFilter, AuditLog};
 use jaco_core::view::changes::{AppliedRevision, changes};
 use jaco_core::view::check::NetworkCheck;
-use jaco_core::view::cluster::{self, AuditLog, Suffrage};
+use jaco_core::view::cluster::{self, Suffrage};
 use jaco_core::view::status::{DeploymentStatus, status};
 use jaco_core::view::{cert, network, receiver, replica, route};
 use jaco_testkit::builders::{Cluster, bundle, deployment, seen, service};
@@ -178,7 +179,7 @@ fn cluster_status_keeps_its_shape() {
 
 #[test]
 fn node_list_keeps_its_shape() {
-    check("node_list", &cluster::inventory(&shop().state));
+    check("node_list", &cluster::nodes(&shop().state));
 }
 
 #[test]
@@ -250,7 +251,9 @@ fn validate_keeps_its_shape() {
 
 #[test]
 fn audit_keeps_its_shape() {
-    let events = cluster::audit(&shop().state, 0, None, &[]);
+    let events = AuditFilter::new(None, &[])
+        .unwrap()
+        .events(&shop().state, 0);
     check("audit", &AuditLog { events });
 }
 

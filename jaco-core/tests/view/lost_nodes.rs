@@ -10,7 +10,7 @@ use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::view::cluster;
-use jaco_core::view::doctor::examine;
+use jaco_core::view::doctor::diagnose;
 use jaco_core::view::node_loss::explain_refusal;
 use jaco_core::view::replica::{detail, exec_target};
 use jaco_core::view::status::{DeploymentStatus, status};
@@ -119,7 +119,7 @@ fn advice_for_a_lost_node_restores_before_it_removes() {
     let db = cluster.state.replica(&"shop-db-1".into()).unwrap().clone();
     lose(&mut cluster, db.node.as_str());
 
-    let findings = examine(&cluster.state, &ConsensusStatus::default()).findings;
+    let findings = diagnose(&cluster.state, &ConsensusStatus::default(), None).findings;
     let finding = findings
         .iter()
         .find(|finding| finding.node.is_some())

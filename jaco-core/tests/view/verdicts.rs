@@ -60,7 +60,7 @@ fn first_finding(cluster: &Cluster) -> (Severity, String) {
         .findings
         .remove(0);
 
-    (first.severity, first.finding.problem)
+    (first.severity, first.problem)
 }
 
 /// Advances the time without any report about a replica.
@@ -283,7 +283,7 @@ fn stop_during_a_canary_is_refused_before_any_scale() {
 
     let detail = deployment::detail(&cluster.state, &"shop".into(), false, &[].into()).unwrap();
     let update = rollout::report(&cluster.state, &"shop".into()).unwrap();
-    stopping::services_to_stop(&detail, &status(&cluster).status, Some(&update), None).unwrap_err();
+    stopping::services_to_stop(&detail, &status(&cluster).status, &update, None).unwrap_err();
 }
 
 #[test]
@@ -333,21 +333,6 @@ fn leader_without_a_majority_is_stale() {
         };
         leader.followers.insert(member, silent);
         assert_eq!(report(&state, &leader, None, None).unwrap().stale, is_stale);
-    }
-}
-
-#[test]
-fn status_of_an_older_daemon_gives_the_same_change() {
-    for (settings, compose) in [("", WEB), (CANARY, WEB), ("", MIGRATING), ("", TOO_LARGE)] {
-        let mut cluster = deployed(settings, WEB);
-        update(&mut cluster, settings, compose, 2);
-
-        let sent = serde_json::to_value(status(&cluster).status).unwrap();
-        let received: StatusReport = serde_json::from_value(sent).unwrap();
-        assert_eq!(
-            received.completed().verdicts[0].change,
-            verdict(&cluster).change
-        );
     }
 }
 
@@ -489,7 +474,7 @@ fn abort_names_its_author_and_raises_no_alarm() {
     update(&mut cluster, CANARY, WEB, 2);
     act(&mut cluster, UpdateAction::Abort).unwrap();
 
-    let history = deployment::history(&cluster.state, &"shop".into()).unwrap();
+    let history = jaco_core::view::history::history(&cluster.state, &"shop".into()).unwrap();
     assert_eq!(history.revisions[0].identity, history.revisions[1].identity);
     assert_eq!(verdict(&cluster).conditions[0].severity, Severity::Note);
 }

@@ -8,7 +8,7 @@ use jaco_core::cluster::volume_copies::{CopyStep, TransferStage};
 use jaco_core::error::Error;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::use_cases::recovery::limit_store;
-use jaco_core::view::doctor::examine;
+use jaco_core::view::doctor::diagnose;
 use jaco_core::view::volume_copies::status;
 use jaco_core::volumes::backups::{ExpectedRepository, command_timeout, expired};
 use jaco_core::volumes::restores::{RestoreOptions, RestoreRequest, check_import, choose, plan};
@@ -387,7 +387,7 @@ fn backup_without_any_volume_is_reported() {
         let (cluster, _) = with_store(settings, compose);
         assert_eq!(notices(&cluster).contains("is in no backup"), is_reported);
 
-        let findings = examine(&cluster.state, &ConsensusStatus::default()).findings;
+        let findings = diagnose(&cluster.state, &ConsensusStatus::default(), None).findings;
         let problems: String = findings
             .into_iter()
             .map(|finding| finding.problem)

@@ -10,8 +10,8 @@ use jaco_core::manifest::{Builds, ResolveRequest, Source, starter};
 use jaco_core::node::ingress::table;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::scheduler::update_notices;
-use jaco_core::view::doctor::examine;
-use jaco_core::view::status::{WaitOutcome, status, wait_outcome};
+use jaco_core::view::doctor::diagnose;
+use jaco_core::view::status::status;
 use jaco_core::volumes::transfers::plan_move;
 use jaco_testkit::builders::Cluster;
 
@@ -19,6 +19,7 @@ use crate::support::shop::{
     self, apply, converge, lose, nodes, observe, only, replicas, running, scale,
 };
 use crate::support::texts;
+use crate::support::updates::{WaitOutcome, outcome};
 use crate::support::{JACO, Project, copies};
 
 const SHARED: &str = "services: [{name: web, volumes: shared}]\n";
@@ -213,7 +214,7 @@ fn service_waits_for_the_volume_of_a_removed_node() {
         reason.contains("`jaco volume remove shop/data`"),
         "{reason}"
     );
-    let findings = examine(&cluster.state, &ConsensusStatus::default()).findings;
+    let findings = diagnose(&cluster.state, &ConsensusStatus::default(), None).findings;
     let reported = findings
         .iter()
         .filter(|finding| finding.advice.contains("`jaco volume remove shop/data`"));
@@ -275,7 +276,7 @@ fn rollout_without_room_for_two_is_not_reported_as_stuck() {
 
     apply(&mut cluster, SHARED, &compose(2, keys, "")).unwrap();
     converge(&mut cluster, |cluster| {
-        let outcome = wait_outcome(&status(&cluster.state, None, None).unwrap());
+        let outcome = outcome(&cluster);
         assert!(!matches!(outcome, WaitOutcome::Stuck(_)), "{outcome:?}");
     });
 

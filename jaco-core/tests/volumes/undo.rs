@@ -12,7 +12,6 @@ use jaco_core::cluster::volume_copies::{
 use jaco_core::time::Timestamp;
 use jaco_core::view::rollback::{RollbackScope, plan};
 use jaco_core::view::rollout;
-use jaco_core::view::status::WaitOutcome;
 use jaco_core::view::volume_copies::StoreReceipt;
 use jaco_core::volumes::backups::plan_refill;
 use jaco_core::volumes::restores::RestoreOptions;
@@ -25,6 +24,7 @@ use jaco_testkit::builders::Cluster;
 use crate::support::copies::{VOLUME, complete, report, set_store, snapshot, transfer};
 use crate::support::shop;
 use crate::support::texts;
+use crate::support::updates::WaitOutcome;
 use crate::support::updates::{
     act, deployed, details, end_hook, hooks, outcome, run, serving, update,
 };
@@ -364,8 +364,10 @@ fn half_restored_data_blocks_revisions_until_an_abort() {
 #[test]
 fn rollback_can_do_without_a_writable_store() {
     let mut cluster = migrated();
-    let mut risks = RollbackRisks::default();
-    risks.skips_save = true;
+    let risks = RollbackRisks {
+        skips_save: true,
+        ..RollbackRisks::default()
+    };
 
     act(&mut cluster, UpdateAction::RollBackData(1, risks)).unwrap();
 

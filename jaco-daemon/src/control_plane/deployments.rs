@@ -116,7 +116,7 @@ impl DeploymentCalls for LocalControlPlane {
 
         // Digests carry over from the previous revision, so this node must have applied it.
         let state = self
-            .state(!options.dry_run || bundle.needs_checked_apply())
+            .state(!options.dry_run || bundle.has_conditions())
             .await?;
         caller.require(&state, Role::Deploy, Some(&spec.name))?;
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
+use jaco_core::view::audit::AuditRow;
 use serde_json::json;
 
 use crate::supervisor::{LoopSpec, Reconciler};
@@ -28,7 +29,7 @@ impl Reconciler for AuditLoop {
             .take_while(|event| event.index > self.logged)
             .collect();
         for event in new.into_iter().rev() {
-            tracing::info!(target: "audit", subsystem = "audit", "{}", json!(event.completed()));
+            tracing::info!(target: "audit", subsystem = "audit", "{}", json!(AuditRow::from(event)));
         }
 
         self.logged = state.index;

@@ -111,14 +111,16 @@ impl<'a> Cluster<'a> {
     }
 
     /// Writes a deployment of this name and applies it.
-    fn apply(&self, name: &str, manifest: &str, compose: &str) -> Result<Value> {
+    fn apply(&self, name: &str, manifest: &str, compose: &str, flags: &[&str]) -> Result<Value> {
         let compose = compose.replace("IMAGE", &self.bed.image("web:1"));
         let compose = compose.replace("LOCAL", &self.bed.image(LOCAL_IMAGE));
         let folder = |file: &str| format!("{name}/{file}");
         self.project.write(&folder("jaco.yaml"), manifest)?;
         self.project.write(&folder("compose.yaml"), &compose)?;
         let file = self.project.path(&folder("jaco.yaml"));
-        self.bed.host(1).jaco_json(&["deploy", &file])
+        self.bed
+            .host(1)
+            .jaco_json(&[&["deploy", &file], flags].concat())
     }
 
     /// Returns the containers of a service on all hosts.
@@ -175,7 +177,7 @@ impl Container<'_> {
 }
 
 fn apply(cluster: &Cluster<'_>) -> Result<()> {
-    cluster.apply("smoke", MANIFEST, COMPOSE)?;
+    cluster.apply("smoke", MANIFEST, COMPOSE, &[])?;
     let hosts = cluster.containers("web")?;
     ensure!(hosts.len() == 2, "{} replicas of web run", hosts.len());
     ensure!(
@@ -338,7 +340,7 @@ fn push_local_image(cluster: &Cluster<'_>, image: &str) -> Result<()> {
 
 fn image_push(cluster: &Cluster<'_>) -> Result<()> {
     push_local_image(cluster, "web:1")?;
-    cluster.apply("local", "deployment: local\n", LOCAL_COMPOSE)?;
+    cluster.apply("local", "deployment: local\n", LOCAL_COMPOSE, &[])?;
     cluster.wait_for_output("app", "echo version $VERSION", "version 1")
 }
 
@@ -357,7 +359,7 @@ fn apply_build(cluster: &Cluster<'_>) -> Result<()> {
         .project
         .write("built/page/Dockerfile", &dockerfile)?;
     cluster.project.write("built/page/page", "made here")?;
-    let apply = || cluster.apply("built", "deployment: built\n", BUILT_COMPOSE);
+    let apply = || cluster.apply("built", "deployment: built\n", BUILT_COMPOSE, &[]);
     apply()?;
     cluster.wait_for_output("page", "cat /built", "made here")?;
     let again = apply()?;

@@ -17,7 +17,7 @@ use jaco_core::ports::{Clock, NodeError};
 use jaco_core::view;
 use jaco_core::view::backup::ScheduledBackups;
 use jaco_core::view::check::NetworkCheck;
-use jaco_core::view::cluster::{ClusterStatus, NodeInventory};
+use jaco_core::view::cluster::{ClusterStatus, NodeList};
 use jaco_core::view::doctor::Diagnosis;
 use jaco_core::view::image::ImageList;
 use jaco_core::view::keys::NodeExposure;
@@ -37,7 +37,6 @@ use super::nodes::NodeAnswers;
 use super::permits::STATUS_PERMITS;
 use super::{Api, refuse};
 use crate::system::SystemClock;
-use crate::transport::json::Json;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::cluster_server::Cluster;
 use crate::transport::{Reply, incoming};
@@ -145,10 +144,10 @@ impl Cluster for Api {
         }))
     }
 
-    async fn nodes(&self, request: Request<proto::ReadRequest>) -> JsonReply<NodeInventory> {
+    async fn nodes(&self, request: Request<proto::ReadRequest>) -> JsonReply<NodeList> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
-        answer(&view::cluster::inventory(&state))
+        answer(&view::cluster::nodes(&state))
     }
 
     async fn drain_node(
@@ -264,9 +263,8 @@ impl Cluster for Api {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
         if let Some(fork) = self.control_plane.fork() {
-            let diagnosis =
-                view::doctor::RatedDiagnosis::of_fork(&self.control_plane.node(), &fork);
-            return Ok(answer(&diagnosis)?.map(Json::cast));
+            let diagnosis = view::doctor::Diagnosis::of_fork(&self.control_plane.node(), &fork);
+            return answer(&diagnosis);
         }
 
         let consensus = self.control_plane.consensus();
@@ -274,7 +272,7 @@ impl Cluster for Api {
         let network = self.control_plane.check_network().await.ok();
 
         let diagnosis = view::doctor::diagnose(&state, &consensus, network.as_ref());
-        Ok(answer(&diagnosis)?.map(Json::cast))
+        answer(&diagnosis)
     }
 
     async fn top(&self, request: Request<proto::ReadRequest>) -> JsonReply<Top> {

@@ -10,7 +10,7 @@ use jaco_client::transport::convert::{JsonReply, answer, document};
 use jaco_core::access::{Caller, Role, limits};
 use jaco_core::cluster::addresses::Scope;
 use jaco_core::cluster::deployment::Maintenance;
-use jaco_core::cluster::update_action::{RollbackRisks, UpdateAction};
+use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, Domain, NodeName, ServiceName};
@@ -18,16 +18,16 @@ use jaco_core::images::push::PushedImage;
 use jaco_core::manifest::bundle::AcceptedLosses;
 use jaco_core::ports::ControlPlane;
 use jaco_core::ports::control_plane::DeployOptions;
-use jaco_core::use_cases::{PlanQuery, UseCases, decode_bundle};
+use jaco_core::scheduler::forecast::Forecast;
+use jaco_core::use_cases::{PlanQuery, UseCases, decode_bundle, releases};
 use jaco_core::view;
 use jaco_core::view::cert::CertList;
 use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::commits::CommitHistory;
 use jaco_core::view::deployment::DeploymentDetail;
+use jaco_core::view::history::History;
 use jaco_core::view::image::ImagePush;
 use jaco_core::view::image_transfer::{ImageEvent, PushPlan};
 use jaco_core::view::network::NetworkDetail;
-use jaco_core::view::plan::DetailedForecast;
 use jaco_core::view::promotion::{RunningImages, running_images};
 use jaco_core::view::receipt::{
     CertificateImported, CertificateOrdering, CertificateRemoved, DeploymentDeleting, RunStarted,
@@ -42,10 +42,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Streaming, async_trait};
 
 use super::permits::{MANIFEST_PERMITS, ManifestExecutor, READER_PERMITS};
+use super::releases::rollback_order;
 use super::streams::JsonStream;
 use super::{Api, backlog, non_empty, refuse};
 use crate::transport::Reply;
-use crate::transport::json::Json;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::deploy_server::Deploy;
 
@@ -70,13 +70,6 @@ impl Deploy for Api {
 
         let applied = self.control_plane.deploy(&caller, bundle, options).await;
         answer(&applied.map_err(refuse)?)
-    }
-
-    async fn apply_checked(
-        &self,
-        request: Request<proto::ApplyRequest>,
-    ) -> JsonReply<AppliedRevision> {
-        self.apply(request).await
     }
 
     async fn running_images(
@@ -200,7 +193,7 @@ impl Deploy for Api {
         self.serve_build(request).await
     }
 
-    async fn plan(&self, request: Request<proto::PlanRequest>) -> JsonReply<DetailedForecast> {
+    async fn plan(&self, request: Request<proto::PlanRequest>) -> JsonReply<Forecast> {
         let _active = backlog::activate(request.extensions()).await?;
         let (caller, request) = self.authenticated(request)?;
         let query = PlanQuery {
@@ -209,9 +202,7 @@ impl Deploy for Api {
             pull: request.pull,
             accept_loss: request.accept_loss.into_iter().collect(),
         };
-        let forecast = self
-            .control_plane
-            .plan_in_detail(&caller, query, &ManifestExecutor);
+        let forecast = self.control_plane.plan(&caller, query, &ManifestExecutor);
         answer(&forecast.await.map_err(refuse)?)
     }
 
@@ -233,26 +224,9 @@ impl Deploy for Api {
         request: Request<proto::RollbackRequest>,
     ) -> JsonReply<AppliedRevision> {
         let (caller, request) = self.authenticated(request)?;
-        let deployment = DeploymentName::new(request.deployment);
-        let applied = self
-            .control_plane
-            .rollback(&caller, &deployment, request.to);
-        answer(&applied.await.map_err(refuse)?)
-    }
+        let order = rollback_order(&request);
 
-    async fn rollback_data(
-        &self,
-        request: Request<proto::RollbackDataRequest>,
-    ) -> JsonReply<AppliedRevision> {
-        let (caller, request) = self.authenticated(request)?;
-        let deployment = DeploymentName::new(request.deployment);
-        let mut risks = RollbackRisks::default();
-        risks.skips_save = request.no_save;
-        risks.overwrites = request.overwrite;
-
-        let applied = self
-            .control_plane
-            .rollback_data(&caller, &deployment, request.to, risks);
+        let applied = releases::roll_back(&*self.control_plane, &caller, &order);
         answer(&applied.await.map_err(refuse)?)
     }
 
@@ -266,25 +240,42 @@ impl Deploy for Api {
 
     async fn promote_rollout(
         &self,
-        request: Request<proto::NameRequest>,
+        request: Request<proto::PromoteRequest>,
     ) -> JsonReply<AppliedRevision> {
-        self.steer_update(request, UpdateAction::Promote).await
+        let (caller, request) = self.authenticated(request)?;
+        let deployment = DeploymentName::new(request.name);
+        let action = request
+            .if_revision
+            .map_or(UpdateAction::Promote, UpdateAction::PromoteRevision);
+
+        let applied = self
+            .control_plane
+            .steer_update(&caller, &deployment, action);
+        answer(&applied.await.map_err(refuse)?)
     }
 
     async fn abort_rollout(
         &self,
         request: Request<proto::NameRequest>,
     ) -> JsonReply<AppliedRevision> {
-        self.steer_update(request, UpdateAction::Abort).await
+        let (caller, request) = self.authenticated(request)?;
+        let deployment = DeploymentName::new(request.name);
+
+        let applied = self
+            .control_plane
+            .steer_update(&caller, &deployment, UpdateAction::Abort);
+        answer(&applied.await.map_err(refuse)?)
     }
 
     async fn scale(&self, request: Request<proto::ScaleRequest>) -> JsonReply<AppliedRevision> {
         let (caller, request) = self.authenticated(request)?;
         let deployment = DeploymentName::new(request.deployment);
-        let service = ServiceName::new(request.service);
-        let applied = self
-            .control_plane
-            .scale(&caller, &deployment, service, request.replicas);
+        let mut sizes = vec![(request.service.into(), request.replicas)];
+        for other in request.others {
+            sizes.push((other.service.into(), other.replicas));
+        }
+
+        let applied = self.control_plane.scale(&caller, &deployment, sizes);
         answer(&applied.await.map_err(refuse)?)
     }
 
@@ -292,7 +283,13 @@ impl Deploy for Api {
         let (caller, request) = self.authenticated(request)?;
         let deployment = DeploymentName::new(request.deployment);
         let service = non_empty(request.service);
-        let applied = self.control_plane.restart(&caller, &deployment, service);
+
+        let applied = if request.in_place {
+            self.control_plane
+                .restart_in_place(&caller, &deployment, service)
+        } else {
+            self.control_plane.restart(&caller, &deployment, service)
+        };
         answer(&applied.await.map_err(refuse)?)
     }
 
@@ -312,7 +309,7 @@ impl Deploy for Api {
         answer(&set.await.map_err(refuse)?)
     }
 
-    async fn run_now(&self, request: Request<proto::RestartRequest>) -> JsonReply<RunStarted> {
+    async fn run_now(&self, request: Request<proto::RunRequest>) -> JsonReply<RunStarted> {
         let (caller, request) = self.authenticated(request)?;
         let deployment = DeploymentName::new(request.deployment);
         let service = ServiceName::new(request.service);
@@ -323,7 +320,7 @@ impl Deploy for Api {
     async fn status(
         &self,
         request: Request<proto::StatusRequest>,
-    ) -> JsonReply<view::status::Status> {
+    ) -> JsonReply<view::status::StatusReport> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
         let deployment = non_empty(request.deployment);
@@ -332,7 +329,7 @@ impl Deploy for Api {
 
         let report =
             view::status::report(&state, &consensus, deployment.as_ref(), service.as_ref());
-        Ok(answer(&report.map_err(refuse)?)?.map(Json::cast))
+        answer(&report.map_err(refuse)?)
     }
 
     async fn get(&self, request: Request<proto::GetRequest>) -> Reply<proto::Document> {
@@ -387,10 +384,10 @@ impl Deploy for Api {
         })
     }
 
-    async fn history(&self, request: Request<proto::NameRequest>) -> JsonReply<CommitHistory> {
+    async fn history(&self, request: Request<proto::NameRequest>) -> JsonReply<History> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
-        let history = view::commits::history(&state, &DeploymentName::new(request.name));
+        let history = view::history::history(&state, &DeploymentName::new(request.name));
         answer(&history.map_err(refuse)?)
     }
 
@@ -404,7 +401,7 @@ impl Deploy for Api {
         };
 
         let _permit = READER_PERMITS.acquire().await;
-        let diff = self.control_plane.diff_on(
+        let diff = self.control_plane.diff(
             &caller,
             &state,
             &name,
@@ -413,22 +410,6 @@ impl Deploy for Api {
             &ManifestExecutor,
         );
         answer(&diff.await.map_err(refuse)?)
-    }
-}
-
-impl Api {
-    async fn steer_update(
-        &self,
-        request: Request<proto::NameRequest>,
-        action: UpdateAction,
-    ) -> JsonReply<AppliedRevision> {
-        let (caller, request) = self.authenticated(request)?;
-        let deployment = DeploymentName::new(request.name);
-
-        let applied = self
-            .control_plane
-            .steer_update(&caller, &deployment, action);
-        answer(&applied.await.map_err(refuse)?)
     }
 }
 
@@ -467,7 +448,7 @@ impl GetKinds for GetHandler<'_> {
 
         let _permit = READER_PERMITS.acquire().await;
         self.control_plane
-            .describe_on(
+            .describe(
                 &self.caller,
                 &self.state,
                 &name,

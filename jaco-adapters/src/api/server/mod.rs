@@ -2,9 +2,7 @@
 
 mod archives;
 mod backlog;
-mod canaries;
 mod cluster;
-mod containers;
 mod deploy;
 mod disasters;
 mod dns_records;
@@ -42,10 +40,8 @@ use tonic::{Request, Status};
 use super::exec::RIGHTS_CHECK_INTERVAL;
 use crate::system::SystemClock;
 use crate::transport::proto::v1::audit_server::AuditServer;
-use crate::transport::proto::v1::canary_server::CanaryServer;
 use crate::transport::proto::v1::cluster_server::ClusterServer;
 use crate::transport::proto::v1::commits_server::CommitsServer;
-use crate::transport::proto::v1::containers_server::ContainersServer;
 use crate::transport::proto::v1::deploy_server::DeployServer;
 use crate::transport::proto::v1::disasters_server::DisastersServer;
 use crate::transport::proto::v1::dns_records_server::DnsRecordsServer;
@@ -115,8 +111,6 @@ pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
         .add_service(VolumeServer::new(api.clone()))
         .add_service(ExposureServer::new(api.clone()))
         .add_service(PreviewServer::new(api.clone()))
-        .add_service(CanaryServer::new(api.clone()))
-        .add_service(ContainersServer::new(api.clone()))
         .add_service(ReleasesServer::new(api.clone()))
         .add_service(ImportsServer::new(api.clone()))
         .add_service(DisastersServer::new(api.clone()))

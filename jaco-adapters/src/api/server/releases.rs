@@ -1,10 +1,11 @@
 //! The `Releases` service, which changes a deployment without its files.
 
 use jaco_client::transport::convert::{JsonReply, answer};
+use jaco_core::cluster::update_action::RollbackRisks;
 use jaco_core::cluster::variables::VariableChange;
 use jaco_core::id::DeploymentName;
 use jaco_core::notify::subscribe_to_deploys;
-use jaco_core::use_cases::releases;
+use jaco_core::use_cases::releases::{self, RollbackOrder};
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::receiver::{self, ReceiverList};
 use jaco_core::view::rollback::{self, RollbackPlan, RollbackScope};
@@ -18,53 +19,14 @@ use crate::transport::proto::v1::releases_server::Releases;
 impl Releases for Api {
     async fn plan_rollback(
         &self,
-        request: Request<proto::RollbackPlanRequest>,
+        request: Request<proto::RollbackRequest>,
     ) -> JsonReply<RollbackPlan> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, true).await?;
-        let scope = if request.data {
-            RollbackScope::Data
-        } else if request.release {
-            RollbackScope::Release
-        } else {
-            RollbackScope::Revision
-        };
+        let order = rollback_order(&request);
 
-        let plan = rollback::plan(&state, &request.deployment.into(), request.to, scope);
+        let plan = rollback::plan(&state, &order.deployment, order.to, order.scope);
         answer(&plan.map_err(refuse)?)
-    }
-
-    async fn rollback(
-        &self,
-        request: Request<proto::ReleaseRollbackRequest>,
-    ) -> JsonReply<AppliedRevision> {
-        let (caller, request) = self.authenticated(request)?;
-        let name = request.deployment.into();
-
-        let applied = releases::roll_back(
-            &*self.control_plane,
-            &caller,
-            &name,
-            request.if_revision,
-            request.to,
-        );
-        answer(&applied.await.map_err(refuse)?)
-    }
-
-    async fn scale(
-        &self,
-        request: Request<proto::ScaleServicesRequest>,
-    ) -> JsonReply<AppliedRevision> {
-        let (caller, request) = self.authenticated(request)?;
-        let name = request.deployment.into();
-        let sizes = request
-            .services
-            .into_iter()
-            .map(|size| (size.service.into(), size.replicas))
-            .collect();
-
-        let applied = releases::scale_together(&*self.control_plane, &caller, &name, sizes);
-        answer(&applied.await.map_err(refuse)?)
     }
 
     async fn apply_variables(
@@ -129,6 +91,25 @@ impl Releases for Api {
 
         let applied = releases::undelete(&*self.control_plane, &caller, &name);
         answer(&applied.await.map_err(refuse)?)
+    }
+}
+
+pub(super) fn rollback_order(request: &proto::RollbackRequest) -> RollbackOrder {
+    let scope = match request.to {
+        _ if request.data => RollbackScope::Data,
+        Some(_) if !request.release => RollbackScope::Revision,
+        _ => RollbackScope::Release,
+    };
+
+    RollbackOrder {
+        deployment: DeploymentName::new(&request.deployment),
+        to: request.to,
+        scope,
+        if_revision: request.if_revision,
+        risks: RollbackRisks {
+            skips_save: request.no_save,
+            overwrites: request.overwrite,
+        },
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use jaco_client::transport::convert::{JsonReply, answer};
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::ClusterState;
-use jaco_core::cluster::builds::{BuildLimits, SourceBuilder};
+use jaco_core::cluster::builds::BuildLimits;
 use jaco_core::cluster::sources::{GitSource, SourceAction};
 use jaco_core::id::DeploymentName;
 use jaco_core::use_cases;
@@ -30,8 +30,36 @@ impl Source for Api {
 
     async fn add(&self, request: Request<proto::SourceRequest>) -> JsonReply<SourceList> {
         let (caller, request) = self.authenticated(request)?;
+        let name = DeploymentName::new(request.deployment);
+        let limits = BuildLimits {
+            memory: request.build_memory_bytes,
+            disk: request.build_disk_bytes,
+            time: request.build_timeout_seconds.map(Duration::from_secs),
+        };
 
-        self.store_source(&caller, request, None).await
+        let state = self.visible_state(&caller, true).await?;
+        let builder =
+            use_cases::sources::builder(&state, &name, non_empty(request.build_on), limits);
+        let source = GitSource {
+            url: request.url,
+            branch: request.branch,
+            path: request.path,
+            environment: non_empty(request.environment),
+            every: Duration::from_secs(request.every_seconds),
+            username: non_empty(request.username),
+            host_keys: request.host_keys,
+            allow_host: request.allow_host,
+            builder: builder.map_err(refuse)?,
+        };
+
+        self.control_plane
+            .add_source(&caller, &name, source, non_empty(request.credential))
+            .await
+            .map_err(refuse)?;
+        answer(&sources::list(
+            &*self.state_after_write().await?,
+            Some(&name),
+        ))
     }
 
     async fn remove(&self, request: Request<proto::NameRequest>) -> JsonReply<SourceList> {
@@ -95,24 +123,6 @@ impl Commits for Api {
             Some(&name),
         ))
     }
-
-    async fn add_source(
-        &self,
-        request: Request<proto::BuildingSourceRequest>,
-    ) -> JsonReply<SourceList> {
-        let (caller, request) = self.authenticated(request)?;
-        let state = self.visible_state(&caller, true).await?;
-        let source = request.source.unwrap_or_default();
-
-        let mut limits = BuildLimits::default();
-        limits.memory = request.memory_bytes;
-        limits.disk = request.disk_bytes;
-        limits.time = request.timeout_seconds.map(Duration::from_secs);
-
-        let name = DeploymentName::new(&source.deployment);
-        let builder = use_cases::sources::builder(&state, &name, request.node.into(), limits);
-        self.store_source(&caller, source, Some(builder)).await
-    }
 }
 
 impl Api {
@@ -127,34 +137,6 @@ impl Api {
             .map_err(refuse)?;
 
         Ok(state)
-    }
-
-    async fn store_source(
-        &self,
-        caller: &Caller,
-        request: proto::SourceRequest,
-        builder: Option<SourceBuilder>,
-    ) -> JsonReply<SourceList> {
-        let name = DeploymentName::new(request.deployment);
-        let mut source = GitSource::default();
-        source.url = request.url;
-        source.branch = request.branch;
-        source.path = request.path;
-        source.environment = non_empty(request.environment);
-        source.every = Duration::from_secs(request.every_seconds);
-        source.username = non_empty(request.username);
-        source.host_keys = request.host_keys;
-        source.allow_host = request.allow_host;
-        source.builder = builder;
-
-        self.control_plane
-            .add_source(caller, &name, source, non_empty(request.credential))
-            .await
-            .map_err(refuse)?;
-        answer(&sources::list(
-            &*self.state_after_write().await?,
-            Some(&name),
-        ))
     }
 
     async fn steer_source(

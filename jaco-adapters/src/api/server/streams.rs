@@ -3,12 +3,10 @@
 //! If a stream's token is revoked or expires, the stream ends with `token_revoked` within a second.
 
 use jaco_client::transport::convert::{JsonReply, answer, document, invalid};
-use jaco_core::cluster::audit::Event;
 use jaco_core::id::{DeploymentName, ServiceName};
 use jaco_core::time::Timestamp;
 use jaco_core::view;
-use jaco_core::view::audit::AuditFilter;
-use jaco_core::view::cluster::AuditLog;
+use jaco_core::view::audit::{AuditFilter, AuditLog, AuditRow};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, async_trait};
@@ -50,8 +48,7 @@ impl Watch for Api {
                 let next =
                     view::status::report(&state, &consensus, deployment.as_ref(), service.as_ref())
                         .map_err(refuse)
-                        .and_then(|report| document(&report))
-                        .map(Json::cast);
+                        .and_then(|report| document(&report));
                 if last.as_ref() != next.as_ref().ok() {
                     last = next.as_ref().ok().cloned();
                     let is_last = next.is_err();
@@ -67,7 +64,7 @@ impl Watch for Api {
 
 #[async_trait]
 impl Audit for Api {
-    type FollowStream = JsonStream<Event>;
+    type FollowStream = JsonStream<AuditRow>;
 
     async fn list(&self, request: Request<proto::AuditRequest>) -> JsonReply<AuditLog> {
         let (caller, request) = self.authenticated(request)?;

@@ -7,7 +7,7 @@ use jaco_core::cluster::token_request::{RequestedScope, TokenRequest};
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, Identity};
 use jaco_core::view;
-use jaco_core::view::cluster::{DetailedTokenList, OwnRights};
+use jaco_core::view::cluster::{OwnRights, TokenList};
 use jaco_core::view::receipt::TokenRevoked;
 use tonic::{Request, Response, Status, async_trait};
 
@@ -81,13 +81,13 @@ impl Token for Api {
         })
     }
 
-    async fn list(&self, request: Request<proto::ReadRequest>) -> JsonReply<DetailedTokenList> {
+    async fn list(&self, request: Request<proto::ReadRequest>) -> JsonReply<TokenList> {
         let state = self
             .control_plane
             .state(request.get_ref().consistent)
             .await
             .map_err(refuse)?;
-        answer(&view::cluster::tokens(&state).into())
+        answer(&view::cluster::tokens(&state))
     }
 
     async fn own(&self, request: Request<proto::Empty>) -> JsonReply<OwnRights> {
@@ -95,6 +95,7 @@ impl Token for Api {
         answer(&OwnRights {
             name: caller.identity,
             rights: caller.rights,
+            daemon_version: env!("CARGO_PKG_VERSION").to_owned(),
         })
     }
 }

@@ -97,7 +97,7 @@ pub(in crate::daemon) fn serve_metrics(
         named.collect()
     };
     let problems = |raft: &RaftConsensus| {
-        let diagnosis = doctor::examine(&raft.snapshot(), &raft.status());
+        let diagnosis = doctor::diagnose(&raft.snapshot(), &raft.status(), None);
         let mut problems = BTreeMap::new();
         for finding in diagnosis.findings {
             let node = finding.node.map(|node| node.to_string());

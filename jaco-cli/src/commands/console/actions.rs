@@ -9,7 +9,6 @@ use serde_json::Value;
 use super::page::{self, BrowserBody};
 use crate::Failure;
 use crate::commands::preview::named;
-use crate::commands::rollback;
 use crate::connection::with_retries;
 use crate::printer::sorted;
 
@@ -104,11 +103,11 @@ struct ChosenImage {
 
 impl ChosenImage {
     fn request(&self) -> messages::UpdateImageRequest {
-        let mut request = messages::UpdateImageRequest::default();
-        request.deployment.clone_from(&self.deployment);
-        request.service.clone_from(&self.service);
-        request.image.clone_from(&self.image);
-        request
+        messages::UpdateImageRequest {
+            deployment: self.deployment.clone(),
+            service: self.service.clone(),
+            image: self.image.clone(),
+        }
     }
 }
 
@@ -188,6 +187,7 @@ pub(super) async fn act(client: &Client, body: impl BrowserBody) -> Result<Value
             let request = messages::RestartRequest {
                 deployment,
                 service,
+                in_place: false,
             };
             sorted(&with_retries(|| client.restart(request.clone())).await?)
         }
@@ -200,6 +200,7 @@ pub(super) async fn act(client: &Client, body: impl BrowserBody) -> Result<Value
                 deployment,
                 service,
                 replicas,
+                others: Vec::new(),
             };
             sorted(&with_retries(|| client.scale(request.clone())).await?)
         }
@@ -207,6 +208,7 @@ pub(super) async fn act(client: &Client, body: impl BrowserBody) -> Result<Value
             let request = messages::RollbackRequest {
                 deployment,
                 to: Some(to),
+                ..messages::RollbackRequest::default()
             };
             sorted(&with_retries(|| client.rollback(request.clone())).await?)
         }
@@ -214,7 +216,16 @@ pub(super) async fn act(client: &Client, body: impl BrowserBody) -> Result<Value
             deployment,
             from,
             to,
-        } => sorted(&rollback::to_release(&client, &deployment, from, to).await?),
+        } => {
+            let request = messages::RollbackRequest {
+                deployment,
+                to: Some(to),
+                release: true,
+                if_revision: Some(from),
+                ..messages::RollbackRequest::default()
+            };
+            sorted(&with_retries(|| client.rollback(request.clone())).await?)
+        }
         ConsoleAction::ApplyVariables { deployment } => {
             sorted(&with_retries(|| client.apply_variables(variables_of(&deployment))).await?)
         }
@@ -241,7 +252,7 @@ pub(super) async fn act(client: &Client, body: impl BrowserBody) -> Result<Value
             deployment,
             service,
         } => {
-            let request = messages::RestartRequest {
+            let request = messages::RunRequest {
                 deployment,
                 service,
             };
@@ -261,7 +272,10 @@ pub(super) async fn act(client: &Client, body: impl BrowserBody) -> Result<Value
             sorted(&with_retries(|| client.maintenance(request.clone())).await?)
         }
         ConsoleAction::Promote(shown) => {
-            let request = shown.request(&client).await?;
+            let request = messages::PromoteRequest {
+                if_revision: Some(shown.revision),
+                name: shown.request(&client).await?.name,
+            };
             sorted(&with_retries(|| client.promote_rollout(request.clone())).await?)
         }
         ConsoleAction::Abort(shown) => {
@@ -313,10 +327,10 @@ async fn deploy(client: &Client, name: &DeploymentName, shown: &str) -> Result<V
 }
 
 pub(super) fn commit_request(deployment: &str, commit: &str) -> messages::CommitRequest {
-    let mut request = messages::CommitRequest::default();
-    deployment.clone_into(&mut request.deployment);
-    commit.clone_into(&mut request.commit);
-    request
+    messages::CommitRequest {
+        deployment: deployment.to_owned(),
+        commit: commit.to_owned(),
+    }
 }
 
 fn variables_of(deployment: &str) -> messages::ChangeVariablesRequest {

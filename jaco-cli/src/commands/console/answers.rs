@@ -3,7 +3,6 @@
 use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
 use jaco_client::{Client, GetQuery, messages};
-use jaco_core::cluster::audit::Event;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentKind, DeploymentName};
 use serde_json::{Value, json};
@@ -41,7 +40,7 @@ async fn read(client: &Client, what: &[&str]) -> Result<Value, Failure> {
     let now = messages::ReadRequest { consistent: false };
     match *what {
         ["cluster"] => sorted(&poll(|| client.status_of_member(now)).await?),
-        ["doctor"] => sorted(&poll(|| client.rated_diagnosis(now)).await?),
+        ["doctor"] => sorted(&poll(|| client.diagnose(now)).await?),
         ["rights"] => sorted(&poll(|| client.own_rights(messages::Empty {})).await?),
         ["status"] => {
             let mut report = poll(|| client.report(messages::StatusRequest::default())).await?;
@@ -72,9 +71,7 @@ async fn read(client: &Client, what: &[&str]) -> Result<Value, Failure> {
                 since: since_argument(Some(since))?,
                 ..messages::AuditRequest::default()
             };
-            let log = poll(|| client.audit(request.clone())).await?;
-            let events: Vec<Value> = log.events.iter().map(audit_row).collect();
-            Ok(json!({"events": events}))
+            sorted(&poll(|| client.audit(request.clone())).await?)
         }
         ["history", deployment] => sorted(&poll(|| client.history(named(deployment))).await?),
         ["rollout", deployment] => sorted(&poll(|| client.rollout(named(deployment))).await?),
@@ -82,10 +79,12 @@ async fn read(client: &Client, what: &[&str]) -> Result<Value, Failure> {
             history::redacted_changes(client, deployment, revision).await
         }
         ["rollback", deployment, to, scope] if let Ok(to) = to.parse() => {
-            let mut request = messages::RollbackPlanRequest::default();
-            deployment.clone_into(&mut request.deployment);
-            request.to = Some(to);
-            request.release = scope == "release";
+            let request = messages::RollbackRequest {
+                deployment: deployment.to_owned(),
+                to: Some(to),
+                release: scope == "release",
+                ..messages::RollbackRequest::default()
+            };
 
             let plan = poll(|| client.plan_rollback(request.clone())).await?;
             Ok(json!({"from": plan.from, "lines": rollback::lines(&plan)}))
@@ -118,17 +117,6 @@ async fn read(client: &Client, what: &[&str]) -> Result<Value, Failure> {
             Err(Error::new(ErrorCode::ValidationFailed, message).into())
         }
     }
-}
-
-/// Returns an event as `jaco audit` prints it.
-fn audit_row(event: &Event) -> Value {
-    json!({
-        "index": event.index,
-        "at": event.at,
-        "type": event.exact_type(),
-        "identity": event.identity,
-        "payload": Value::from_iter(event.details()),
-    })
 }
 
 fn named(deployment: &str) -> messages::NameRequest {

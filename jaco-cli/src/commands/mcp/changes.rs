@@ -75,7 +75,7 @@ impl ToolArguments for PlanTool {
         };
         let client = client(&session.context.global)?;
         let mut plan = with_retries(|| client.plan(request.clone())).await?;
-        plan.forecast.notices.extend(notices);
+        plan.notices.extend(notices);
 
         let mut document = sorted(&plan)?;
         if let Some(writes) = &session.writes {
@@ -164,8 +164,6 @@ impl ToolArguments for RollbackTool {
             consistent: true,
         };
 
-        // An older daemon lacks this call, and would not report access to the host either.
-        with_retries(|| client.rollout(query.clone())).await?;
         let history = with_retries(|| client.history(query.clone())).await?;
         if history.with_host_access.contains(&self.to) {
             return Err(invalid(
@@ -176,6 +174,7 @@ impl ToolArguments for RollbackTool {
         let request = messages::RollbackRequest {
             deployment: self.deployment,
             to: Some(self.to),
+            ..messages::RollbackRequest::default()
         };
         let applied = with_retries(|| client.rollback(request.clone())).await?;
         await_rollout(&client, applied).await

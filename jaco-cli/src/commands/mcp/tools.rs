@@ -144,7 +144,7 @@ impl ToolArguments for DoctorTool {
     async fn call(self, session: &McpSession) -> ToolResult {
         let client = client(&session.context.global)?;
 
-        sorted(&with_retries(|| client.rated_diagnosis(messages::ReadRequest::default())).await?)
+        sorted(&with_retries(|| client.diagnose(messages::ReadRequest::default())).await?)
     }
 }
 

@@ -6,7 +6,7 @@ use jaco_client::messages;
 use jaco_core::cluster::node::NodeStatus;
 use jaco_core::notice::Notice;
 use jaco_core::scheduler::drain::DRAIN_TIMEOUT;
-use jaco_core::view::cluster::{InventoryRow, NodeInventory};
+use jaco_core::view::cluster::{NodeList, NodeRow};
 use jaco_core::view::evacuation::{describe_staying, displaced};
 use jaco_core::view::receipt::NodeDraining;
 use jaco_core::view::status::StatusReport;
@@ -84,12 +84,12 @@ pub(super) async fn set(
 }
 
 /// Returns the node's row in the node list, or `None` if it is not a member.
-async fn find_node(context: &Context, hostname: &str) -> Result<Option<InventoryRow>, Failure> {
+async fn find_node(context: &Context, hostname: &str) -> Result<Option<NodeRow>, Failure> {
     let client = client(&context.global)?;
     let request = messages::ReadRequest { consistent: true };
-    let list: NodeInventory = with_retries(|| client.nodes(request)).await?;
+    let list: NodeList = with_retries(|| client.nodes(request)).await?;
     let mut nodes = list.nodes.into_iter();
-    Ok(nodes.find(|row| row.node.hostname.as_str() == hostname))
+    Ok(nodes.find(|row| row.hostname.as_str() == hostname))
 }
 
 /// Returns the node's status, or `None` if it is not a member.
@@ -97,9 +97,7 @@ pub(super) async fn status(
     context: &Context,
     hostname: &str,
 ) -> Result<Option<NodeStatus>, Failure> {
-    Ok(find_node(context, hostname)
-        .await?
-        .map(|row| row.node.status))
+    Ok(find_node(context, hostname).await?.map(|row| row.status))
 }
 
 /// Fails while a service needs the node, so that success means that the host can be switched off.
@@ -148,7 +146,7 @@ async fn wait_until_empty(context: &Context, hostname: &str) -> Result<(), Failu
         let Some(row) = find_node(context, hostname).await? else {
             return Ok(());
         };
-        let node = &row.node;
+        let node = &row;
         let Some(drain) = &node.drain else {
             let reason = format!("the drain of {hostname} was cancelled");
             return Err(Failure::NotConverged(reason));

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use jaco_client::files::read_ca;
 use jaco_client::messages;
-use jaco_core::view::cluster::{ClusterStatus, NodeInventory, NodeRow, Usage};
+use jaco_core::view::cluster::{ClusterStatus, NodeList, NodeRow, Usage};
 use serde_json::json;
 
 use super::confirm::confirm;
@@ -169,12 +169,11 @@ async fn join(context: &Context, peer: String, token: String) -> Result<(), Fail
 async fn list(context: &Context) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let consistent = context.global.consistent;
-    let list: NodeInventory =
+    let list: NodeList =
         with_retries(|| client.nodes(messages::ReadRequest { consistent })).await?;
 
     context.printer.document(&list, |list| {
-        let rows = list.nodes.iter().map(|entry| {
-            let node = &entry.node;
+        let rows = list.nodes.iter().map(|node| {
             let labels = node
                 .labels
                 .iter()
@@ -185,7 +184,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
                 upper(&node.status),
                 upper(&node.mesh),
                 upper(&node.isolation),
-                entry.version.as_deref().unwrap_or("-"),
+                node.version.as_deref().unwrap_or("-"),
                 node.engine,
                 cores(node.cpu),
                 gibibytes(node.memory),

@@ -95,14 +95,13 @@ fn with_partial_upgrade(
     version: Version,
 ) -> Vec<Finding> {
     if !done.is_empty() {
-        findings.push(Finding {
-            node: None,
-            problem: format!("{version} is already running on {}", done.join(", ")),
-            advice: format!(
+        findings.push(Finding::new(
+            format!("{version} is already running on {}", done.join(", ")),
+            format!(
                 "the two versions are compatible: run the command again to continue, or roll back \
                  those hosts: {ROLLBACK_COMMAND}"
             ),
-        });
+        ));
     }
     findings
 }

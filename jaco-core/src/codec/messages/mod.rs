@@ -5,7 +5,6 @@
 
 pub(crate) mod checks;
 mod starter;
-pub(crate) mod status;
 
 use std::collections::BTreeSet;
 

@@ -21,10 +21,7 @@ pub const REQUEST_OVERHEAD: usize = 32 << 10;
 
 /// Returns true if the limits apply to a call such as `Deploy/Plan`.
 pub fn carries_manifests(path: &str) -> bool {
-    matches!(
-        path,
-        "Deploy/Apply" | "Deploy/ApplyChecked" | "Deploy/Plan" | "Preview/Rehearse"
-    )
+    matches!(path, "Deploy/Apply" | "Deploy/Plan" | "Preview/Rehearse")
 }
 
 /// Checks the pending bytes of all identities (`all`) and of the caller (`own`).

@@ -19,10 +19,3 @@ pub mod host;
 pub mod intervals;
 pub mod supervision;
 pub mod usage;
-
-// The paths of version 0.1.0.
-#[doc(no_inline)]
-pub use super::containers::readiness::{
-    ASSUMED_HEALTHY_AFTER, PROBE_INTERVAL, PROBES_IN_A_ROW, Probe, ProbeHistory, Probes,
-    SETTLED_AFTER, SILENT_PORT_PROBE_INTERVAL, assess, needs_probe, probed_ports,
-};

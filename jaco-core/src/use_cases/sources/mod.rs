@@ -38,12 +38,23 @@ pub fn add(name: &DeploymentName, source: GitSource, credential: Option<(String,
 }
 
 /// Returns the settings of a builder. A limit that is not set stays as the source has it.
+///
+/// # Errors
+///
+/// `validation_failed` for limits without a node.
 pub fn builder(
     state: &ClusterState,
     name: &DeploymentName,
-    node: NodeName,
+    node: Option<NodeName>,
     limits: BuildLimits,
-) -> SourceBuilder {
+) -> Result<Option<SourceBuilder>, Error> {
+    if node.is_none() && limits != BuildLimits::default() {
+        return Err(Error::invalid(
+            "source",
+            "the limits of a build need --build-on",
+        ));
+    }
+
     let current = SourceRecord::find(state, name)
         .ok()
         .and_then(|record| record.source.builder);
@@ -54,7 +65,7 @@ pub fn builder(
         disk: limits.disk.or(before.disk),
         time: limits.time.or(before.time),
     };
-    SourceBuilder { node, limits }
+    Ok(node.map(|node| SourceBuilder { node, limits }))
 }
 
 /// Returns the command that changes a source.

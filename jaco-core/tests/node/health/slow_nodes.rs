@@ -10,11 +10,12 @@ use jaco_core::id::NodeName;
 use jaco_core::node::health::engine_watch::EngineWatch;
 use jaco_core::node::network::dns::zones;
 use jaco_core::node::{containers, ingress};
-use jaco_core::view::status::{WaitOutcome, status, wait_outcome};
+use jaco_core::view::status::status;
 use jaco_testkit::builders::{Cluster, capacity, node_report};
 
 use crate::support::copies::{stop_docker, wait};
 use crate::support::shop::{apply, converge, lose, observe, only, replicas, running};
+use crate::support::updates::{WaitOutcome, outcome};
 
 const GLOBAL: &str = "services: {web: {image: w, deploy: {mode: global}}}\n";
 const PINNED: &str =
@@ -110,10 +111,6 @@ fn retired_replica_serves_while_a_slow_engine_cannot_stop_it() {
     bring_back(&mut cluster, &old.node);
     converge(&mut cluster, |_| {});
     assert_eq!(only(&cluster, "web").revision, 2);
-}
-
-fn outcome(cluster: &Cluster) -> WaitOutcome {
-    wait_outcome(&status(&cluster.state, Some(&"shop".into()), None).unwrap())
 }
 
 #[test]
@@ -279,7 +276,7 @@ fn global_service_is_pending_without_any_node() {
     cluster.schedule();
 
     let status = status(&cluster.state, Some(&"shop".into()), None).unwrap();
-    assert_ne!(wait_outcome(&status), WaitOutcome::Steady);
+    assert_ne!(outcome(&cluster), WaitOutcome::Steady);
     assert!(status.deployments[0].status_details["web"].contains("waiting for the node"));
 }
 

@@ -166,8 +166,7 @@ export async function rollback(deployment, to, scope) {
   const { from, lines } = await fetch(`api/rollback/${deployment}/${to}/${scope}`)
     .then((response) => response.json())
     .catch(() => ({}));
-  // A daemon of version 0.2 has no plan, and no releases.
-  const action = lines && scope === "release" ? "rollback_release" : "rollback";
+  const action = scope === "release" ? "rollback_release" : "rollback";
 
   ask({
     title: `Roll ${deployment} back to revision ${to}?`,

@@ -12,5 +12,5 @@ pub mod forward;
 pub mod resolv_conf;
 mod zone;
 
-pub use answer::{Answer, DnsAnswer, Kind, QueryKind, Question, TTL};
+pub use answer::{DnsAnswer, QueryKind, Question, TTL};
 pub use zone::{Zones, zones};

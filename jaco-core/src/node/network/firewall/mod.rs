@@ -33,7 +33,7 @@ use expression::{
 };
 use previews::PreviewNetworks;
 
-pub use control::{Local, LocalFirewallInputs};
+pub use control::LocalFirewallInputs;
 pub use ruleset::{Ruleset, TABLE};
 
 /// Maximum length of a set name that the kernel's tools accept. Longer names are hashed.

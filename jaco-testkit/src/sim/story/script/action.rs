@@ -217,21 +217,21 @@ impl UserAction {
             Self::Sleep(_) | Self::Settle | Self::Edit(_) | Self::Commit | Self::Host(_) => {
                 return None;
             }
-            Self::Apply | Self::ApplyPull | Self::ApplyDryRun | Self::PreviewUp => "Deploy/Apply",
-            Self::ApplyStale => "Deploy/ApplyChecked",
+            Self::Apply
+            | Self::ApplyPull
+            | Self::ApplyDryRun
+            | Self::ApplyStale
+            | Self::PreviewUp => "Deploy/Apply",
             Self::UpdateImage => "Releases/UpdateImage",
             Self::ApplyVariables => "Releases/ApplyVariables",
             Self::Undelete => "Releases/Undelete",
             Self::Rehearse => "Preview/Rehearse",
             Self::PushImage => "Deploy/PushLayers",
             Self::PruneImages => "Cluster/PruneImages",
-            Self::Promote => "Deploy/PromoteRollout",
-            Self::PromoteStale => "Canary/Promote",
+            Self::Promote | Self::PromoteStale => "Deploy/PromoteRollout",
             Self::Abort => "Deploy/AbortRollout",
-            Self::Rollback => "Releases/Rollback",
-            Self::RollbackData => "Deploy/RollbackData",
-            Self::Scale(..) => "Deploy/Scale",
-            Self::Stop(_) | Self::Start(_) => "Releases/Scale",
+            Self::Rollback | Self::RollbackData => "Deploy/Rollback",
+            Self::Scale(..) | Self::Stop(_) | Self::Start(_) => "Deploy/Scale",
             Self::Restart(_) => "Deploy/Restart",
             Self::Maintenance(_) => "Deploy/Maintenance",
             Self::RunNow => "Deploy/RunNow",

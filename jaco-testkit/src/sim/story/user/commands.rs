@@ -12,8 +12,11 @@ use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::variables::VariableChange;
 use jaco_core::id::ServiceName;
 use jaco_core::manifest::spec::FileKind;
+use jaco_core::use_cases::SameThread;
+use jaco_core::use_cases::releases::RollbackOrder;
 use jaco_core::use_cases::{UseCases, releases, sources, variables};
 use jaco_core::view::changes::AppliedRevision;
+use jaco_core::view::rollback::RollbackScope;
 use jaco_core::view::status::status;
 use jaco_core::volumes::transfers;
 
@@ -130,15 +133,16 @@ impl UserSession<'_> {
 
     async fn rollback(&self) -> StepResult<AppliedRevision> {
         self.call(|api, caller| async move {
-            releases::roll_back(&*api, &caller, &shop(), None, None).await
+            let order = RollbackOrder::new(shop(), RollbackScope::Release, None);
+            releases::roll_back(&*api, &caller, &order).await
         })
         .await
     }
 
     async fn scale(&self, service: ServiceName, count: u32) -> StepResult<AppliedRevision> {
-        self.call(
-            move |api, caller| async move { api.scale(&caller, &shop(), service, count).await },
-        )
+        self.call(move |api, caller| async move {
+            api.scale(&caller, &shop(), vec![(service, count)]).await
+        })
         .await
     }
 
@@ -241,7 +245,7 @@ impl UserSession<'_> {
     async fn show_files(&self) -> StepResult {
         let visible = self.read().await?;
         self.call(|api, caller| async move {
-            api.describe(&caller, &visible, &shop(), true)
+            api.describe(&caller, &visible, &shop(), true, &SameThread)
                 .await
                 .map(drop)
         })
@@ -250,12 +254,14 @@ impl UserSession<'_> {
 
     async fn add_source(&mut self) -> StepResult {
         let features = self.files.features;
-        let mut source = GitSource::default();
-        source.url = "https://git.test/shop".to_owned();
-        source.branch = "main".to_owned();
-        source.every = Duration::from_secs(5);
-        source.allow_host = features.contains(&ProjectFeature::HostPath)
-            || features.contains(&ProjectFeature::HostFile);
+        let source = GitSource {
+            url: "https://git.test/shop".to_owned(),
+            branch: "main".to_owned(),
+            every: Duration::from_secs(5),
+            allow_host: features.contains(&ProjectFeature::HostPath)
+                || features.contains(&ProjectFeature::HostFile),
+            ..GitSource::default()
+        };
 
         self.call(
             |api, caller| async move { api.add_source(&caller, &shop(), source, None).await },

@@ -6,7 +6,9 @@ use jaco_core::manifest::Bundle;
 use jaco_core::manifest::inputs::ProjectInputs;
 use jaco_core::use_cases::UseCases;
 use jaco_core::use_cases::rehearsal::{RehearsalCopy, rehearse};
+use jaco_core::use_cases::releases::{self, RollbackOrder};
 use jaco_core::view::changes::AppliedRevision;
+use jaco_core::view::rollback::RollbackScope;
 use jaco_core::view::rollout::{self, StepRow};
 
 use super::session::{StepFailure, StepResult, UserSession, shop};
@@ -67,7 +69,14 @@ impl RehearsalCopy for StoryCopy<'_> {
         let name = self.name.clone();
         let to = Some(revision);
         self.session
-            .call(move |api, caller| async move { api.rollback(&caller, &name, to).await })
+            .call(move |api, caller| async move {
+                releases::roll_back(
+                    &*api,
+                    &caller,
+                    &RollbackOrder::new(name, RollbackScope::Revision, to),
+                )
+                .await
+            })
             .await
     }
 

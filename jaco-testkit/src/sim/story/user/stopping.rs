@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use jaco_core::id::ServiceName;
-use jaco_core::use_cases::releases;
+use jaco_core::use_cases::UseCases;
 use jaco_core::view::status::status;
-use jaco_core::view::{commits, deployment, rollout, stopping};
+use jaco_core::view::{deployment, history, rollout, stopping};
 
 use super::session::{StepResult, UserSession, shop};
 
@@ -16,7 +16,7 @@ impl UserSession<'_> {
         let detail = deployment::detail(&state, &shop(), false, &BTreeMap::new())?;
         let update = rollout::report(&state, &shop())?;
 
-        let services = stopping::services_to_stop(&detail, &status, Some(&update), only.as_ref())?;
+        let services = stopping::services_to_stop(&detail, &status, &update, only.as_ref())?;
         let counts = services.into_iter().map(|service| (service, 0)).collect();
         self.scale_together(counts).await
     }
@@ -25,7 +25,7 @@ impl UserSession<'_> {
         let state = self.read().await?;
         let status = status(&state, Some(&shop()), only.as_ref())?;
         let detail = deployment::detail(&state, &shop(), false, &BTreeMap::new())?;
-        let stopped = commits::history(&state, &shop())?
+        let stopped = history::history(&state, &shop())?
             .stopped
             .unwrap_or_default();
 
@@ -41,9 +41,7 @@ impl UserSession<'_> {
         }
 
         let applied = self
-            .call(|api, caller| async move {
-                releases::scale_together(&*api, &caller, &shop(), counts).await
-            })
+            .call(|api, caller| async move { api.scale(&caller, &shop(), counts).await })
             .await?;
         self.finish(applied).await
     }

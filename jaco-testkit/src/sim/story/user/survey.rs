@@ -6,7 +6,7 @@ use jaco_core::cluster::ClusterState;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::scheduler::forecast::{self, Scenario};
 use jaco_core::view::verdict::{ChangeState, DeploymentCondition};
-use jaco_core::view::{deployment, doctor, rollout, sources, status};
+use jaco_core::view::{doctor, rollout, sources, status};
 use serde::Serialize;
 
 use super::session::shop;
@@ -68,7 +68,7 @@ async fn newest_view(cluster: &SimCluster) -> Option<(Arc<ClusterState>, Consens
 }
 
 fn findings(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<String> {
-    doctor::examine(state, consensus)
+    doctor::diagnose(state, consensus, None)
         .findings
         .into_iter()
         .filter_map(|finding| match finding.node {
@@ -96,7 +96,7 @@ fn add_deployment(survey: &mut Survey, state: &ClusterState, consensus: &Consens
             .collect();
         survey.awaits_promotion = verdict.change == ChangeState::AwaitsPromotion;
     }
-    if let Ok(history) = deployment::history(state, &name) {
+    if let Ok(history) = jaco_core::view::history::history(state, &name) {
         let lines = history.revisions.into_iter().map(|row| HistoryLine {
             revision: row.revision,
             at: row.at.since(EPOCH),

@@ -2,11 +2,11 @@
 
 use jaco_core::access::Role;
 use jaco_core::cluster::backup::destination::Destination;
-use jaco_core::cluster::update_action::RollbackRisks;
 use jaco_core::cluster::volume_copies::CopyStep;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::Error;
-use jaco_core::use_cases::UseCases;
+use jaco_core::use_cases::releases::{self, RollbackOrder};
+use jaco_core::view::rollback::RollbackScope;
 use jaco_core::view::{rollout, volume_copies};
 use jaco_core::volumes::restores::RestoreRequest;
 use jaco_core::volumes::snapshots::SnapshotChoice;
@@ -85,8 +85,12 @@ impl UserSession<'_> {
 
         let applied = self
             .call(move |api, caller| async move {
-                api.rollback_data(&caller, &shop(), to, RollbackRisks::default())
-                    .await
+                releases::roll_back(
+                    &*api,
+                    &caller,
+                    &RollbackOrder::new(shop(), RollbackScope::Data, to),
+                )
+                .await
             })
             .await?;
         self.await_transfer().await?;

@@ -8,7 +8,7 @@ use jaco_core::manifest::spec::FileKind;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::view::sources::{self, SourceState};
 use jaco_core::view::waiting::{RevisionOutcome, RevisionWait};
-use jaco_core::view::{deployment, file, status};
+use jaco_core::view::{file, status};
 use tokio::time::{Instant, timeout};
 
 use super::session::{StepFailure, StepResult, UserSession, shop};
@@ -91,7 +91,7 @@ impl UserSession<'_> {
             let secrets = file::list(state, FileKind::Secret).files;
             let row = secrets.iter().find(|row| row.name == name)?;
             file::renewed_in(
-                &deployment::history(state, &shop()).ok()?,
+                &jaco_core::view::history::history(state, &shop()).ok()?,
                 FileKind::Secret,
                 row,
             )

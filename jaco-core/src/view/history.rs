@@ -5,22 +5,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::deployment::{self, History, RevisionRow};
 use crate::cluster::ClusterState;
 use crate::cluster::apply::previous_release;
-use crate::cluster::deployment::{Deployment, RevisionCause};
+use crate::cluster::deployment::{Deployment, Revision, RevisionCause};
 use crate::cluster::update::HookRun;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity, ReplicaId, ServiceName};
+use crate::images::PinnedImage;
 use crate::manifest::annotations::{ReleaseEdit, SourceCommit};
 use crate::manifest::output::host_access;
+use crate::time::Timestamp;
 
 /// The output of `jaco history`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
-pub struct CommitHistory {
-    #[serde(flatten)]
-    pub history: History,
+pub struct History {
+    pub deployment: DeploymentName,
+    /// The kept revisions, newest first.
+    pub revisions: Vec<RevisionRow>,
     /// The commits by revision. A scale or rollback has the commit of the files that it uses.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub commits: BTreeMap<u64, SourceCommit>,
@@ -53,7 +54,7 @@ pub struct CommitHistory {
     pub stopped: Option<BTreeMap<ServiceName, u32>>,
 }
 
-impl CommitHistory {
+impl History {
     /// Checks that no operator has rolled back or stopped anything since `earlier` was read.
     ///
     /// # Errors
@@ -68,10 +69,7 @@ impl CommitHistory {
         let mut stopped = self.stopped.iter().flat_map(BTreeMap::keys);
 
         let decision = if let Some(row) = rollback {
-            format!(
-                "{} has rolled {} back",
-                row.identity, self.history.deployment
-            )
+            format!("{} has rolled {} back", row.identity, self.deployment)
         } else if let Some(service) = stopped.find(|name| !were_stopped.contains_key(*name)) {
             format!("{service} was stopped")
         } else {
@@ -94,7 +92,7 @@ impl CommitHistory {
 
     /// Returns the number of the current revision.
     pub fn current_revision(&self) -> u64 {
-        let current = self.history.revisions.iter().find(|row| row.current);
+        let current = self.revisions.iter().find(|row| row.current);
 
         current.map_or(0, |row| row.revision)
     }
@@ -127,11 +125,23 @@ impl CommitHistory {
     ) -> impl Iterator<Item = &'a RevisionRow> + use<'a> {
         let known = earlier.releases.keys().next_back().copied().unwrap_or(0);
 
-        self.history
-            .revisions
+        self.revisions
             .iter()
             .filter(move |row| row.revision > known && row.identity != Identity::system())
     }
+}
+
+/// A revision in the output of `jaco history`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RevisionRow {
+    pub revision: u64,
+    pub current: bool,
+    pub at: Timestamp,
+    pub identity: Identity,
+    pub cause: String,
+    /// The image of each service.
+    #[serde(default)]
+    pub images: BTreeMap<ServiceName, PinnedImage>,
 }
 
 /// A step of `pre_start`, or a `verify`.
@@ -155,7 +165,7 @@ pub struct HookRow {
 /// # Errors
 ///
 /// `deployment_not_found`.
-pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<CommitHistory, Error> {
+pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<History, Error> {
     let deployment = state.deployment(name).map_err(|mut error| {
         if state.deleted(name).is_ok() {
             error.message +=
@@ -172,8 +182,14 @@ pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<CommitHist
             .is_some_and(|service| service.replicas == 0)
     });
 
-    let mut answer = CommitHistory {
-        history: deployment::history(state, name)?,
+    let mut answer = History {
+        deployment: name.clone(),
+        revisions: deployment
+            .revisions
+            .values()
+            .rev()
+            .map(|revision| row(deployment, revision))
+            .collect(),
         commits: BTreeMap::new(),
         inputs: BTreeMap::new(),
         failed: BTreeSet::new(),
@@ -222,6 +238,24 @@ pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<CommitHist
     }
 
     Ok(answer)
+}
+
+fn row(deployment: &Deployment, revision: &Revision) -> RevisionRow {
+    let services = revision.spec.services.iter();
+
+    RevisionRow {
+        revision: revision.number,
+        current: revision.number == deployment.current,
+        at: revision.at,
+        identity: revision
+            .update()
+            .aborted_by
+            .unwrap_or_else(|| revision.identity.clone()),
+        cause: revision.cause.clone(),
+        images: services
+            .map(|(name, service)| (name.clone(), service.container.pinned()))
+            .collect(),
+    }
 }
 
 /// Lists each hook under the first revision that has it. A later one, such as a scale, can inherit
