@@ -17,6 +17,13 @@ fn jaco(line: &str) -> (i32, String) {
             "services: {w: {image: w, environment: {\u{a0}A: b}}}",
         ),
         ("new/README", ""),
+        ("wiki/jaco.yaml", "deployment: wiki\n"),
+        ("wiki/.env", "TAG=outer\n"),
+        ("wiki/docker-compose.yml", "services: {pages: {image: 'chosen:1'}}\n"),
+        ("wiki/docker-compose.yaml", "services: {pages: {image: 'other:1'}}\n"),
+        ("wiki/compose.override.yaml", "services: {pages: {hostname: merged}}\n"),
+        ("wiki/live/compose.yaml", "services: {pages: {image: 'p:${TAG}'}}\n"),
+        ("wiki/live/.env", "TAG=inner\n"),
         ("blog/jaco.yaml", "deployment: blog\n"),
         ("blog/compose.yaml", "services: {posts: {image: 'p:1'}}\n"),
     ] {
@@ -102,4 +109,13 @@ fn project_is_a_folder_or_its_manifest() {
 
         assert!(code == 0 && text.contains("posts"), "{text}");
     }
+}
+
+#[test]
+fn files_are_chosen_as_under_docker_compose() {
+    let (_, found) = jaco("validate wiki --print");
+    assert!(found.contains("chosen:1") && found.contains("merged"), "{found}");
+
+    let (_, named) = jaco("validate wiki --print -f wiki/live/compose.yaml");
+    assert!(named.contains("p:inner"), "{named}");
 }

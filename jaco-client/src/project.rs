@@ -9,7 +9,7 @@ use jaco_core::error::{Error, ErrorCode, Report};
 use jaco_core::id::{DeploymentName, PREVIEW_ENVIRONMENT, REHEARSAL_PREFIX, is_dns_label};
 use jaco_core::manifest::bounds::MAX_MANIFEST;
 use jaco_core::manifest::inputs::{ProjectInputs, RequiredInputs, ValueCommand};
-use jaco_core::manifest::project_files::COMPOSE_NAMES;
+use jaco_core::manifest::project_files::{COMPOSE_NAMES, OVERRIDE_NAMES};
 use jaco_core::manifest::resolve::{commands_of_secrets, named_deployment, required_inputs};
 use jaco_core::manifest::{
     Build, Builds, Bundle, ResolveRequest, Resolved, ServiceBuild, Source, Starter, builds,
@@ -463,12 +463,12 @@ fn source(path: &Path) -> Result<Source, Error> {
 /// Finds the compose file next to `jaco.yaml`, and its override file if there is one.
 fn discover(jaco: &Path) -> Result<Vec<PathBuf>, Error> {
     let dir = jaco.parent().unwrap_or(Path::new(""));
-    let first = |names: &[String]| {
+    let first = |names: &[&str]| {
         let mut paths = names.iter().map(|name| dir.join(name));
         paths.find(|path| path.is_file())
     };
 
-    let found = first(&COMPOSE_NAMES.map(str::to_owned)).ok_or_else(|| {
+    let found = first(&COMPOSE_NAMES).ok_or_else(|| {
         let place = if dir.as_os_str().is_empty() {
             "this directory".to_owned()
         } else {
@@ -479,7 +479,5 @@ fn discover(jaco: &Path) -> Result<Vec<PathBuf>, Error> {
         Error::new(ErrorCode::ValidationFailed, message)
     })?;
 
-    let stem = found.file_stem().unwrap_or_default().to_string_lossy();
-    let over = first(&["yaml", "yml"].map(|extension| format!("{stem}.override.{extension}")));
-    Ok([found].into_iter().chain(over).collect())
+    Ok([found].into_iter().chain(first(&OVERRIDE_NAMES)).collect())
 }

@@ -295,3 +295,54 @@ fn new_project_takes_a_name_only_from_its_own_repository() {
     assert!(!passes(Some(commit('b', "https://git.test/team/blog"))));
     assert!(!passes(None));
 }
+
+#[test]
+fn edit_that_only_the_compose_file_has_is_a_loss() {
+    let settings = "routes: [{domain: shop.test, service: web, port: 80}]\n\
+                    services: [{name: web, ports: []}]";
+    let files = |settings: &str, keys: &str| {
+        let compose = format!("services: {{web: {{image: w, {keys}}}}}");
+        bundle(&Project::default(), settings, &compose)
+    };
+    let open = "web stays open at shop.test, although the compose file closes it";
+    let old = files(settings, "ports: ['80:80']");
+
+    for (keys, expected) in [
+        ("ports: ['127.0.0.1:80:80']", open),
+        ("", open),
+        ("ports: ['80:80'], labels: [traefik.enable=false]", open),
+        ("ports: ['80:80', '443:443', '127.0.0.1:81:81']", ""),
+        (
+            "ports: ['80:80', '81:81']",
+            "port 81 of web stays closed, although the compose file adds it",
+        ),
+    ] {
+        assert_eq!(lost(&old, &files(settings, keys)), expected, "{keys}");
+        assert_eq!(lost(&old, &files(&format!("{settings}\n# seen"), keys)), "");
+    }
+}
+
+#[test]
+fn variable_that_an_unset_reference_empties_is_a_loss() {
+    let of_service = "services: {web: {image: w, env_file: app.env}}";
+    let of_project = "services: {web: {image: w, environment: ['KEY=${KEY}']}}";
+
+    for (compose, file) in [(of_service, "app.env"), (of_project, ".env")] {
+        let files = |text: &str| bundle(&Project::default().file(file, text), "", compose);
+        let old = files("BASE=strong\nKEY=${BASE}");
+
+        let emptied = lost(&old, &files("BASE=strong\nKEY=$trong"));
+        assert_eq!(emptied, "the variable KEY loses its value");
+        assert_eq!(lost(&old, &files("BASE=strong\nKEY=")), "");
+    }
+}
+
+#[test]
+fn secret_whose_variable_becomes_empty_is_a_loss() {
+    let compose = "services: {web: {image: w, secrets: [s]}}\nsecrets: {s: {environment: KEY}}";
+    let files = |value| bundle(&Project::default().variable("KEY", value), "", compose);
+
+    let emptied = lost(&files("strong"), &files(""));
+    assert_eq!(emptied, "the secret from KEY becomes empty");
+    assert_eq!(lost(&files(""), &files("")), "");
+}

@@ -13,7 +13,7 @@ use jaco_core::notice::Notice;
 use jaco_core::ports::control_plane::DeployOptions;
 use jaco_core::use_cases::releases::RollbackOrder;
 use jaco_core::use_cases::{UseCases, releases};
-use jaco_core::view::rollback::plan;
+use jaco_core::view::rollback::{RollbackScope, plan};
 use jaco_core::view::verdict::verdict;
 use jaco_daemon::Daemon;
 use jaco_testkit::builders::serving_images;

@@ -146,6 +146,13 @@ async fn create_jaco_yaml(context: &Context, args: &DeployArgs) -> Result<Manife
         return Err(Error::invalid("--domain", message).into());
     }
 
+    if starter.drops_site {
+        let message = "the compose file publishes port 80 or 443, which JACO's ingress uses, and no \
+                       route can safely take its place; run `jaco init`, and choose the routes in \
+                       the jaco.yaml that it writes";
+        return Err(Error::invalid("ports", message).into());
+    }
+
     // Once the file exists, a repeated command would pass for an update.
     manifests.set_jaco_text(starter.text.clone());
     init::check_name(context, &manifests, &args.flags.inputs.accepted_losses()).await?;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use jaco_client::{GetQuery, messages, project};
-use jaco_core::error::{Error, ErrorCode};
+use jaco_core::error::Error;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::notice::Notice;
 use jaco_core::scheduler::forecast::Forecast;
@@ -90,8 +90,8 @@ pub(crate) async fn run(context: &Context, args: &PlanArgs) -> Result<(), Failur
     }
 
     if context.global.format == Format::Markdown {
-        notices.extend_from_slice(&forecast.notices);
-        let subject = forecast
+        notices.extend_from_slice(&plan.notices);
+        let subject = plan
             .deployment
             .as_ref()
             .map_or(request.lose.as_str(), |name| name.as_str());

@@ -41,6 +41,13 @@ pub enum Loss {
     Ports { service: ServiceName },
     /// The compose file closes a port, and `jaco.yaml` keeps it open.
     OpenPort { service: ServiceName, port: u16 },
+    /// The compose file adds a port, and `jaco.yaml` keeps it closed.
+    ClosedPort { service: ServiceName, port: u16 },
+    /// The compose file closes a site, and a route of `jaco.yaml` keeps it open.
+    OpenRoute {
+        service: ServiceName,
+        domain: String,
+    },
     /// A compose file of the last deploy is no longer read.
     ComposeFile { name: String },
     /// A move leaves these paths in a service's old containers, because no mount has them.
@@ -54,6 +61,8 @@ pub enum Loss {
     },
     /// A variable no longer has a value, so it is empty or takes its default.
     Variable { name: String },
+    /// The variable of a secret or config becomes empty.
+    EmptySecret { name: String },
     /// A stored variable is replaced by a file's value or a default.
     StoredVariable { name: String },
     /// A service got the stored variables in place of an env file, and no longer does.
@@ -85,11 +94,14 @@ impl Loss {
             | Self::Profile { service, .. }
             | Self::UnmountedFiles { service, .. }
             | Self::OpenPort { service, .. }
+            | Self::ClosedPort { service, .. }
+            | Self::OpenRoute { service, .. }
             | Self::Ports { service } => service.as_str(),
             Self::OutdatedMount { reader, .. } => reader,
             Self::LoginServer { domain, .. } => domain,
             Self::ComposeFile { name }
             | Self::Variable { name }
+            | Self::EmptySecret { name }
             | Self::StoredVariable { name }
             | Self::UnreadVariable { name } => name,
         }
@@ -114,7 +126,11 @@ impl Loss {
                 format!("pass --profile {profile}, or write `COMPOSE_PROFILES={profile}` in .env")
             }
             Self::Ports { .. } => "add a network without `internal`".into(),
-            Self::OpenPort { .. } => "change the service's `ports` in jaco.yaml too".into(),
+            Self::OpenPort { .. } | Self::ClosedPort { .. } => {
+                "change the service's `ports` in jaco.yaml too".into()
+            }
+            Self::OpenRoute { .. } => "remove the route from jaco.yaml too".into(),
+            Self::EmptySecret { .. } => "give it a value".into(),
             Self::ComposeFile { .. } => {
                 "pass each file with --compose, or list them in `COMPOSE_FILE` in .env".into()
             }
@@ -176,6 +192,15 @@ impl fmt::Display for Loss {
                 f,
                 "port {port} of {service} stays open, although the compose file closes it"
             ),
+            Self::ClosedPort { service, port } => write!(
+                f,
+                "port {port} of {service} stays closed, although the compose file adds it"
+            ),
+            Self::OpenRoute { service, domain } => write!(
+                f,
+                "{service} stays open at {domain}, although the compose file closes it"
+            ),
+            Self::EmptySecret { name } => write!(f, "the secret from {name:.200} becomes empty"),
             Self::ComposeFile { name } => {
                 write!(f, "the last deploy read {name:.200}, and this one does not")
             }

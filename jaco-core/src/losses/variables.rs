@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use super::loss::Loss;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::{ClusterState, variables};
+use crate::hash::sha256_hex;
 use crate::manifest::Bundle;
 use crate::manifest::interpolate::env_file_entry;
 use crate::manifest::spec::DeploymentSpec;
@@ -19,6 +20,7 @@ pub(super) fn find(
     // `.env` contradicts these. That file is usually a developer's own, or older than a rotation.
     let mut stored = bundle.hidden_variables();
     let (mut unset, mut unread) = (BTreeSet::new(), BTreeSet::new());
+    let mut losses = BTreeSet::new();
 
     if let Some(running) = running {
         let old = &running.revision().bundle;
@@ -27,11 +29,12 @@ pub(super) fn find(
             unread = without_stand_in(running, bundle, spec);
         }
         unset = without_value(running, bundle, spec);
+        losses.extend(emptied_secrets(old, bundle));
     }
 
     let unread = unread.difference(&stored).cloned();
     let unset = unset.difference(&stored).cloned();
-    let mut losses = BTreeSet::from_iter(unset.map(|name| Loss::Variable { name }));
+    losses.extend(unset.map(|name| Loss::Variable { name }));
     losses.extend(unread.map(|name| Loss::UnreadVariable { name }));
     losses.extend(stored.into_iter().map(|name| Loss::StoredVariable { name }));
     losses
@@ -58,7 +61,11 @@ fn without_value(running: &Deployment, new: &Bundle, spec: &DeploymentSpec) -> B
     let (absent_before, absent) = (old.absent_env_files(), new.absent_env_files());
     let stored = old.variable_uses().unwrap_or_default();
 
-    let mut names = BTreeSet::from_iter(new.reverted_variables(old));
+    // An entry of a service's env file has the name of that service in front.
+    let reverted = new.reverted_variables(old);
+    let reverted = reverted.iter().filter_map(|entry| entry.rsplit('/').next());
+
+    let mut names = BTreeSet::from_iter(reverted.map(str::to_owned));
     for (name, service) in &spec.services {
         let Some(previous) = running.spec().services.get(name) else {
             continue;
@@ -81,6 +88,18 @@ fn without_value(running: &Deployment, new: &Bundle, spec: &DeploymentSpec) -> B
         }
     }
     names
+}
+
+/// Finds the secrets and configs whose variable becomes empty, which is how a pipeline passes a
+/// secret that it lacks.
+fn emptied_secrets(old: &Bundle, new: &Bundle) -> Vec<Loss> {
+    let empty = sha256_hex(b"");
+    let had_value = |name: &String| old.variables.get(name).is_some_and(|hash| *hash != empty);
+
+    new.mounted_variables()
+        .filter(|(name, hash)| **hash == empty && had_value(name))
+        .map(|(name, _)| Loss::EmptySecret { name: name.clone() })
+        .collect()
 }
 
 /// Returns the stored variables that the services have, and would now get from elsewhere.

@@ -8,6 +8,7 @@ use super::bundle::Bundle;
 use super::compose::{PortRange, public_range};
 use super::findings::Findings;
 use super::placeholders::is_opaque;
+use super::starter::hidden_from_proxy;
 use super::variable_uses::{EnvStandIn, StoredValues, ValueTemplate, VariableUses, needs_files};
 use super::yaml::scalar::parse_bool;
 use super::yaml::{self, Value, YamlNode};
@@ -47,6 +48,14 @@ impl Bundle {
                 )
             })
             .collect()
+    }
+
+    /// Returns the services whose labels turn off their routes in a proxy.
+    pub(crate) fn hidden_from_proxy(&self) -> BTreeSet<String> {
+        self.document()
+            .as_ref()
+            .map(hidden_from_proxy)
+            .unwrap_or_default()
     }
 
     /// Returns true if `jaco.yaml` has an `environment`.

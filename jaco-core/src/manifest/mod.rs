@@ -80,6 +80,7 @@ pub use crate::id::is_domain;
 pub use blob_source::{BindKind, CarriedFile};
 pub use bundle::{Bundle, parse};
 pub use classify::{KeyClass, KeyUse};
+pub(crate) use compose::PortRange;
 pub(crate) use compose::platform_architecture;
 pub use document::Document;
 pub use encoding::{TextError, decode_text, decode_text_lossy};

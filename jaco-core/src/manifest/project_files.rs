@@ -8,8 +8,17 @@ use super::inputs::ProjectInputs;
 pub const COMPOSE_NAMES: [&str; 4] = [
     "compose.yaml",
     "compose.yml",
-    "docker-compose.yaml",
     "docker-compose.yml",
+    "docker-compose.yaml",
+];
+
+/// Override file names, in order of preference. As under docker compose, the first one that exists
+/// is merged over the compose file, whichever name that has.
+pub const OVERRIDE_NAMES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
 ];
 
 /// Reads the files that `jaco.yaml` and the compose file refer to. They are on the client's

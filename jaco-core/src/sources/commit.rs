@@ -10,7 +10,9 @@ use crate::images::Reference;
 use crate::manifest::bind_facts::is_placeholder;
 use crate::manifest::bounds::MAX_CONTENTS;
 use crate::manifest::inputs::ProjectInputs;
-use crate::manifest::project_files::{COMPOSE_NAMES, FileError, ListedFile, ProjectFiles};
+use crate::manifest::project_files::{
+    COMPOSE_NAMES, FileError, ListedFile, OVERRIDE_NAMES, ProjectFiles,
+};
 use crate::manifest::redact::fingerprinted_variables;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{
@@ -284,7 +286,9 @@ impl CommitProject<'_> {
                 .find(|path| self.exists(path))
                 .unwrap_or(&usual[0]);
             found.push(first.clone());
-            found.extend(self.variant(first, "override"));
+
+            let overrides = OVERRIDE_NAMES.map(|name| paths::join(&source.path, name));
+            found.extend(overrides.into_iter().find(|path| self.exists(path)));
         }
 
         if let Some(environment) = &source.environment {

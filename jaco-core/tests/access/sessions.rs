@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::access::{Author, Caller, Rights, refusals, rpc};
-use jaco_core::cluster::audit::Event;
 use jaco_core::cluster::exposure::ApiExposure;
 use jaco_core::cluster::{Applied, Command, Entry, Proposal, apply, precheck};
 use jaco_core::error::{Error, ErrorCode};

@@ -112,7 +112,7 @@ fn source(allow_host: bool) -> Command {
         url: "https://git.test/shop".into(),
         branch: "main".into(),
         every: Duration::from_secs(60),
-        allow_host: allow_host,
+        allow_host,
         ..GitSource::default()
     };
 

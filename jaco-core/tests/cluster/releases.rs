@@ -513,3 +513,16 @@ fn deploy_replaces_only_the_commit_of_the_current_revision() {
     assert_eq!(read.commit_replaced_by(&commit("1111111")), Some(&running));
     assert_eq!(read.commit_replaced_by(&commit("2222222")), None);
 }
+
+#[test]
+fn restart_of_a_stopped_service_is_refused() {
+    let mut cluster = shop::running("", "services: {web: {image: w}}");
+    cluster.must(shop::scale("web", 0));
+
+    let all = Command::Restart {
+        deployment: "shop".into(),
+        service: None,
+    };
+    assert!(shop::refusal(&cluster, &all).ends_with("run `jaco start shop`"));
+    assert!(shop::refusal(&cluster, &shop::restart("web")).ends_with("`jaco start shop/web`"));
+}

@@ -205,3 +205,26 @@ fn env_file_refers_to_the_project_before_its_own_lines() {
         "project,own,first"
     );
 }
+
+#[test]
+fn shell_is_compared_for_secrets() {
+    let compose = "services: {web: {image: w, secrets: [s]}}\nsecrets: {s: {environment: KEY}}";
+    let project = with_shell(Project::default().file(".env", "KEY=sample"), "KEY", "real");
+
+    let refusal = project.refused(JACO, compose);
+    assert!(refusal.contains("your shell sets KEY"), "{refusal}");
+}
+
+#[test]
+fn route_to_a_service_with_only_internal_networks_is_refused() {
+    let refused = |networks: &str| {
+        let compose = format!(
+            "services: {{web: {{image: w, networks: [{networks}]}}}}\n\
+             networks: {{back: {{internal: true}}}}"
+        );
+        Project::default().refused(&format!("{JACO}{ROUTE}"), &compose)
+    };
+
+    assert!(refused("back").contains("only `internal` networks"));
+    assert_eq!(refused("back, default"), "");
+}

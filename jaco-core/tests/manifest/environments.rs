@@ -407,3 +407,17 @@ fn entry_that_replaces_nothing_is_still_refused() {
         assert_eq!(found.contains("of shop"), is_shared, "{own}: {found}");
     }
 }
+
+#[test]
+fn variable_that_repeats_the_default_of_production_is_inherited() {
+    let compose = service("volumes: ['${DATA:-/srv/data}:/data']");
+    let refused = |variables: &str| {
+        staging("deployment: test\nenvironment: .env.staging")
+            .file(".env.staging", variables)
+            .refused(JACO, &compose)
+    };
+
+    assert!(refused("DATA=/srv/data").contains("of shop"));
+    assert!(refused("DATA=/srv/data/").contains("of shop"));
+    assert_eq!(refused("DATA=/srv/test"), "");
+}

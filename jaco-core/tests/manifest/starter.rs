@@ -1,5 +1,6 @@
 //! Tests that `jaco init` writes a `jaco.yaml` that makes the unchanged compose file valid.
 
+use jaco_core::error::Report;
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Builds, ResolveRequest, Source, Starter, starter, trial_domain};
 
@@ -10,6 +11,10 @@ fn begin(compose: &str, domain: Option<&str>) -> Starter {
 }
 
 fn begin_in(project: &Project, compose: &str, domain: Option<&str>) -> Starter {
+    generate(project, compose, domain).unwrap()
+}
+
+fn generate(project: &Project, compose: &str, domain: Option<&str>) -> Result<Starter, Report> {
     let source = |name: &str, text: &str| Source {
         name: name.to_owned(),
         text: text.to_owned(),
@@ -23,7 +28,7 @@ fn begin_in(project: &Project, compose: &str, domain: Option<&str>) -> Starter {
         profiles: &[],
         strict: false,
     };
-    starter(&request, domain, project).unwrap()
+    starter(&request, domain, project)
 }
 
 /// Returns the resulting deployment, and its routes as `domain/path service:port`.
@@ -282,5 +287,32 @@ fn login_that_labels_add_later_is_not_ignored() {
         assert!(error.contains("may restrict a.test/admin"), "{error}");
         assert_eq!(refused("public: true", labels), "");
         assert_eq!(refused("allow: [10.0.0.0/8]", labels), "");
+    }
+}
+
+#[test]
+fn web_port_that_no_route_replaces_drops_the_site() {
+    for (keys, drops_site) in [
+        ("ports: ['80:80']", false),
+        ("ports: ['8080:80']", false),
+        ("ports: ['10.0.0.1:80:80']", true),
+        ("ports: ['127.0.0.1:80:80']", true),
+        ("ports: ['80:80'], networks: [back]", true),
+    ] {
+        let compose = format!(
+            "services: {{web: {{image: w, {keys}}}}}\nnetworks: {{back: {{internal: true}}}}"
+        );
+        assert_eq!(begin(&compose, None).drops_site, drops_site, "{keys}");
+    }
+}
+
+#[test]
+fn shell_must_not_change_the_routes() {
+    let compose = "services: {web: {image: 'w:${TAG:-1}', ports: ['${BIND:-0.0.0.0}:80:80']}}";
+
+    for (name, is_refused) in [("TAG", false), ("BIND", true)] {
+        let mut project = Project::default();
+        project.inputs.shell = Some([(name.to_owned(), "127.0.0.1".to_owned())].into());
+        assert_eq!(generate(&project, compose, None).is_err(), is_refused);
     }
 }

@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::deployment::{Replica, ReplicaState};
-use jaco_core::id::{DeploymentName, NodeName};
+use jaco_core::id::NodeName;
 use jaco_core::manifest::spec::{NetworkMode, Placement, ServiceKind, ServiceSpec};
-use jaco_core::view::status::status;
 use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
 use proptest::prelude::*;
 

@@ -11,7 +11,7 @@ use jaco_core::manifest::spec::Resources;
 use jaco_core::notify::{Watch, due};
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::view::doctor::diagnose;
-use jaco_core::view::status::{report, status};
+use jaco_core::view::status::report;
 use jaco_core::view::waiting::RevisionWait;
 use jaco_testkit::builders::Cluster;
 use serde_json::Value;
@@ -78,7 +78,6 @@ fn route_is_reported_when_most_requests_fail() {
         assert_eq!(is_reported(&cluster), expected, "{errors} of {requests}");
     }
 
-    let seen = status(&cluster.state, None, None).unwrap();
     let reason = "route shop.test: 44 of the last 52 requests failed with 5xx";
     assert_eq!(details(&cluster), reason);
     assert_eq!(outcome(&cluster), WaitOutcome::Steady);

@@ -16,7 +16,7 @@ use jaco_core::moving::stack::{ComposeContainer, ComposeMount, ComposeStack};
 use jaco_core::node::containers::unnamed_volumes::{self, UnnamedVolumes};
 use jaco_core::notice::Notice;
 use jaco_core::view::volume::{VolumeList, VolumeRow};
-use jaco_core::view::{self, cluster::nodes};
+use jaco_core::view;
 use jaco_core::volumes::bind_layout::arrange;
 use jaco_testkit::builders::Cluster;
 

@@ -25,7 +25,7 @@ const BUFFERED_MESSAGES: usize = 4;
 
 #[async_trait]
 impl Watch for Api {
-    type StatusStream = JsonStream<view::status::Status>;
+    type StatusStream = JsonStream<view::status::StatusReport>;
 
     async fn status(&self, request: Request<proto::StatusRequest>) -> Reply<Self::StatusStream> {
         let (caller, request) = self.authenticated(request)?;

@@ -153,7 +153,7 @@ fn lose_host(bed: &Bed, acked: &Acknowledged) {
         .unwrap();
     let promised = format!("shop/db continues on {} after 30 s", standby.name());
     assert!(plan.contains(&promised), "{plan}");
-    let refused = refusal(standby, &["volume", "promote", "shop/db"]);
+    let refused = refusal(standby, &["volume", "promote", "shop/db", "--yes"]);
     assert!(refused.to_string().contains("has newer data"), "{refused}");
     lost.kill_daemon().unwrap();
     lost.stop_engine().unwrap();

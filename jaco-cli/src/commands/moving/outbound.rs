@@ -12,7 +12,7 @@ use jaco_client::{Client, platform};
 use jaco_core::error::Error;
 use jaco_core::manifest::Builds;
 use jaco_core::manifest::bind_facts::FileOwners;
-use jaco_core::manifest::project_files::COMPOSE_NAMES;
+use jaco_core::manifest::project_files::{COMPOSE_NAMES, OVERRIDE_NAMES};
 use jaco_core::moving::outbound::{self, PlannedExport};
 use jaco_core::node::containers::bind_seed::SINGLE_FILE;
 use jaco_core::notice::Notice;
@@ -102,12 +102,12 @@ pub(crate) async fn run(context: &Context, args: &MoveOutArgs) -> Result<(), Fai
 
         let mut omitted = Vec::from_iter(known.iter().map(|export| here.join(&export.path)));
         omitted.push(folder.clone());
-        for file in COMPOSE_NAMES {
-            omitted.extend([
-                here.join(file),
-                here.join(file.replace(".y", ".override.y")),
-            ]);
-        }
+        omitted.extend(
+            COMPOSE_NAMES
+                .iter()
+                .chain(&OVERRIDE_NAMES)
+                .map(|file| here.join(file)),
+        );
         context.printer.note("Copying the project's files");
         copy_project(&here, &folder, &omitted)
             .await

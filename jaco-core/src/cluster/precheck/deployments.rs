@@ -11,6 +11,7 @@ use super::{data, domains, host, images, open_routes, shared_names, variables};
 use crate::access::{Rights, Role};
 use crate::cluster::bind_kinds::check_bind_kinds;
 use crate::cluster::command::Command;
+use crate::cluster::deployment::Deployment;
 use crate::cluster::files;
 use crate::cluster::operation::Operation;
 use crate::cluster::state::ClusterState;
@@ -18,6 +19,7 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, FileKind, ServiceSpec};
+use crate::shell::Suggestion;
 
 /// Maximum number of published ports across all deployments. Every node listens on each of them,
 /// which takes them out of the roughly 28,000 ports that Linux has for outgoing connections.
@@ -44,11 +46,11 @@ pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) ->
 
     if let Command::Restart {
         deployment,
-        service: Some(service),
+        service,
     } = command
         && let Some(deployment) = find(deployment)
     {
-        check_unscheduled(deployment.spec(), service)?;
+        check_restartable(deployment, service.as_ref())?;
     }
 
     let checked = match command {
@@ -131,8 +133,32 @@ fn check_store(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error>
     Ok(())
 }
 
+/// Rejects a restart that would leave nothing running. `service` is `None` for all.
+pub(super) fn check_restartable(
+    deployment: &Deployment,
+    service: Option<&ServiceName>,
+) -> Result<(), Error> {
+    let name = &deployment.name;
+    let (target, is_stopped) = match service {
+        Some(service) => {
+            check_unscheduled(deployment.spec(), service)?;
+            (format!("{name}/{service}"), deployment.is_stopped(service))
+        }
+        None => (name.to_string(), deployment.is_all_stopped()),
+    };
+
+    if is_stopped {
+        let start = Suggestion::new("jaco start").arg(&target);
+        return Err(Error::invalid(
+            "service",
+            format!("{target} is stopped; run {start}"),
+        ));
+    }
+    Ok(())
+}
+
 /// Rejects the restart of a scheduled service, which has no replicas.
-pub(super) fn check_unscheduled(spec: &DeploymentSpec, name: &ServiceName) -> Result<(), Error> {
+fn check_unscheduled(spec: &DeploymentSpec, name: &ServiceName) -> Result<(), Error> {
     let service = spec.services.get(name);
     if service.is_none_or(|service| !service.is_triggered()) {
         return Ok(());

@@ -88,7 +88,7 @@ pub(crate) fn check_restart(
     let operation = Operation::Basic(&restart);
 
     version_skew::check_members(state, &operation)?;
-    deployments::check_unscheduled(state.deployment(name)?.spec(), service)?;
+    deployments::check_restartable(state.deployment(name)?, Some(service))?;
     migrations::check(state, name, &operation)
 }
 

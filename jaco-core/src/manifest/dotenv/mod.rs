@@ -29,6 +29,8 @@ pub(crate) struct OuterVariables<'f, 'v> {
     /// Those that take precedence over the file's lines, as the project's do in an `env_file`.
     pub(crate) overriding: &'f dyn Fn(&str) -> Option<&'v str>,
     pub(crate) fallback: &'f dyn Fn(&str) -> Option<&'v str>,
+    /// Gets the name of each variable that is empty because it refers to an unset one.
+    pub(crate) on_emptied: &'f dyn Fn(&str),
 }
 
 impl<'f, 'v> OuterVariables<'f, 'v> {
@@ -37,6 +39,7 @@ impl<'f, 'v> OuterVariables<'f, 'v> {
         Self {
             overriding: &|_| None,
             fallback,
+            on_emptied: &|_| {},
         }
     }
 }
@@ -101,10 +104,12 @@ fn parse_entries(
             return Err(DotenvError { line, reason });
         }
 
+        let has_unset = Cell::new(false);
         let lookup = |name: &str| {
             let value = (outer.overriding)(name)
                 .or_else(|| variables.get(name).map(String::as_str))
                 .or_else(|| (outer.fallback)(name));
+            has_unset.set(has_unset.get() || value.is_none());
             value.inspect(|value| copied.set(copied.get() + value.len()))
         };
         let value = match reader.value()? {
@@ -116,6 +121,9 @@ fn parse_entries(
         if copied.get() > MAX_EXPANDED {
             let reason = format!("the values in the file exceed {MAX_EXPANDED} bytes");
             return Err(DotenvError { line, reason });
+        }
+        if has_unset.get() && value.as_deref() == Some("") {
+            (outer.on_emptied)(&name);
         }
         variables.extend(value.map(|value| (name, value)));
     }

@@ -5,7 +5,8 @@
 //! is absent, as in a fresh checkout. They replace no other file, which may be meant for a service
 //! that must not get them all.
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
 
@@ -106,6 +107,7 @@ fn read_all(
             return;
         }
 
+        let emptied = RefCell::new(BTreeSet::new());
         let outer = OuterVariables {
             overriding: &|name| {
                 variables
@@ -113,6 +115,9 @@ fn read_all(
                     .or_else(|| own.get(name)?.as_text())
             },
             fallback: &|name| values.get(name)?.as_text(),
+            on_emptied: &|name| {
+                emptied.borrow_mut().insert(name.to_owned());
+            },
         };
         let read = file
             .load(loader.files, loader.findings, outer)
@@ -139,7 +144,10 @@ fn read_all(
         for (name, value) in read {
             if let Some(service) = service.filter(|_| !own.contains_key(name.as_str())) {
                 let entries = &mut variables.uses.borrow_mut().of_env_files;
-                entries.insert(env_file_entry(service, &name), true);
+                entries.insert(
+                    env_file_entry(service, &name),
+                    !emptied.borrow().contains(&name),
+                );
             }
             values.insert(name, YamlNode::text(value, file.at));
         }

@@ -76,27 +76,41 @@ impl<'a> EnvironmentFiles<'a> {
         documents.push(document);
     }
 
-    /// Returns true if a value has a variable that this environment sets differently. A default is
-    /// production's too.
+    /// Returns true if a value has a variable that this environment sets, and production gets
+    /// another result. A default is production's too.
     fn has_own_variable(&self, node: &YamlNode) -> bool {
-        let is_own = Cell::new(false);
-        let lookup = |name: &str| {
-            let value = self.variables.get(name);
-            let differs = value.is_some() && value != self.of_base.get(name);
-            is_own.set(is_own.get() || differs || !self.variables.are_known());
-            None
-        };
-
         match &node.value {
-            Value::Scalar(scalar) => drop(interpolate(&scalar.text, lookup)),
+            Value::Scalar(scalar) => self.is_own_text(&scalar.text),
             Value::Mapping(mapping) => {
                 let mut values = mapping.entries.iter().map(|entry| &entry.value);
-                return values.any(|value| self.has_own_variable(value));
+                values.any(|value| self.has_own_variable(value))
             }
-            Value::Sequence(items) => return items.iter().any(|item| self.has_own_variable(item)),
-            Value::Unknown => {}
+            Value::Sequence(items) => items.iter().any(|item| self.has_own_variable(item)),
+            Value::Unknown => false,
         }
-        is_own.get()
+    }
+
+    fn is_own_text(&self, text: &str) -> bool {
+        let (has_variable, differs) = (Cell::new(false), Cell::new(false));
+        drop(interpolate(text, |name| {
+            let value = self.variables.get(name);
+            has_variable.set(true);
+            differs.set(differs.get() || value.is_some() && value != self.of_base.get(name));
+            None
+        }));
+        if !self.variables.are_known() {
+            return has_variable.get();
+        }
+
+        // Of a mount, only the source matters.
+        let [own, of_base] = [self.variables, &self.of_base].map(|variables| {
+            let filled = interpolate(text, |name| variables.get(name)).ok()?.text;
+            Some(match filled.split_once(':') {
+                Some((source, _)) if source.starts_with('/') => paths::join("", source),
+                _ => paths::join("", &filled),
+            })
+        });
+        differs.get() && own != of_base
     }
 
     fn writable_host_path(&self, mount: &YamlNode) -> Option<String> {

@@ -267,8 +267,27 @@ pub fn starter(
     domain: Option<&str>,
     files: &dyn ProjectFiles,
 ) -> Result<Starter, Report> {
+    let mut files = RecordingFiles::new(files, &request.jaco.name, &request.compose.name);
+    let starter = generate(request, domain, &files)?;
+
+    // The file outlasts this shell, so a route must not rest on a default that the shell replaces.
+    files.prefers_shell = true;
+    if generate(request, domain, &files).is_ok_and(|other| other.routed != starter.routed) {
+        let findings = Findings::default();
+        let message = "variables of your shell change the routes that this file gets; write them \
+                       in .env, or unset them";
+        findings.invalid_file(findings.open(&request.compose.name), message);
+        return Err(findings.into_parts().0);
+    }
+    Ok(starter)
+}
+
+fn generate(
+    request: &ResolveRequest<'_>,
+    domain: Option<&str>,
+    files: &RecordingFiles<'_>,
+) -> Result<Starter, Report> {
     let findings = Findings::for_starter();
-    let files = &RecordingFiles::new(files, &request.jaco.name, &request.compose.name);
     let documents = documents(request, files, &findings, &mut Vec::new());
 
     let choice = domain.and_then(DomainChoice::parse);

@@ -327,6 +327,10 @@ impl ContentSource for ProjectReader<'_> {
     /// Reads the variable from the `environment:` file, or else from the process environment.
     fn variable(&self, name: &str) -> Result<String, ContentError> {
         let value = self.variables.get(name).map(str::to_owned);
+        if value.is_some() {
+            self.variables.compare_with_shell(name, None);
+        }
+
         let value = value.or_else(|| self.files.variable(name));
         // If the file was unreadable, do not also report each of its variables as missing.
         let value = value.or_else(|| (!self.variables.are_known()).then(String::new));

@@ -19,6 +19,8 @@ pub(super) struct RecordingFiles<'a> {
     real_inside: Vec<String>,
     /// If true, files outside the project cannot be read, since an error could quote them.
     pub(super) is_strict: bool,
+    /// If true, the shell's variables override those of the files, as under docker compose.
+    pub(super) prefers_shell: bool,
     outside: RefCell<BTreeSet<String>>,
     variables: RefCell<BTreeSet<String>>,
 }
@@ -36,6 +38,7 @@ impl<'a> RecordingFiles<'a> {
             real_inside: inside.iter().filter_map(|it| files.real_path(it)).collect(),
             inside,
             is_strict: files.inputs().is_some_and(|inputs| inputs.is_strict),
+            prefers_shell: false,
             outside: RefCell::default(),
             variables: RefCell::default(),
         }
@@ -52,13 +55,13 @@ impl<'a> RecordingFiles<'a> {
         }
     }
 
-    /// Returns the directory of the compose file, and that of `jaco.yaml` if it is another.
+    /// Returns the directory of `jaco.yaml`, and that of the compose file if it is another.
     pub(super) fn project_folders(&self) -> impl Iterator<Item = &str> {
         let [jaco, compose] = &self.inside;
 
-        [compose.as_str()]
+        [jaco.as_str()]
             .into_iter()
-            .chain((jaco != compose).then_some(jaco.as_str()))
+            .chain((jaco != compose).then_some(compose.as_str()))
     }
 
     /// Returns a notice for each recorded file and variable.

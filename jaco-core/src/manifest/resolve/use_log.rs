@@ -28,7 +28,8 @@ pub(super) struct UseLog {
     filled: BTreeMap<(u32, u32), Vec<FilledValue>>,
     /// The defaults at each line and column.
     defaults: BTreeMap<(u32, u32), OverriddenDefaults>,
-    /// The variables that services get from env files.
+    /// The variables that services get from env files, and those that an unset reference has left
+    /// empty.
     pub(super) of_env_files: OverriddenDefaults,
     /// The variables that were read outside the compose files.
     pub(super) need_files: BTreeSet<String>,

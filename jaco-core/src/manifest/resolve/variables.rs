@@ -109,12 +109,13 @@ impl FileVariables {
                     Err(FileError::NotFound | FileError::Directory)
                 ) {
                     let file = EnvText::required(path, jaco.at, "environment");
-                    let values = file.load(
-                        files,
-                        findings,
-                        OuterVariables::fallback(&|name| variables.get_or_assume(name)),
-                    );
-                    variables.override_with(values);
+                    match variables.read(&file, files, findings) {
+                        // The compose file's `.env` wins, unless the other one has chosen that file.
+                        Some(values) if variables.get(FILES).is_some() => {
+                            variables = variables.or(values);
+                        }
+                        values => variables.override_with(values),
+                    }
                 }
             }
         }
@@ -133,12 +134,7 @@ impl FileVariables {
             };
             let values = match &source {
                 VariableSource::File(file) => {
-                    let file = EnvText::required(locate(file), at, &path);
-                    file.load(
-                        files,
-                        findings,
-                        OuterVariables::fallback(&|name| variables.get_or_assume(name)),
-                    )
+                    variables.read(&EnvText::required(locate(file), at, &path), files, findings)
                 }
                 VariableSource::Cluster => key
                     .cluster_variables()
@@ -164,7 +160,39 @@ impl FileVariables {
             }
         }
 
+        if files.prefers_shell {
+            let shell = inputs.and_then(|inputs| inputs.shell.clone());
+            variables.override_with(Some(shell.into_iter().flatten().collect()));
+        }
+
+        // A later source may have set what an earlier file left empty.
         variables
+            .uses
+            .borrow_mut()
+            .of_env_files
+            .retain(|name, is_set| *is_set || variables.get(name).is_none_or(str::is_empty));
+        variables
+    }
+
+    /// Reads an env file of the project, whose references can use the variables read so far.
+    fn read(
+        &self,
+        file: &EnvText,
+        files: &RecordingFiles<'_>,
+        findings: &Findings,
+    ) -> Option<dotenv::Variables> {
+        let outer = OuterVariables {
+            overriding: &|_| None,
+            fallback: &|name| self.get_or_assume(name),
+            on_emptied: &|name| {
+                self.uses
+                    .borrow_mut()
+                    .of_env_files
+                    .insert(name.to_owned(), false);
+            },
+        };
+
+        file.load(files, findings, outer)
     }
 
     /// Replaces the references to a preview's name and URL, since all previews share stored values.

@@ -1,7 +1,9 @@
-//! Rejects a route that admits everyone, although labels for a proxy restrict its requests.
+//! Rejects a route that admits everyone, although the compose file restricts its service.
 //!
-//! `jaco init` converts the labels once. Without this check, a login that is added to them later
-//! would have no effect.
+//! `jaco init` converts labels and networks once. Without this check, a login that is added to them
+//! later would have no effect.
+
+use std::collections::BTreeSet;
 
 use super::logins::LoginSecrets;
 use super::proxy::Proxies;
@@ -25,6 +27,21 @@ pub(crate) fn check_guards(
     let routes = Vec::from_iter(spec.routes.iter().zip(jaco.items("routes")).enumerate());
     if routes.is_empty() {
         return;
+    }
+
+    for (index, (route, entry)) in &routes {
+        if spec
+            .services
+            .get(&route.service)
+            .is_some_and(|service| spec.is_enclosed(service))
+        {
+            let message = format!(
+                "{} has only `internal` networks, so the ingress of other nodes cannot reach it; \
+                 add a network without `internal` to the service, or remove this route",
+                route.service
+            );
+            findings.invalid(entry.at, format!("routes[{index}]"), message);
+        }
     }
 
     let all = compose.section("services").iter().chain(inactive);
@@ -56,6 +73,16 @@ pub(crate) fn check_guards(
             findings.invalid(entry.at, format!("routes[{index}]"), message);
         }
     }
+}
+
+/// Returns the services whose labels turn off their routes in Traefik.
+pub(crate) fn hidden_from_proxy(compose: &YamlNode) -> BTreeSet<String> {
+    let services = compose.section("services").iter().map(StarterService::new);
+
+    services
+        .filter(|service| service.label("traefik.enable").and_then(parse_bool) == Some(false))
+        .map(|service| service.name.to_owned())
+        .collect()
 }
 
 fn covers(route: &RouteSpec, declared: &StarterRoute<'_>) -> bool {

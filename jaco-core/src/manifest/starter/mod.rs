@@ -32,6 +32,7 @@ use self::text::scalar;
 use super::bounds::{MAX_MANIFEST, MAX_ROUTES};
 use super::compose::{in_host_mode, is_loopback_port, web_port};
 use super::merge::volume_source;
+use super::yaml::scalar::parse_bool;
 use super::yaml::{YamlEntry, YamlNode, to_value};
 use crate::cidr;
 use crate::id::{Domain, is_address, is_domain};
@@ -39,7 +40,7 @@ use crate::id::{Domain, is_address, is_domain};
 pub use self::domain::DomainChoice;
 pub use self::logins::StarterSecret;
 pub use self::text::deployment_name;
-pub(crate) use guards::check_guards;
+pub(crate) use guards::{check_guards, hidden_from_proxy};
 pub(crate) use route::WITHHELD;
 
 /// Returns an sslip.io domain, which resolves to `address` without any DNS setup.
@@ -101,6 +102,22 @@ pub struct Starter {
     pub without_domain: Vec<String>,
     /// The cluster secrets to set before the file is applied.
     pub secrets: Vec<StarterSecret>,
+    /// True if the compose file publishes port 80 or 443, and no route takes its place.
+    pub drops_site: bool,
+    /// The domain, path and service of each route that is not commented out.
+    pub(crate) routed: Vec<(Option<String>, String, String)>,
+}
+
+impl Starter {
+    /// Returns true if the file has a route for `domain` that is not commented out.
+    pub fn routes(&self, domain: &str) -> bool {
+        let mut domains = self
+            .routed
+            .iter()
+            .filter_map(|(domain, ..)| domain.as_ref());
+
+        domains.any(|routed| routed.eq_ignore_ascii_case(domain))
+    }
 }
 
 /// Generates the file, starting with `head`.
@@ -147,7 +164,25 @@ pub(crate) fn write(
         routes = domain::guess(&services, domain);
     }
 
+    withhold_enclosed(&mut routes, compose, &services);
     route::mark_public(&mut routes);
+
+    let mut ports = services
+        .iter()
+        .filter(|service| service.has_addresses())
+        .flat_map(|service| service.node.items("ports"));
+    let routed: Vec<_> = routes
+        .iter()
+        .filter(|route| route.withheld.is_none())
+        .map(|route| {
+            (
+                route.domain.clone(),
+                route.path.clone(),
+                route.service.to_owned(),
+            )
+        })
+        .collect();
+    let drops_site = routed.is_empty() && ports.any(takes_web_port);
 
     let mut text = format!("# How JACO runs the compose file next to this one.\n{head}");
     if !routes.is_empty() {
@@ -186,6 +221,8 @@ pub(crate) fn write(
     Starter {
         text,
         secrets,
+        drops_site,
+        routed,
         without_domain: open.map(|route| route.service.to_owned()).collect(),
     }
 }
@@ -261,6 +298,38 @@ fn withhold_inactive(routes: &mut [StarterRoute<'_>], inactive: &[StarterService
     {
         let reason = "its profile is off".to_owned();
         route.withheld.get_or_insert(Withheld::Unsupported(reason));
+    }
+}
+
+/// Withholds the routes to services that have only internal networks. Docker publishes none of
+/// their ports, and other nodes cannot reach them.
+fn withhold_enclosed(
+    routes: &mut [StarterRoute<'_>],
+    compose: &YamlNode,
+    services: &[StarterService<'_>],
+) {
+    let is_internal = |network: &str| {
+        let flag = compose.get("networks")?.get(network)?.get("internal")?;
+        parse_bool(flag.as_text()?)
+    };
+    let enclosed: BTreeSet<&str> = services
+        .iter()
+        .filter(|service| {
+            service.networks().is_some_and(|networks| {
+                networks
+                    .into_iter()
+                    .all(|network| is_internal(network) == Some(true))
+            })
+        })
+        .map(|service| service.name)
+        .collect();
+
+    for route in routes
+        .iter_mut()
+        .filter(|route| enclosed.contains(route.service))
+    {
+        let reason = "it has only `internal` networks".to_owned();
+        route.withheld.get_or_insert(Withheld::Protected(reason));
     }
 }
 
