@@ -19,10 +19,22 @@ fn jaco(line: &str) -> (i32, String) {
         ("new/README", ""),
         ("wiki/jaco.yaml", "deployment: wiki\n"),
         ("wiki/.env", "TAG=outer\n"),
-        ("wiki/docker-compose.yml", "services: {pages: {image: 'chosen:1'}}\n"),
-        ("wiki/docker-compose.yaml", "services: {pages: {image: 'other:1'}}\n"),
-        ("wiki/compose.override.yaml", "services: {pages: {hostname: merged}}\n"),
-        ("wiki/live/compose.yaml", "services: {pages: {image: 'p:${TAG}'}}\n"),
+        (
+            "wiki/docker-compose.yml",
+            "services: {pages: {image: 'chosen:1'}}\n",
+        ),
+        (
+            "wiki/docker-compose.yaml",
+            "services: {pages: {image: 'other:1'}}\n",
+        ),
+        (
+            "wiki/compose.override.yaml",
+            "services: {pages: {hostname: merged}}\n",
+        ),
+        (
+            "wiki/live/compose.yaml",
+            "services: {pages: {image: 'p:${TAG}'}}\n",
+        ),
         ("wiki/live/.env", "TAG=inner\n"),
         ("blog/jaco.yaml", "deployment: blog\n"),
         ("blog/compose.yaml", "services: {posts: {image: 'p:1'}}\n"),
@@ -114,7 +126,10 @@ fn project_is_a_folder_or_its_manifest() {
 #[test]
 fn files_are_chosen_as_under_docker_compose() {
     let (_, found) = jaco("validate wiki --print");
-    assert!(found.contains("chosen:1") && found.contains("merged"), "{found}");
+    assert!(
+        found.contains("chosen:1") && found.contains("merged"),
+        "{found}"
+    );
 
     let (_, named) = jaco("validate wiki --print -f wiki/live/compose.yaml");
     assert!(named.contains("p:inner"), "{named}");

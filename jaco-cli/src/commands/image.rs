@@ -64,10 +64,11 @@ async fn update(
     waiting: WaitArgs,
 ) -> Result<(), Failure> {
     let target = CommandTarget::resolve_exactly(context, Some(target)).await?;
-    let mut request = messages::UpdateImageRequest::default();
-    request.deployment = target.deployment;
-    request.service = target.service;
-    request.image = image.unwrap_or_default();
+    let request = messages::UpdateImageRequest {
+        deployment: target.deployment,
+        service: target.service,
+        image: image.unwrap_or_default(),
+    };
 
     let client = client(&context.global)?;
     let mut applied = with_retries(|| client.update_image(request.clone())).await?;

@@ -17,13 +17,14 @@ use crate::printer::{notice_line, plain, row, table};
 use crate::{Context, Failure};
 
 pub(crate) async fn run(context: &Context, args: RestoreArgs) -> Result<(), Failure> {
-    let mut request = messages::ClusterRestoreRequest::default();
-    request.at_ms = time("at", args.at.as_deref())?.map(|range| range.last.0);
-    request.store = Some(access(context, args.store)?);
-    request.epoch = args.epoch.unwrap_or_default();
-    request.drill = args.drill;
-    request.allow_empty = args.allow_empty;
-    request.keep_tokens = args.keep_tokens;
+    let request = messages::ClusterRestoreRequest {
+        at_ms: time("at", args.at.as_deref())?.map(|range| range.last.0),
+        store: Some(access(context, args.store)?),
+        epoch: args.epoch.unwrap_or_default(),
+        drill: args.drill,
+        allow_empty: args.allow_empty,
+        keep_tokens: args.keep_tokens,
+    };
 
     let started = Instant::now();
     let client = client(&context.global)?;

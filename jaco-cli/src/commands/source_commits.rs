@@ -120,9 +120,7 @@ pub(super) async fn has_builder(client: &Client, deployment: &str) -> bool {
 }
 
 fn request(deployment: String, commit: String) -> messages::CommitRequest {
-    let mut request = messages::CommitRequest::default();
-    request.deployment = deployment;
-    request.commit = commit;
+    let request = messages::CommitRequest { deployment, commit };
     request
 }
 

@@ -15,8 +15,8 @@ use jaco_core::moving::outbound;
 use jaco_core::moving::stack::{ComposeContainer, ComposeMount, ComposeStack};
 use jaco_core::node::containers::unnamed_volumes::{self, UnnamedVolumes};
 use jaco_core::notice::Notice;
-use jaco_core::view::volume::{VolumeList, VolumeRow};
 use jaco_core::view;
+use jaco_core::view::volume::{VolumeList, VolumeRow};
 use jaco_core::volumes::bind_layout::arrange;
 use jaco_testkit::builders::Cluster;
 
@@ -62,7 +62,7 @@ fn stack(containers: impl Into<Vec<ComposeContainer>>) -> ComposeStack {
 
 fn plan(compose: &str, stack: &ComposeStack) -> Result<MoveIn, Error> {
     let (bundle, spec) = files(compose);
-    let nodes = nodes(&Cluster::of(3).state);
+    let nodes = view::cluster::nodes(&Cluster::of(3).state);
 
     inbound::plan(
         (&bundle, &spec),
@@ -456,7 +456,7 @@ fn nested_bind_moves_out_into_its_outer_folder() {
 #[test]
 fn earlier_copy_is_no_import_for_a_stack_that_returned() {
     let (bundle, spec) = files(NAMED);
-    let nodes = nodes(&Cluster::of(3).state);
+    let nodes = view::cluster::nodes(&Cluster::of(3).state);
     let mut stack = stack(Vec::<ComposeContainer>::new());
     stack.volumes.insert("db".to_owned(), "my-db".to_owned());
 
@@ -552,7 +552,7 @@ networks: {common: {external: true}}";
 #[test]
 fn earlier_writes_to_a_small_bind_need_a_choice() {
     let (bundle, spec) = files("services: {app: {image: app, volumes: ['./config:/d']}}");
-    let nodes = nodes(&Cluster::of(3).state);
+    let nodes = view::cluster::nodes(&Cluster::of(3).state);
     let stack = stack([container("app", "/srv/shop/config")]);
     let existing = volumes(&["./config"]);
 

@@ -237,10 +237,11 @@ impl TunnelEndpoint<'_> {
         let data = Limited::new(body, MAX_CHUNK).collect().await;
         let data = data.map_err(|error| malformed(&format!("cannot read a chunk: {error}")))?;
 
-        let mut chunk = TunnelChunk::default();
-        chunk.key = key(id, head);
-        chunk.offset = offset;
-        chunk.data = data.to_bytes().into();
+        let chunk = TunnelChunk {
+            key: key(id, head),
+            offset,
+            data: data.to_bytes().into(),
+        };
         if self.tunnels.inlets.lock().contains_key(&chunk.key) {
             return self.tunnels.write(&chunk).await;
         }

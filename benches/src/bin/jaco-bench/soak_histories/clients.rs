@@ -185,11 +185,8 @@ impl HistoryRecorder {
         };
         let end = self.now();
 
-        let row = list
-            .nodes
-            .iter()
-            .find(|row| row.node.hostname.as_str() == NODE);
-        let labels = &row.context("a read lacks the first node")?.node.labels;
+        let row = list.nodes.iter().find(|row| row.hostname.as_str() == NODE);
+        let labels = &row.context("a read lacks the first node")?.labels;
 
         let mut recording = self.recording.lock();
         recording.reads += 1;
