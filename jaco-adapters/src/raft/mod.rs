@@ -1,6 +1,7 @@
 //! Replicates the cluster state with openraft, using redb for storage and mutual TLS between
 //! members. See `docs/concepts/cluster.md`.
 
+mod compaction;
 mod consensus;
 mod disk;
 mod election;
@@ -133,6 +134,11 @@ pub async fn open(
     tokio::spawn(save_new_formats(shared.raft.clone(), shared.state.clone()));
     tokio::spawn(sync_commit_index(
         Arc::downgrade(&shared),
+        shared.state.clone(),
+    ));
+    tokio::spawn(compaction::run(
+        Arc::downgrade(&shared),
+        disk.snapshots.clone(),
         shared.state.clone(),
     ));
     tokio::spawn(send_heartbeats(Arc::clone(&shared)));

@@ -303,6 +303,11 @@ impl SnapshotDisk {
         stored.transpose().map_err(io::Error::other)
     }
 
+    /// Returns the size of the newest snapshot in bytes, or 0 if there is none.
+    pub(super) fn size(&self) -> u64 {
+        std::fs::metadata(self.dir.join(FILE)).map_or(0, |file| file.len())
+    }
+
     /// Re-encrypts the newest snapshot with the newest key.
     pub(super) fn reseal(&self) -> io::Result<()> {
         let _guard = self.writing.lock();

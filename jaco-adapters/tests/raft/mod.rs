@@ -1,5 +1,6 @@
 //! Integration tests of the module `jaco_adapters::raft`.
 
+mod compaction;
 mod frames;
 mod inquiries;
 mod reads;

@@ -16,7 +16,7 @@ use jaco_testkit::bed::{SOON, poll_ok};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
-async fn only_voter(directory: &TempDir) -> RaftConsensus {
+pub async fn only_voter(directory: &TempDir) -> RaftConsensus {
     let log = raft::open(
         directory.path(),
         1,

@@ -120,8 +120,7 @@ pub(super) async fn has_builder(client: &Client, deployment: &str) -> bool {
 }
 
 fn request(deployment: String, commit: String) -> messages::CommitRequest {
-    let request = messages::CommitRequest { deployment, commit };
-    request
+    messages::CommitRequest { deployment, commit }
 }
 
 fn title(id: &str, subject: &str, author: &str) -> String {

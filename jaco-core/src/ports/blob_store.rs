@@ -20,7 +20,8 @@ pub trait BlobStore: Send + Sync + 'static {
     /// Lists all stored blobs by hash.
     async fn list(&self) -> io::Result<BTreeMap<String, StoredContent>>;
 
-    /// Marks a blob as just received, so that it is not deleted before a revision uses it.
+    /// Marks a blob as just received, so that it is not deleted before a revision uses it. A
+    /// missing blob is the error `NotFound`.
     async fn touch(&self, hash: &str) -> io::Result<()>;
 
     /// Deletes a blob. A missing blob is not an error.

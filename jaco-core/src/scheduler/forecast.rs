@@ -10,17 +10,18 @@ use serde::{Deserialize, Serialize};
 use super::order::stage_notices;
 use super::{Planner, decide, explain};
 use crate::cluster::command::{Applied, Entry, Observed, Outcome, Proposal};
-use crate::cluster::consensus::{ConsensusError, ConsensusStatus, MAX_ENTRY};
+use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, ReplicaState};
 use crate::cluster::expected_revision;
 use crate::cluster::node::NodeCondition;
+use crate::cluster::precheck::check_entry_size;
 use crate::cluster::stranded::is_stranded;
 use crate::cluster::update::UpdateRecord;
 use crate::cluster::{ClusterState, Command, apply};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
+use crate::manifest::bounds;
 use crate::manifest::spec::DeploymentSpec;
-use crate::manifest::{Bundle, bounds};
 use crate::node::containers::replacement;
 use crate::notice::Notice;
 use crate::time::Timestamp;
@@ -140,8 +141,9 @@ pub fn predict(
     if let Some(node) = &scenario.loss {
         state.node(node)?;
     }
-    if let Some((_, Command::Apply { bundle, spec, .. })) = &scenario.change {
-        check_size(state, bundle, spec)?;
+    if let Some((_, command @ Command::Apply { spec, .. })) = &scenario.change {
+        check_entry_size(command)?;
+        check_size(state, spec)?;
     }
     let mut dry_run = DryRun {
         state: state.clone(),
@@ -254,14 +256,8 @@ impl Forecast {
     }
 }
 
-/// Rejects a deployment that would not fit in a log entry or would take too long to forecast.
-fn check_size(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Result<(), Error> {
-    let services = spec.services.values();
-    let services = services.map(|service| serde_json::to_vec(service).map_or(0, |json| json.len()));
-    let bytes = bundle.compose.len() + services.sum::<usize>();
-    if bytes > MAX_ENTRY {
-        return Err(ConsensusError::TooLarge { bytes }.into());
-    }
+/// Rejects a deployment that would take too long to forecast.
+fn check_size(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
     let replicas = bounds::replicas(spec, state.nodes.len());
     if replicas > MAX_REPLICAS {
         let message = format!(

@@ -276,7 +276,7 @@ fn rollout_without_room_for_two_is_not_reported_as_stuck() {
 
     apply(&mut cluster, SHARED, &compose(2, keys, "")).unwrap();
     converge(&mut cluster, |cluster| {
-        let outcome = outcome(&cluster);
+        let outcome = outcome(cluster);
         assert!(!matches!(outcome, WaitOutcome::Stuck(_)), "{outcome:?}");
     });
 

@@ -188,7 +188,10 @@ impl DeploymentCalls for LocalControlPlane {
             let now = self.ports.clock.now();
             self.ports
                 .compute
-                .run(move || dry_run(&state, &caller, command, now))
+                .run(move || {
+                    precheck::check_entry_size(&command)?;
+                    dry_run(&state, &caller, command, now)
+                })
                 .await?
         } else {
             membership.write(caller, command).await?

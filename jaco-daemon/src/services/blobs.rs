@@ -16,7 +16,10 @@ use jaco_core::id::{DeploymentName, Identity};
 use jaco_core::manifest::SecretValues;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::spec::{Content, DeploymentSpec};
-use jaco_core::node::containers::blobs::{StoredContent, is_safe, may_upload, named_by, plan};
+use jaco_core::node::containers::blobs::{
+    GUARANTEED_SHARE, StoredContent, is_safe, may_upload, named_by, on_disk, plan,
+    unreferenced_bytes,
+};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::node_api::Dial;
 use jaco_core::ports::{BlobStore, ConsensusError, DataDisk, NodeError, NodeStorage};
@@ -53,7 +56,15 @@ pub(crate) struct BlobService {
     disk: Arc<dyn DataDisk>,
     dial: Dial<dyn NodeStorage>,
     /// Recent uploads by sender. Knowing a hash must not give access to another caller's secret.
-    sent: Mutex<BTreeMap<(Identity, String), Timestamp>>,
+    sent: Mutex<BTreeMap<Identity, RecentUploads>>,
+}
+
+/// The blobs that one identity has uploaded within [`UPLOAD_LIFETIME`].
+#[derive(Default)]
+struct RecentUploads {
+    times: BTreeMap<String, Timestamp>,
+    /// An upper bound of the disk space of those that no revision refers to.
+    unreferenced: u64,
 }
 
 impl BlobService {
@@ -87,31 +98,56 @@ impl BlobService {
         let room = self.disk.require_room(size + MIN_FREE_BYTES);
         room.map_err(|error| self.failed(&error))?;
 
-        let held = self.held().await?;
-        let state = self.member.consensus.snapshot();
-        let hash = sha256_hex(&bytes);
-        if !may_upload(&state, &held, &self.sent_by(by), &hash, size) {
-            let message = format!(
-                "too many unreferenced uploads from \"{by}\"; they are deleted after an hour"
-            );
-            let error = Error::new(ErrorCode::ValidationFailed, message);
-            return Err(error.with("field", "contents"));
-        }
+        self.check_share(by, &bytes).await?;
 
         let hash = self.store.put(bytes).await;
         let hash = hash.map_err(|error| self.failed(&error))?;
 
-        let now = self.member.clock.now();
         let mut sent = self.sent.lock();
-        sent.retain(|_, at| now.since(*at) < UPLOAD_LIFETIME);
-        sent.insert((by.clone(), hash.clone()), now);
+        let uploads = sent.entry(by.clone()).or_default();
+        uploads.times.insert(hash.clone(), self.member.clock.now());
+        uploads.unreferenced += on_disk(size);
         Ok(hash)
     }
 
+    /// Checks that an identity may upload another blob. The store is listed only when the
+    /// guaranteed share may be used up, since a folder has thousands of blobs.
+    async fn check_share(&self, by: &Identity, bytes: &[u8]) -> Result<(), Error> {
+        let size = bytes.len() as u64;
+        let bound = self.sent.lock().get(by).map_or(0, |own| own.unreferenced);
+        if bound + on_disk(size) <= GUARANTEED_SHARE {
+            return Ok(());
+        }
+
+        let held = self.held().await?;
+        let state = self.member.consensus.snapshot();
+        let own = self.sent_by(by);
+        if let Some(uploads) = self.sent.lock().get_mut(by) {
+            uploads.unreferenced = unreferenced_bytes(&state, &held, uploads.times.keys());
+        }
+
+        if may_upload(&state, &held, &own, &sha256_hex(bytes), size) {
+            return Ok(());
+        }
+        let message =
+            format!("too many unreferenced uploads from \"{by}\"; they are deleted after an hour");
+        Err(Error::invalid("contents", message))
+    }
+
+    /// Returns the recent uploads of an identity, and forgets the older ones of all.
     fn sent_by(&self, by: &Identity) -> BTreeSet<String> {
-        let sent = self.sent.lock();
-        let own = sent.keys().filter(|(sender, _)| sender == by);
-        own.map(|(_, hash)| hash.clone()).collect()
+        let now = self.member.clock.now();
+        let mut sent = self.sent.lock();
+        sent.retain(|_, uploads| {
+            uploads
+                .times
+                .retain(|_, at| now.since(*at) < UPLOAD_LIFETIME);
+            !uploads.times.is_empty()
+        });
+
+        let own = sent.get(by).into_iter();
+        own.flat_map(|uploads| uploads.times.keys().cloned())
+            .collect()
     }
 
     async fn held(&self) -> Result<BTreeMap<String, StoredContent>, Error> {
@@ -131,10 +167,9 @@ impl BlobService {
         let held = self.held().await?;
         let named = named_by(state, deployment);
 
-        let sent = self.sent.lock();
+        let sent = self.sent_by(by);
         hashes.retain(|hash| {
-            let may_reference =
-                named.contains(hash) || sent.contains_key(&(by.clone(), hash.clone()));
+            let may_reference = named.contains(hash) || sent.contains(hash);
             !may_reference || !held.contains_key(hash)
         });
         Ok(hashes)
@@ -273,7 +308,6 @@ impl BlobService {
         hashes: impl IntoIterator<Item = String>,
         from: Option<&str>,
     ) -> Result<(), BlobError> {
-        let held = self.store.list().await?;
         let state = self.member.state();
         let others = state
             .nodes
@@ -286,10 +320,11 @@ impl BlobService {
 
         let mut result = Ok(());
         for hash in hashes {
-            let fetched = if held.contains_key(&hash) {
-                self.store.touch(&hash).await.map_err(BlobError::Disk)
-            } else {
-                self.fetch_one(&hash, &addresses).await
+            let fetched = match self.store.touch(&hash).await {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    self.fetch_one(&hash, &addresses).await
+                }
+                touched => touched.map_err(BlobError::Disk),
             };
             // One missing blob must not block the others.
             result = result.and(fetched);
@@ -317,8 +352,11 @@ impl BlobService {
 
     /// Returns a blob, which it fetches first if necessary.
     pub(crate) async fn get(&self, hash: &str) -> Result<Vec<u8>, BlobError> {
-        self.fetch([hash.to_owned()], None).await?;
+        if let Some(bytes) = self.store.get(hash).await? {
+            return Ok(bytes);
+        }
 
+        self.fetch([hash.to_owned()], None).await?;
         self.store.get(hash).await?.ok_or(BlobError::Deleted)
     }
 

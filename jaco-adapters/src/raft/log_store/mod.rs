@@ -11,6 +11,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use jaco_core::ports::Sealer;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
@@ -44,6 +45,8 @@ pub struct LogStore {
     /// replaced.
     db: Arc<RwLock<Database>>,
     sealer: Arc<dyn Sealer>,
+    /// The bytes of all entries that were appended since the log was opened.
+    appended: Arc<AtomicU64>,
 }
 
 impl LogStore {
@@ -60,6 +63,7 @@ impl LogStore {
         Ok(Self {
             db: Arc::new(RwLock::new(db)),
             sealer,
+            appended: Arc::default(),
         })
     }
 
@@ -87,6 +91,27 @@ impl LogStore {
     /// Writes the commit index to disk.
     pub(super) async fn sync(&self) -> io::Result<()> {
         self.change(Durability::Immediate, |_, _| Ok(())).await
+    }
+
+    /// Returns the bytes of all entries that were appended since the log was opened.
+    pub(super) fn appended_bytes(&self) -> u64 {
+        self.appended.load(Ordering::Relaxed)
+    }
+
+    /// Returns the index of the newest entry that is followed by more than `bytes` of entries.
+    pub(super) fn index_before_last(&self, bytes: usize) -> Result<Option<u64>, redb::Error> {
+        let db = self.db.read();
+        let table = db.begin_read()?.open_table(LOG)?;
+
+        let mut following = 0;
+        for record in table.iter()?.rev() {
+            let (index, sealed) = record?;
+            if following > bytes {
+                return Ok(Some(index.value()));
+            }
+            following += sealed.value().len();
+        }
+        Ok(None)
     }
 
     async fn put<T: Serialize>(
@@ -236,6 +261,9 @@ impl RaftLogStorage<Types> for LogStore {
                 // Encrypt inside the transaction, so that a key rotation cannot intervene.
                 let (index, sealed) = store.seal(entry).map_err(redb::Error::Io)?;
                 table.insert(index, sealed.as_slice())?;
+                store
+                    .appended
+                    .fetch_add(sealed.len() as u64, Ordering::Relaxed);
             }
             Ok(())
         })

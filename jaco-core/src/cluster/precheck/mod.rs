@@ -15,6 +15,7 @@ mod reach;
 mod reserved;
 mod shared_names;
 mod sharing;
+mod size;
 mod variables;
 
 use std::time::Duration;
@@ -39,6 +40,7 @@ use crate::id::{DeploymentName, Identity, IdentityKind, NodeName, ServiceName};
 pub use deployments::{MAX_CLUSTER_PORTS, check_inputs, check_revision, may_publish_ports};
 pub(crate) use host::check_shared_network;
 pub use open_routes::keep_open_routes;
+pub use size::check_entry_size;
 
 /// Failed logins can fill at most one in this many entries of the audit log.
 const LOGIN_SHARE_DIVISOR: usize = 10;

@@ -20,7 +20,7 @@ const MAX_UNREFERENCED_BYTES: u64 = 256 << 20;
 /// Maximum total size of one identity's unreferenced uploads, in bytes.
 const MAX_SHARE: u64 = MAX_UNREFERENCED_BYTES / 2;
 /// Bytes that an identity can upload even if others have used up the space: two full applies.
-const GUARANTEED_SHARE: u64 = 32 << 20;
+pub const GUARANTEED_SHARE: u64 = 32 << 20;
 
 /// A blob stored on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,19 +100,31 @@ pub fn may_upload(
     hash: &str,
     size: u64,
 ) -> bool {
-    let named = named(state);
-    let unused = sent.difference(&named).filter(|other| *other != hash);
-    let sizes = unused
-        .filter_map(|other| held.get(other))
-        .map(|it| on_disk(it.size));
-    let own = sizes.sum::<u64>() + on_disk(size);
-    named.contains(hash)
-        || own <= GUARANTEED_SHARE
+    let others = sent.iter().filter(|other| *other != hash);
+    let own = unreferenced_bytes(state, held, others) + on_disk(size);
+
+    own <= GUARANTEED_SHARE
+        || named(state).contains(hash)
         || (own <= MAX_SHARE && (held.contains_key(hash) || has_room(state, held, size)))
 }
 
+/// Returns the disk space of those blobs in `hashes` that the state does not refer to.
+pub fn unreferenced_bytes<'a>(
+    state: &ClusterState,
+    held: &BTreeMap<String, StoredContent>,
+    hashes: impl Iterator<Item = &'a String>,
+) -> u64 {
+    let named = named(state);
+
+    hashes
+        .filter(|hash| !named.contains(*hash))
+        .filter_map(|hash| held.get(hash))
+        .map(|blob| on_disk(blob.size))
+        .sum()
+}
+
 /// Returns the disk space that a file occupies, rounded up to at least one block.
-fn on_disk(size: u64) -> u64 {
+pub fn on_disk(size: u64) -> u64 {
     size.max(1).next_multiple_of(4096)
 }
 
