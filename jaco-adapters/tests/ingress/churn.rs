@@ -1,5 +1,5 @@
-//! Tests that table changes under load do not affect clients. `make soak-ingress` runs a longer
-//! version.
+//! Tests that table changes under load do not affect clients. `make soak NAME=ingress` runs a
+//! longer version.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -58,7 +58,7 @@ fn memory(host: &Host) -> u64 {
     pid.map_or(0, |pid| memory_of(pid, "VmRSS").unwrap() / 1024)
 }
 
-/// Returns the number of rounds. `make soak-contents` raises it and uses release binaries.
+/// Returns the number of rounds. `make soak NAME=contents` raises it and uses release binaries.
 fn rounds() -> usize {
     let rounds = std::env::var("JACO_SOAK_ROUNDS").ok();
     rounds.map_or(4, |rounds| rounds.parse().unwrap())

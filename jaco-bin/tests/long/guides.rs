@@ -13,37 +13,37 @@ fn follow(cluster: &str, functions: &[&str]) {
 }
 
 #[test]
-#[ignore = "run by `make test-guides`"]
+#[ignore = "run by `make check NAME=guides`"]
 fn commit_reaches_production_through_a_canary() {
     follow("gprod", &["production"]);
 }
 
 #[test]
-#[ignore = "run by `make test-guides`"]
+#[ignore = "run by `make check NAME=guides`"]
 fn production_gets_the_image_of_staging() {
     follow("gstaging", &["environments", "access"]);
 }
 
 #[test]
-#[ignore = "run by `make test-guides`"]
+#[ignore = "run by `make check NAME=guides`"]
 fn everyday_commands_leave_logs_and_history() {
     follow("gdaily", &["everyday", "logs"]);
 }
 
 #[test]
-#[ignore = "run by `make test-guides`"]
+#[ignore = "run by `make check NAME=guides`"]
 fn update_migration_and_deletion_are_undone() {
     follow("gundo", &["image_updates", "undo"]);
 }
 
 #[test]
-#[ignore = "run by `make test-guides`"]
+#[ignore = "run by `make check NAME=guides`"]
 fn backup_restores_a_volume_and_its_deployment() {
     follow("gbackup", &["volume_backups"]);
 }
 
 #[test]
-#[ignore = "run by `make test-guides`"]
+#[ignore = "run by `make check NAME=guides`"]
 fn data_folder_moves_in_and_out() {
     follow("gmove", &["from_compose"]);
 }

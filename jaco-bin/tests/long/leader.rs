@@ -5,7 +5,7 @@ use jaco_testkit::soak::leader::{Case, Order, RolloutPhase, Rollouts, prepare};
 use crate::support::bed;
 
 /// Kills the leader once at each point, with the update order that is harder to get right there.
-/// `make soak-leader-kills` covers the other combinations.
+/// `make soak NAME=leader-kills` covers the other combinations.
 #[test]
 fn rollout_survives_leader_crash() {
     let bed = bed("leader", 3);

@@ -1,5 +1,5 @@
 //! The package on virtual machines with Debian's own kernel: WireGuard, the journal, AppArmor and
-//! cgroup v2. `make test-machines` runs this.
+//! cgroup v2. `make check NAME=machines` runs this.
 //!
 //! A boot takes minutes under emulation, so one test goes through all steps on the same machines.
 
@@ -56,7 +56,7 @@ const STEPS: &[(&str, MachineStep)] = &[
 ];
 
 #[test]
-#[ignore = "boots virtual machines; run `make test-machines`"]
+#[ignore = "boots virtual machines; run `make check NAME=machines`"]
 fn package_works_on_debians_kernel() {
     let bed = builder("machines", 3).build().unwrap();
     let laptop = Laptop::new(&bed);
@@ -85,7 +85,7 @@ fn package_works_on_debians_kernel() {
 }
 
 #[tokio::test]
-#[ignore = "needs a kernel with WireGuard; runs in a virtual machine of `make test-machines`"]
+#[ignore = "needs a kernel with WireGuard; runs in a virtual machine of `make check NAME=machines`"]
 async fn kernel_mesh_satisfies_contract() {
     let mesh = WireGuardMesh::new([5; 32], 51820);
     host_network::mesh(&mesh).await;
@@ -97,8 +97,7 @@ async fn kernel_mesh_satisfies_contract() {
 /// Collects the files that the machines find on their second disk.
 fn shared_disk(package: &Path) -> Result<Project> {
     let disk = Project::new("machines-files")?;
-    let released =
-        std::env::var("JACO_RELEASED_PACKAGE").expect("make test-machines sets this variable");
+    let released = std::env::var("JACO_RELEASED_PACKAGE").expect("`make check` sets this variable");
     fs::copy(released, disk.path("released.deb"))?;
     fs::copy(package, disk.path("jaco.deb"))?;
 

@@ -1,4 +1,4 @@
-//! The Django stack returns from its store on three bare hosts: `make drill-restore`.
+//! The Django stack returns from its store on three bare hosts: `make check NAME=restore`.
 
 use std::fs;
 use std::net::TcpListener;
@@ -18,7 +18,7 @@ use crate::support::ssh::authorize;
 const ROWS: usize = 50;
 
 #[test]
-#[ignore = "needs a Debian root: make drill-restore"]
+#[ignore = "needs a Debian root: make check NAME=restore"]
 fn django_returns_from_a_directory() {
     let bed = bed("lossdir", 6);
 
@@ -30,7 +30,7 @@ fn django_returns_from_a_directory() {
 }
 
 #[test]
-#[ignore = "needs a Debian root: make drill-restore"]
+#[ignore = "needs a Debian root: make check NAME=restore"]
 fn django_returns_from_a_bucket() {
     let bed = bed("losss3", 6);
     let (address, _) = bed.registry().address().rsplit_once(':').unwrap();

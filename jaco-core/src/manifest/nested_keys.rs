@@ -1,7 +1,7 @@
 //! The compose keys nested below those in [`super::classify`], grouped by mapping.
 //!
 //! The decoders use these tables for notices and errors, and `docs/reference/compose.md` is
-//! generated from them. `make parity` checks them against the docker compose schema.
+//! generated from them. `make check NAME=containers` checks them against the docker compose schema.
 
 /// The keys of one kind of mapping.
 #[derive(Clone, Copy, Debug)]

@@ -1,5 +1,5 @@
-//! Compares JACO with `docker-compose config` of the current major version. `make parity` runs the
-//! ignored tests, with the path of that program in `JACO_COMPOSE`.
+//! Compares JACO with `docker-compose config` of the current major version. `make check
+//! NAME=containers` runs the ignored tests, with the path of that program in `JACO_COMPOSE`.
 #![allow(clippy::disallowed_types)]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +43,7 @@ fn corpus_uses_every_key() {
 }
 
 #[test]
-#[ignore = "needs docker compose 5: make parity"]
+#[ignore = "needs docker compose 5: make check NAME=containers"]
 fn every_key_of_the_schema_is_classified() {
     // The program embeds the JSON schema of the compose specification.
     let program = fs::read(program()).unwrap();
@@ -78,7 +78,7 @@ fn every_key_of_the_schema_is_classified() {
 }
 
 #[test]
-#[ignore = "needs docker compose 5: make parity"]
+#[ignore = "needs docker compose 5: make check NAME=containers"]
 fn every_difference_is_documented() {
     let page = fs::read_to_string("../docs/reference/compose-differences.md").unwrap();
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();

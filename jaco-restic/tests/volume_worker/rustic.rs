@@ -1,4 +1,5 @@
-//! Exchanges repositories with rustic, which earlier workers were built on: `make test-rustic`.
+//! Exchanges repositories with rustic, which earlier workers were built on: `make check
+//! NAME=rustic`.
 
 use std::fs;
 use std::sync::Arc;

@@ -27,7 +27,7 @@ pub struct Sample {
     inputs: Option<ProjectInputs>,
 }
 
-/// Returns the projects that `make parity` compares with docker compose.
+/// Returns the projects that `make check NAME=containers` compares with docker compose.
 pub fn corpus() -> Vec<Sample> {
     let projects = include_str!("projects.txt").split("\n=== ").skip(1);
     let mut samples: Vec<Sample> = projects.map(Sample::parse).collect();

@@ -1,5 +1,5 @@
-//! `make bench-apply`: the time from `apply` until all containers run, compared with Docker Swarm
-//! on the same three engines, in alternating rounds.
+//! `make bench NAME=apply`: the time from `apply` until all containers run, compared with Docker
+//! Swarm on the same three engines, in alternating rounds.
 //!
 //! The image is already on every engine. For both systems, the clock stops when the engines list
 //! all containers as running. Swarm runs twice: on the default bridge, which has no name resolution

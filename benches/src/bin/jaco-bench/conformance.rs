@@ -1,4 +1,5 @@
-//! `make conformance`: sends the requests of a public corpus through the ingress, byte for byte.
+//! `make check NAME=conformance`: sends the requests of a public corpus through the ingress, byte
+//! for byte.
 //!
 //! gunicorn's source package contains requests that its parser must accept or reject, including
 //! request smuggling attempts. Each file is sent to the ingress with a routed host name, and a

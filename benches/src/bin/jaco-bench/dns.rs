@@ -1,5 +1,5 @@
-//! `make bench-dns`: JACO's DNS responder compared with dnsmasq, with one worker each and the same
-//! names.
+//! `make bench NAME=dns`: JACO's DNS responder compared with dnsmasq, with one worker each and the
+//! same names.
 //!
 //! dnsperf queries each server in turn for a few seconds per round: at full speed for throughput,
 //! and at a fixed rate for latency. Both servers run in their own process, listen on loopback and

@@ -1,6 +1,6 @@
-//! `make bench-failover`: recovery time after the loss of the leader or of a host, compared with
-//! Docker Swarm on the same three hosts. In every five rounds, JACO loses its leader five times and
-//! a host twice; Swarm loses each once.
+//! `make bench NAME=failover`: recovery time after the loss of the leader or of a host, compared
+//! with Docker Swarm on the same three hosts. In every five rounds, JACO loses its leader five
+//! times and a host twice; Swarm loses each once.
 //!
 //! Leader loss: the leading process gets SIGKILL, and the clock stops when another node accepts a
 //! write. Host loss: a host that leads neither cluster is disconnected, and the clock stops when

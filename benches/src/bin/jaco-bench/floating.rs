@@ -1,4 +1,4 @@
-//! `make bench-floating`: the gap that a client outside the cluster sees when its host dies,
+//! `make bench NAME=floating`: the gap that a client outside the cluster sees when its host dies,
 //! compared with keepalived's defaults.
 //!
 //! Each has its own address on the same host, in front of the same ingress and replicas, so one

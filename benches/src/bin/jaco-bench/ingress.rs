@@ -1,4 +1,4 @@
-//! `make bench-ingress`: JACO's ingress compared with nginx, HAProxy and Caddy.
+//! `make bench NAME=ingress`: JACO's ingress compared with nginx, HAProxy and Caddy.
 //!
 //! Every proxy has one worker and the same backend, an nginx that responds from memory. A load
 //! generator drives each in turn for a few seconds per round, so that noise on the machine affects

@@ -1,5 +1,5 @@
-//! `make bench-limits`: time and peak memory for manifests beyond each limit, in `jaco validate`
-//! and in a daemon that receives them from a `read` token. Both are capped at 512 MB.
+//! `make bench NAME=limits`: time and peak memory for manifests beyond each limit, in `jaco
+//! validate` and in a daemon that receives them from a `read` token. Both are capped at 512 MB.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
 //! The benchmarks and soak tests. They share one binary so that the release build links only once.
-//! The `Makefile` has a target for each.
+//! The files in `make/` have an entry for each.
 
 mod apply;
 mod backup;

@@ -1,5 +1,5 @@
-//! `make bench-mesh`: TCP between two hosts of a test cluster, over the encrypted mesh and over the
-//! bare link, in alternating rounds. Both ends of the tunnel run on this machine.
+//! `make bench NAME=mesh`: TCP between two hosts of a test cluster, over the encrypted mesh and
+//! over the bare link, in alternating rounds. Both ends of the tunnel run on this machine.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, TcpStream};

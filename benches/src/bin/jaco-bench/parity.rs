@@ -1,5 +1,5 @@
-//! `make parity`: runs the compose files of `benches/parity` and some real-world examples with
-//! docker-compose on one engine and JACO on another, then compares the containers.
+//! `make check NAME=containers`: runs the compose files of `benches/parity` and some real-world
+//! examples with docker-compose on one engine and JACO on another, then compares the containers.
 //!
 //! Fails if a difference is not listed, if a listed difference does not occur, or if an honoured
 //! key is neither used by a file nor listed.

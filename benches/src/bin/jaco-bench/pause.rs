@@ -1,4 +1,4 @@
-//! `make bench-pause`: the longest pause of a PostgreSQL that has a standby copy and is under
+//! `make bench NAME=pause`: the longest pause of a PostgreSQL that has a standby copy and is under
 //! pgbench, on a file system without reflinks and on one with them.
 //!
 //! A loop in the database's container writes the time every 10 ms. The longest gap is the pause.

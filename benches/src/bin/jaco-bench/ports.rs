@@ -1,6 +1,6 @@
-//! `make bench-ports`: a published TCP port with a local replica, compared with `docker run -p` and
-//! with HAProxy in front of that container. The peers have a host of their own, so that JACO's
-//! rules do not slow them down. A third host is the client.
+//! `make bench NAME=ports`: a published TCP port with a local replica, compared with `docker run
+//! -p` and with HAProxy in front of that container. The peers have a host of their own, so that
+//! JACO's rules do not slow them down. A third host is the client.
 
 use std::net::SocketAddrV4;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! `make bench-push`: the bytes and the time that bring a new version of a 600 MB image to three
-//! nodes, compared with `docker push` and `docker pull`. A host outside the cluster builds.
+//! `make bench NAME=push`: the bytes and the time that bring a new version of a 600 MB image to
+//! three nodes, compared with `docker push` and `docker pull`. A host outside the cluster builds.
 
 use std::fs::{self, File};
 use std::io::{self, Read};

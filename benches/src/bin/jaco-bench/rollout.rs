@@ -1,5 +1,6 @@
-//! `make bench-rollout`: the duration of `jaco apply --wait` for a new image of three replicas, on
-//! three hosts that already have both images. Docker Swarm does the same update, start-first.
+//! `make bench NAME=rollout`: the duration of `jaco apply --wait` for a new image of three
+//! replicas, on three hosts that already have both images. Docker Swarm does the same update,
+//! start-first.
 
 use std::time::Instant;
 

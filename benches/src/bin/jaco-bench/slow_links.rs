@@ -1,5 +1,5 @@
-//! `make bench-slow-links`: applies, false alarms and elections on three hosts with a long round
-//! trip and packet loss between them. A round trip of 0 is the reference, and has no loss.
+//! `make bench NAME=slow-links`: applies, false alarms and elections on three hosts with a long
+//! round trip and packet loss between them. A round trip of 0 is the reference, and has no loss.
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! `make soak-busy`: counts false alarms on hosts that have no CPU time to spare.
+//! `make soak NAME=busy`: counts false alarms on hosts that have no CPU time to spare.
 //!
 //! Spinning threads compete with a cluster that keeps replacing its replicas. In each round, a
 //! follower and then the leader also get no CPU time at all, for longer than it takes to give up a

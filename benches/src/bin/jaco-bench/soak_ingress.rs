@@ -1,4 +1,4 @@
-//! `make soak-ingress`: the ingress under route changes, with long-lived and hostile clients.
+//! `make soak NAME=ingress`: the ingress under route changes, with long-lived and hostile clients.
 //!
 //! `JACO_SOAK_ROUNDS` is the number of table changes (1000), `JACO_SOAK_MIB` the size of a large
 //! body (1024), and `JACO_SOAK_IDLE` the number of idle connections (10000). Everything listens on

@@ -1,5 +1,5 @@
-//! `make soak-rollout`: rolling updates, scaling, drains and leader kills while `wrk` loads every
-//! host. No request may fail.
+//! `make soak NAME=rollout`: rolling updates, scaling, drains and leader kills while `wrk` loads
+//! every host. No request may fail.
 //!
 //! A killed daemon drops its connections, so only the other two hosts are loaded in that phase.
 //! During a restart the service manager keeps the ports open, so the restarted host stays under

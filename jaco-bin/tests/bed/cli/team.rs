@@ -34,7 +34,7 @@ fn only_changed_inputs_replace_a_built_service() {
 }
 
 #[test]
-#[ignore = "run by `make parity-builds`"]
+#[ignore = "run by `make check NAME=builds`"]
 fn builds_get_the_inputs_of_docker_compose() {
     let team = Team::form(builder("shapes", 1).engine("28").build().unwrap());
     let compose =

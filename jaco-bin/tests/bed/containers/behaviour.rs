@@ -1,4 +1,5 @@
-//! Compares the behaviour of JACO and docker compose 5 on the same engine: `make test-behaviour`.
+//! Compares the behaviour of JACO and docker compose 5 on the same engine: `make check
+//! NAME=behaviour`.
 //!
 //! Each file in `behaviour/` maps names to scenarios. A scenario is a compose file, a shell script
 //! and the output that the script must print with both tools. `behaviour/run.sh` defines the
@@ -123,7 +124,7 @@ fn run(
 }
 
 #[test]
-#[ignore = "needs docker compose 5: make test-behaviour"]
+#[ignore = "needs docker compose 5: make check NAME=behaviour"]
 fn scenarios_end_as_with_docker_compose() {
     let compose = env::var_os("JACO_COMPOSE").map(PathBuf::from);
     assert!(

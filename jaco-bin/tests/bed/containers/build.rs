@@ -216,7 +216,7 @@ fn built_images_are_distributed_without_a_registry() {
 }
 
 #[test]
-#[ignore = "needs Docker Engine 28: make test-engines"]
+#[ignore = "needs Docker Engine 28: make check NAME=engines"]
 fn one_layer_travels_between_different_image_stores() {
     let project = Project::new("stores").unwrap();
     project.write("daemon.json", "{}").unwrap();

@@ -1,4 +1,4 @@
-//! The smoke suite on the newest engine; `make test-engines` runs it on all engines.
+//! The smoke suite on the newest engine; `make check NAME=engines` runs it on all engines.
 
 use jaco_testkit::smoke::{self, NEWEST};
 

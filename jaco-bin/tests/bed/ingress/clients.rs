@@ -1,5 +1,5 @@
 //! rclone's WebDAV client and Chromium behind oauth2-proxy, with compression, error pages and
-//! sticky sessions. Run it with `make test-clients`.
+//! sticky sessions. Run it with `make check NAME=clients`.
 
 use std::process::Command;
 
@@ -53,7 +53,7 @@ fn run(host: &Host, project: &Project, line: &str) -> String {
 }
 
 #[test]
-#[ignore = "needs rclone and oauth2-proxy; run `make test-clients`"]
+#[ignore = "needs rclone and oauth2-proxy; run `make check NAME=clients`"]
 fn webdav_and_a_browser_work_behind_a_login() {
     let programs = std::env::var("JACO_CLIENTS").expect("JACO_CLIENTS has rclone and oauth2-proxy");
     let bed = bed("clients", 1);

@@ -1,5 +1,5 @@
 //! Compares Traefik with the routes that `jaco init` writes from its labels. Both forward to the
-//! same containers, over plain HTTP. Run it with `make parity-traefik`.
+//! same containers, over plain HTTP. Run it with `make check NAME=traefik`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -210,7 +210,7 @@ fn observe(response: &Response) -> BTreeMap<String, String> {
 }
 
 #[test]
-#[ignore = "needs Traefik; run `make parity-traefik`"]
+#[ignore = "needs Traefik; run `make check NAME=traefik`"]
 fn converted_routes_answer_like_traefik() {
     let bed = bed("traefik", 1);
     bed.form_cluster().unwrap();
@@ -297,7 +297,7 @@ fn reaches_app(host: &Host, scheme: &str, port: u16, url: &str) -> bool {
 }
 
 #[test]
-#[ignore = "needs Traefik; run `make parity-traefik`"]
+#[ignore = "needs Traefik; run `make check NAME=traefik`"]
 fn no_setup_serves_what_traefik_refuses() {
     let bed = bed("setups", 1);
     bed.form_cluster().unwrap();

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::support::network::{RunningContainer, running_containers};
 use crate::support::{apply, bed};
 
-/// The duration of the churn test; `make soak-churn` does 200 moves instead.
+/// The duration of the churn test; `make soak NAME=churn` does 200 moves instead.
 const CHURN: Duration = Duration::from_secs(30);
 
 fn deploy(bed: &Bed, project: &Project, replicas: usize) {

@@ -74,7 +74,7 @@ fn running(host: &Host) -> BTreeSet<Ipv4Addr> {
 }
 
 #[test]
-#[ignore = "253 containers take three minutes: make soak-pool"]
+#[ignore = "253 containers take three minutes: make soak NAME=pool"]
 fn all_addresses_of_a_network_are_in_use_at_once() {
     let bed = bed("crowd", 3);
     bed.form_cluster().unwrap();

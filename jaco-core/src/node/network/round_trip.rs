@@ -1,6 +1,6 @@
 //! The round trip between two nodes: how `jaco network check` shows it, and when it is too long.
 //!
-//! `make bench-slow-links` measures what the limit is based on.
+//! `make bench NAME=slow-links` measures what the limit is based on.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! `make bench-backup`: a first backup, a second one after 1 % has changed, and a restore, compared
-//! with restic on the same files.
+//! `make bench NAME=backup`: a first backup, a second one after 1 % has changed, and a restore,
+//! compared with restic on the same files.
 
 mod data_sets;
 

@@ -1,4 +1,4 @@
-//! `make bench-scale`: a cluster with many replicas, and one with many hosts.
+//! `make bench NAME=scale`: a cluster with many replicas, and one with many hosts.
 
 mod hosts;
 mod replicas;

@@ -1,5 +1,5 @@
-//! `make soak-histories`: nine clients read and write on three hosts under faults, and a checker
-//! verifies that what they saw is linearizable. See `docs/testing.md`.
+//! `make soak NAME=histories`: nine clients read and write on three hosts under faults, and a
+//! checker verifies that what they saw is linearizable. See `docs/testing.md`.
 
 mod checker;
 mod clients;

@@ -1,5 +1,5 @@
-//! `make soak-hostile-clients`: unauthenticated clients and a container try to exhaust one node
-//! with thousands of idle, slow and spoofed connections.
+//! `make soak NAME=hostile-clients`: unauthenticated clients and a container try to exhaust one
+//! node with thousands of idle, slow and spoofed connections.
 //!
 //! During each attack, a legitimate client writes to the cluster and sends requests to that node.
 //! One row per attack shows the daemons' memory, the write latency and the number of failed
