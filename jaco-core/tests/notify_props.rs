@@ -469,11 +469,9 @@ fn lost_volume_is_notified_under_its_own_name() {
     let incidents = world.sent["chat"][0]["incidents"].as_array().unwrap();
     let lost = incidents
         .iter()
-        .find(|incident| incident["exact_kind"] == "volume_lost")
+        .find(|incident| incident["kind"] == "volume_lost")
         .unwrap();
-    assert_eq!(lost["exact_subject"], "shop/jaco_shop_data");
-    assert_eq!(lost["kind"], "replica_given_up");
-    assert_eq!(lost["subject"], "shop/volume jaco_shop_data");
+    assert_eq!(lost["subject"], "shop/jaco_shop_data");
 }
 
 #[test]

@@ -11,7 +11,7 @@ fn project_with_a_config_is_deployed_and_watched() -> anyhow::Result<()> {
     bed.form_cluster()?;
     let host = bed.host(1);
 
-    let context = host.jaco_text(&["context", "export", "--all", "--name", "ci"])?;
+    let context = host.jaco_text(&["context", "export", "--all", "ci"])?;
     let compose = format!(
         "services: {{web: {{image: '{}', configs: [motd]}}}}\nconfigs: {{motd: {{file: motd}}}}",
         bed.image("sleep:1")

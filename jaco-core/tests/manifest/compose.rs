@@ -20,8 +20,8 @@ fn jaco_yaml_overrides_compose_and_defaults() {
          services:\n- {name: web, replicas: 0, networks: [back]}\n\
          - {name: db, placement: hosts, hosts: [n2, n1], replicas: 2}\n",
         "services:\n  web: {image: w, networks: {front: {aliases: [f]}, back: {aliases: [b]}}, \
-         deploy: {replicas: 7}}\n  db: {image: d, deploy: {replicas: 9}}\n\
-         networks: {front: , back: {internal: on}, unused: }\n",
+         deploy: {replicas: 7}}\n  db: {image: d, networks: [data], deploy: {replicas: 9}}\n\
+         networks: {front: , back: , data: {internal: on}, unused: }\n",
     );
     assert_eq!(spec.routes[0].domain.as_str(), "shop.example");
     assert_eq!((&*spec.routes[0].path, spec.routes[0].tls), ("/api", false));
@@ -37,8 +37,8 @@ fn jaco_yaml_overrides_compose_and_defaults() {
         Placement::Hosts(vec!["n2".into(), "n1".into()])
     );
     let networks: Vec<&str> = spec.networks.keys().map(|name| name.as_str()).collect();
-    assert_eq!(networks, ["_default", "back"]);
-    assert!(spec.networks["back"].internal);
+    assert_eq!(networks, ["back", "data"]);
+    assert!(spec.networks["data"].internal);
 }
 
 #[test]

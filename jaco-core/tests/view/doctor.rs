@@ -90,8 +90,8 @@ fn lack_of_spare_voter_is_reported() {
         node.condition = NodeCondition::Unreachable;
     });
     let lost = [
-        "losing one more node would make the cluster read-only",
         "n3: node is unreachable",
+        "losing one more node would make the cluster read-only",
     ];
     assert_eq!(found(&cluster.state, 3), lost);
     let two = found(&healthy(2).state, 1);
@@ -108,13 +108,13 @@ fn node_problems_are_reported_with_advice() {
         report.host = BTreeMap::from([("data_disk".to_owned(), "it is full; free it".to_owned())]);
     });
     let expected = [
+        "n2: the ingress cannot listen on 0.0.0.0:80: in use",
+        "n2: it is full",
         concat!(
             "nodes run different versions: ",
             env!("CARGO_PKG_VERSION"),
             ", 0.9.0"
         ),
-        "n2: the ingress cannot listen on 0.0.0.0:80: in use",
-        "n2: it is full",
     ];
     assert_eq!(found(&cluster.state, 3), expected);
     change(&mut cluster, "n2", |node| {

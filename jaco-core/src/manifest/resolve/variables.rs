@@ -110,7 +110,7 @@ impl FileVariables {
                 ) {
                     let file = EnvText::required(path, jaco.at, "environment");
                     match variables.read(&file, files, findings) {
-                        // The compose file's `.env` wins, unless the other one has chosen that file.
+                        // The compose file's `.env` wins, unless the other has chosen that file.
                         Some(values) if variables.get(FILES).is_some() => {
                             variables = variables.or(values);
                         }
