@@ -138,7 +138,7 @@ fn restore_if_lost(bed: &Bed, row: &Value) -> Result<()> {
             .contains("is missing")
     {
         host.jaco_text(&[
-            "volume",
+            "backup",
             "restore",
             "cuts/db",
             "--snapshot",

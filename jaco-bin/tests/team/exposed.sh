@@ -56,7 +56,7 @@ admins_are_refused() {
     fails 'changes only with' jaco delete jaco_api
 
     prints "JACO's API" jaco status
-    prints api_expose jaco audit --type config_set
+    prints api_expose jaco audit --type api_expose
     omits jaco_api jaco status
     omits jaco_api jaco audit
     omits jaco_api jaco get deployments
@@ -81,7 +81,7 @@ link_works_once() {
     fails cross-origin browser --header 'Origin: https://pr-12.preview.example.com' \
         $ops/api/act --data "$restart"
     post act "$restart"
-    prints 'reviewer, _QA_ \(via lead\)' jaco audit --type apply
+    prints 'reviewer, _QA_ \(via lead\)' jaco audit --type restart
     fails 404 post terminal/1/shop-web-1 ''
 
     cookie=$(awk '/__Host-jaco/ {print $NF}' ~/cookies)

@@ -161,8 +161,8 @@ fn relative_binds_need_only_jaco_init() {
     std::fs::write(project.join("cut.tar.gz"), &whole[..whole.len() / 2]).unwrap();
     let cut = project.join("cut.tar.gz");
     let restore = [
-        "volume",
-        "restore",
+        "backup",
+        "import",
         "wordpress-like/db",
         cut.to_str().unwrap(),
     ];

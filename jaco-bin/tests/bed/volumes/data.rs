@@ -167,8 +167,8 @@ fn exec_forward_and_volumes_work_across_nodes() {
     assert_eq!(used["details"]["used_by"], "data-db-1");
     let mut cut = Command::new(env!("CARGO_BIN_EXE_jaco"));
     cut.args([
-        "volume",
-        "restore",
+        "backup",
+        "import",
         "other/db",
         "-",
         "--node",
