@@ -91,6 +91,8 @@ pub(crate) struct Survey {
     pub(crate) saved_data: Vec<Duration>,
     pub(crate) has_preview_volume: bool,
     pub(crate) hosts_off: BTreeSet<String>,
+    /// The hosts that the status names for standby copies.
+    pub(crate) standby_hosts: BTreeSet<String>,
 }
 
 /// A line of `jaco history`.

@@ -3,7 +3,9 @@
 use super::breach::{Objection, PromiseRule, expect, given, seconds};
 use crate::sim::story::script::action::{HostEvent, UserAction};
 use crate::sim::story::script::words::{AppRole, ProjectFeature};
-use crate::sim::story::transcript::{ProcessExit, ProcessRecord, StepRecord, Transcript};
+use crate::sim::story::transcript::{
+    ProcessExit, ProcessRecord, RowWrite, StepExit, StepRecord, Transcript,
+};
 
 pub(super) const DURABILITY_RULES: &[PromiseRule] = &[
     PromiseRule::Write(rows_stay),
@@ -19,14 +21,19 @@ pub(super) const WRITER_RULES: &[PromiseRule] = &[
 
 fn rows_stay(story: &Transcript, row: usize) -> Objection {
     let write = &story.writes[row];
-    let previous = story.writes[..row]
-        .iter()
-        .rfind(|other| other.is_volume_renamed == write.is_volume_renamed)?;
-    given(write.found.last_row != previous.left.last_row)?;
+    let previous = previous_write(story, row)?;
+    given(has_other_data(story, row))?;
 
-    // A restore that has not succeeded may continue after its command.
+    // A command that has not succeeded may continue after it returns, but changes the data once.
+    let is_first_change_since = |step: &StepRecord| {
+        !(0..row).any(|other| story.writes[other].at > step.began && has_other_data(story, other))
+    };
     let is_chosen = story.steps_before(write.at).any(|step| {
-        step.action().replaces_data() && (step.ended >= previous.at || !step.has_succeeded())
+        let is_pending = !step.has_succeeded()
+            && step.exit != StepExit::Refused
+            && (step.action() == UserAction::RemoveVolume) == write.found.last_row.is_none()
+            && is_first_change_since(step);
+        step.action().replaces_data() && (step.ended >= previous.at || is_pending)
     });
     given(!is_chosen)?;
     let Some(kept) = write.found.last_row else {
@@ -48,12 +55,29 @@ fn rows_stay(story: &Transcript, row: usize) -> Objection {
     given(!story.steps_before(write.at).any(|step| {
         matches!(step.action(), UserAction::Host(HostEvent::OldDisk(_)))
             && step.began >= previous.at
-            && !step.before.hosts_off.is_empty()
+            && !step
+                .before
+                .hosts_off
+                .is_disjoint(&step.before.standby_hosts)
     }))?;
 
     let is_failover =
         story.last(write.at, promotes).is_some() && !story.is_calm(copied_at..write.at);
     expect(is_failover, "the database continues from older data")
+}
+
+fn previous_write(story: &Transcript, row: usize) -> Option<&RowWrite> {
+    let is_renamed = story.writes[row].is_volume_renamed;
+
+    story.writes[..row]
+        .iter()
+        .rfind(|other| other.is_volume_renamed == is_renamed)
+}
+
+/// Returns true if a write does not find the row that the previous one has left.
+fn has_other_data(story: &Transcript, row: usize) -> bool {
+    previous_write(story, row)
+        .is_some_and(|previous| story.writes[row].found.last_row != previous.left.last_row)
 }
 
 /// An apply prints a notice about the volume that it leaves behind. A commit has no such output.

@@ -140,7 +140,6 @@ impl Transcript {
             let remedy = match step.action() {
                 UserAction::Host(HostEvent::PowerOff(_)) => UserAction::Host(HostEvent::PowerOn),
                 UserAction::Drain(host) => UserAction::Undrain(host),
-                UserAction::Host(HostEvent::Recover(_)) => return false,
                 UserAction::Host(_) => return step.ended < start,
                 _ => return true,
             };

@@ -30,19 +30,22 @@ fn code_follows_its_migration(story: &Transcript, process: &ProcessRecord) -> Ob
             action == UserAction::Delete
         })
     });
+    let waits_in_an_update = match process.role {
+        AppRole::Worker | AppRole::Api => true,
+        AppRole::Report => story.has(ProjectFeature::PreStart),
+        _ => false,
+    };
 
     match process.role {
         AppRole::Web if was_migrated => {
             Some("a release starts on data that has lost its migration")
         }
         AppRole::Web => Some("a release starts before its migration has passed"),
-        // In a first deploy, only the service with the step waits for it.
-        _ if was_migrated || is_first_deploy => None,
-        AppRole::Worker | AppRole::Api => Some("a worker starts before its migration has passed"),
-        AppRole::Report if story.has(ProjectFeature::PreStart) => {
-            Some("a scheduled job starts before its migration has passed")
-        }
-        _ => None,
+        _ if !waits_in_an_update => None,
+        _ if was_migrated => Some("a worker starts on data that has lost its migration"),
+        _ if is_first_deploy => Some("a worker starts before the migration of a first deploy"),
+        AppRole::Report => Some("a scheduled job starts before its migration has passed"),
+        _ => Some("a worker starts before its migration has passed"),
     }
 }
 

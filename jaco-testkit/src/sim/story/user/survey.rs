@@ -5,6 +5,7 @@ use std::sync::Arc;
 use jaco_core::cluster::ClusterState;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::scheduler::forecast::{self, Scenario};
+use jaco_core::view::history;
 use jaco_core::view::verdict::{ChangeState, DeploymentCondition};
 use jaco_core::view::{doctor, rollout, sources, status};
 use serde::Serialize;
@@ -95,8 +96,14 @@ fn add_deployment(survey: &mut Survey, state: &ClusterState, consensus: &Consens
             .map(DeploymentCondition::sentence)
             .collect();
         survey.awaits_promotion = verdict.change == ChangeState::AwaitsPromotion;
+        survey.standby_hosts = report
+            .status
+            .volumes
+            .iter()
+            .filter_map(|row| Some(row.standby_node.as_ref()?.to_string()))
+            .collect();
     }
-    if let Ok(history) = jaco_core::view::history::history(state, &name) {
+    if let Ok(history) = history::history(state, &name) {
         let lines = history.revisions.into_iter().map(|row| HistoryLine {
             revision: row.revision,
             at: row.at.since(EPOCH),
