@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde::{Deserialize, Serialize};
 
 use super::volume_worker::{JobFailure, JobOutcome, JobRequest};
 use super::{BackupStoreError, RuntimeError};
@@ -45,16 +44,6 @@ pub trait RepositoryFiles: Send + Sync + 'static {
     ) -> Result<Vec<u8>, BackupStoreError> {
         self.call(call, Arc::unwrap_or_clone(data)).await
     }
-}
-
-/// A message from a worker to its daemon. On the socket, each message is its JSON followed by any
-/// data, both preceded by their length as 32 bits, big-endian.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum WorkerMessage {
-    /// The daemon answers with the result as data, or closes the socket.
-    File(FileCall),
-    Done(Result<WorkerReply, String>),
 }
 
 /// A running worker. Dropping it ends the worker.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::deployment_plan::is_gone;
 use super::placement::{Occupancy, PlacementRequest, Rejection, common_copy, verdicts};
-use super::relocate;
 use crate::cluster::deployment::{Cause, Deployment, Phase, Replica};
 use crate::cluster::kept_data::keeps_data;
 use crate::cluster::state::ClusterState;
@@ -33,25 +32,6 @@ pub fn placement(
         },
         &mut occupancy,
     )
-}
-
-/// Returns true if a replica that fails only on its node is about to be relocated.
-pub fn will_relocate(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> bool {
-    use crate::cluster::rollout::RolloutStatus::{InProgress, Paused};
-    let name = &replica.service;
-    let Some(service) = deployment.spec().services.get(name) else {
-        return false;
-    };
-    let active = deployment.replicas_of(name);
-    let active: Vec<_> = active.filter(|r| r.phase == Phase::Active).collect();
-    let rollout = deployment.rollouts.get(name).map(|rollout| rollout.status);
-    !matches!(rollout, Some(InProgress | Paused))
-        && replica.spec_hash == service.spec_hash
-        && !keeps_data(state, &deployment.name, name, service)
-        && relocate::is_due(replica, service, &active)
-        && placement(state, deployment, name, service)
-            .iter()
-            .any(|(node, why)| *node != replica.node && why.is_none())
 }
 
 /// Returns the reason why a service has too few replicas, or `None` if it has enough.

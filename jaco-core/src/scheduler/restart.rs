@@ -82,15 +82,3 @@ fn wait(consecutive: u32) -> Duration {
         n => BACKOFF.delay(n),
     }
 }
-
-/// Returns the time at which the back-off of any replica ends. It ignores `restart_policy.delay`.
-pub fn next_due<'a>(
-    replicas: impl Iterator<Item = &'a Replica>,
-    now: Timestamp,
-) -> Option<Timestamp> {
-    replicas
-        .filter(|replica| has_ended(replica))
-        .map(backoff_ends)
-        .filter(|due| *due > now)
-        .min()
-}
