@@ -305,12 +305,29 @@ fn edit_that_only_the_compose_file_has_is_a_loss() {
         bundle(&Project::default(), settings, &compose)
     };
     let open = "web stays open at shop.test, although the compose file closes it";
+    let ignored = "the route at shop.test ignores the new proxy settings of web";
     let old = files(settings, "ports: ['80:80']");
+
+    for (before, after, expected) in [
+        ("ports: ['8080:80']", "ports: ['127.0.0.1:8080:80']", open),
+        ("labels: [traefik.enable=true]", "", ""),
+    ] {
+        assert_eq!(
+            lost(&files(settings, before), &files(settings, after)),
+            expected
+        );
+    }
 
     for (keys, expected) in [
         ("ports: ['127.0.0.1:80:80']", open),
         ("", open),
-        ("ports: ['80:80'], labels: [traefik.enable=false]", open),
+        ("ports: ['80:80'], labels: [traefik.enable=false]", ignored),
+        ("ports: ['80:80'], labels: [caddy.respond=403]", ignored),
+        (
+            "ports: ['80:80'], environment: [NETWORK_ACCESS=internal]",
+            ignored,
+        ),
+        ("ports: ['80:80'], labels: [team=shop]", ""),
         ("ports: ['80:80', '443:443', '127.0.0.1:81:81']", ""),
         (
             "ports: ['80:80', '81:81']",

@@ -1,7 +1,5 @@
 //! Finds the compose files, and the edits in them, that a deploy would pass over.
 
-use std::collections::BTreeSet;
-
 use super::loss::Loss;
 use crate::cluster::deployment::Deployment;
 use crate::manifest::spec::{DeploymentSpec, PublishedPort};
@@ -21,6 +19,7 @@ pub(super) fn find(running: &Deployment, bundle: &Bundle, spec: &DeploymentSpec)
     if old.jaco == bundle.jaco {
         losses.extend(ports_left_closed(old, bundle, spec));
         losses.extend(routes_left_open(old, bundle, spec));
+        losses.extend(routes_left_unchanged(old, bundle, spec));
     }
     losses
 }
@@ -89,21 +88,36 @@ fn ports_left_closed(old: &Bundle, new: &Bundle, spec: &DeploymentSpec) -> Vec<L
     losses
 }
 
-/// Returns the routes that took the place of a port or a proxy's route, which the compose file has
-/// now closed.
+/// Returns the open routes that took the place of a port, which the compose file has now closed.
 fn routes_left_open(old: &Bundle, new: &Bundle, spec: &DeploymentSpec) -> Vec<Loss> {
-    let with_web_port = |bundle: &Bundle| -> BTreeSet<String> {
-        let mut ports = bundle.composed_ports();
-        ports.retain(|_, ranges| ranges.iter().any(is_web));
-        ports.into_keys().collect()
+    let still_published = new.published_routes(&spec.routes);
+
+    old.published_routes(&spec.routes)
+        .into_iter()
+        .filter(|route| !still_published.contains(route))
+        .filter(|route| route.rules.allow.is_empty() && !route.rules.has_login())
+        .map(|route| Loss::OpenRoute {
+            service: route.service.clone(),
+            domain: route.domain.to_string(),
+        })
+        .collect()
+}
+
+/// Returns the routes whose services have new settings for a proxy. Removing settings is the usual
+/// clean-up after `jaco init`.
+fn routes_left_unchanged(old: &Bundle, new: &Bundle, spec: &DeploymentSpec) -> Vec<Loss> {
+    let (before, after) = (old.proxy_settings(), new.proxy_settings());
+    let has_new_settings = |service: &str| {
+        before
+            .get(service)
+            .zip(after.get(service))
+            .is_some_and(|(before, after)| !after.is_subset(before))
     };
-    let mut closed = &with_web_port(old) - &with_web_port(new);
-    closed.extend(&new.hidden_from_proxy() - &old.hidden_from_proxy());
 
     spec.routes
         .iter()
-        .filter(|route| closed.contains(route.service.as_str()))
-        .map(|route| Loss::OpenRoute {
+        .filter(|route| has_new_settings(route.service.as_str()))
+        .map(|route| Loss::ProxySettings {
             service: route.service.clone(),
             domain: route.domain.to_string(),
         })

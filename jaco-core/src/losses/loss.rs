@@ -48,6 +48,11 @@ pub enum Loss {
         service: ServiceName,
         domain: String,
     },
+    /// The compose file gives a proxy new settings, which a route of `jaco.yaml` ignores.
+    ProxySettings {
+        service: ServiceName,
+        domain: String,
+    },
     /// A compose file of the last deploy is no longer read.
     ComposeFile { name: String },
     /// A move leaves these paths in a service's old containers, because no mount has them.
@@ -96,6 +101,7 @@ impl Loss {
             | Self::OpenPort { service, .. }
             | Self::ClosedPort { service, .. }
             | Self::OpenRoute { service, .. }
+            | Self::ProxySettings { service, .. }
             | Self::Ports { service } => service.as_str(),
             Self::OutdatedMount { reader, .. } => reader,
             Self::LoginServer { domain, .. } => domain,
@@ -130,6 +136,7 @@ impl Loss {
                 "change the service's `ports` in jaco.yaml too".into()
             }
             Self::OpenRoute { .. } => "remove the route from jaco.yaml too".into(),
+            Self::ProxySettings { .. } => "change the route in jaco.yaml too".into(),
             Self::EmptySecret { .. } => "give it a value".into(),
             Self::ComposeFile { .. } => {
                 "pass each file with --compose, or list them in `COMPOSE_FILE` in .env".into()
@@ -199,6 +206,10 @@ impl fmt::Display for Loss {
             Self::OpenRoute { service, domain } => write!(
                 f,
                 "{service} stays open at {domain}, although the compose file closes it"
+            ),
+            Self::ProxySettings { service, domain } => write!(
+                f,
+                "the route at {domain} ignores the new proxy settings of {service}"
             ),
             Self::EmptySecret { name } => write!(f, "the secret from {name:.200} becomes empty"),
             Self::ComposeFile { name } => {

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::blob::Content;
 use super::bounds::MAX_EXPANDED;
 use super::bundle::Bundle;
-use super::compose::{PortRange, public_range};
+use super::compose::{PortRange, public_port, public_range};
 use super::findings::Findings;
 use super::placeholders::is_opaque;
-use super::starter::hidden_from_proxy;
+use super::spec::RouteSpec;
+use super::starter::proxy_settings;
 use super::variable_uses::{EnvStandIn, StoredValues, ValueTemplate, VariableUses, needs_files};
 use super::yaml::scalar::parse_bool;
 use super::yaml::{self, Value, YamlNode};
@@ -50,11 +51,25 @@ impl Bundle {
             .collect()
     }
 
-    /// Returns the services whose labels turn off their routes in a proxy.
-    pub(crate) fn hidden_from_proxy(&self) -> BTreeSet<String> {
+    /// Returns the routes whose port of the container the compose file opens to other hosts.
+    pub(crate) fn published_routes<'a>(&self, routes: &'a [RouteSpec]) -> Vec<&'a RouteSpec> {
+        let document = self.document();
+        let is_published = |route: &&RouteSpec| {
+            document
+                .iter()
+                .filter_map(|root| root.get("services")?.get(route.service.as_str()))
+                .flat_map(|service| service.items("ports"))
+                .any(|entry| public_port(entry, route.port).is_some())
+        };
+
+        routes.iter().filter(is_published).collect()
+    }
+
+    /// Returns the settings for a proxy, by service.
+    pub(crate) fn proxy_settings(&self) -> BTreeMap<String, BTreeSet<String>> {
         self.document()
             .as_ref()
-            .map(hidden_from_proxy)
+            .map(proxy_settings)
             .unwrap_or_default()
     }
 

@@ -318,6 +318,14 @@ fn route_path(view: View<'_>) -> Option<String> {
         ));
     }
     let prefix = text.strip_suffix("/*").unwrap_or(&text);
+
+    // It would match no request, so the rules of its route would protect nothing.
+    if prefix.contains('*') || prefix.contains("${") {
+        view.invalid_unless_stored(format!(
+            "path {text:?} is a literal prefix, without patterns or variables; write one such as \
+             /admin, which covers everything below it"
+        ));
+    }
     Some(prefix.trim_end_matches('/').to_owned())
 }
 

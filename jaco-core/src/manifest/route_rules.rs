@@ -192,6 +192,20 @@ impl RouteRules {
             .clone_from(&other.auth_client_headers);
     }
 
+    /// Adds the kinds of protection that only `old` has.
+    pub(crate) fn keep_protection_of(&mut self, old: &Self) {
+        if self.allow.is_empty() {
+            self.allow.clone_from(&old.allow);
+        }
+        if self.deny.is_empty() {
+            self.deny.clone_from(&old.deny);
+        }
+        if !self.has_login() {
+            self.take_login_of(old);
+            self.auth_owner.clone_from(&old.auth_owner);
+        }
+    }
+
     /// Returns true if these rules reject a request that `other` may admit.
     pub(crate) fn is_stricter_than(&self, other: &Self) -> bool {
         let has_own_rate = self.rate_limit.is_some() && self.rate_limit != other.rate_limit;

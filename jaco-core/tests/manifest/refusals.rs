@@ -141,6 +141,12 @@ fn invalid_routes_are_rejected() {
         &["jaco.yaml:3:46 validation_failed routes[0].tls: routes[0].tls must be auto or off"],
     );
     check_jaco(
+        &route("service: web, port: 80, path: /admin*"),
+        &["jaco.yaml:3:47 validation_failed routes[0].path: \
+             path \"/admin*\" is a literal prefix, without patterns or variables; write one such \
+             as /admin, which covers everything below it"],
+    );
+    check_jaco(
         &route("service: web, port: 80, path: api"),
         &["jaco.yaml:3:47 validation_failed routes[0].path: \
            path \"api\" must be empty, or start with / and contain no query or whitespace"],

@@ -287,6 +287,10 @@ fn login_that_labels_add_later_is_not_ignored() {
         assert!(error.contains("may restrict a.test/admin"), "{error}");
         assert_eq!(refused("public: true", labels), "");
         assert_eq!(refused("allow: [10.0.0.0/8]", labels), "");
+
+        let staging = format!("{JACO}routes: [{{domain: b.test, service: web, port: 80}}]");
+        let error = Project::default().refused(&staging, &compose(labels));
+        assert!(error.contains("may restrict b.test/admin"), "{error}");
     }
 }
 

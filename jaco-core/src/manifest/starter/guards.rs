@@ -3,7 +3,8 @@
 //! `jaco init` converts labels and networks once. Without this check, a login that is added to them
 //! later would have no effect.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::logins::LoginSecrets;
 use super::proxy::Proxies;
@@ -14,6 +15,14 @@ use crate::manifest::findings::Findings;
 use crate::manifest::spec::{DeploymentSpec, RouteSpec};
 use crate::manifest::yaml::scalar::parse_bool;
 use crate::manifest::yaml::{YamlEntry, YamlNode};
+
+/// The variables with which nginx-proxy decides who reaches a service.
+const PROXY_VARIABLES: [&str; 4] = [
+    "NETWORK_ACCESS",
+    "VIRTUAL_HOST",
+    "VIRTUAL_HOST_MULTIPORTS",
+    "VIRTUAL_PATH",
+];
 
 /// Checks the routes of `spec` against the labels of `compose`. `jaco` is the source of the routes.
 pub(crate) fn check_guards(
@@ -49,45 +58,98 @@ pub(crate) fn check_guards(
     let labelled = labelled_services(compose, inactive);
     let proxies = Proxies::new(compose, all.iter().collect());
 
-    for declared in proxied_routes(&labelled, &proxies, &mut LoginSecrets::new("labels")) {
-        let serving = routes
-            .iter()
-            .filter(|(_, (route, _))| covers(route, &declared))
-            .max_by_key(|(_, (route, _))| route.path.len());
+    let all_declared = proxied_routes(&labelled, &proxies, &mut LoginSecrets::new("labels"));
 
-        if let Some((index, (route, entry))) = serving
-            && (declared.keys.is_guarded() || declared.keys.lacks_guard)
-            && route.service.as_str() == declared.service
-            && !route.rules.is_protected()
-            && entry
-                .get("public")
-                .and_then(YamlNode::as_text)
-                .and_then(parse_bool)
-                != Some(true)
-        {
-            let message = format!(
-                "the proxy's settings for {} may restrict {}{}, and this route admits everyone; \
+    for declared in all_declared.iter().filter(|declared| is_guarded(declared)) {
+        let mut covering = Vec::from_iter(
+            routes
+                .iter()
+                .filter(|(_, (route, _))| covers(route, declared, &all_declared)),
+        );
+
+        // On each domain, the longest path serves.
+        covering.sort_by_key(|(_, (route, _))| (&route.domain, Reverse(route.path.len())));
+        covering.dedup_by_key(|(_, (route, _))| &route.domain);
+
+        for (index, (route, entry)) in covering {
+            if route.service.as_str() == declared.service
+                && !route.rules.is_protected()
+                && entry
+                    .get("public")
+                    .and_then(YamlNode::as_text)
+                    .and_then(parse_bool)
+                    != Some(true)
+            {
+                let message = format!(
+                    "the proxy's settings for {} may restrict {}{}, and this route admits everyone; \
                  add `basic_auth`, `forward_auth` or `allow`, or else `public: true`",
-                declared.service, route.domain, declared.path
-            );
-            findings.invalid(entry.at, format!("routes[{index}]"), message);
+                    declared.service, route.domain, declared.path
+                );
+                findings.invalid(entry.at, format!("routes[{index}]"), message);
+            }
         }
     }
 }
 
-/// Returns the services whose labels turn off their routes in Traefik.
-pub(crate) fn hidden_from_proxy(compose: &YamlNode) -> BTreeSet<String> {
-    let services = compose.section("services").iter().map(StarterService::new);
+/// Returns the labels and variables with which each service instructs a proxy.
+pub(crate) fn proxy_settings(compose: &YamlNode) -> BTreeMap<String, BTreeSet<String>> {
+    let services = Vec::from_iter(compose.section("services").iter().map(StarterService::new));
+    let middlewares: BTreeSet<String> = services
+        .iter()
+        .flat_map(|service| labels_with(service, "traefik.http.middlewares."))
+        .collect();
+
+    let settings = |service: &StarterService<'_>| {
+        let variables = service
+            .environment
+            .iter()
+            .filter(|(name, _)| PROXY_VARIABLES.contains(name))
+            .map(|(name, value)| format!("{name}={value}"));
+        let mut settings: BTreeSet<String> = labels_with(service, "traefik.")
+            .chain(labels_with(service, "caddy"))
+            .chain(variables)
+            .collect();
+
+        // Any service can define the middleware of another.
+        let mut keys = service.labels.keys();
+        if keys.any(|key| key.ends_with(".middlewares")) {
+            settings.extend(middlewares.iter().cloned());
+        }
+        settings
+    };
 
     services
-        .filter(|service| service.label("traefik.enable").and_then(parse_bool) == Some(false))
-        .map(|service| service.name.to_owned())
+        .iter()
+        .map(|service| (service.name.to_owned(), settings(service)))
         .collect()
 }
 
-fn covers(route: &RouteSpec, declared: &StarterRoute<'_>) -> bool {
-    let rest = declared.path.strip_prefix(route.path.trim_end_matches('/'));
+fn labels_with(service: &StarterService<'_>, prefix: &str) -> impl Iterator<Item = String> {
+    service
+        .labels_below(prefix)
+        .map(move |(key, label)| format!("{prefix}{key}={}", label.text))
+}
 
-    declared.domain.as_deref() == Some(route.domain.as_str())
-        && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+/// Returns true if `route` serves what `declared` does. A copy of the project, such as
+/// staging, has other domains than the labels, and is compared by its service.
+fn covers(route: &RouteSpec, declared: &StarterRoute<'_>, all: &[StarterRoute<'_>]) -> bool {
+    let rest = declared.path.strip_prefix(route.path.trim_end_matches('/'));
+    let has_domain =
+        |other: &StarterRoute<'_>| other.domain.as_deref() == Some(route.domain.as_str());
+    let is_open_twin = |other: &StarterRoute<'_>| {
+        other.service == declared.service && other.path == declared.path && !is_guarded(other)
+    };
+    let is_copy = || {
+        route.service.as_str() == declared.service
+            && !all
+                .iter()
+                .any(|other| has_domain(other) || is_open_twin(other))
+    };
+
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        && (has_domain(declared) || is_copy())
+}
+
+fn is_guarded(declared: &StarterRoute<'_>) -> bool {
+    declared.keys.is_guarded() || declared.keys.lacks_guard
 }

@@ -40,7 +40,7 @@ use crate::id::{Domain, is_address, is_domain};
 pub use self::domain::DomainChoice;
 pub use self::logins::StarterSecret;
 pub use self::text::deployment_name;
-pub(crate) use guards::{check_guards, hidden_from_proxy};
+pub(crate) use guards::{check_guards, proxy_settings};
 pub(crate) use route::WITHHELD;
 
 /// Returns an sslip.io domain, which resolves to `address` without any DNS setup.

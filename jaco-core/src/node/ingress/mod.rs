@@ -444,7 +444,13 @@ fn add_routes(
             serving = upstreams.on_silent_nodes(frontend, backend);
         }
 
-        let mut policy = policy(route, deployment, upstreams, awaits_replica);
+        // The new version may have a login of its own, which the outgoing one lacks.
+        let mut rules = route.rules.clone();
+        if let Some(outgoing) = upstreams.outgoing_route(route, &serving) {
+            rules.keep_protection_of(&outgoing.rules);
+        }
+
+        let mut policy = policy(route, &rules, deployment, upstreams, awaits_replica);
         if let Some(versions) =
             RouteVersions::of(deployment, &route.service, &serving, &upstreams.canaries)
         {
@@ -528,11 +534,11 @@ fn is_being_moved(state: &ClusterState, deployment: &Deployment, name: &ServiceN
 
 fn policy(
     route: &RouteSpec,
+    rules: &RouteRules,
     deployment: &Deployment,
     upstreams: &DeploymentUpstreams<'_>,
     awaits_replica: bool,
 ) -> Option<RoutePolicy> {
-    let rules = &route.rules;
     if rules.is_empty() && deployment.maintenance.is_none() && !awaits_replica {
         return None;
     }

@@ -15,8 +15,7 @@ use jaco_core::view;
 use jaco_testkit::builders::Cluster;
 
 use crate::node::ingress::route_rules_props::{COMPOSE, jaco, served, spec};
-use crate::support::Project;
-use crate::support::texts;
+use crate::support::{Project, shop, texts, updates};
 
 const BEHIND_LOGIN: &str = "domain: a.test, WEB, forward_auth: 'https://sso.test/check'";
 
@@ -276,6 +275,28 @@ fn route_that_runs_open_is_closed_only_on_request() {
     keep_open_routes(&cluster.state, &bundle, &mut spec);
     assert!(!spec.routes[1].rules.is_protected());
     check(&bundle, &spec).unwrap();
+}
+
+#[test]
+fn route_opens_only_when_the_old_version_has_gone() {
+    let route = |keys| format!("routes: [{{domain: a.test, service: web, port: 80, {keys}}}]");
+    let compose = "services: {web: {image: 'w:TAG'}}";
+    let is_protected = |cluster: &Cluster| {
+        let table = table(&cluster.state, cluster.state.nodes.keys().next().unwrap());
+        let policy = table.find("a.test", "/").unwrap().policy.as_ref();
+
+        policy.is_some_and(|policy| policy.rules.is_protected())
+    };
+
+    for (tag, waits) in [("1", false), ("2", true)] {
+        let mut cluster = updates::deployed(&route("allow: private"), compose);
+
+        shop::apply(&mut cluster, &route(""), &compose.replace("TAG", tag)).unwrap();
+        assert_eq!(is_protected(&cluster), waits, "{tag}");
+
+        updates::run(&mut cluster);
+        assert!(!is_protected(&cluster), "{tag}");
+    }
 }
 
 #[test]
