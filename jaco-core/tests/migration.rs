@@ -1,4 +1,5 @@
-//! Tests migration from the Go version: unlabelled volumes and the report of `jaco cluster from-go check`.
+//! Tests migration from the Go version: unlabelled volumes and the report of
+//! `jaco cluster from-go check`.
 
 use std::collections::BTreeMap;
 

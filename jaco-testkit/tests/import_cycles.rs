@@ -24,8 +24,8 @@ const CRATES: [&str; 9] = [
 const LAYERS: [(&str, &str); 7] = [
     (
         "values",
-        "backoff cidr error hash id images::reference notice path_spellings random release secret text \
-         serde_text shell time trace typed_time web_url codec::file_keys codec::names \
+        "backoff cidr error hash id images::reference notice path_spellings random release secret \
+         text serde_text shell time trace typed_time web_url codec::file_keys codec::names \
          codec::payload",
     ),
     ("manifests", "manifest codec::annotations codec::extras"),

@@ -147,9 +147,9 @@ async fn create_jaco_yaml(context: &Context, args: &DeployArgs) -> Result<Manife
     }
 
     if starter.drops_site {
-        let message = "the compose file publishes port 80 or 443, which JACO's ingress uses, and no \
-                       route can safely take its place; run `jaco init`, and choose the routes in \
-                       the jaco.yaml that it writes";
+        let message = "the compose file publishes port 80 or 443, which JACO's ingress uses, and \
+                       no route can safely take its place; run `jaco init`, and choose the routes \
+                       in the jaco.yaml that it writes";
         return Err(Error::invalid("ports", message).into());
     }
 

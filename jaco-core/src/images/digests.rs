@@ -223,8 +223,8 @@ pub fn pushed_again(state: &ClusterState, new: &DeploymentSpec) -> BTreeSet<Stri
         .collect()
 }
 
-/// Pins the images of [`pushed_again`] to those that the nodes have, as docker compose follows a tag
-/// of its engine.
+/// Pins the images of [`pushed_again`] to those that the nodes have, as docker compose follows a
+/// tag of its engine.
 ///
 /// # Errors
 ///

@@ -568,8 +568,8 @@ fn default_restart(is_job: bool, has_clients: bool) -> RestartPolicy {
     }
 }
 
-/// Stops a single worker before its replacement starts, as docker compose does. Two schedulers would
-/// each send every invoice, and no client gains from the overlap.
+/// Stops a single worker before its replacement starts, as docker compose does. Two schedulers
+/// would each send every invoice, and no client gains from the overlap.
 fn run_one_at_a_time(service: &mut ServiceSpec) {
     let has_other_clients = service.networks.keys().any(NetworkName::is_shared);
     let would_overlap = service.update.order.is_none()

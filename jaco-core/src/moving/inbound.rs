@@ -34,7 +34,7 @@ pub struct MoveIn {
     pub stops: Vec<Vec<ComposeContainer>>,
     /// The effects of the move that the user may not expect.
     pub notices: Vec<Notice>,
-    /// The files that stay behind, and the mounts that miss later writes. The user must accept these.
+    /// The files that stay behind, and the mounts that miss later writes. Each needs consent.
     pub losses: Vec<Loss>,
     origin: ComposeOrigin,
     /// The images that the containers run.

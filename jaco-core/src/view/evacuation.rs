@@ -169,7 +169,8 @@ pub fn describe_staying(row: &NodeRow, report: &StatusReport) -> Option<String> 
     (!ids.is_empty()).then(|| {
         format!(
             "{node} still runs replicas with data: {}; move them with `jaco node drain {node} \
-             --move-volumes`, stop their services, or end the drain with `jaco node undrain {node}`",
+             --move-volumes`, stop their services, or end the drain with \
+             `jaco node undrain {node}`",
             ids.join(", ")
         )
     })

@@ -36,7 +36,8 @@ fn interpolated_values_of_files_are_redacted() {
             "services: {db: {image: db, command: [$C]}}",
         );
     let compose = "include: [db/compose.yaml]\nservices:\n  \
-                   web: {image: 'app:$TAG', hostname: listen, domainname: $A, label_file: labels}\n  \
+                   web: {image: 'app:$TAG', hostname: listen, domainname: $A, \
+                   label_file: labels}\n  \
                    tool: {image: tool, profiles: [tools], command: [$OFF]}";
     let bundle = project
         .resolve("deployment: shop\nenvironment: .env", compose)

@@ -29,7 +29,8 @@ impl Reconciler for AuditLoop {
             .take_while(|event| event.index > self.logged)
             .collect();
         for event in new.into_iter().rev() {
-            tracing::info!(target: "audit", subsystem = "audit", "{}", json!(AuditRow::from(event)));
+            let row = json!(AuditRow::from(event));
+            tracing::info!(target: "audit", subsystem = "audit", "{row}");
         }
 
         self.logged = state.index;

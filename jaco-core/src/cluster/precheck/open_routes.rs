@@ -31,7 +31,7 @@ pub(super) fn check(
     Err(Error::invalid("routes", message))
 }
 
-/// Gives such routes the rules that they run with. This is for stored files, which cannot be edited.
+/// Gives such routes the rules that they run with. Stored files cannot be edited.
 pub fn keep_open_routes(state: &ClusterState, bundle: &Bundle, spec: &mut DeploymentSpec) {
     for (index, running) in closing(state, bundle, spec) {
         let rules = &mut spec.routes[index].rules;

@@ -63,8 +63,8 @@ pub(super) fn network_mode(view: View<'_>) -> Option<NetworkMode> {
         _ if text == "host" => Some(NetworkMode::Host),
         _ if text == "bridge" || text == "default" => {
             view.invalid_unless_stored(format!(
-                "network_mode {text} keeps a container apart from the project's other services, and \
-                 JACO has no such network; remove the line to join them, or give the service a \
+                "network_mode {text} keeps a container apart from the project's other services, \
+                 and JACO has no such network; remove the line to join them, or give the service a \
                  network of its own under `networks`"
             ));
             None

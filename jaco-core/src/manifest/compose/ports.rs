@@ -109,8 +109,9 @@ impl PortFamilies {
                 6
             };
             let message = format!(
-                "this port is only for IPv{version}, but JACO would open it for IPv4 and IPv6; write \
-                 \"{port}\" to accept both, or \"127.0.0.1:{port}\" for the loopback of each node"
+                "this port is only for IPv{version}, but JACO would open it for IPv4 and IPv6; \
+                 write \"{port}\" to accept both, or \"127.0.0.1:{port}\" for the loopback of each \
+                 node"
             );
             findings.invalid(entry.at, &entry.path, message);
         }
