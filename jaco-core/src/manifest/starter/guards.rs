@@ -74,15 +74,11 @@ pub(crate) fn check_guards(
         for (index, (route, entry)) in covering {
             if route.service.as_str() == declared.service
                 && !route.rules.is_protected()
-                && entry
-                    .get("public")
-                    .and_then(YamlNode::as_text)
-                    .and_then(parse_bool)
-                    != Some(true)
+                && !is_public(entry)
             {
                 let message = format!(
-                    "the proxy's settings for {} may restrict {}{}, and this route admits everyone; \
-                 add `basic_auth`, `forward_auth` or `allow`, or else `public: true`",
+                    "the proxy's settings for {} may restrict {}{}, and this route admits \
+                     everyone; add `basic_auth`, `forward_auth` or `allow`, or else `public: true`",
                     declared.service, route.domain, declared.path
                 );
                 findings.invalid(entry.at, format!("routes[{index}]"), message);
@@ -152,4 +148,10 @@ fn covers(route: &RouteSpec, declared: &StarterRoute<'_>, all: &[StarterRoute<'_
 
 fn is_guarded(declared: &StarterRoute<'_>) -> bool {
     declared.keys.is_guarded() || declared.keys.lacks_guard
+}
+
+fn is_public(route: &YamlNode) -> bool {
+    let text = route.get("public").and_then(YamlNode::as_text);
+
+    text.and_then(parse_bool) == Some(true)
 }
