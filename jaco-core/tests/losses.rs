@@ -311,6 +311,12 @@ fn edit_that_only_the_compose_file_has_is_a_loss() {
     for (before, after, expected) in [
         ("ports: ['8080:80']", "ports: ['127.0.0.1:8080:80']", open),
         ("labels: [traefik.enable=true]", "", ""),
+        ("", "labels: [traefik.docker.network=proxy]", ""),
+        (
+            "labels: [traefik.enable=true, traefik.http.routers.a.entrypoints=web]",
+            "labels: [traefik.http.routers.a.entrypoints=web]",
+            ignored,
+        ),
     ] {
         assert_eq!(
             lost(&files(settings, before), &files(settings, after)),
@@ -335,7 +341,14 @@ fn edit_that_only_the_compose_file_has_is_a_loss() {
         ),
     ] {
         assert_eq!(lost(&old, &files(settings, keys)), expected, "{keys}");
-        assert_eq!(lost(&old, &files(&format!("{settings}\n# seen"), keys)), "");
+
+        let commented = format!("{settings}\n# note");
+        assert_eq!(lost(&old, &files(&commented, keys)), expected, "{keys}");
+
+        let edited = settings
+            .replace("80}", "80, allow: private}")
+            .replace("[]", "['82:82']");
+        assert_eq!(lost(&old, &files(&edited, keys)), "", "{keys}");
     }
 }
 

@@ -2,7 +2,8 @@
 
 use super::loss::Loss;
 use crate::cluster::deployment::Deployment;
-use crate::manifest::spec::{DeploymentSpec, PublishedPort};
+use crate::id::ServiceName;
+use crate::manifest::spec::{DeploymentSpec, PublishedPort, RouteSpec};
 use crate::manifest::{Bundle, PortRange};
 
 pub(super) fn find(running: &Deployment, bundle: &Bundle, spec: &DeploymentSpec) -> Vec<Loss> {
@@ -15,13 +16,48 @@ pub(super) fn find(running: &Deployment, bundle: &Bundle, spec: &DeploymentSpec)
     let mut losses = omitted_files(old, bundle);
     losses.extend(ports_left_open(old, bundle, spec));
 
-    // A person who edits both files has seen what `jaco.yaml` sets.
-    if old.jaco == bundle.jaco {
-        losses.extend(ports_left_closed(old, bundle, spec));
-        losses.extend(routes_left_open(old, bundle, spec));
-        losses.extend(routes_left_unchanged(old, bundle, spec));
-    }
+    // A person who has edited a service's ports or routes in `jaco.yaml` has seen what they set.
+    let before = running.spec();
+    let has_same_ports = |name: &ServiceName| {
+        let ports = |spec: &DeploymentSpec| Some(spec.services.get(name)?.ports.clone());
+        ports(before) == ports(spec)
+    };
+    let unedited = Vec::from_iter(
+        spec.routes
+            .iter()
+            .filter(|route| access(before, &route.service).eq(access(spec, &route.service)))
+            .cloned(),
+    );
+
+    losses.extend(ports_left_closed(old, bundle, spec, has_same_ports));
+    losses.extend(routes_left_open(old, bundle, &unedited));
+    losses.extend(routes_left_unchanged(old, bundle, &unedited));
     losses
+}
+
+/// Returns what decides who reaches a service through its routes.
+fn access<'a>(
+    spec: &'a DeploymentSpec,
+    service: &'a ServiceName,
+) -> impl Iterator<Item = impl PartialEq> {
+    let routes = spec
+        .routes
+        .iter()
+        .filter(move |route| route.service == *service);
+
+    routes.map(|route| {
+        let rules = &route.rules;
+        let login = (&rules.basic_auth, &rules.forward_auth);
+
+        (
+            &route.domain,
+            &route.path,
+            route.port,
+            &rules.allow,
+            &rules.deny,
+            login,
+        )
+    })
 }
 
 /// Returns the files of a forgotten `--compose`. An override file needs no flag, so only an edit
@@ -59,7 +95,12 @@ fn ports_left_open(old: &Bundle, new: &Bundle, spec: &DeploymentSpec) -> Vec<Los
 }
 
 /// Returns the ports that the compose file has added, and that `ports` in `jaco.yaml` lacks.
-fn ports_left_closed(old: &Bundle, new: &Bundle, spec: &DeploymentSpec) -> Vec<Loss> {
+fn ports_left_closed(
+    old: &Bundle,
+    new: &Bundle,
+    spec: &DeploymentSpec,
+    is_unedited: impl Fn(&ServiceName) -> bool,
+) -> Vec<Loss> {
     let (before, after) = (old.composed_ports(), new.composed_ports());
 
     let mut losses = Vec::new();
@@ -79,7 +120,7 @@ fn ports_left_closed(old: &Bundle, new: &Bundle, spec: &DeploymentSpec) -> Vec<L
         let hidden = after
             .iter()
             .find(is_hidden)
-            .filter(|_| !service.networks.is_empty());
+            .filter(|_| !service.networks.is_empty() && is_unedited(name));
         losses.extend(hidden.map(|(hosts, _)| Loss::ClosedPort {
             service: name.clone(),
             port: *hosts.start(),
@@ -89,10 +130,10 @@ fn ports_left_closed(old: &Bundle, new: &Bundle, spec: &DeploymentSpec) -> Vec<L
 }
 
 /// Returns the open routes that took the place of a port, which the compose file has now closed.
-fn routes_left_open(old: &Bundle, new: &Bundle, spec: &DeploymentSpec) -> Vec<Loss> {
-    let still_published = new.published_routes(&spec.routes);
+fn routes_left_open(old: &Bundle, new: &Bundle, routes: &[RouteSpec]) -> Vec<Loss> {
+    let still_published = new.published_routes(routes);
 
-    old.published_routes(&spec.routes)
+    old.published_routes(routes)
         .into_iter()
         .filter(|route| !still_published.contains(route))
         .filter(|route| route.rules.allow.is_empty() && !route.rules.has_login())
@@ -105,7 +146,7 @@ fn routes_left_open(old: &Bundle, new: &Bundle, spec: &DeploymentSpec) -> Vec<Lo
 
 /// Returns the routes whose services have new settings for a proxy. Removing settings is the usual
 /// clean-up after `jaco init`.
-fn routes_left_unchanged(old: &Bundle, new: &Bundle, spec: &DeploymentSpec) -> Vec<Loss> {
+fn routes_left_unchanged(old: &Bundle, new: &Bundle, routes: &[RouteSpec]) -> Vec<Loss> {
     let (before, after) = (old.proxy_settings(), new.proxy_settings());
     let has_new_settings = |service: &str| {
         before
@@ -114,7 +155,7 @@ fn routes_left_unchanged(old: &Bundle, new: &Bundle, spec: &DeploymentSpec) -> V
             .is_some_and(|(before, after)| !after.is_subset(before))
     };
 
-    spec.routes
+    routes
         .iter()
         .filter(|route| has_new_settings(route.service.as_str()))
         .map(|route| Loss::ProxySettings {

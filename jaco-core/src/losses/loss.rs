@@ -48,7 +48,7 @@ pub enum Loss {
         service: ServiceName,
         domain: String,
     },
-    /// The compose file gives a proxy new settings, which a route of `jaco.yaml` ignores.
+    /// The compose file has new settings for a proxy, which a route of `jaco.yaml` ignores.
     ProxySettings {
         service: ServiceName,
         domain: String,

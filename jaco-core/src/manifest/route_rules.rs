@@ -192,14 +192,26 @@ impl RouteRules {
             .clone_from(&other.auth_client_headers);
     }
 
-    /// Adds the kinds of protection that only `old` has.
+    /// Also rejects the clients that `old` rejects. A login or an `allow` that replaces the old one
+    /// entirely applies alone, since no client could pass both.
     pub(crate) fn keep_protection_of(&mut self, old: &Self) {
+        let within = |inner: &[Block], outer: &[Block]| -> Vec<Block> {
+            let is_within = |block: &Block| outer.iter().any(|other| other.covers(block));
+            inner.iter().copied().filter(is_within).collect()
+        };
+        let common = [
+            within(&self.allow, &old.allow),
+            within(&old.allow, &self.allow),
+        ]
+        .concat();
+
         if self.allow.is_empty() {
             self.allow.clone_from(&old.allow);
+        } else if !common.is_empty() {
+            self.allow = crate::cidr::without_covered(common);
         }
-        if self.deny.is_empty() {
-            self.deny.clone_from(&old.deny);
-        }
+        self.deny = crate::cidr::without_covered(self.deny.iter().chain(&old.deny).copied());
+
         if !self.has_login() {
             self.take_login_of(old);
             self.auth_owner.clone_from(&old.auth_owner);
@@ -239,4 +251,10 @@ impl RouteRules {
         let users = self.basic_auth.iter().map(|auth| &auth.content);
         users.chain(self.error_pages.values())
     }
+}
+
+/// Returns true if a route with the path `prefix` matches `path`.
+pub(crate) fn prefix_matches(prefix: &str, path: &str) -> bool {
+    path.strip_prefix(prefix.trim_end_matches('/'))
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

@@ -288,6 +288,13 @@ fn login_that_labels_add_later_is_not_ignored() {
         assert_eq!(refused("public: true", labels), "");
         assert_eq!(refused("allow: [10.0.0.0/8]", labels), "");
 
+        let error = refused("path: /admin/api", labels);
+        assert!(error.contains("may restrict a.test/admin"), "{error}");
+        assert_eq!(refused("path: /other", labels), "");
+
+        let labels = &format!(
+            "{labels}, 'traefik.http.routers.b.rule=Host(`c.test`) && PathPrefix(`/admin/`)'"
+        );
         let staging = format!("{JACO}routes: [{{domain: b.test, service: web, port: 80}}]");
         let error = Project::default().refused(&staging, &compose(labels));
         assert!(error.contains("may restrict b.test/admin"), "{error}");

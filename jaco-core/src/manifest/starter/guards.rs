@@ -12,6 +12,7 @@ use super::route::StarterRoute;
 use super::service::StarterService;
 use super::{labelled_services, proxied_routes};
 use crate::manifest::findings::Findings;
+use crate::manifest::route_rules::prefix_matches;
 use crate::manifest::spec::{DeploymentSpec, RouteSpec};
 use crate::manifest::yaml::scalar::parse_bool;
 use crate::manifest::yaml::{YamlEntry, YamlNode};
@@ -61,17 +62,25 @@ pub(crate) fn check_guards(
     let all_declared = proxied_routes(&labelled, &proxies, &mut LoginSecrets::new("labels"));
 
     for declared in all_declared.iter().filter(|declared| is_guarded(declared)) {
-        let mut covering = Vec::from_iter(
-            routes
-                .iter()
-                .filter(|(_, (route, _))| covers(route, declared, &all_declared)),
-        );
+        let (mut above, mut below): (Vec<_>, Vec<_>) = routes
+            .iter()
+            .filter(|(_, (route, _))| has_site_of(route, declared, &all_declared))
+            .partition(|(_, (route, _))| prefix_matches(&route.path, &declared.path));
 
         // On each domain, the longest path serves.
-        covering.sort_by_key(|(_, (route, _))| (&route.domain, Reverse(route.path.len())));
-        covering.dedup_by_key(|(_, (route, _))| &route.domain);
+        above.sort_by_key(|(_, (route, _))| (&route.domain, Reverse(route.path.len())));
+        above.dedup_by_key(|(_, (route, _))| &route.domain);
 
-        for (index, (route, entry)) in covering {
+        below.retain(|(_, (route, _))| {
+            let is_closer = |other: &StarterRoute<'_>| {
+                other.domain == declared.domain
+                    && other.path.len() > declared.path.len()
+                    && prefix_matches(&other.path, &route.path)
+            };
+            prefix_matches(&declared.path, &route.path) && !all_declared.iter().any(is_closer)
+        });
+
+        for (index, (route, entry)) in above.into_iter().chain(below) {
             if route.service.as_str() == declared.service
                 && !route.rules.is_protected()
                 && !is_public(entry)
@@ -106,6 +115,15 @@ pub(crate) fn proxy_settings(compose: &YamlNode) -> BTreeMap<String, BTreeSet<St
             .chain(variables)
             .collect();
 
+        // Traefik may ignore a service that loses this label and keeps its routers.
+        let has_routers = service
+            .labels_below("traefik.http.routers.")
+            .next()
+            .is_some();
+        if has_routers && service.label("traefik.enable").is_none() {
+            settings.insert("traefik.enable=".to_owned());
+        }
+
         // Any service can define the middleware of another.
         let mut keys = service.labels.keys();
         if keys.any(|key| key.ends_with(".middlewares")) {
@@ -123,27 +141,38 @@ pub(crate) fn proxy_settings(compose: &YamlNode) -> BTreeMap<String, BTreeSet<St
 fn labels_with(service: &StarterService<'_>, prefix: &str) -> impl Iterator<Item = String> {
     service
         .labels_below(prefix)
-        .map(move |(key, label)| format!("{prefix}{key}={}", label.text))
+        .map(move |(key, label)| (format!("{prefix}{key}"), label.text))
+        .filter(|(key, _)| !is_about_transport(key))
+        .map(|(key, text)| format!("{key}={text}"))
 }
 
-/// Returns true if `route` serves what `declared` does. A copy of the project, such as
-/// staging, has other domains than the labels, and is compared by its service.
-fn covers(route: &RouteSpec, declared: &StarterRoute<'_>, all: &[StarterRoute<'_>]) -> bool {
-    let rest = declared.path.strip_prefix(route.path.trim_end_matches('/'));
+/// Returns true for a label that cannot change who reaches a service.
+fn is_about_transport(key: &str) -> bool {
+    matches!(
+        Vec::from_iter(key.split('.'))[..],
+        ["traefik", "docker" | "swarm", ..]
+            | ["traefik", "http", "services", ..]
+            | ["traefik", "http", "routers", _, "tls"]
+            | [
+                "traefik",
+                "http",
+                "routers",
+                _,
+                "tls",
+                "certresolver" | "domains",
+                ..
+            ]
+    )
+}
+
+/// Returns true if `route` is on the site of `declared`. A copy of the project, such as staging,
+/// has other domains than the labels, and is compared by its service.
+fn has_site_of(route: &RouteSpec, declared: &StarterRoute<'_>, all: &[StarterRoute<'_>]) -> bool {
     let has_domain =
         |other: &StarterRoute<'_>| other.domain.as_deref() == Some(route.domain.as_str());
-    let is_open_twin = |other: &StarterRoute<'_>| {
-        other.service == declared.service && other.path == declared.path && !is_guarded(other)
-    };
-    let is_copy = || {
-        route.service.as_str() == declared.service
-            && !all
-                .iter()
-                .any(|other| has_domain(other) || is_open_twin(other))
-    };
 
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        && (has_domain(declared) || is_copy())
+    has_domain(declared)
+        || route.service.as_str() == declared.service && !all.iter().any(has_domain)
 }
 
 fn is_guarded(declared: &StarterRoute<'_>) -> bool {

@@ -9,6 +9,7 @@ use crate::manifest::compose::ComposeService;
 use crate::manifest::findings::Findings;
 use crate::manifest::route_entry::RouteEntry;
 use crate::manifest::route_rules::RouteRules;
+use crate::manifest::route_rules::prefix_matches;
 use crate::manifest::spec::NetworkMode;
 
 /// Checks that the services of `canary`, `forward_auth` and `on_demand` have an address on a
@@ -114,6 +115,33 @@ pub(super) fn check_stripped_paths(routes: &[RouteEntry], findings: &Findings) {
                 route.path,
                 other.path,
                 domain = route.domain,
+            );
+            findings.invalid(route.entry.at, &route.entry.path, message);
+        }
+    }
+}
+
+/// Rejects rules on a path that looks like a pattern, since they would protect no real request.
+pub(super) fn check_protected_patterns(routes: &[RouteEntry], findings: &Findings) {
+    if findings.is_for_bundle.get() {
+        return;
+    }
+
+    for route in routes.iter().filter(|route| route.rules.is_protected()) {
+        let is_below_protection = routes.iter().any(|other| {
+            other.domain == route.domain
+                && other.path.len() < route.path.len()
+                && prefix_matches(&other.path, &route.path)
+                && other.rules.is_protected()
+        });
+        let is_pattern =
+            route.path.contains(['$', '{', '(', '[', '|']) || route.path.contains("/:");
+
+        if is_pattern && !is_below_protection {
+            let message = format!(
+                "path {:?} is a literal prefix, without patterns or variables; put the rules on \
+                 the plain path above it",
+                route.path
             );
             findings.invalid(route.entry.at, &route.entry.path, message);
         }

@@ -53,6 +53,7 @@ pub mod htpasswd;
 pub mod listeners;
 #[doc(hidden)]
 pub mod login_servers;
+mod outgoing;
 pub mod port_forwards;
 pub mod port_passage;
 #[doc(hidden)]
@@ -433,7 +434,7 @@ fn add_routes(
 ) {
     let login = PreviewLogin::of(state, deployment).map(Arc::new);
 
-    for route in &deployment.spec().routes {
+    for route in outgoing::served_routes(deployment).iter() {
         let frontend = Frontend::Route(&route.domain, &route.path);
         let backend = (&route.service, route.port);
         let mut serving = upstreams.behind(frontend, backend);
@@ -444,13 +445,7 @@ fn add_routes(
             serving = upstreams.on_silent_nodes(frontend, backend);
         }
 
-        // The new version may have a login of its own, which the outgoing one lacks.
-        let mut rules = route.rules.clone();
-        if let Some(outgoing) = upstreams.outgoing_route(route, &serving) {
-            rules.keep_protection_of(&outgoing.rules);
-        }
-
-        let mut policy = policy(route, &rules, deployment, upstreams, awaits_replica);
+        let mut policy = policy(route, deployment, upstreams, awaits_replica);
         if let Some(versions) =
             RouteVersions::of(deployment, &route.service, &serving, &upstreams.canaries)
         {
@@ -534,11 +529,11 @@ fn is_being_moved(state: &ClusterState, deployment: &Deployment, name: &ServiceN
 
 fn policy(
     route: &RouteSpec,
-    rules: &RouteRules,
     deployment: &Deployment,
     upstreams: &DeploymentUpstreams<'_>,
     awaits_replica: bool,
 ) -> Option<RoutePolicy> {
+    let rules = &route.rules;
     if rules.is_empty() && deployment.maintenance.is_none() && !awaits_replica {
         return None;
     }

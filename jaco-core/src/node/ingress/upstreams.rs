@@ -16,7 +16,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::{is_avoided, is_last_resort};
 use crate::cluster::succession::successor;
 use crate::id::{Domain, NodeName, ReplicaId, ServiceName};
-use crate::manifest::spec::{DeploymentSpec, Protocol, RouteSpec};
+use crate::manifest::spec::{DeploymentSpec, Protocol};
 use crate::node::network::mesh;
 use crate::scheduler::placement::bind_home;
 
@@ -101,24 +101,6 @@ impl<'a> DeploymentUpstreams<'a> {
             silent.filter_map(|replica| self.upstream(replica, Some(frontend), backend));
 
         Arc::new(upstreams.collect())
-    }
-
-    /// Returns a route as it was before the update of its service, while `serving` has a replica
-    /// from then.
-    pub(super) fn outgoing_route(
-        &self,
-        route: &RouteSpec,
-        serving: &[Upstream],
-    ) -> Option<&'a RouteSpec> {
-        let from = origin(self.deployment.rollouts.get(&route.service)?)?;
-        let service = self.deployment.spec().services.get(&route.service)?;
-        let is_outgoing = serving
-            .iter()
-            .filter_map(|upstream| self.deployment.replicas.get(&upstream.replica))
-            .any(|replica| replica.spec_hash != service.spec_hash);
-
-        let mut routes = self.deployment.revisions.get(&from)?.spec.routes.iter();
-        routes.find(|old| is_outgoing && old.domain == route.domain && old.path == route.path)
     }
 
     /// Returns the serving replicas of a service that has no frontend of its own.
@@ -216,7 +198,7 @@ impl<'a> DeploymentUpstreams<'a> {
 }
 
 /// Returns the revision whose services share their frontends during `rollout`.
-fn origin(rollout: &Rollout) -> Option<u64> {
+pub(super) fn origin(rollout: &Rollout) -> Option<u64> {
     (rollout.is_open() && !rollout.is_rollback).then_some(rollout.from)
 }
 

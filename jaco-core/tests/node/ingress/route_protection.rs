@@ -278,24 +278,83 @@ fn route_that_runs_open_is_closed_only_on_request() {
 }
 
 #[test]
+fn rules_on_a_pattern_are_refused() {
+    for path in ["/$ADMIN", "/(a|b)", "/in/{id}", "/in/:id"] {
+        let open = format!("domain: a.test, WEB, path: '{path}'");
+        let protected = format!("{open}, allow: private");
+        let refused = |routes: &[&str]| Project::default().refused(&jaco(routes), COMPOSE);
+
+        assert!(refused(&[&protected]).contains("literal prefix"), "{path}");
+        assert_eq!(refused(&[&open]), "");
+        assert_eq!(
+            refused(&["domain: a.test, WEB, allow: private", &protected]),
+            ""
+        );
+    }
+}
+
+#[test]
 fn route_opens_only_when_the_old_version_has_gone() {
-    let route = |keys| format!("routes: [{{domain: a.test, service: web, port: 80, {keys}}}]");
-    let compose = "services: {web: {image: 'w:TAG'}}";
-    let is_protected = |cluster: &Cluster| {
-        let table = table(&cluster.state, cluster.state.nodes.keys().next().unwrap());
-        let policy = table.find("a.test", "/").unwrap().policy.as_ref();
-
-        policy.is_some_and(|policy| policy.rules.is_protected())
+    let settings = |routes: &[&str]| {
+        let entries = routes
+            .iter()
+            .map(|keys| format!("- {{service: web, port: 80, {keys}}}\n"));
+        format!("routes:\n{}", String::from_iter(entries))
     };
+    let compose = "services: {web: {image: 'w:TAG'}}";
+    let rules = |cluster: &Cluster| {
+        let table = table(&cluster.state, cluster.state.nodes.keys().next().unwrap());
+        let route = table.find("a.test", "/in/hook").unwrap();
+        let rules = route.policy.as_ref().map(|policy| policy.rules.clone());
+        let rules = rules.unwrap_or_default();
 
-    for (tag, waits) in [("1", false), ("2", true)] {
-        let mut cluster = updates::deployed(&route("allow: private"), compose);
+        (rules.allow.len(), rules.deny.len())
+    };
+    let (open, inner) = (
+        "domain: a.test",
+        "domain: a.test, path: /in, allow: [10.0.0.1]",
+    );
+    let hook = "domain: a.test, path: /in/hook, public: true";
 
-        shop::apply(&mut cluster, &route(""), &compose.replace("TAG", tag)).unwrap();
-        assert_eq!(is_protected(&cluster), waits, "{tag}");
+    let edits: [(&[&str], &[&str], _, _); 7] = [
+        (
+            &["domain: a.test, allow: [10.0.0.1]"],
+            &[open],
+            (1, 0),
+            (0, 0),
+        ),
+        (
+            &["domain: b.test, allow: [10.0.0.1]"],
+            &[open],
+            (1, 0),
+            (0, 0),
+        ),
+        (&[open, inner], &[open], (1, 0), (0, 0)),
+        (&[inner], &[inner, hook], (1, 0), (0, 0)),
+        (&[inner, hook], &[inner, hook], (0, 0), (0, 0)),
+        (
+            &[inner],
+            &["domain: a.test, allow: [10.0.0.0/8, 11.0.0.1]"],
+            (1, 0),
+            (2, 0),
+        ),
+        (
+            &["domain: a.test, deny: [9.0.0.1]"],
+            &["domain: a.test, deny: [8.0.0.1]"],
+            (0, 2),
+            (0, 1),
+        ),
+    ];
+    for (old, new, during, after) in edits {
+        for (tag, expected) in [("1", after), ("2", during)] {
+            let mut cluster = updates::deployed(&settings(old), compose);
 
-        updates::run(&mut cluster);
-        assert!(!is_protected(&cluster), "{tag}");
+            shop::apply(&mut cluster, &settings(new), &compose.replace("TAG", tag)).unwrap();
+            assert_eq!(rules(&cluster), expected, "{old:?} {new:?} {tag}");
+
+            updates::run(&mut cluster);
+            assert_eq!(rules(&cluster), after, "{old:?} {new:?} {tag}");
+        }
     }
 }
 
