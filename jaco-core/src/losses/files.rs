@@ -47,7 +47,9 @@ fn access<'a>(
 
     routes.map(|route| {
         let rules = &route.rules;
-        let login = (&rules.basic_auth, &rules.forward_auth);
+        // Only the running spec has the version of the secret.
+        let secret = rules.basic_auth.as_ref().map(|auth| &auth.secret);
+        let login = (secret, &rules.forward_auth);
 
         (
             &route.domain,
