@@ -7,6 +7,7 @@ use jaco_core::error::ErrorCode;
 use jaco_core::losses::{self, check_new_project};
 use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::manifest::bundle::AcceptedLosses;
+use jaco_core::manifest::spec::FileKind;
 use jaco_core::manifest::{Bundle, parse};
 use jaco_testkit::builders::Cluster;
 
@@ -350,6 +351,31 @@ fn edit_that_only_the_compose_file_has_is_a_loss() {
             .replace("[]", "['82:82']");
         assert_eq!(lost(&old, &files(&edited, keys)), "", "{keys}");
     }
+}
+
+#[test]
+fn new_proxy_settings_are_a_loss_behind_a_password() {
+    let settings = "routes: [{domain: shop.test, service: web, port: 80, basic_auth: users}]";
+    let [old, new] = ["", "traefik.enable=false"].map(|label| {
+        let compose = format!("services: {{web: {{image: w, labels: [{label}]}}}}");
+        bundle(&Project::default(), settings, &compose)
+    });
+
+    let mut cluster = Cluster::of(1);
+    cluster.must(Command::FileSet {
+        kind: FileKind::Secret,
+        name: "users".to_owned(),
+        hash: "0".repeat(64),
+        size: 1,
+    });
+    cluster.must(Command::Apply {
+        spec: Arc::new(parse(&old).unwrap()),
+        bundle: Arc::new(old),
+        privileged: false,
+    });
+
+    let found = losses::find(&cluster.state, &new, &parse(&new).unwrap());
+    assert!(matches!(found[..], [losses::Loss::ProxySettings { .. }]));
 }
 
 #[test]
