@@ -46,7 +46,11 @@ pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
         }
         Some(Target::Socket(socket)) => {
             open_socket(Path::new(&socket))?;
-            Ok(Client::local(socket.into()))
+            let client = Client::local(socket.into());
+            match &global.token {
+                Some(token) => Ok(client.with_token(token)?),
+                None => Ok(client),
+            }
         }
         None => Err(Failure::Unreachable(format!(
             "no local daemon at {DEFAULT_SOCKET} and no context: {REMOTE_HINT}"

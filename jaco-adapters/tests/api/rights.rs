@@ -262,7 +262,7 @@ fn image_request(request: &impl serde::Serialize) -> Vec<u8> {
 /// Performs a call and returns the response body or the error code.
 async fn call(daemon: &Arc<Daemon>, who: Option<&str>, rpc: &Rpc) -> Result<String, ErrorCode> {
     let auth_mode = match who {
-        Some("socket") => Authentication::Local,
+        Some(name) if name.starts_with("socket") => Authentication::Local,
         _ => Authentication::Remote,
     };
     let plane = || Arc::clone(daemon) as Arc<dyn ControlPlane>;
@@ -271,7 +271,8 @@ async fn call(daemon: &Arc<Daemon>, who: Option<&str>, rpc: &Rpc) -> Result<Stri
     let mut request = http::Request::post(format!("http://daemon/jaco.v1.{}", rpc.path))
         .header("content-type", "application/grpc")
         .header("te", "trailers");
-    if let Some(token) = who {
+    if let Some(name) = who.filter(|name| *name != "socket") {
+        let token = name.trim_start_matches("socket with ");
         request = request.header("authorization", format!("Bearer {token}"));
     }
     let mut request = request.body(body).unwrap();
@@ -315,6 +316,19 @@ const REFUSALS: [ErrorCode; 3] = [
     ErrorCode::TokenRevoked,
     ErrorCode::PermissionDenied,
 ];
+
+#[tokio::test]
+async fn token_limits_a_caller_on_the_socket() {
+    let scale = RPCS.iter().find(|rpc| rpc.path == "Deploy/Scale").unwrap();
+
+    for (who, expected) in [
+        ("socket with read", ErrorCode::PermissionDenied),
+        ("socket with revoked", ErrorCode::TokenRevoked),
+        ("socket with unknown", ErrorCode::TokenInvalid),
+    ] {
+        assert_eq!(call(&daemon(), Some(who), scale).await, Err(expected));
+    }
+}
 
 #[tokio::test]
 async fn every_rpc_enforces_its_role() {

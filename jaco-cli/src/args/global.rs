@@ -30,7 +30,7 @@ pub(crate) struct Global {
     /// local daemon; comma-separated addresses are tried in order [env: JACO_SERVER]
     #[arg(long, global = true)]
     pub(crate) server: Option<String>,
-    /// Operator token for --server; not needed on a node of that cluster
+    /// Operator token for --server; on a node it is optional, and limits your rights
     #[arg(long, global = true, env = "JACO_TOKEN", hide_env_values = true)]
     pub(crate) token: Option<String>,
     /// Path to the cluster's CA certificate, for --server and `node join` (default:

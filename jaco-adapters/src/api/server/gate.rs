@@ -65,9 +65,12 @@ impl ApiGate {
         };
         check_listener(Role::Read)?;
 
+        // A script on a node that presents a token expects that token's limits.
+        let has_token = request.headers.contains_key(http::header::AUTHORIZATION);
+
         match (self.auth_mode, rpc.need) {
             (_, Need::JoinToken) => Ok(None),
-            (Authentication::Local, _) => {
+            (Authentication::Local, need) if !has_token || matches!(need, Need::Socket) => {
                 let connection = request.extensions.get::<UdsConnectInfo>();
                 let uid = connection
                     .and_then(|it| it.peer_cred)

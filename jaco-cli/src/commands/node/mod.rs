@@ -119,7 +119,10 @@ async fn issue(
 }
 
 async fn join(context: &Context, peer: String, token: String) -> Result<(), Failure> {
-    let client = client(&context.global)?;
+    // Here `--token` is the join token, which is no credential for other calls.
+    let mut global = context.global.clone();
+    global.token = None;
+    let client = client(&global)?;
     let ca_cert = match &context.global.ca_cert {
         Some(path) => read_ca(path)?,
         None => String::new(),
