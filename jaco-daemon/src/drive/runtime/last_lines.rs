@@ -51,6 +51,14 @@ pub(super) async fn save(sources: LineSources<'_>, mut seen: Observed) {
 }
 
 async fn read(sources: LineSources<'_>, replica: &ReplicaId) -> Vec<LastLine> {
+    let state = sources.member.state();
+    let mut owners = state.deployments.values();
+    let Some(owner) = owners.find(|owner| owner.replicas.contains_key(replica)) else {
+        return Vec::new();
+    };
+    // A failed deploy prints these lines, often into the log of a pipeline.
+    let secrets = sources.blobs.secret_values(owner).await;
+
     let logs = sources.logs;
     let options = LogOptions {
         tail: Some(KEPT_LINES),
@@ -65,17 +73,12 @@ async fn read(sources: LineSources<'_>, replica: &ReplicaId) -> Vec<LastLine> {
             lines.push(LastLine {
                 at: line.at,
                 stderr: line.stderr,
-                text: line.text,
+                text: secrets.mask(&line.text),
             });
         }
 
-        // Unlike the log, this output appears in `jaco why`.
-        let state = sources.member.state();
-        let mut owners = state.deployments.values();
-        if let Some(mut output) = logs.failed_check(replica).await?
-            && let Some(owner) = owners.find(|owner| owner.replicas.contains_key(replica))
-        {
-            output.text = sources.blobs.secret_values(owner).await.mask(&output.text);
+        if let Some(mut output) = logs.failed_check(replica).await? {
+            output.text = secrets.mask(&output.text);
             lines.push(LastLine::of_check(&output));
         }
         Ok::<_, jaco_core::ports::RuntimeError>(())
