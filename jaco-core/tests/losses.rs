@@ -306,7 +306,7 @@ fn edit_that_only_the_compose_file_has_is_a_loss() {
         bundle(&Project::default(), settings, &compose)
     };
     let open = "web stays open at shop.test, although the compose file closes it";
-    let ignored = "the route at shop.test ignores the new proxy settings of web";
+    let ignored = |key: &str| format!("the route at shop.test ignores the new `{key}` of web");
     let old = files(settings, "ports: ['80:80']");
 
     for (before, after, expected) in [
@@ -316,7 +316,7 @@ fn edit_that_only_the_compose_file_has_is_a_loss() {
         (
             "labels: [traefik.enable=true, traefik.http.routers.a.entrypoints=web]",
             "labels: [traefik.http.routers.a.entrypoints=web]",
-            ignored,
+            &ignored("traefik.enable"),
         ),
     ] {
         assert_eq!(
@@ -328,11 +328,17 @@ fn edit_that_only_the_compose_file_has_is_a_loss() {
     for (keys, expected) in [
         ("ports: ['127.0.0.1:80:80']", open),
         ("", open),
-        ("ports: ['80:80'], labels: [traefik.enable=false]", ignored),
-        ("ports: ['80:80'], labels: [caddy.respond=403]", ignored),
+        (
+            "ports: ['80:80'], labels: [traefik.enable=false]",
+            &ignored("traefik.enable"),
+        ),
+        (
+            "ports: ['80:80'], labels: [caddy.respond=403]",
+            &ignored("caddy.respond"),
+        ),
         (
             "ports: ['80:80'], environment: [NETWORK_ACCESS=internal]",
-            ignored,
+            &ignored("NETWORK_ACCESS"),
         ),
         ("ports: ['80:80'], labels: [team=shop]", ""),
         ("ports: ['80:80', '443:443', '127.0.0.1:81:81']", ""),
@@ -376,6 +382,30 @@ fn new_proxy_settings_are_a_loss_behind_a_password() {
 
     let found = losses::find(&cluster.state, &new, &parse(&new).unwrap());
     assert!(matches!(found[..], [losses::Loss::ProxySettings { .. }]));
+    // The name of the service would also accept the loss of its data.
+    assert_eq!(found[0].subject(), "shop.test");
+}
+
+#[test]
+fn network_that_only_the_compose_file_leaves_is_a_loss() {
+    let stays = "web stays on a network that the compose file takes it off";
+    let files = |own: &str, composed: &str| {
+        let settings = format!("services: [{{name: web, networks: [{own}]}}]");
+        let compose = format!(
+            "services: {{web: {{image: w, networks: {composed}}}}}\n\
+             networks: {{a: {{}}, b: {{internal: true}}}}"
+        );
+        bundle(&Project::default(), &settings, &compose)
+    };
+
+    for (own, composed, expected) in [
+        ("a", "[b]", stays),
+        ("a", "{b: {}}", stays),
+        ("a", "[a, b]", ""),
+        ("b", "[b]", ""),
+    ] {
+        assert_eq!(lost(&files("a", "[a]"), &files(own, composed)), expected);
+    }
 }
 
 #[test]

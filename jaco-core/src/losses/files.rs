@@ -30,6 +30,7 @@ pub(super) fn find(running: &Deployment, bundle: &Bundle, spec: &DeploymentSpec)
     );
 
     losses.extend(ports_left_closed(old, bundle, spec, has_same_ports));
+    losses.extend(networks_left_joined(running, bundle, spec));
     losses.extend(routes_left_open(old, bundle, &unedited));
     losses.extend(routes_left_unchanged(old, bundle, &unedited));
     losses
@@ -150,19 +151,44 @@ fn routes_left_open(old: &Bundle, new: &Bundle, routes: &[RouteSpec]) -> Vec<Los
 /// clean-up after `jaco init`.
 fn routes_left_unchanged(old: &Bundle, new: &Bundle, routes: &[RouteSpec]) -> Vec<Loss> {
     let (before, after) = (old.proxy_settings(), new.proxy_settings());
-    let has_new_settings = |service: &str| {
-        before
-            .get(service)
-            .zip(after.get(service))
-            .is_some_and(|(before, after)| !after.is_subset(before))
+    let new_key = |service: &str| {
+        let setting = after
+            .get(service)?
+            .difference(before.get(service)?)
+            .next()?;
+        // The value may be a password.
+        Some(setting.split_once('=')?.0.to_owned())
     };
 
     routes
         .iter()
-        .filter(|route| has_new_settings(route.service.as_str()))
-        .map(|route| Loss::ProxySettings {
-            service: route.service.clone(),
-            domain: route.domain.to_string(),
+        .filter_map(|route| {
+            Some(Loss::ProxySettings {
+                service: route.service.clone(),
+                domain: route.domain.to_string(),
+                key: new_key(route.service.as_str())?,
+            })
+        })
+        .collect()
+}
+
+/// Returns the services that the compose file takes off a network, to no effect.
+fn networks_left_joined(running: &Deployment, new: &Bundle, spec: &DeploymentSpec) -> Vec<Loss> {
+    let before = running.revision().bundle.composed_networks();
+    let after = new.composed_networks();
+
+    spec.services
+        .iter()
+        .filter(|(name, service)| {
+            let old = running.spec().services.get(*name);
+            let composed = before.get(name.as_str()).zip(after.get(name.as_str()));
+
+            composed.is_some_and(|(before, after)| !before.is_subset(after))
+                && old.is_some_and(|old| old.networks.keys().eq(service.networks.keys()))
+                && new.replaces_networks_of(name)
+        })
+        .map(|(name, _)| Loss::Networks {
+            service: name.clone(),
         })
         .collect()
 }

@@ -7,6 +7,7 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::bundle::AcceptedLosses;
 use crate::notice::Notice;
+use crate::shell;
 
 /// Maximum number of losses that an error describes.
 const MAX_DESCRIBED: usize = 20;
@@ -43,6 +44,8 @@ pub enum Loss {
     OpenPort { service: ServiceName, port: u16 },
     /// The compose file adds a port, and `jaco.yaml` keeps it closed.
     ClosedPort { service: ServiceName, port: u16 },
+    /// The compose file takes a service off a network, and `jaco.yaml` keeps it there.
+    Networks { service: ServiceName },
     /// The compose file closes a site, and a route of `jaco.yaml` keeps it open.
     OpenRoute {
         service: ServiceName,
@@ -52,6 +55,8 @@ pub enum Loss {
     ProxySettings {
         service: ServiceName,
         domain: String,
+        /// The name of the first new label or variable.
+        key: String,
     },
     /// A compose file of the last deploy is no longer read.
     ComposeFile { name: String },
@@ -90,26 +95,26 @@ pub enum LostPlace {
 
 impl Loss {
     /// Returns the name that accepts this loss: usually that of a service or a variable.
-    pub fn subject(&self) -> &str {
+    pub fn subject(&self) -> String {
         match self {
-            Self::Project { deployment, .. } => deployment.as_str(),
-            Self::IgnoredStore { .. } => "cluster",
+            Self::Project { deployment, .. } => deployment.to_string(),
+            Self::IgnoredStore { .. } => "cluster".to_owned(),
             Self::Data { service, .. }
             | Self::ProjectFile { service, .. }
             | Self::Profile { service, .. }
             | Self::UnmountedFiles { service, .. }
-            | Self::OpenPort { service, .. }
-            | Self::ClosedPort { service, .. }
-            | Self::OpenRoute { service, .. }
-            | Self::ProxySettings { service, .. }
-            | Self::Ports { service } => service.as_str(),
-            Self::OutdatedMount { reader, .. } => reader,
-            Self::LoginServer { domain, .. } => domain,
-            Self::ComposeFile { name }
+            | Self::Networks { service }
+            | Self::Ports { service } => service.to_string(),
+            Self::OpenPort { port, .. } | Self::ClosedPort { port, .. } => port.to_string(),
+            Self::OutdatedMount { reader: name, .. }
+            | Self::OpenRoute { domain: name, .. }
+            | Self::ProxySettings { domain: name, .. }
+            | Self::LoginServer { domain: name, .. }
+            | Self::ComposeFile { name }
             | Self::Variable { name }
             | Self::EmptySecret { name }
             | Self::StoredVariable { name }
-            | Self::UnreadVariable { name } => name,
+            | Self::UnreadVariable { name } => name.clone(),
         }
     }
 
@@ -135,6 +140,7 @@ impl Loss {
             Self::OpenPort { .. } | Self::ClosedPort { .. } => {
                 "change the service's `ports` in jaco.yaml too".into()
             }
+            Self::Networks { .. } => "change the service's `networks` in jaco.yaml too".into(),
             Self::OpenRoute { .. } => "remove the route from jaco.yaml too".into(),
             Self::ProxySettings { .. } => "change the route in jaco.yaml too".into(),
             Self::EmptySecret { .. } => "give it a value".into(),
@@ -203,13 +209,21 @@ impl fmt::Display for Loss {
                 f,
                 "port {port} of {service} stays closed, although the compose file adds it"
             ),
+            Self::Networks { service } => write!(
+                f,
+                "{service} stays on a network that the compose file takes it off"
+            ),
             Self::OpenRoute { service, domain } => write!(
                 f,
                 "{service} stays open at {domain}, although the compose file closes it"
             ),
-            Self::ProxySettings { service, domain } => write!(
+            Self::ProxySettings {
+                service,
+                domain,
+                key,
+            } => write!(
                 f,
-                "the route at {domain} ignores the new proxy settings of {service}"
+                "the route at {domain} ignores the new `{key:.200}` of {service}"
             ),
             Self::EmptySecret { name } => write!(f, "the secret from {name:.200} becomes empty"),
             Self::ComposeFile { name } => {
@@ -251,7 +265,7 @@ impl AcceptedLosses {
     /// Accepts these losses, as the approval of a held commit does.
     pub(crate) fn of(losses: &[Loss]) -> Self {
         Self {
-            subjects: losses.iter().map(|loss| loss.subject().into()).collect(),
+            subjects: losses.iter().map(Loss::subject).collect(),
             data: false,
         }
     }
@@ -272,11 +286,12 @@ impl AcceptedLosses {
             .take(MAX_DESCRIBED)
             .map(|loss| format!("{loss} ({})", loss.remedy()))
             .collect();
-        let subjects: BTreeSet<&str> = refused.iter().map(|loss| loss.subject()).collect();
+        let subjects: BTreeSet<String> = refused.iter().map(|loss| loss.subject()).collect();
+        let quoted = Vec::from_iter(subjects.iter().map(|name| shell::quote(name))).join(",");
         let subjects = Vec::from_iter(subjects).join(",");
 
         let message = format!(
-            "{}; if this is intended, pass --accept-loss {subjects:.2000}",
+            "{}; if this is intended, pass --accept-loss {quoted:.2000}",
             described.join("; ")
         );
         Err(Error::new(ErrorCode::LossNotAccepted, message)
@@ -284,7 +299,7 @@ impl AcceptedLosses {
     }
 
     fn covers(&self, loss: &Loss) -> bool {
-        self.subjects.contains(loss.subject()) || self.data && matches!(loss, Loss::Data { .. })
+        self.subjects.contains(&loss.subject()) || self.data && matches!(loss, Loss::Data { .. })
     }
 }
 

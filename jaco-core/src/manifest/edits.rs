@@ -51,6 +51,37 @@ impl Bundle {
             .collect()
     }
 
+    /// Returns the networks that the compose file names, by service.
+    pub(crate) fn composed_networks(&self) -> BTreeMap<String, BTreeSet<String>> {
+        let document = self.document();
+        let services = document.iter().flat_map(|root| root.section("services"));
+
+        services
+            .map(|service| {
+                let listed = service.value.items("networks").iter();
+                let mapped = service.value.section("networks").iter();
+                let mut names: BTreeSet<String> = listed
+                    .filter_map(|name| Some(name.as_text()?.to_owned()))
+                    .chain(mapped.map(|entry| entry.key.clone()))
+                    .collect();
+                if names.is_empty() {
+                    names.insert("default".to_owned());
+                }
+                (service.key.clone(), names)
+            })
+            .collect()
+    }
+
+    /// Returns true if `jaco.yaml` sets the `networks` of a service.
+    pub(crate) fn replaces_networks_of(&self, service: &ServiceName) -> bool {
+        self.settings().is_some_and(|settings| {
+            settings.items("services").iter().any(|entry| {
+                entry.get("name").and_then(YamlNode::as_text) == Some(service.as_str())
+                    && entry.get("networks").is_some()
+            })
+        })
+    }
+
     /// Returns the routes whose port of the container the compose file opens to other hosts.
     pub(crate) fn published_routes<'a>(&self, routes: &'a [RouteSpec]) -> Vec<&'a RouteSpec> {
         let document = self.document();
@@ -75,9 +106,7 @@ impl Bundle {
 
     /// Returns true if `jaco.yaml` has an `environment`.
     pub(crate) fn lists_variable_sources(&self) -> bool {
-        let findings = Findings::default();
-
-        yaml::parse(&self.jaco, findings.open(""), &findings).is_some_and(|settings| {
+        self.settings().is_some_and(|settings| {
             settings
                 .get("environment")
                 .is_some_and(|node| !node.is_null())
@@ -86,13 +115,17 @@ impl Bundle {
 
     /// Returns true if `jaco.yaml` has a `backup` for all volumes.
     pub(crate) fn has_general_backup(&self) -> bool {
-        let findings = Findings::default();
-
-        yaml::parse(&self.jaco, findings.open(""), &findings).is_some_and(|settings| {
+        self.settings().is_some_and(|settings| {
             settings
                 .get("backup")
                 .is_some_and(|backup| backup.as_text().and_then(parse_bool) != Some(false))
         })
+    }
+
+    fn settings(&self) -> Option<YamlNode> {
+        let findings = Findings::default();
+
+        yaml::parse(&self.jaco, findings.open(""), &findings)
     }
 
     /// Replaces an image in all services and steps of `pre_start`.
