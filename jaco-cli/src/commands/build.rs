@@ -29,13 +29,13 @@ const UNBUILT: &str = "unbuilt";
 /// The command that needs images for services with `build:`, but builds none.
 #[derive(Clone, Copy)]
 pub(super) enum ImageReuse {
-    /// `jaco apply`.
+    /// `jaco apply`, which keeps the running build of a service without a tag.
     Apply { pull: bool },
     /// `jaco deploy --no-build`, which also keeps a build if `image:` has a tag.
     Deploy { pull: bool },
     /// `jaco plan`, which keeps the same builds, and also accepts a service that has no image yet.
     Plan { pull: bool },
-    /// `jaco deploy --dry-run`.
+    /// `jaco deploy --dry-run`, which assumes that every build succeeds.
     AsIfBuilt,
 }
 

@@ -436,7 +436,7 @@ impl Deployment {
     }
 
     /// Returns true while the rollout of a service is in progress or paused.
-    pub(super) fn has_open_rollout(&self, name: &ServiceName) -> bool {
+    pub(crate) fn has_open_rollout(&self, name: &ServiceName) -> bool {
         self.rollouts.get(name).is_some_and(Rollout::is_open)
     }
 

@@ -47,6 +47,7 @@ mod jaco;
 pub(crate) mod labels;
 mod merge;
 pub mod nested_keys;
+pub(crate) mod openings;
 pub mod output;
 pub(crate) mod paths;
 pub(crate) mod placeholders;

@@ -12,7 +12,7 @@ pub const COMPOSE_NAMES: [&str; 4] = [
     "docker-compose.yaml",
 ];
 
-/// Override file names, in order of preference. As under docker compose, the first one that exists
+/// Override file names, in order of preference. As under docker compose, the first existing file
 /// is merged over the compose file, whichever name that has.
 pub const OVERRIDE_NAMES: [&str; 4] = [
     "compose.override.yml",

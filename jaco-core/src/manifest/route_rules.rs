@@ -178,6 +178,27 @@ impl RouteRules {
             && self.auth_client_headers == other.auth_client_headers
     }
 
+    /// Returns true if every client that passes `other` passes these rules too. A login is compared
+    /// by its secret's name or its server, so a new password is the same login.
+    pub(crate) fn admits_clients_of(&self, other: &Self) -> bool {
+        let covers = |outer: &[Block], inner: &[Block]| {
+            let is_covered = |block: &Block| outer.iter().any(|wider| wider.covers(block));
+            outer == inner || inner.iter().all(is_covered)
+        };
+        let has_addresses =
+            self.allow.is_empty() || !other.allow.is_empty() && covers(&self.allow, &other.allow);
+        let has_users = self.basic_auth.as_ref().is_none_or(|own| {
+            let mut theirs = other.basic_auth.iter();
+            theirs.any(|auth| auth.secret == own.secret)
+        });
+        let has_sessions = self.forward_auth.as_ref().is_none_or(|own| {
+            let mut theirs = other.forward_auth.iter();
+            theirs.any(|auth| (&auth.host, &auth.path) == (&own.host, &own.path))
+        });
+
+        has_addresses && covers(&other.deny, &self.deny) && has_users && has_sessions
+    }
+
     /// Returns true if the rules check a password or a session, which must not travel in clear
     /// text.
     pub fn has_login(&self) -> bool {

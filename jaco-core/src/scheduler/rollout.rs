@@ -453,7 +453,14 @@ impl<'a> Update<'a> {
             cause.message += "; `jaco rollout abort` returns to the release that was rolled back";
             return self.set_status(deployment, RolloutStatus::Paused, Some(cause));
         }
-        if goes_back && deployment.revisions.contains_key(&rollout.from) {
+        if goes_back && let Some(healthy) = deployment.revisions.get(&rollout.from) {
+            if let Some(closed) = deployment.spec().closed_since(&healthy.spec) {
+                cause.message += &format!(
+                    "; there is no rollback, because it would open {closed} again: correct the \
+                     files or put the old version into them, and deploy"
+                );
+                return self.set_status(deployment, RolloutStatus::Paused, Some(cause));
+            }
             return Some(Step::RollBack {
                 deployment: deployment.name.clone(),
                 service: self.name.clone(),

@@ -34,7 +34,7 @@ const PREVIEW_URL: &str = "JACO_PREVIEW_URL";
 pub(super) struct FileVariables {
     /// Earlier layers take precedence. Included files share the layers of the including file.
     layers: Vec<Rc<dotenv::Variables>>,
-    /// `None` if there is no shell, or `environment` lists it.
+    /// `None` without a shell, or if `environment` lists it.
     unread_shell: Option<Rc<UnreadShell>>,
     /// The path of the `.env` next to `jaco.yaml`.
     pub(super) dot_env: String,

@@ -36,6 +36,7 @@ use crate::cluster::volumes::of_service;
 use crate::id::{
     ANY_DOMAIN, DeploymentName, Domain, NodeName, ServiceName, find_by_host, is_address, is_domain,
 };
+use crate::manifest::openings::Opening;
 use crate::manifest::route_rules::{ForwardAuth, RouteRules};
 use crate::manifest::spec::{Content, Protocol, RouteSpec};
 use crate::path_spellings::{self, dots, has_dot_segments};
@@ -437,12 +438,15 @@ fn add_routes(
     for route in outgoing::served_routes(deployment).iter() {
         let frontend = Frontend::Route(&route.domain, &route.path);
         let backend = (&route.service, route.port);
-        let mut serving = upstreams.behind(frontend, backend);
+        let exposed = |all| {
+            outgoing::without_unexposed(deployment, &route.service, Opening::Route(route), all)
+        };
+        let mut serving = exposed(upstreams.behind(frontend, backend));
         let awaits_replica = serving.is_empty()
             && (is_being_replaced(deployment, &route.service)
                 || is_being_moved(state, deployment, &route.service));
         if serving.is_empty() && !awaits_replica && route.rules.canary.is_none() {
-            serving = upstreams.on_silent_nodes(frontend, backend);
+            serving = exposed(upstreams.on_silent_nodes(frontend, backend));
         }
 
         let mut policy = policy(route, deployment, upstreams, awaits_replica);
@@ -644,9 +648,11 @@ fn add_ports(
 
         for port in &service.ports {
             let frontend = Frontend::Port(port.host, port.protocol);
-            let mut serving = upstreams.behind(frontend, (name, port.container));
+            let exposed =
+                |all| outgoing::without_unexposed(deployment, name, Opening::Port(port), all);
+            let mut serving = exposed(upstreams.behind(frontend, (name, port.container)));
             if serving.is_empty() {
-                serving = upstreams.on_silent_nodes(frontend, (name, port.container));
+                serving = exposed(upstreams.on_silent_nodes(frontend, (name, port.container)));
             }
 
             if host_ports.contains(&(port.host, port.protocol)) {

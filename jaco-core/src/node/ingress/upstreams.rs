@@ -198,7 +198,7 @@ impl<'a> DeploymentUpstreams<'a> {
 }
 
 /// Returns the revision whose services share their frontends during `rollout`.
-pub(super) fn origin(rollout: &Rollout) -> Option<u64> {
+fn origin(rollout: &Rollout) -> Option<u64> {
     (rollout.is_open() && !rollout.is_rollback).then_some(rollout.from)
 }
 

@@ -15,7 +15,7 @@ use jaco_core::view;
 use jaco_testkit::builders::Cluster;
 
 use crate::node::ingress::route_rules_props::{COMPOSE, jaco, served, spec};
-use crate::support::{Project, shop, texts, updates};
+use crate::support::{Project, texts};
 
 const BEHIND_LOGIN: &str = "domain: a.test, WEB, forward_auth: 'https://sso.test/check'";
 
@@ -290,71 +290,6 @@ fn rules_on_a_pattern_are_refused() {
             refused(&["domain: a.test, WEB, allow: private", &protected]),
             ""
         );
-    }
-}
-
-#[test]
-fn route_opens_only_when_the_old_version_has_gone() {
-    let settings = |routes: &[&str]| {
-        let entries = routes
-            .iter()
-            .map(|keys| format!("- {{service: web, port: 80, {keys}}}\n"));
-        format!("routes:\n{}", String::from_iter(entries))
-    };
-    let compose = "services: {web: {image: 'w:TAG'}}";
-    let rules = |cluster: &Cluster| {
-        let table = table(&cluster.state, cluster.state.nodes.keys().next().unwrap());
-        let route = table.find("a.test", "/in/hook").unwrap();
-        let rules = route.policy.as_ref().map(|policy| policy.rules.clone());
-        let rules = rules.unwrap_or_default();
-
-        (rules.allow.len(), rules.deny.len())
-    };
-    let (open, inner) = (
-        "domain: a.test",
-        "domain: a.test, path: /in, allow: [10.0.0.1]",
-    );
-    let hook = "domain: a.test, path: /in/hook, public: true";
-
-    let edits: [(&[&str], &[&str], _, _); 7] = [
-        (
-            &["domain: a.test, allow: [10.0.0.1]"],
-            &[open],
-            (1, 0),
-            (0, 0),
-        ),
-        (
-            &["domain: b.test, allow: [10.0.0.1]"],
-            &[open],
-            (1, 0),
-            (0, 0),
-        ),
-        (&[open, inner], &[open], (1, 0), (0, 0)),
-        (&[inner], &[inner, hook], (1, 0), (0, 0)),
-        (&[inner, hook], &[inner, hook], (0, 0), (0, 0)),
-        (
-            &[inner],
-            &["domain: a.test, allow: [10.0.0.0/8, 11.0.0.1]"],
-            (1, 0),
-            (2, 0),
-        ),
-        (
-            &["domain: a.test, deny: [9.0.0.1]"],
-            &["domain: a.test, deny: [8.0.0.1]"],
-            (0, 2),
-            (0, 1),
-        ),
-    ];
-    for (old, new, during, after) in edits {
-        for (tag, expected) in [("1", after), ("2", during)] {
-            let mut cluster = updates::deployed(&settings(old), compose);
-
-            shop::apply(&mut cluster, &settings(new), &compose.replace("TAG", tag)).unwrap();
-            assert_eq!(rules(&cluster), expected, "{old:?} {new:?} {tag}");
-
-            updates::run(&mut cluster);
-            assert_eq!(rules(&cluster), after, "{old:?} {new:?} {tag}");
-        }
     }
 }
 
