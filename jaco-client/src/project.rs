@@ -60,6 +60,7 @@ pub fn read_environment(
         );
         return Err(Error::new(ErrorCode::ValidationFailed, message));
     }
+    check_folder(jaco)?;
     with_compose(source(jaco)?, jaco, compose, environment, is_strict)
 }
 
@@ -111,13 +112,12 @@ pub fn read_or_default(
 /// deployment is named after the current directory.
 #[doc(hidden)]
 pub fn read_for_init(compose: &[PathBuf]) -> Result<Manifests, Error> {
-    with_compose(
-        minimal_jaco(&default_deployment_name()),
-        Path::new(JACO),
-        compose,
-        None,
-        false,
-    )
+    let mut jaco = minimal_jaco(&default_deployment_name());
+    if let Some(name) = folder_name(Path::new(JACO)) {
+        jaco.text += &format!("folder: {name} # a copy under another name is another project\n");
+    }
+
+    with_compose(jaco, Path::new(JACO), compose, None, false)
 }
 
 /// Returns a minimal `jaco.yaml` to use in place of a missing one.
@@ -131,22 +131,72 @@ fn minimal_jaco(name: &str) -> Source {
 /// Returns the default deployment name for the current directory.
 #[doc(hidden)]
 pub fn default_deployment_name() -> String {
-    let directory = std::env::current_dir().unwrap_or_default();
-    let folder = directory.file_name().unwrap_or_default().to_string_lossy();
-    deployment_name(&folder).unwrap_or_else(|| "my-app".to_owned())
+    folder_name(Path::new(JACO)).unwrap_or_else(|| "my-app".to_owned())
+}
+
+/// Returns the name of the folder of a `jaco.yaml`, as the name of a deployment.
+fn folder_name(jaco: &Path) -> Option<String> {
+    let folder = Path::new(".").join(jaco.parent()?).canonicalize().ok()?;
+
+    deployment_name(&folder.file_name()?.to_string_lossy())
+}
+
+/// The keys of `jaco.yaml` that tie a folder to a deployment.
+#[derive(serde::Deserialize)]
+struct NameKeys {
+    deployment: String,
+    folder: Option<String>,
+}
+
+impl NameKeys {
+    fn read(jaco: &Path) -> Option<Self> {
+        serde_saphyr::from_str(&source(jaco).ok()?.text).ok()
+    }
 }
 
 /// Returns the deployment that `./jaco.yaml` names, if that file exists and can be read.
 #[doc(hidden)]
 pub fn local_deployment() -> Option<String> {
-    #[derive(serde::Deserialize)]
-    struct DeploymentKey {
-        deployment: String,
+    Some(NameKeys::read(Path::new(JACO))?.deployment)
+}
+
+/// Checks that a deployment that is named after its folder is not used from a renamed copy. Under
+/// docker compose, such a copy is a second project.
+#[doc(hidden)]
+pub fn check_folder(jaco: &Path) -> Result<(), Error> {
+    let Some(NameKeys { deployment, folder }) = NameKeys::read(jaco) else {
+        return Ok(());
+    };
+    if folder.as_ref() != Some(&deployment) || folder == folder_name(jaco) {
+        return Ok(());
     }
 
-    let text = source(Path::new(JACO)).ok()?.text;
-    let key: DeploymentKey = serde_saphyr::from_str(&text).ok()?;
-    Some(key.deployment)
+    let message = format!(
+        "{JACO} was written for a folder named {deployment}; to run this copy next to it, change \
+         `deployment` and the domains, and to manage {deployment} from here, remove the line \
+         `folder`"
+    );
+    Err(Error::invalid("folder", message))
+}
+
+/// Returns the `COMPOSE_PROJECT_NAME` of the shell, or else of the project in the current folder.
+#[doc(hidden)]
+pub fn chosen_project() -> Option<String> {
+    let mut inputs = ProjectInputs::default();
+    inputs.shell = Some(shell());
+    inputs.is_offline = true;
+
+    jaco_core::manifest::chosen_project(
+        &source(Path::new(JACO)).ok()?,
+        &LocalFiles::in_directory_of(JACO).with(&inputs),
+    )
+}
+
+fn shell() -> BTreeMap<String, String> {
+    let unicode =
+        |(name, value): (OsString, OsString)| name.into_string().ok().zip(value.into_string().ok());
+
+    std::env::vars_os().filter_map(unicode).collect()
 }
 
 /// Returns the deployment of an environment of `./jaco.yaml`.
@@ -210,10 +260,7 @@ fn with_compose(
 ) -> Result<Manifests, Error> {
     let mut inputs = with_overlay(jaco, environment)?;
     inputs.is_strict = is_strict;
-
-    let unicode =
-        |(name, value): (OsString, OsString)| name.into_string().ok().zip(value.into_string().ok());
-    inputs.shell = Some(std::env::vars_os().filter_map(unicode).collect());
+    inputs.shell = Some(shell());
 
     with_inputs(jaco_source, jaco, compose, environment, inputs)
 }

@@ -207,7 +207,75 @@ fn forgotten_compose_file_is_a_loss() {
         lost(&with("compose.live.yaml"), &plain),
         "the last deploy read compose.live.yaml, and this one does not"
     );
-    assert_eq!(lost(&with("compose.override.yaml"), &plain), "");
+    assert_eq!(
+        lost(&with("compose.override.yaml"), &plain),
+        "the last deploy read compose.override.yaml, and this one does not"
+    );
+}
+
+#[test]
+fn emptied_secret_file_is_a_loss() {
+    let compose = "services: {a: {image: a, secrets: [s]}}\nsecrets: {s: {file: ./s.txt}}";
+    let with = |text: &str| bundle(&Project::default().file("s.txt", text), "", compose);
+
+    assert!(lost(&with("old"), &with("")).ends_with("s.txt becomes empty"));
+    assert_eq!(lost(&with("old"), &with("new")), "");
+    assert_eq!(lost(&with(""), &with("")), "");
+}
+
+#[test]
+fn generated_file_must_have_the_deployed_settings() {
+    let file = |domain: &str, keys: &str| {
+        format!("deployment: shop\nroutes: [{{domain: {domain}, service: web, port: 80, {keys}}}]")
+    };
+    let passes = |running: &str, generated: &str| {
+        losses::check_generated_settings(&"shop".into(), running, generated, &Default::default())
+            .is_ok()
+    };
+    let plain = file("a.test", "");
+
+    assert!(passes(&format!("{plain}\nfolder: shop # note"), &plain));
+    assert!(passes("deployment: shop", &plain));
+    assert!(passes(
+        &file("192.0.2.1", "tls: off"),
+        &file("shop.192-0-2-1.sslip.io", "")
+    ));
+    assert!(!passes(&file("a.test", "allow: [10.0.0.1]"), &plain));
+    assert!(!passes(&file("192.0.2.1", "basic_auth: users"), &plain));
+    assert!(!passes(&file("b.test", ""), &plain));
+    assert!(!passes(&format!("{plain}\nbackup: daily"), &plain));
+}
+
+#[test]
+fn network_that_another_project_names_is_a_loss() {
+    let files = |deployment: &str, network: &str| {
+        let compose = format!("services: {{a: {{image: a}}}}\nnetworks: {{default: {network}}}");
+        let resolved = Project::default().resolve(&format!("deployment: {deployment}"), &compose);
+        resolved.bundle.unwrap()
+    };
+    let shop = files("shop", "{name: both}");
+
+    assert_eq!(
+        lost(&shop, &files("blog", "{name: both}")),
+        "the network default does not reach other projects that have its `name`"
+    );
+    assert_eq!(lost(&shop, &files("blog", "{name: own}")), "");
+    assert_eq!(lost(&shop, &shop), "");
+}
+
+#[test]
+fn restart_is_refused_only_for_an_edited_file_of_its_service() {
+    let compose = "services: {a: {image: a, volumes: ['./a.conf:/a:ro']}, b: {image: b}}";
+    let with = |text: &str| bundle(&Project::default().file("a.conf", text), "", compose);
+    let cluster = running(&with("old"));
+    let passes = |text: &str, service: Option<&str>| {
+        let local = with(text);
+        let hashes = Vec::from_iter(local.mounted_files(&parse(&local).unwrap(), service));
+        losses::check_unedited(&cluster.state.deployments["shop"], &hashes).is_ok()
+    };
+
+    assert!(passes("old", None) && passes("new", Some("b")));
+    assert!(!passes("new", None) && !passes("new", Some("a")));
 }
 
 #[test]

@@ -31,7 +31,7 @@ pub(crate) async fn run(context: &Context, command: EnvCommand) -> Result<(), Fa
             file,
             then,
         } => {
-            let deployment = take_deployment(context, &mut words)?;
+            let deployment = take_deployment(context, &mut words).await?;
             let values = values(&words, file.as_deref())?;
 
             let names: Vec<&str> = values.keys().map(String::as_str).collect();
@@ -48,7 +48,7 @@ pub(crate) async fn run(context: &Context, command: EnvCommand) -> Result<(), Fa
             waiting,
         } => {
             let request = ChangeVariablesRequest {
-                deployment: deployment_or_local(context, deployment)?,
+                deployment: deployment_or_local(context, deployment).await?,
                 ..ChangeVariablesRequest::default()
             };
             apply(context, &request, waiting).await
@@ -57,7 +57,7 @@ pub(crate) async fn run(context: &Context, command: EnvCommand) -> Result<(), Fa
             deployment,
             show_secrets,
         } => {
-            let deployment = deployment_or_local(context, deployment)?;
+            let deployment = deployment_or_local(context, deployment).await?;
             let list = stored_variables(context, &deployment, show_secrets).await?;
             context.printer.document(&list, render)
         }
@@ -66,7 +66,7 @@ pub(crate) async fn run(context: &Context, command: EnvCommand) -> Result<(), Fa
             yes,
             then,
         } => {
-            let deployment = take_deployment(context, &mut words)?;
+            let deployment = take_deployment(context, &mut words).await?;
             let what = format!("{} from {deployment}", words.join(", "));
             if !words.is_empty() {
                 confirm(context, &format!("This deletes {what}."), yes)?;
@@ -142,7 +142,7 @@ async fn apply(
 }
 
 /// Removes and returns the first word if it can name a deployment, or else returns the folder's.
-fn take_deployment(context: &Context, words: &mut Vec<String>) -> Result<String, Failure> {
+async fn take_deployment(context: &Context, words: &mut Vec<String>) -> Result<String, Failure> {
     if let Some(word) = words.first()
         && let Ok(parent) = DeploymentName::new(word).check_preview()
     {
@@ -153,7 +153,7 @@ fn take_deployment(context: &Context, words: &mut Vec<String>) -> Result<String,
 
     let is_named = words.first().is_some_and(|word| is_deployment_name(word));
 
-    deployment_or_local(context, is_named.then(|| words.remove(0)))
+    deployment_or_local(context, is_named.then(|| words.remove(0))).await
 }
 
 /// Returns the variables of the file, overridden by those of the arguments.

@@ -52,7 +52,7 @@ pub(crate) async fn run(context: &Context, command: GetCommand) -> Result<(), Fa
             printer.document(&sorted(&list)?, |_| status::routes(&list.routes))
         }
         GetCommand::Deployment { name, show_secrets } => {
-            let name = deployment_or_local(context, name)?;
+            let name = deployment_or_local(context, name).await?;
             let query = GetQuery {
                 show_secrets,
                 ..query(&name)

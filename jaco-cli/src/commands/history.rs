@@ -21,7 +21,7 @@ use crate::{Context, Failure};
 const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn run(context: &Context, args: HistoryArgs) -> Result<(), Failure> {
-    let deployment = deployment_or_local(context, args.deployment)?;
+    let deployment = deployment_or_local(context, args.deployment).await?;
     let Some(range) = args.diff.map(Option::unwrap_or_default) else {
         return list(context, deployment).await;
     };

@@ -98,6 +98,7 @@ impl<'a> HookOutput<'a> {
         let request = messages::LogsRequest {
             deployment: before.replica.clone(),
             since: before.last_at.clone(),
+            redact: true,
             ..messages::LogsRequest::default()
         };
         let mut lines = pin!(self.client.logs(request).await.ok()?);

@@ -10,7 +10,7 @@ use jaco_client::project::{self, JACO, Manifests};
 use jaco_client::{GetQuery, messages};
 use jaco_core::context::addresses;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::losses::check_new_project;
+use jaco_core::losses::{check_generated_settings, check_new_project};
 use jaco_core::manifest::bundle::AcceptedLosses;
 use jaco_core::manifest::{
     DomainChoice, Starter, StarterSecret, is_private, trial_address, trial_domain,
@@ -21,6 +21,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::history;
+use super::target::find_deployment;
 use crate::args::{self, Init};
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure, diagnostics, exit, git};
@@ -99,13 +100,22 @@ pub(super) async fn check_name(
     };
 
     let own = git::commit(&manifests.directory()).await?;
-    let running = existing.current_commit();
-    Ok(check_new_project(
-        &name.into(),
-        running,
+    let deployment = &name.as_str().into();
+    check_new_project(
+        deployment,
+        existing.current_commit(),
         own.as_ref(),
         accepted,
-    )?)
+    )?;
+
+    // Accepting the replacement of another project includes its settings.
+    if !accepted.subjects.contains(&name)
+        && let Some(running) = find_deployment(context, &name).await?
+        && let Some(generated) = manifests.text(JACO)
+    {
+        check_generated_settings(deployment, &running.jaco, &generated, accepted)?;
+    }
+    Ok(())
 }
 
 /// Generates the content of `jaco.yaml`, using `domain` where the compose file specifies none.

@@ -41,6 +41,7 @@ pub(crate) async fn run(context: &Context, args: &Logs) -> Result<(), Failure> {
         pattern: args.grep.clone().unwrap_or_default(),
         tail: args.tail,
         failed_revision: None,
+        redact: false,
     };
 
     let targets = targets(context, &args.targets).await?;
@@ -177,6 +178,7 @@ pub(super) async fn show_failed(context: &Context, deployment: &DeploymentName, 
         deployment: deployment.to_string(),
         tail: Some(SHOWN_LINES),
         failed_revision: Some(revision),
+        redact: true,
         ..messages::LogsRequest::default()
     };
 

@@ -23,13 +23,13 @@ pub(crate) async fn run(context: &Context, command: MaintenanceCommand) -> Resul
             message,
             hold,
         } => messages::MaintenanceRequest {
-            deployment: deployment_or_local(context, deployment)?,
+            deployment: deployment_or_local(context, deployment).await?,
             on: true,
             message: message.unwrap_or_default(),
             hold_seconds: hold.unwrap_or_default(),
         },
         MaintenanceCommand::Off { deployment, .. } => messages::MaintenanceRequest {
-            deployment: deployment_or_local(context, deployment)?,
+            deployment: deployment_or_local(context, deployment).await?,
             ..messages::MaintenanceRequest::default()
         },
     };

@@ -29,8 +29,8 @@ pub(crate) async fn run(context: &Context, command: PreviewCommand) -> Result<()
         PreviewCommand::Down { name } => {
             let mut name = DeploymentName::new(name);
             if !name.is_preview() {
-                name =
-                    DeploymentName::new(deployment_or_local(context, None)?).preview(name.as_str());
+                name = DeploymentName::new(deployment_or_local(context, None).await?)
+                    .preview(name.as_str());
             }
 
             // A pipeline also closes pull requests whose first build is still running.

@@ -1,7 +1,9 @@
 //! Commands that manage existing deployments: `delete`, `undelete`, `scale` and `restart`.
 
+use jaco_client::project::{self, JACO};
 use jaco_client::{GetQuery, messages};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::manifest::Builds;
 use jaco_core::notice::Notice;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::deployment::DeploymentDetail;
@@ -63,7 +65,7 @@ pub(crate) async fn undelete(
     deployment: Option<String>,
     waiting: WaitArgs,
 ) -> Result<(), Failure> {
-    let deployment: &str = &deployment_or_local(context, deployment)?;
+    let deployment: &str = &deployment_or_local(context, deployment).await?;
     let client = client(&context.global)?;
     let applied = with_retries(|| client.undelete(named(&deployment.into()))).await?;
     super::source::note_pause(context, &client, deployment).await;
@@ -78,7 +80,7 @@ pub(crate) async fn scale(
     yes: bool,
     waiting: WaitArgs,
 ) -> Result<(), Failure> {
-    let name = deployment_or_local(context, target.deployment.clone())?;
+    let name = deployment_or_local(context, target.deployment.clone()).await?;
     let client = client(&context.global)?;
     let query = GetQuery::named(&name);
     // Ignore errors: the scale request below reports an invalid target.
@@ -126,18 +128,19 @@ pub(crate) async fn restart(
     waiting: WaitArgs,
 ) -> Result<(), Failure> {
     let mut targets = restart_targets(context, arguments).await?;
+    let files = &folder_files(context, arguments, &targets);
     let last = targets.pop().expect("a restart has at least one target");
 
     // Each service gets a revision. The last one continues the rollouts of the others.
     for target in &targets {
-        let applied = restart_target(context, target, in_place).await?;
+        let applied = restart_target(context, target, in_place, files).await?;
         print_changes(context, &applied);
         context.printer.note(&format!(
             "Restarting {target} in revision {}",
             applied.revision
         ));
     }
-    let applied = restart_target(context, &last, in_place).await?;
+    let applied = restart_target(context, &last, in_place, files).await?;
     if !in_place {
         context
             .printer
@@ -238,16 +241,44 @@ fn require_declared(targets: &[CommandTarget], declared: &[&str]) -> Result<(), 
     Err(Error::new(ErrorCode::ServiceNotFound, message).with("services", declared.join(", ")))
 }
 
+/// Returns the hashes of the files that the targets mount from the current folder, if the folder
+/// has selected their deployment. Files that do not resolve must not prevent a restart.
+fn folder_files(context: &Context, arguments: &[String], targets: &[CommandTarget]) -> Vec<String> {
+    let names_deployment = |text: &String| text.contains('/') || *text == targets[0].deployment;
+    if arguments.iter().any(names_deployment) {
+        return Vec::new();
+    }
+
+    let environment = context.environment.as_deref();
+    let Ok(mut manifests) = project::read_environment(JACO.as_ref(), &[], environment, false)
+    else {
+        return Vec::new();
+    };
+    manifests.inputs_mut().is_offline = true;
+    let resolved = manifests.resolve(&[], false, Builds::Assumed);
+    let Some((bundle, spec)) = resolved.bundle.zip(resolved.spec) else {
+        return Vec::new();
+    };
+
+    targets
+        .iter()
+        .map(|target| Some(target.service.as_str()).filter(|name| !name.is_empty()))
+        .flat_map(|service| bundle.mounted_files(&spec, service))
+        .collect()
+}
+
 async fn restart_target(
     context: &Context,
     target: &CommandTarget,
     in_place: bool,
+    expected_files: &[String],
 ) -> Result<AppliedRevision, Failure> {
     let client = client(&context.global)?;
     let request = messages::RestartRequest {
         deployment: target.deployment.clone(),
         service: target.service.clone(),
         in_place,
+        expected_files: expected_files.to_vec(),
     };
 
     with_retries(|| client.restart(request.clone())).await

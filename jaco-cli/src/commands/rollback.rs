@@ -18,7 +18,7 @@ use crate::printer::notice_line;
 use crate::{Context, Failure, go_output};
 
 pub(crate) async fn run(context: &Context, mut args: RollbackArgs) -> Result<(), Failure> {
-    let deployment = deployment_or_local(context, args.deployment.take())?;
+    let deployment = deployment_or_local(context, args.deployment.take()).await?;
     let client = client(&context.global)?;
 
     let query = messages::RollbackRequest {

@@ -12,8 +12,9 @@ use crate::{Context, Failure};
 
 pub(crate) async fn run(context: &Context, command: RolloutCommand) -> Result<(), Failure> {
     let client = client(&context.global)?;
-    let request = |deployment| {
-        deployment_or_local(context, deployment).map(|name| messages::NameRequest {
+    let request = async |deployment| {
+        let name = deployment_or_local(context, deployment).await;
+        name.map(|name| messages::NameRequest {
             name,
             consistent: context.global.consistent,
         })
@@ -21,7 +22,7 @@ pub(crate) async fn run(context: &Context, command: RolloutCommand) -> Result<()
 
     match command {
         RolloutCommand::Status { deployment } => {
-            let request = request(deployment)?;
+            let request = request(deployment).await?;
             let report = with_retries(|| client.rollout(request.clone())).await?;
             context.printer.document(&report, render)
         }
@@ -31,7 +32,7 @@ pub(crate) async fn run(context: &Context, command: RolloutCommand) -> Result<()
             waiting,
         } => {
             let request = messages::PromoteRequest {
-                name: request(deployment)?.name,
+                name: request(deployment).await?.name,
                 if_revision,
             };
             let applied = with_retries(|| client.promote_rollout(request.clone())).await?;
@@ -43,7 +44,7 @@ pub(crate) async fn run(context: &Context, command: RolloutCommand) -> Result<()
             deployment,
             waiting,
         } => {
-            let request = request(deployment)?;
+            let request = request(deployment).await?;
             let applied = with_retries(|| client.abort_rollout(request.clone())).await?;
             super::source::note_pause(context, &client, &request.name).await;
 

@@ -39,15 +39,15 @@ pub(crate) async fn run(context: &Context, command: SourceCommand) -> Result<(),
         }
         SourceCommand::Add(args) => add(context, &client, &args).await?,
         SourceCommand::Commits { deployment } => {
-            let deployment = deployment_or_local(context, deployment)?;
+            let deployment = deployment_or_local(context, deployment).await?;
             return source_commits::list(context, &client, &deployment).await;
         }
         SourceCommand::Logs { deployment, commit } => {
-            let deployment = deployment_or_local(context, deployment)?;
+            let deployment = deployment_or_local(context, deployment).await?;
             return source_commits::logs(context, &client, deployment, commit).await;
         }
         SourceCommand::Plan { deployment } => {
-            let deployment = deployment_or_local(context, deployment)?;
+            let deployment = deployment_or_local(context, deployment).await?;
             return source_commits::plan(context, &client, &deployment).await;
         }
         SourceCommand::Approve {
@@ -57,7 +57,7 @@ pub(crate) async fn run(context: &Context, command: SourceCommand) -> Result<(),
             yes,
         } => {
             let followed = FollowedSource {
-                deployment: deployment_or_local(context, deployment)?,
+                deployment: deployment_or_local(context, deployment).await?,
                 waiting,
             };
             source_commits::approve(context, &client, &followed.deployment, commit, yes).await?;
@@ -68,22 +68,22 @@ pub(crate) async fn run(context: &Context, command: SourceCommand) -> Result<(),
             waiting,
         } => {
             let args = FollowedSource {
-                deployment: deployment_or_local(context, deployment)?,
+                deployment: deployment_or_local(context, deployment).await?,
                 waiting,
             };
             with_retries(|| client.sync_source(named(&args.deployment))).await?;
             follow(context, &client, &args, None).await?
         }
         SourceCommand::Pause { deployment } => {
-            let deployment = deployment_or_local(context, deployment)?;
+            let deployment = deployment_or_local(context, deployment).await?;
             with_retries(|| client.pause_source(named(&deployment))).await?
         }
         SourceCommand::Resume { deployment } => {
-            let deployment = deployment_or_local(context, deployment)?;
+            let deployment = deployment_or_local(context, deployment).await?;
             with_retries(|| client.resume_source(named(&deployment))).await?
         }
         SourceCommand::Remove { deployment } => {
-            let deployment = deployment_or_local(context, deployment)?;
+            let deployment = deployment_or_local(context, deployment).await?;
             let list = with_retries(|| client.remove_source(named(&deployment))).await?;
             return context
                 .printer

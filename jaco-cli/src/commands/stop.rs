@@ -12,10 +12,10 @@ use jaco_core::view::stopping;
 use serde::Serialize;
 
 use super::confirm::confirm;
-use super::history;
 use super::preview::named;
 use super::target::CommandTarget;
 use super::waiting::{for_deployment, for_revision, for_stop, known_revision};
+use super::{history, revisions};
 use crate::args::WaitArgs;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
@@ -64,7 +64,9 @@ pub(crate) async fn start(
     waiting: WaitArgs,
 ) -> Result<(), Failure> {
     let target = CommandTarget::resolve_exactly(context, target).await?;
-    let (deployment, status) = read(context, &target).await?;
+    // The status of the entire deployment shows which dependencies are stopped.
+    let (deployment, own) = read(context, &target).await?;
+    let (_, status) = read(context, &CommandTarget::split(&target.deployment)).await?;
 
     let history = history::read(context, &target.deployment).await?;
 
@@ -80,6 +82,10 @@ pub(crate) async fn start(
         }
     }
 
+    if service_of(&target).is_some_and(|service| stopping::has_completed(&own, &service)) {
+        scale_all(context, &target.deployment, &changes).await?;
+        return revisions::restart(context, &[target.to_string()], false, waiting).await;
+    }
     scale(context, &target, changes, waiting, "Nothing to start").await
 }
 

@@ -4,6 +4,7 @@ use std::fmt;
 
 use jaco_client::{GetQuery, project};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::losses::check_project_name;
 use jaco_core::time::Timestamp;
 use jaco_core::typed_time::TypedTime;
 use jaco_core::view::deployment::DeploymentDetail;
@@ -29,7 +30,7 @@ impl CommandTarget {
     /// name can be one of its services. A deployment of that name takes precedence.
     pub(super) async fn resolve(context: &Context, text: Option<&str>) -> Result<Self, Failure> {
         let Some(text) = text else {
-            return Ok(Self::split(&deployment_or_local(context, None)?));
+            return Ok(Self::split(&deployment_or_local(context, None).await?));
         };
         let Some(service) = local_service(context, text).await? else {
             check_environment(context, text)?;
@@ -55,6 +56,14 @@ impl CommandTarget {
         context: &Context,
         text: Option<&str>,
     ) -> Result<Self, Failure> {
+        // `shop/$SERVICE` with an empty variable must not select every service.
+        if let Some(name) = text.and_then(|text| text.strip_suffix('/'))
+            && local_service(context, name).await?.is_none()
+        {
+            let message = format!("\"{name}/\" names no service; write {name} for all of them");
+            return Err(invalid("target", message));
+        }
+
         let target = Self::resolve(context, text).await?;
         let Some(service) = &target.shadowed_service else {
             return Ok(target);
@@ -96,7 +105,7 @@ pub(super) fn target(text: Option<&str>) -> (String, String) {
 }
 
 /// Returns the deployment that an argument names, or else that of `./jaco.yaml`.
-pub(super) fn deployment_or_local(
+pub(super) async fn deployment_or_local(
     context: &Context,
     name: Option<String>,
 ) -> Result<String, Failure> {
@@ -105,10 +114,26 @@ pub(super) fn deployment_or_local(
         return Ok(name);
     }
 
-    local_deployment(context)?.ok_or_else(|| {
+    let local = local_deployment(context)?.ok_or_else(|| {
         let message = "name a deployment, or run the command in a folder with a valid jaco.yaml";
         invalid("deployment", message.to_owned())
-    })
+    })?;
+    check_same_project(context, &local).await?;
+    Ok(local)
+}
+
+/// Checks that docker compose would not take the current folder for another project than `local`.
+async fn check_same_project(context: &Context, local: &str) -> Result<(), Failure> {
+    project::check_folder(project::JACO.as_ref())?;
+
+    // An environment has a deployment and variables of its own.
+    if context.environment.is_none()
+        && let Some(name) = project::chosen_project()
+        && let Some(running) = find_deployment(context, local).await?
+    {
+        check_project_name(local, running.compose["name"].as_str(), &name)?;
+    }
+    Ok(())
 }
 
 /// Returns the deployment to which a list is limited: the named one, or that of `--env`.
@@ -117,7 +142,7 @@ pub(super) fn list_filter(
     name: Option<String>,
 ) -> Result<Option<String>, Failure> {
     match name {
-        Some(name) => deployment_or_local(context, Some(name)).map(Some),
+        Some(name) => check_environment(context, &name).map(|()| Some(name)),
         None => deployment_of_environment(context),
     }
 }
@@ -132,10 +157,11 @@ pub(super) async fn volumes(
         && let Some(local) = owner_of_local_volume(context, name).await?
         && (context.environment.is_some() || find_deployment(context, name).await?.is_none())
     {
+        check_same_project(context, &local).await?;
         return Ok((local, name.to_owned()));
     }
 
-    let text = deployment_or_local(context, text.map(str::to_owned))?;
+    let text = deployment_or_local(context, text.map(str::to_owned)).await?;
     Ok(target(Some(&text)))
 }
 
@@ -226,7 +252,12 @@ async fn local_service(context: &Context, name: &str) -> Result<Option<String>, 
         .services
         .iter()
         .any(|row| row.service.as_str() == name);
-    Ok(is_service.then(|| format!("{local}/{name}")))
+    if !is_service {
+        return Ok(None);
+    }
+
+    check_same_project(context, &local).await?;
+    Ok(Some(format!("{local}/{name}")))
 }
 
 /// Returns a deployment, or `None` if it does not exist or the caller may not read it.

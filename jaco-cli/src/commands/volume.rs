@@ -40,7 +40,7 @@ pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result
         ..
     } = &mut command
     {
-        complete_deployment(context, &mut name.0)?;
+        complete_deployment(context, &mut name.0).await?;
     }
 
     match command {
@@ -98,10 +98,10 @@ pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result
 }
 
 /// Replaces an empty deployment with that of the current folder.
-fn complete_deployment(context: &Context, deployment: &mut String) -> Result<(), Failure> {
+async fn complete_deployment(context: &Context, deployment: &mut String) -> Result<(), Failure> {
     let named = Some(deployment.clone()).filter(|name| !name.is_empty());
 
-    *deployment = deployment_or_local(context, named)?;
+    *deployment = deployment_or_local(context, named).await?;
     Ok(())
 }
 
@@ -178,7 +178,7 @@ async fn list(context: &Context, deployment: Option<&str>) -> Result<(), Failure
 }
 
 pub(super) async fn export(context: &Context, mut args: ExportVolumeArgs) -> Result<(), Failure> {
-    complete_deployment(context, &mut args.volume.name.0)?;
+    complete_deployment(context, &mut args.volume.name.0).await?;
     let volume = &args.volume;
     let file = args.file.as_path();
     let request = messages::VolumeRequest {
@@ -231,7 +231,7 @@ pub(super) async fn import_archive(
     file: &Path,
     state_key: Option<&Path>,
 ) -> Result<(), Failure> {
-    complete_deployment(context, &mut volume.name.0)?;
+    complete_deployment(context, &mut volume.name.0).await?;
     let archive = archive::read(file)?;
     let Some(state_key) = state_key else {
         return fill(context, &volume, archive).await;

@@ -1,8 +1,12 @@
 //! Finds the compose files, and the edits in them, that a deploy would pass over.
 
+use std::collections::BTreeSet;
+
 use super::loss::Loss;
+use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
-use crate::id::ServiceName;
+use crate::error::Error;
+use crate::id::{NetworkName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, PublishedPort, RouteSpec};
 use crate::manifest::{Bundle, PortRange};
 
@@ -36,6 +40,60 @@ pub(super) fn find(running: &Deployment, bundle: &Bundle, spec: &DeploymentSpec)
     losses
 }
 
+/// Checks that the deployment has the project files with these hashes. Under docker compose, a
+/// restart picks up an edited file. Here it would keep the old copy.
+///
+/// # Errors
+///
+/// `validation_failed`.
+pub fn check_unedited(running: &Deployment, hashes: &[String]) -> Result<(), Error> {
+    let files = running.revision().bundle.files.values().flatten();
+    let deployed: BTreeSet<&String> = files.map(|file| &file.content).collect();
+    if hashes.iter().all(|hash| deployed.contains(hash)) {
+        return Ok(());
+    }
+
+    let message = format!(
+        "a mounted file or secret in this folder differs from the deployed one, which a restart \
+         keeps; run `jaco deploy`, or write {}/<service> to restart with the deployed files",
+        running.name
+    );
+    Err(Error::invalid("target", message))
+}
+
+/// Returns the networks that get the `name` of another project's network, or of a shared one.
+pub(super) fn unshared_networks(
+    state: &ClusterState,
+    running: Option<&Deployment>,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+) -> Vec<Loss> {
+    let mut added = bundle.network_names();
+    if added.is_empty() || !spec.name.is_ordinary() {
+        return Vec::new();
+    }
+    if let Some(running) = running {
+        let known = running.revision().bundle.network_names();
+        added.retain(|name, _| !known.contains_key(name));
+    }
+
+    let is_taken = |name: &str| {
+        let shared = NetworkName::shared(name);
+        let mut others = state
+            .deployments
+            .values()
+            .filter(|other| other.name != spec.name);
+
+        state.subnets.keys().any(|scope| scope.network == shared)
+            || others.any(|other| other.revision().bundle.network_names().contains_key(name))
+    };
+    added
+        .into_iter()
+        .filter(|(name, _)| is_taken(name))
+        .map(|(_, key)| Loss::UnsharedNetwork { key })
+        .collect()
+}
+
 /// Returns what decides who reaches a service through its routes.
 fn access<'a>(
     spec: &'a DeploymentSpec,
@@ -63,12 +121,11 @@ fn access<'a>(
     })
 }
 
-/// Returns the files of a forgotten `--compose`. An override file needs no flag, so only an edit
-/// of the project removes it.
+/// Returns the files of a forgotten `--compose`, and an override file that a checkout lacks.
 fn omitted_files(old: &Bundle, new: &Bundle) -> Vec<Loss> {
     (&old.compose_variants() - &new.compose_variants())
         .into_iter()
-        .filter(|name| name.contains('.') && !name.contains(".override."))
+        .filter(|name| name.contains('.'))
         .map(|name| Loss::ComposeFile { name })
         .collect()
 }

@@ -22,6 +22,10 @@ pub enum Loss {
         deployment: DeploymentName,
         sign: ForeignSign,
     },
+    /// A generated `jaco.yaml` lacks settings of the deployed one.
+    Settings { deployment: DeploymentName },
+    /// docker compose would share a network with other projects by its `name`, and JACO does not.
+    UnsharedNetwork { key: String },
     /// A service no longer finds its data at a path in its containers.
     Data {
         service: ServiceName,
@@ -71,7 +75,7 @@ pub enum Loss {
     },
     /// A variable no longer has a value, so it is empty or takes its default.
     Variable { name: String },
-    /// The variable of a secret or config becomes empty.
+    /// The file of a secret, or the variable of a secret or config, becomes empty.
     EmptySecret { name: String },
     /// A stored variable is replaced by a file's value or a default.
     StoredVariable { name: String },
@@ -99,6 +103,7 @@ impl Loss {
         match self {
             Self::Project { deployment, .. } => deployment.to_string(),
             Self::IgnoredStore { .. } => "cluster".to_owned(),
+            Self::Settings { .. } => "jaco.yaml".to_owned(),
             Self::Data { service, .. }
             | Self::ProjectFile { service, .. }
             | Self::Profile { service, .. }
@@ -110,6 +115,7 @@ impl Loss {
             | Self::OpenRoute { domain: name, .. }
             | Self::ProxySettings { domain: name, .. }
             | Self::LoginServer { domain: name, .. }
+            | Self::UnsharedNetwork { key: name }
             | Self::ComposeFile { name }
             | Self::Variable { name }
             | Self::EmptySecret { name }
@@ -123,6 +129,12 @@ impl Loss {
         match self {
             Self::Project { .. } => "to deploy this one next to it, write another name after \
                 `deployment:` in jaco.yaml"
+                .into(),
+            Self::Settings { deployment } => {
+                format!("put the deployed file back; `jaco get deployment {deployment}` shows it")
+            }
+            Self::UnsharedNetwork { .. } => "run `jaco network create` and write `external: true` \
+                in each project, or else remove its `name`"
                 .into(),
             Self::Data { target, place, .. } => match place {
                 LostPlace::Volume(name) => {
@@ -172,6 +184,14 @@ impl fmt::Display for Loss {
             Self::Project { deployment, sign } => {
                 write!(f, "{deployment} seems to belong to another project: {sign}")
             }
+            Self::Settings { deployment } => write!(
+                f,
+                "this folder has no jaco.yaml, and a new one would lack settings of {deployment}"
+            ),
+            Self::UnsharedNetwork { key } => write!(
+                f,
+                "the network {key} does not reach other projects that have its `name`"
+            ),
             Self::Data {
                 service,
                 target,

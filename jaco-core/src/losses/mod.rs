@@ -22,8 +22,9 @@ use crate::manifest::{Bundle, parse};
 use crate::node::ingress::login_servers;
 use crate::volumes::bind_layout;
 
+pub use files::check_unedited;
 pub use loss::{ForeignSign, Loss, LostPlace};
-pub use project::check_new_project;
+pub use project::{check_generated_settings, check_new_project, check_project_name};
 
 /// Removes the accepted losses from a bundle, so that no later change inherits them, and returns
 /// what it loses.
@@ -63,6 +64,7 @@ pub fn find(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec
     let running = state.lasting_deployment(&spec.name).map(AsRef::as_ref);
     let mut losses = variables::find(running, bundle, spec);
     losses.extend(variables::ignored_store(state, bundle, spec));
+    losses.extend(files::unshared_networks(state, running, bundle, spec));
 
     if let Some(running) = running {
         losses.extend(project::find(running, bundle, spec));

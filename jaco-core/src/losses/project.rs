@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::Value;
+
 use super::loss::{ForeignSign, Loss};
 use crate::cluster::deployment::Deployment;
 use crate::error::Error;
@@ -13,6 +15,8 @@ use crate::images::reference::Reference;
 use crate::manifest::Bundle;
 use crate::manifest::annotations::SourceCommit;
 use crate::manifest::bundle::AcceptedLosses;
+use crate::manifest::document::parsed;
+use crate::manifest::redact::REDACTED;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::manifest::starter::{deployment_name, is_trial_domain};
 
@@ -37,6 +41,72 @@ pub fn check_new_project(
         deployment: deployment.clone(),
         sign: ForeignSign::NewProject,
     }])
+}
+
+/// Checks that a generated `jaco.yaml` has every setting of the `running` one. A checkout lacks the
+/// file if its author has edited it, for example to protect a route, and has not committed it.
+///
+/// # Errors
+///
+/// `loss_not_accepted`.
+pub fn check_generated_settings(
+    deployment: &DeploymentName,
+    running: &str,
+    generated: &str,
+    accepted: &AcceptedLosses,
+) -> Result<(), Error> {
+    let mut running = parsed(running);
+    if let Some(keys) = running.as_object_mut() {
+        keys.remove("folder");
+    }
+    if includes(&parsed(generated), &running) {
+        return Ok(());
+    }
+
+    accepted.check(&[Loss::Settings {
+        deployment: deployment.clone(),
+    }])
+}
+
+fn includes(new: &Value, old: &Value) -> bool {
+    match old {
+        Value::Object(keys) => {
+            // A trial domain, and with it `tls`, can differ between two runs.
+            let is_trial = old["domain"].as_str().is_some_and(is_trial_domain);
+            keys.iter()
+                .filter(|(key, _)| !is_trial || !["domain", "tls"].contains(&key.as_str()))
+                .all(|(key, value)| includes(&new[key], value))
+        }
+        Value::Array(items) => new.as_array().is_some_and(|new| {
+            let has_item = |item: &Value| new.iter().any(|own| includes(own, item));
+            items.is_empty() == new.is_empty() && items.iter().all(has_item)
+        }),
+        _ => new == old || old == REDACTED && !new.is_null(),
+    }
+}
+
+/// Checks that `COMPOSE_PROJECT_NAME` selects the deployment of the folder. Under docker compose,
+/// another `name` would select a second project. `running` is the name in the deployed files.
+///
+/// # Errors
+///
+/// `validation_failed`.
+pub fn check_project_name(
+    deployment: &str,
+    running: Option<&str>,
+    name: &str,
+) -> Result<(), Error> {
+    if deployment_name(name).is_some_and(|name| name == deployment)
+        || running.is_some_and(|running| running.eq_ignore_ascii_case(name))
+    {
+        return Ok(());
+    }
+
+    let message = format!(
+        "COMPOSE_PROJECT_NAME selects another project than {deployment}, which jaco.yaml names; \
+         unset it, or name the deployment in the command"
+    );
+    Err(Error::invalid("deployment", message))
 }
 
 pub(super) fn find(running: &Deployment, bundle: &Bundle, spec: &DeploymentSpec) -> Option<Loss> {

@@ -8,9 +8,9 @@ use super::loss::Loss;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::{ClusterState, variables};
 use crate::hash::sha256_hex;
-use crate::manifest::Bundle;
 use crate::manifest::interpolate::env_file_entry;
 use crate::manifest::spec::DeploymentSpec;
+use crate::manifest::{Bundle, is_same_path};
 
 pub(super) fn find(
     running: Option<&Deployment>,
@@ -30,6 +30,7 @@ pub(super) fn find(
         }
         unset = without_value(running, bundle, spec);
         losses.extend(emptied_secrets(old, bundle));
+        losses.extend(emptied_secret_files(old, bundle));
     }
 
     let unread = unread.difference(&stored).cloned();
@@ -99,6 +100,24 @@ fn emptied_secrets(old: &Bundle, new: &Bundle) -> Vec<Loss> {
     new.mounted_variables()
         .filter(|(name, hash)| **hash == empty && had_value(name))
         .map(|(name, _)| Loss::EmptySecret { name: name.clone() })
+        .collect()
+}
+
+/// Finds the secrets whose file becomes empty, as after a failed `decrypt > secret.txt`.
+fn emptied_secret_files(old: &Bundle, new: &Bundle) -> Vec<Loss> {
+    let empty = sha256_hex(b"");
+    let is_empty = |bundle: &Bundle, path: &str| {
+        let (_, files) = bundle
+            .files
+            .iter()
+            .find(|(own, _)| is_same_path(own, path))?;
+        Some(files.iter().all(|file| file.content == empty))
+    };
+
+    new.secret_files()
+        .into_iter()
+        .filter(|path| [old, new].map(|bundle| is_empty(bundle, path)) == [Some(false), Some(true)])
+        .map(|name| Loss::EmptySecret { name })
         .collect()
 }
 

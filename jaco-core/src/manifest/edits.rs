@@ -8,7 +8,7 @@ use super::bundle::Bundle;
 use super::compose::{PortRange, public_port, public_range};
 use super::findings::Findings;
 use super::placeholders::is_opaque;
-use super::spec::RouteSpec;
+use super::spec::{DeploymentSpec, MountSource, RouteSpec};
 use super::starter::proxy_settings;
 use super::variable_uses::{EnvStandIn, StoredValues, ValueTemplate, VariableUses, needs_files};
 use super::yaml::scalar::parse_bool;
@@ -69,6 +69,55 @@ impl Bundle {
                 }
                 (service.key.clone(), names)
             })
+            .collect()
+    }
+
+    /// Returns the key of each network that has a `name` and is not external, by that name.
+    pub(crate) fn network_names(&self) -> BTreeMap<String, String> {
+        let document = self.document();
+        let networks = document.iter().flat_map(|root| root.section("networks"));
+
+        networks
+            .filter(|network| {
+                let external = network.value.get("external");
+                external.is_none_or(|node| node.as_text().and_then(parse_bool) == Some(false))
+            })
+            .filter_map(|network| {
+                let name = network.value.get("name")?.as_text()?;
+                Some((name.to_owned(), network.key.clone()))
+            })
+            .collect()
+    }
+
+    /// Returns the `file` of each secret that has one.
+    pub(crate) fn secret_files(&self) -> Vec<String> {
+        let document = self.document();
+        let secrets = document.iter().flat_map(|root| root.section("secrets"));
+
+        secrets
+            .filter_map(|secret| Some(secret.value.get("file")?.as_text()?.to_owned()))
+            .collect()
+    }
+
+    /// Returns the hashes of the project files of which a service, or else any, mounts a copy.
+    pub fn mounted_files(&self, spec: &DeploymentSpec, service: Option<&str>) -> BTreeSet<String> {
+        let carried: BTreeSet<&String> = self
+            .files
+            .values()
+            .flatten()
+            .map(|file| &file.content)
+            .collect();
+
+        spec.services
+            .iter()
+            .filter(|(name, _)| service.is_none_or(|service| service == name.as_str()))
+            .flat_map(|(_, service)| &service.container.mounts)
+            .flat_map(|mount| match &mount.source {
+                MountSource::Files(tree) => &tree.files[..],
+                _ => &[],
+            })
+            .filter(|file| carried.contains(&file.content))
+            .map(|file| file.content.clone())
             .collect()
     }
 

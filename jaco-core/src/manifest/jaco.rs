@@ -124,7 +124,9 @@ pub(crate) fn jaco(view: View<'_>, contents: &dyn ContentSource) -> Option<Jaco>
         volumes: VolumeSettings::decode(&mut fields),
         previews: fields.take("previews", preview_key::decode),
     };
+    // Only the client uses these.
     fields.take("environment", variable_sources::sources);
+    fields.take("folder", string);
     fields.close_without_extensions();
     Some(jaco)
 }

@@ -32,7 +32,7 @@ mod client_addresses;
 mod compose;
 mod container_spec;
 pub(crate) mod databases;
-mod document;
+pub(crate) mod document;
 pub mod dotenv;
 mod edits;
 mod encoding;
@@ -87,7 +87,7 @@ pub use document::Document;
 pub use encoding::{TextError, decode_text, decode_text_lossy};
 pub use paths::is_same_path;
 pub use redact::{SecretValues, redacted, unredacted};
-pub use resolve::project_name::compose_project;
+pub use resolve::project_name::{chosen_project, compose_project};
 pub use resolve::{
     Build, Builds, ResolveRequest, Resolved, ServiceBuild, Source, builds, compose_files, resolve,
     service_builds, starter,

@@ -52,8 +52,18 @@ impl DeploymentSpec {
         }
     }
 
-    /// Returns an address that this spec closes or restricts, and that a return to `old` would open.
-    /// One that has only moved, as to another domain or host port, does not count.
+    /// Returns true if the spec has a route or a published port.
+    pub(crate) fn has_openings(&self) -> bool {
+        !self.routes.is_empty() || self.all_ports().next().is_some()
+    }
+
+    /// Returns true if both specs have the same routes and published ports.
+    pub(crate) fn has_same_openings(&self, other: &Self) -> bool {
+        self.routes == other.routes && self.all_ports().eq(other.all_ports())
+    }
+
+    /// Returns an address that this spec closes or restricts, and that `old` has open. An address
+    /// that has only moved, as to another domain or host port, does not count.
     pub(crate) fn closed_since<'a>(&'a self, old: &'a Self) -> Option<Opening<'a>> {
         let restricted = self.routes.iter().find(|route| {
             old.route_for(route.domain.as_str(), &route.path)
@@ -109,10 +119,13 @@ impl DeploymentSpec {
     }
 
     fn public_ports(&self) -> impl Iterator<Item = (&ServiceName, &PublishedPort)> {
+        self.all_ports().filter(|(_, port)| !port.is_local)
+    }
+
+    fn all_ports(&self) -> impl Iterator<Item = (&ServiceName, &PublishedPort)> {
         self.services
             .iter()
             .flat_map(|(name, service)| service.ports.iter().map(move |port| (name, port)))
-            .filter(|(_, port)| !port.is_local)
     }
 }
 

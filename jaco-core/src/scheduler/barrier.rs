@@ -2,7 +2,8 @@
 //!
 //! A replica is stopped once every live node has reported that it no longer routes to it and that
 //! no client uses it. A node that does not report delays this by at most [`BARRIER_TIMEOUT`], and a
-//! client by at most the replica's grace period.
+//! client by at most the replica's grace period. The same reports end the wait for a new route or
+//! port.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -118,6 +119,46 @@ pub fn awaited_index(state: &ClusterState, node: &NodeName) -> Option<u64> {
     let published = state.nodes.get(node)?.published;
     let newest = draining(state).map(|(index, _)| index).max()?;
     (newest > published).then_some(newest)
+}
+
+/// Returns the index that nodes must publish before a command that has changed the routes or ports
+/// of a deployment may succeed, and the time for which it still waits for them.
+pub(crate) fn new_openings(
+    state: &ClusterState,
+    deployment: &Deployment,
+) -> Option<(u64, Duration)> {
+    let at = deployment.revision().at;
+    let remaining = BARRIER_TIMEOUT.checked_sub(state.clock.since(at))?;
+    let spec = deployment.spec();
+
+    let is_same = match deployment.previous() {
+        Some(number) => spec.has_same_openings(&deployment.revisions[&number].spec),
+        None => !spec.has_openings(),
+    };
+    if is_same {
+        return None;
+    }
+
+    // Only its audit event has the index of a revision.
+    let event = state
+        .audit
+        .iter()
+        .rev()
+        .take_while(|event| event.at >= at)
+        .find(|event| event.at == at && event.deployment().as_ref() == Some(&deployment.name))?;
+    Some((event.index, remaining))
+}
+
+/// Returns the index that a node must report as published for a new route or port.
+pub fn awaited_for_openings(state: &ClusterState, node: &NodeName) -> Option<u64> {
+    let published = state.nodes.get(node)?.published;
+
+    state
+        .deployments
+        .values()
+        .filter_map(|deployment| Some(new_openings(state, deployment)?.0))
+        .filter(|index| *index > published)
+        .max()
 }
 
 /// Returns the draining replicas that clients still use through a node that no longer routes to

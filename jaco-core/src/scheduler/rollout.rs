@@ -186,6 +186,8 @@ impl<'a> Update<'a> {
             return self.may_vacate;
         };
         let is_here = match self.replacement(replica) {
+            // Nothing is lost by removing it, and its node fetches no image for it.
+            _ if replica.has_completed() => true,
             Some(replacement) => replacement.is_here,
             None => self.now >= rollout.started_at + REPLACEMENT_REPORT_TIMEOUT,
         };

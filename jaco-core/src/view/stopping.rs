@@ -27,7 +27,10 @@ pub fn services_to_stop(
     update: &RolloutReport,
     only: Option<&ServiceName>,
 ) -> Result<Vec<ServiceName>, Error> {
-    let running = selected(deployment, only).rev().filter(|row| {
+    let selected = start_order(deployment)
+        .into_iter()
+        .filter(|row| only.is_none_or(|name| *name == row.service));
+    let running = selected.rev().filter(|row| {
         has_next_run(status, &row.service) || row.wanted > 0 && !has_completed(status, &row.service)
     });
     let services: Vec<ServiceName> = running.map(|row| row.service.clone()).collect();
@@ -45,7 +48,8 @@ pub fn services_to_stop(
     Err(Error::invalid("service", message))
 }
 
-/// Returns the services to scale up again, dependencies first: `only` that one, or all at zero.
+/// Returns the services to scale up again, dependencies first: `only` that one and those that it
+/// needs, or all at zero.
 pub fn services_to_start<'a>(
     deployment: &'a DeploymentDetail,
     status: &Status,
@@ -56,20 +60,21 @@ pub fn services_to_start<'a>(
             && status.schedules.iter().all(|job| job.service != *service)
     };
 
-    selected(deployment, only)
+    let mut needed = BTreeSet::from_iter(only.map(ServiceName::as_str));
+    let order = start_order(deployment);
+    for row in order.iter().rev() {
+        if needed.contains(row.service.as_str()) {
+            needed.extend(dependencies(&deployment.compose, &row.service));
+        }
+    }
+
+    order
+        .into_iter()
+        .filter(|row| only.is_none() || needed.contains(row.service.as_str()))
         .filter(|row| row.wanted == 0 && !has_next_run(status, &row.service))
         .filter(|row| !is_manual(&row.service))
         .map(|row| &row.service)
         .collect()
-}
-
-fn selected<'a>(
-    deployment: &'a DeploymentDetail,
-    only: Option<&ServiceName>,
-) -> impl DoubleEndedIterator<Item = &'a ServiceProgress> {
-    let services = start_order(deployment).into_iter();
-
-    services.filter(move |row| only.is_none_or(|name| *name == row.service))
 }
 
 fn has_next_run(status: &Status, service: &ServiceName) -> bool {

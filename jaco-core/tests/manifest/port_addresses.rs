@@ -58,6 +58,18 @@ fn network_keeps_the_ports_of_its_services_on_loopback() {
 }
 
 #[test]
+fn network_on_the_local_segment_is_refused() {
+    let compose = "services: {web: {image: w}}\nnetworks: {default: {driver: macvlan}}";
+
+    assert!(
+        Project::default()
+            .refused(JACO, compose)
+            .contains("no macvlan")
+    );
+    assert!(is_accepted_when_stored(compose));
+}
+
+#[test]
 fn other_restrictions_of_a_network_are_refused() {
     for (option, is_refused) in [
         ("host_binding_ipv4: 192.0.2.1", true),

@@ -285,6 +285,7 @@ fn login_that_labels_add_later_is_not_ignored() {
     for labels in [allow, "traefik.http.routers.a.middlewares=sso@file"] {
         let error = refused("", labels);
         assert!(error.contains("may restrict a.test/admin"), "{error}");
+        assert_eq!(refused("deny: [10.0.0.1]", labels), error);
         assert_eq!(refused("public: true", labels), "");
         assert_eq!(refused("allow: [10.0.0.0/8]", labels), "");
 

@@ -10,7 +10,9 @@ use jaco_core::view::deployment::detail;
 use jaco_core::view::history::history;
 use jaco_core::view::revision_diff::{RevisionRange, diff};
 use jaco_core::view::status::status;
-use jaco_core::view::stopping::{declared_replicas, replicas_before, start_order, stopped_in};
+use jaco_core::view::stopping::{
+    declared_replicas, replicas_before, services_to_start, start_order, stopped_in,
+};
 use jaco_testkit::builders::Cluster;
 use serde_json::json;
 
@@ -38,6 +40,24 @@ fn dependencies_start_first() {
         .map(|row| row.service.as_str())
         .collect();
     assert_eq!(order, ["db", "app"]);
+}
+
+#[test]
+fn start_of_a_service_starts_what_it_needs() {
+    let mut cluster = Cluster::of(1);
+    apply(&mut cluster);
+    cluster.must(shop::scale("app", 0));
+    cluster.must(shop::scale("db", 0));
+
+    let shop = detail(&cluster.state, &"shop".into(), false, &BTreeMap::new()).unwrap();
+    let status = status(&cluster.state, None, None).unwrap();
+    for (only, expected) in [("app", &["db", "app"][..]), ("db", &["db"])] {
+        let started = services_to_start(&shop, &status, Some(&only.into()));
+        assert_eq!(
+            Vec::from_iter(started.iter().map(|name| name.as_str())),
+            expected
+        );
+    }
 }
 
 #[test]

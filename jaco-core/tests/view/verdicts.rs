@@ -171,6 +171,7 @@ fn route_to_a_closed_port_is_rolled_back() {
             &WEB.replace("TAG", "1"),
         )
         .unwrap();
+        cluster.obey();
         pass(&mut cluster, 1);
         assert_eq!(outcome(&cluster, 2), None);
 
@@ -457,11 +458,56 @@ fn published_port_that_moves_to_a_closed_one_is_rolled_back() {
 }
 
 #[test]
+fn wait_covers_the_stop_of_a_removed_service() {
+    let both = "services: {web: {image: app}, worker: {image: app}}";
+    let mut cluster = deployed("", both);
+
+    shop::apply(&mut cluster, "", "services: {web: {image: app}}").unwrap();
+    cluster.schedule();
+    assert_eq!(outcome(&cluster, 2), None);
+
+    run(&mut cluster);
+    assert_eq!(outcome(&cluster, 2), Some(RevisionOutcome::Complete));
+}
+
+#[test]
+fn wait_covers_the_publication_of_a_changed_route() {
+    let mut cluster = deployed(ROUTE, WEB);
+    let closed = ROUTE.replace("tls: off", "tls: off, allow: private");
+
+    shop::apply(&mut cluster, &closed, &WEB.replace("TAG", "1")).unwrap();
+    assert_eq!(outcome(&cluster, 2), None);
+
+    cluster.obey();
+    assert_eq!(outcome(&cluster, 2), Some(RevisionOutcome::Complete));
+}
+
+#[test]
+fn route_whose_port_every_node_lacks_blocks_the_change() {
+    let mut cluster = deployed(ROUTE, WEB);
+
+    for node in cluster.state.nodes.clone().values() {
+        assert_eq!(outcome(&cluster, 1), Some(RevisionOutcome::Complete));
+        let mut report = node.report.clone().unwrap();
+        report.closed = [("[::]:80".to_owned(), "in use".to_owned())].into();
+        cluster.must(Command::NodeReport {
+            node: node.name.clone(),
+            report: Box::new(report),
+        });
+    }
+    assert_eq!(
+        verdict(&cluster).conditions[0].kind,
+        ConditionKind::PortTaken
+    );
+    assert_eq!(verdict(&cluster).change, ChangeState::Blocked);
+}
+
+#[test]
 fn first_revision_is_watched_before_it_succeeds() {
     let mut cluster = Cluster::of(3);
     shop::apply(&mut cluster, "", WEB).unwrap();
     cluster.schedule();
-    run_nodes(&mut cluster);
+    cluster.obey();
 
     let mut wait = RevisionWait::new(1);
     let outcomes = [0, 4, 5].map(|at| wait.check(&status(&cluster), Duration::from_secs(at)));

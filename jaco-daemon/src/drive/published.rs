@@ -1,6 +1,6 @@
 //! Reports the state index of the routes, DNS names and challenges that this node serves, and the
-//! draining replicas that its clients still use. Reports are sent only while a replica stop or a
-//! certificate order is waiting for them.
+//! draining replicas that its clients still use. Reports are sent only while a replica stop, a
+//! certificate order or a new route or port is waiting for them.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::certs;
-use jaco_core::cluster::ClusterState;
+use jaco_core::cluster::node::NodeReport;
+use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::NodeName;
 use jaco_core::node::health::intervals::{IN_USE_INTERVAL, REPORT_RETRY_AFTER, RESYNC_INTERVAL};
 use jaco_core::ports::{DnsResponder, Firewall, IngressProxy};
@@ -40,6 +41,7 @@ impl Reconciler for PublishedLoop {
             self.signals.ingress_ready(index).await;
             self.signals.dns_ready(index).await;
             self.signals.forwards_ready(index).await;
+            self.report_failed_listeners().await;
         }
 
         let connected = self.connected_replicas(state).await;
@@ -68,6 +70,24 @@ impl Reconciler for PublishedLoop {
 }
 
 impl PublishedLoop {
+    /// Reports a port that is taken ahead of the next heartbeat, by which a deploy has succeeded.
+    async fn report_failed_listeners(&self) {
+        let closed = self.ingress.failed_listeners().into_iter().collect();
+        let state = self.member.state();
+        let node = self.member.name.clone();
+
+        let known = state.nodes.get(&node).and_then(|node| node.report.as_ref());
+        if let Some(known) = known.filter(|report| report.closed != closed) {
+            let report = Box::new(NodeReport {
+                closed,
+                ..known.clone()
+            });
+            self.member
+                .write(Command::NodeReport { node, report })
+                .await;
+        }
+    }
+
     async fn connected_replicas(&self, state: &ClusterState) -> BTreeSet<Ipv4Addr> {
         if !barrier::has_draining_ports(state) {
             return BTreeSet::new();
@@ -83,7 +103,9 @@ impl PublishedLoop {
     }
 }
 
-/// Returns the highest index that a drain barrier or a certificate order is waiting for.
+/// Returns the highest index that a barrier or a certificate order is waiting for.
 fn newest_awaited_index(state: &ClusterState, node: &NodeName) -> Option<u64> {
-    barrier::awaited_index(state, node).max(certs::awaited_index(state, node))
+    barrier::awaited_index(state, node)
+        .max(barrier::awaited_for_openings(state, node))
+        .max(certs::awaited_index(state, node))
 }

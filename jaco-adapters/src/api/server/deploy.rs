@@ -15,6 +15,7 @@ use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, Domain, NodeName, ServiceName};
 use jaco_core::images::push::PushedImage;
+use jaco_core::losses;
 use jaco_core::manifest::bundle::AcceptedLosses;
 use jaco_core::ports::ControlPlane;
 use jaco_core::ports::control_plane::DeployOptions;
@@ -283,6 +284,13 @@ impl Deploy for Api {
         let (caller, request) = self.authenticated(request)?;
         let deployment = DeploymentName::new(request.deployment);
         let service = non_empty(request.service);
+
+        if !request.expected_files.is_empty() {
+            self.require(&caller, Role::Deploy, &deployment).await?;
+            let state = self.visible_state(&caller, true).await?;
+            let running = state.deployment(&deployment).map_err(refuse)?;
+            losses::check_unedited(running, &request.expected_files).map_err(refuse)?;
+        }
 
         let applied = if request.in_place {
             self.control_plane

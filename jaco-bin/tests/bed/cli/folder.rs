@@ -113,16 +113,48 @@ node-1$ jaco stop
   Stopping shop/web
   Stopping shop/worker
 node-1~ ! jaco ps | grep shop-
-node-1$ jaco start
+node-1$ jaco start web
   Starting shop/web (replicas: 2)
   Starting shop/worker (replicas: 1)
 node-1~ test "$(jaco ps web | grep -c RUNNING)" = 2
-node-1$ jaco start web
+node-1$ jaco start
   Nothing to start
+node-1$ ! jaco stop shop/
+  names no service
+node-1$ ! COMPOSE_PROJECT_NAME=staging jaco stop
+  selects another project
+node-1$ COMPOSE_PROJECT_NAME=shop jaco exec web true
 node-1$ jaco restart worker && jaco history
   restart worker
 node-1$ cd app; ! jaco logs
   name a deployment
+"#;
+
+const GENERATED: &str = r#"
+node-1$ mkdir blog; cd blog; echo old > a.conf; echo PW=correct-horse > .env
+node-1$ echo "services: {w: {image: '$REGISTRY/sleep:1', environment: [PW]," > blog/compose.yaml
+node-1$ echo "  stop_signal: SIGKILL, volumes: ['./a.conf:/a.conf:ro']," >> blog/compose.yaml
+node-1$ echo "  command: [sh, -c, 'until rm /tmp/end; do sleep 1; done']}}" >> blog/compose.yaml
+node-1$ jaco deploy blog
+
+# Under docker compose, a copy is another project.
+node-1$ cp -r blog blog-test; ! jaco deploy blog-test
+  written for a folder named blog
+node-1$ cd blog-test; ! jaco stop w
+  written for a folder named blog
+node-1$ cd blog-test; sed -i /^folder/d jaco.yaml; jaco deploy --dry-run
+
+node-1$ cd blog; echo new > a.conf; ! jaco restart w
+  run `jaco deploy`
+node-1$ jaco exec blog/w touch /tmp/end
+node-1~ jaco ps blog
+  COMPLETED
+node-1$ jaco start blog/w && jaco exec blog/w cat /a.conf
+  old
+
+node-1$ cd blog; sed -i 's/until.*done/echo bad $$PW; exit 1/' compose.yaml
+node-1$ ! jaco deploy blog > failed 2>&1 && cat failed && ! grep correct-horse failed
+  bad [redacted]
 "#;
 
 const ENVIRONMENTS: &str = r#"
@@ -173,4 +205,15 @@ fn commands_use_the_deployment_of_the_folder() {
 
     transcript::run(&bed, &project, SESSION);
     transcript::run(&bed, &project, ENVIRONMENTS);
+}
+
+#[test]
+fn generated_project_behaves_like_a_compose_project() {
+    let bed = bed("generated", 1);
+    bed.form_cluster().unwrap();
+
+    let project = Project::new("generated").unwrap();
+    project.write("env", "").unwrap();
+
+    transcript::run(&bed, &project, GENERATED);
 }

@@ -188,6 +188,7 @@ pub(super) async fn act(client: &Client, body: impl BrowserBody) -> Result<Value
                 deployment,
                 service,
                 in_place: false,
+                expected_files: Vec::new(),
             };
             sorted(&with_retries(|| client.restart(request.clone())).await?)
         }

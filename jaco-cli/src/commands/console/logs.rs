@@ -47,6 +47,7 @@ pub(super) async fn stream(client: &Client, query: &str) -> Result<Response<Page
         pattern: query.grep,
         tail: query.tail,
         failed_revision: query.failed_revision,
+        redact: false,
     };
     let lines = poll(|| client.logs(request.clone())).await?;
 

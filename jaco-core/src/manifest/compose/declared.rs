@@ -10,7 +10,7 @@ use crate::manifest::nested_keys;
 use crate::manifest::position::Positioned;
 use crate::manifest::read::{Fields, View, boolean, key_values, non_empty, string};
 use crate::manifest::spec::{NetworkSpec, VolumeSpec};
-use crate::manifest::yaml::At;
+use crate::manifest::yaml::{At, YamlNode};
 use crate::notice::Notice;
 
 /// Maximum number of entries in one section.
@@ -155,6 +155,13 @@ fn network(view: View<'_>) -> Option<DeclaredNetwork> {
         internal: fields.take_or_default("internal", boolean),
         labels: fields.take_or_default("labels", key_values),
     };
+    let driver = view.node.get("driver").and_then(YamlNode::as_text);
+    if let Some(driver @ ("macvlan" | "ipvlan")) = driver {
+        view.invalid_unless_stored(format!(
+            "JACO has no {driver} networks, and would publish the ports on the nodes instead; \
+             remove `driver`, or use `network_mode: host`"
+        ));
+    }
     let binds_loopback = fields.take_or_default("driver_opts", network_options::binds_loopback);
     fields.close_section(&nested_keys::NETWORK);
     Some(DeclaredNetwork {

@@ -4,7 +4,8 @@
 //!
 //! - Keys that take free text, such as commands, labels and the environment, are always hidden.
 //! - The [`SecretValues`] of a deployment are hidden wherever else they occur, except in the name
-//!   of an image. Values too generic to search for (short ones, numbers, common words) are not.
+//!   of an image or the project. Values too generic to search for (short ones, numbers, common
+//!   words) are not.
 
 pub(super) mod values;
 
@@ -189,13 +190,13 @@ fn hide_free_text(path: &[&str], value: &mut Value, secrets: &mut SecretValues) 
 }
 
 fn hide_secret(path: &[&str], value: &mut Value, secrets: &SecretIndex<'_>) {
-    // The name of an image is not secret, and readers need it.
-    let is_image = matches!(
+    // The names of the project and of images are not secret, and readers need them.
+    let is_name = matches!(
         path,
-        ["services", _, "image"] | ["services", _, "pre_start", _, "image"]
+        ["name"] | ["services", _, "image"] | ["services", _, "pre_start", _, "image"]
     );
 
-    if !is_image && value.as_str().is_some_and(|text| secrets.occurs_in(text)) {
+    if !is_name && value.as_str().is_some_and(|text| secrets.occurs_in(text)) {
         *value = REDACTED.into();
     }
 }

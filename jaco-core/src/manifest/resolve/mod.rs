@@ -328,7 +328,8 @@ fn generate(
                     .filter(|it| it.unlabelled_privilege.is_some());
                 privileged.any(|service| service.name.as_str() == name)
             };
-            let head = &super::starter::named(&request.jaco.text, variables.project_name());
+            let name = compose.get("name").and(variables.project_name());
+            let head = &super::starter::named(&request.jaco.text, name);
 
             let builds = BuildReader {
                 document: &compose,

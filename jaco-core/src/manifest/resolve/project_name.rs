@@ -5,6 +5,7 @@ use super::variables::{FileVariables, PROJECT_NAME};
 use super::{Source, overlay};
 use crate::manifest::bundle::Bundle;
 use crate::manifest::findings::Findings;
+use crate::manifest::placeholders::placeholder;
 use crate::manifest::project_files::ProjectFiles;
 use crate::manifest::yaml::YamlNode;
 
@@ -15,6 +16,19 @@ pub(super) fn chosen(variables: &FileVariables, files: &dyn ProjectFiles) -> Opt
 
     let name = name.map(String::as_str).or(variables.project_name());
     name.filter(|name| !name.is_empty()).map(str::to_owned)
+}
+
+/// Returns the `COMPOSE_PROJECT_NAME` for a `jaco.yaml`, without reading its compose files.
+pub fn chosen_project(jaco: &Source, files: &dyn ProjectFiles) -> Option<String> {
+    chosen(&variables_of(jaco, files), files).filter(|name| *name != placeholder(PROJECT_NAME))
+}
+
+fn variables_of(jaco: &Source, files: &dyn ProjectFiles) -> FileVariables {
+    let findings = Findings::default();
+    let settings = overlay::load(jaco, findings.open(&jaco.name), files, &findings).document;
+    let files = RecordingFiles::new(files, &jaco.name, &jaco.name);
+
+    FileVariables::load(&jaco.name, settings.as_ref(), &files, &findings)
 }
 
 /// Replaces the document's `name`, as docker compose does. A later deploy is compared with it.
@@ -34,10 +48,7 @@ pub fn compose_project(
     bundle: &Bundle,
     folder: &str,
 ) -> String {
-    let findings = Findings::default();
-    let settings = overlay::load(jaco, findings.open(&jaco.name), files, &findings).document;
-    let files = RecordingFiles::new(files, &jaco.name, &jaco.name);
-    let variables = FileVariables::load(&jaco.name, settings.as_ref(), &files, &findings);
+    let variables = variables_of(jaco, files);
     let compose: serde_json::Value = serde_json::from_str(&bundle.compose).unwrap_or_default();
 
     let mut names = [variables.project_name(), compose["name"].as_str()]

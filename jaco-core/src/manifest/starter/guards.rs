@@ -82,7 +82,8 @@ pub(crate) fn check_guards(
 
         for (index, (route, entry)) in above.into_iter().chain(below) {
             if route.service.as_str() == declared.service
-                && !route.rules.is_protected()
+                && route.rules.allow.is_empty()
+                && !route.rules.has_login()
                 && !is_public(entry)
             {
                 let message = format!(

@@ -87,10 +87,13 @@ pub fn is_private(address: IpAddr) -> bool {
 
 /// Returns the beginning of `jaco.yaml` with the deployment named after the compose project.
 pub(crate) fn named(head: &str, name: Option<&str>) -> String {
-    match (name.and_then(deployment_name), head.split_once('\n')) {
-        (Some(name), Some((_, rest))) => format!("deployment: {name}\n{rest}"),
-        _ => head.to_owned(),
-    }
+    let Some(name) = name.and_then(deployment_name) else {
+        return head.to_owned();
+    };
+
+    let rest = head.split_inclusive('\n').skip(1);
+    let rest = String::from_iter(rest.filter(|line| !line.starts_with("folder:")));
+    format!("deployment: {name}\n{rest}")
 }
 
 /// A generated `jaco.yaml`.

@@ -181,5 +181,14 @@ pub(super) fn mark_public(routes: &mut [StarterRoute<'_>]) {
 
                 is_reached && route.keys.missing_guard(&other.keys).is_some()
             });
+
+        // The proxy also protects a path only on the domain of its router.
+        route.is_public |= !route.keys.is_guarded()
+            && guarded.values().flatten().any(|other| {
+                other.domain != route.domain
+                    && other.service == route.service
+                    && !other.path.is_empty()
+                    && other.path.starts_with(&route.path)
+            });
     }
 }

@@ -66,6 +66,7 @@ impl<'a> Rules<'a> {
         route_rules::check_prefix_redirects(&self.jaco.routes, self.findings);
         route_rules::check_protected_patterns(&self.jaco.routes, self.findings);
         route_rules::check_stripped_paths(&self.jaco.routes, self.findings);
+        route_rules::check_other_domains(&self.jaco.routes, self.findings);
         self.domains_have_one_tls_mode();
     }
 

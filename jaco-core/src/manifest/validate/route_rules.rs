@@ -121,6 +121,51 @@ pub(super) fn check_stripped_paths(routes: &[RouteEntry], findings: &Findings) {
     }
 }
 
+/// Rejects a route that serves, on another domain, a path that is protected for the same service.
+pub(super) fn check_other_domains(routes: &[RouteEntry], findings: &Findings) {
+    if findings.is_for_bundle.get() {
+        return;
+    }
+
+    let mut domains: BTreeMap<&str, Vec<&RouteEntry>> = BTreeMap::new();
+    for route in routes {
+        domains.entry(&route.domain).or_default().push(route);
+    }
+
+    // A domain that is protected as a whole, such as that of an admin site, is a site of its own.
+    let protected_paths = routes.iter().filter(|route| {
+        let mut siblings = domains[&*route.domain].iter();
+        route.rules.is_protected()
+            && !route.strip_path
+            && !siblings.any(|root| root.path.is_empty() && root.rules.is_protected())
+    });
+
+    for protected in protected_paths {
+        let bypass = domains.values().find_map(|routes| {
+            let route = routes
+                .iter()
+                .filter(|route| prefix_matches(&route.path, &protected.path))
+                .max_by_key(|route| route.path.len())?;
+            let is_open = route.port == protected.port
+                && services(route).any(|name| services(protected).any(|other| other == name))
+                && route.is_public != Some(true)
+                && !route.rules.is_protected();
+            is_open.then_some(route)
+        });
+
+        if let Some(route) = bypass {
+            let message = format!(
+                "this route serves {path} without the rules of {}{path}; repeat that route for \
+                 {}, or add `public: true` here",
+                protected.domain,
+                route.domain,
+                path = protected.path,
+            );
+            findings.invalid(route.entry.at, &route.entry.path, message);
+        }
+    }
+}
+
 /// Rejects rules on a path that looks like a pattern, since they would protect no real request.
 pub(super) fn check_protected_patterns(routes: &[RouteEntry], findings: &Findings) {
     if findings.is_for_bundle.get() {

@@ -46,6 +46,7 @@ pub(crate) fn conditions(
 
     if summarize(deployment, &conditions) == ChangeState::Complete {
         conditions.extend(blockers::abandoned_step(state, deployment));
+        conditions.extend(replicas::of_removed_service(state, deployment));
     }
 
     let since = last_progress(deployment);

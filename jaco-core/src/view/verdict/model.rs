@@ -183,9 +183,9 @@ pub enum ConditionKind {
     CrashLoop,
     /// No replica listens on the port of a route.
     PortClosed,
-    /// No node can open a published port.
+    /// No node can open a published port, or that of a route.
     PortTaken,
-    /// Some nodes cannot open a published port.
+    /// Some nodes cannot open a published port, or that of a route.
     PortPartlyTaken,
     RouteFailing,
     LoginServerMissing,

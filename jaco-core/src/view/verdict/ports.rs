@@ -1,4 +1,5 @@
-//! Finds the published ports that nodes cannot open, usually because another program has them.
+//! Finds the ports of services and routes that nodes cannot open, usually because another program
+//! has them.
 
 use std::net::SocketAddr;
 
@@ -16,11 +17,18 @@ pub(super) fn conditions(
     let mut conditions = Vec::new();
 
     for (name, service) in &deployment.spec().services {
+        let routes = deployment.spec().routes.iter();
+        let of_routes = routes
+            .filter(|route| route.service == *name)
+            .map(|route| if route.tls { 443 } else { 80 });
+
         let failures = service
             .ports
             .iter()
+            .map(|port| port.host)
+            .chain(of_routes)
             .filter(|_| !deployment.is_stopped(name))
-            .map(|port| Vec::from_iter(live().filter_map(|node| failure(node, port.host))))
+            .map(|port| Vec::from_iter(live().filter_map(|node| failure(node, port))))
             .max_by_key(Vec::len)
             .unwrap_or_default();
 

@@ -10,6 +10,7 @@ use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::manifest::spec::{ServiceKind, UpdateConfig};
+use crate::scheduler::barrier;
 use crate::view::failing_routes;
 
 /// The longest run that is required of a replica in a crash loop.
@@ -29,8 +30,19 @@ pub(super) fn remaining(state: &ClusterState, deployment: &Deployment) -> Durati
             required_run(state, deployment, replica)?.checked_sub(age)
         })
         .chain(failing_routes::has_failed_last(state, deployment).then_some(ROUTE_PROBATION))
+        .chain(until_published(state, deployment))
         .max()
         .unwrap_or_default()
+}
+
+/// Returns the time to wait for nodes that have yet to open or close a route or port.
+fn until_published(state: &ClusterState, deployment: &Deployment) -> Option<Duration> {
+    let (index, remaining) = barrier::new_openings(state, deployment)?;
+    let mut nodes = state.nodes.values();
+
+    nodes
+        .any(|node| node.is_live() && node.published < index)
+        .then_some(remaining)
 }
 
 fn required_run(

@@ -133,6 +133,26 @@ pub(super) fn outstanding(
     ))
 }
 
+/// Returns the condition of a service that the files no longer have, while a container of it runs.
+pub(super) fn of_removed_service(
+    state: &ClusterState,
+    deployment: &Deployment,
+) -> Option<DeploymentCondition> {
+    let replica = deployment.replicas.values().find(|replica| {
+        deployment.next(&replica.service).is_none()
+            && !replica.service.is_one_off()
+            && !state.is_lost(&replica.node)
+    })?;
+
+    let message = "waiting for the replicas of this removed service to stop";
+    let subject = replica.service.as_str();
+    Some(DeploymentCondition::new(
+        ConditionKind::AwaitsReplicas,
+        subject,
+        message,
+    ))
+}
+
 /// Returns the condition of a job that has started since the last update. An older run is not part
 /// of the change, and may take hours.
 fn running_job(deployment: &Deployment, name: &ServiceName) -> Option<DeploymentCondition> {

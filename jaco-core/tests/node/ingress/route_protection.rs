@@ -243,6 +243,25 @@ fn stripped_path_cannot_bypass_a_protected_route() {
 }
 
 #[test]
+fn other_domain_cannot_bypass_a_protected_path() {
+    let refused = |routes: &[&str]| Project::default().refused(&jaco(routes), COMPOSE);
+    let admin = "domain: a.test, WEB, path: /admin, allow: private";
+    let other = "domain: b.test, WEB";
+
+    assert!(refused(&[admin, other]).contains("serves /admin without"));
+    for routes in [
+        &[admin, "domain: a.test, WEB"][..],
+        &[admin, "domain: b.test, WEB, public: true"],
+        &[admin, "domain: b.test, WEB, path: /api"],
+        &[admin, "domain: b.test, service: auth, port: 80"],
+        &[admin, other, &admin.replace("a.test", "b.test")],
+        &["domain: a.test, WEB, allow: private", admin, other],
+    ] {
+        assert_eq!(refused(routes), "", "{routes:?}");
+    }
+}
+
+#[test]
 fn route_that_runs_open_is_closed_only_on_request() {
     let files = |keys: &str| {
         let hook = format!("domain: a.test, WEB, path: /hook, {keys}");

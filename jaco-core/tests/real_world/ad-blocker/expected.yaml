@@ -16,5 +16,6 @@ refused:
   - compose.yml:30 services.dhcp.network_mode: sets both network_mode and networks
   - compose.yml:36 services.stats.network_mode: omit it, or use none, host or service:<name>
   - compose.yml:37 services.stats.networks.lan: must be a mapping or null
+  - compose.yml:41 networks.lan: JACO has no macvlan networks
   - compose.yml:43 networks.guests wifi: network name "guests wifi" must be
   - compose.yml:46 networks.iot.name: the name of a network created with `jaco network create`

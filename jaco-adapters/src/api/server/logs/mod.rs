@@ -54,8 +54,19 @@ impl Logs for Api {
         } else {
             LogScope::Current
         };
+        let mut secrets = None;
+        if request.redact {
+            let blobs = self.control_plane.contents(deployment.secret_blobs()).await;
+            secrets = Some(deployment.secret_values(&blobs));
+        }
         let (sender, receiver) = mpsc::channel(BUFFERED_LINES);
-        let query = Arc::new(LogQuery::new(self.clone(), selection, filter, sender));
+        let query = Arc::new(LogQuery::new(
+            self.clone(),
+            selection,
+            filter,
+            sender,
+            secrets,
+        ));
         let index = state.index;
         tokio::spawn(async move {
             let progress = tokio::select! {

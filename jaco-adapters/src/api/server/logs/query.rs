@@ -6,6 +6,7 @@ use std::sync::Arc;
 use jaco_client::transport::convert::invalid;
 use jaco_core::cluster::deployment::Phase;
 use jaco_core::id::{DeploymentName, Identity, NodeName, ReplicaId};
+use jaco_core::manifest::SecretValues;
 use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::ports::NodeApi;
 use jaco_core::ports::container_logs::LogLine;
@@ -37,6 +38,8 @@ pub(super) struct LogQuery {
     pub(super) selection: Selection,
     pub(super) filter: LineFilter,
     pub(super) sender: LogSender,
+    /// The values to replace in each line, if the client asks for that.
+    secrets: Option<SecretValues>,
     archives: OnceCell<ArchiveListing>,
 }
 
@@ -93,12 +96,14 @@ impl LogQuery {
         selection: Selection,
         filter: LineFilter,
         sender: LogSender,
+        secrets: Option<SecretValues>,
     ) -> Self {
         Self {
             api,
             selection,
             filter,
             sender,
+            secrets,
             archives: OnceCell::new(),
         }
     }
@@ -130,7 +135,10 @@ impl LogQuery {
     }
 
     /// Sends a line. Returns `None` if the client has disconnected.
-    pub(super) async fn send(&self, line: proto::LogsLine) -> Option<()> {
+    pub(super) async fn send(&self, mut line: proto::LogsLine) -> Option<()> {
+        if let Some(secrets) = &self.secrets {
+            line.text = secrets.mask(&line.text);
+        }
         self.sender.send(Ok(line)).await.ok()
     }
 
