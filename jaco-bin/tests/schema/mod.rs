@@ -84,8 +84,8 @@ fn pointers(value: &Value, own: &str) -> Vec<String> {
 /// and the others.
 fn variants(replacements: impl Fn(&Value) -> Vec<Value>) -> (Vec<Value>, Vec<Value>) {
     let project = folder();
-    project.write("compose.yaml", COMPOSE).unwrap();
-    for file in [".env", "404.html", "site/logo"] {
+    project.write("shop/compose.yaml", COMPOSE).unwrap();
+    for file in ["shop/.env", "shop/404.html", "shop/site/logo"] {
         project.write(file, "").unwrap();
     }
 
@@ -100,8 +100,10 @@ fn variants(replacements: impl Fn(&Value) -> Vec<Value>) -> (Vec<Value>, Vec<Val
     }
 
     variants.into_iter().partition(|variant| {
-        project.write("jaco.yaml", &variant.to_string()).unwrap();
-        jaco_client::project::read(&project.dir().join("jaco.yaml"), &[])
+        project
+            .write("shop/jaco.yaml", &variant.to_string())
+            .unwrap();
+        jaco_client::project::read(&project.dir().join("shop/jaco.yaml"), &[])
             .is_ok_and(|manifests| manifests.bundle().is_ok())
     })
 }
