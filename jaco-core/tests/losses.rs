@@ -219,6 +219,7 @@ fn emptied_secret_file_is_a_loss() {
     let with = |text: &str| bundle(&Project::default().file("s.txt", text), "", compose);
 
     assert!(lost(&with("old"), &with("")).ends_with("s.txt becomes empty"));
+    assert!(lost(&with("old"), &with("\n")).ends_with("s.txt becomes empty"));
     assert_eq!(lost(&with("old"), &with("new")), "");
     assert_eq!(lost(&with(""), &with("")), "");
 }

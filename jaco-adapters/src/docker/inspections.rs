@@ -119,6 +119,10 @@ impl InspectionCache {
         self.current.lock().remove(id);
     }
 
+    pub(super) fn clear(&self) {
+        self.current.lock().clear();
+    }
+
     pub(super) fn expire(&self, now: Instant) {
         self.current.lock().retain(|_, it| now < it.began + TTL);
     }

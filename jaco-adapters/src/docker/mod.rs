@@ -114,6 +114,14 @@ impl DockerRuntime {
         }
     }
 
+    /// Empties the cache. A failed `post_start` kills its container, and the next observation may
+    /// precede that event, and report the container as running.
+    fn forget_inspections(&self) {
+        if let Some(cache) = self.inspections.lock().upgrade() {
+            cache.clear();
+        }
+    }
+
     fn engine(&self) -> &Arc<DockerEngine> {
         &self.lifecycle.engine
     }
@@ -217,7 +225,8 @@ impl ContainerRuntime for DockerRuntime {
     }
 
     async fn start(&self, request: &ContainerRequest) -> Result<String, RuntimeError> {
-        self.lifecycle.start(request).await
+        let started = self.lifecycle.start(request).await;
+        started.inspect_err(|_| self.forget_inspections())
     }
 
     fn can_restart(&self) -> bool {
@@ -229,7 +238,8 @@ impl ContainerRuntime for DockerRuntime {
         container_id: &str,
         request: &ContainerRequest,
     ) -> Result<(), RuntimeError> {
-        self.lifecycle.restart(container_id, request).await
+        let restarted = self.lifecycle.restart(container_id, request).await;
+        restarted.inspect_err(|_| self.forget_inspections())
     }
 
     async fn check_health(&self, container_id: &str) -> Result<bool, RuntimeError> {

@@ -123,9 +123,12 @@ fn access<'a>(
 
 /// Returns the files of a forgotten `--compose`, and an override file that a checkout lacks.
 fn omitted_files(old: &Bundle, new: &Bundle) -> Vec<Loss> {
+    // A git source reads only committed files, so a commit has removed its override.
+    let is_from_source = old.commit().is_some_and(|commit| commit.subject.is_some());
+
     (&old.compose_variants() - &new.compose_variants())
         .into_iter()
-        .filter(|name| name.contains('.'))
+        .filter(|name| name.contains('.') && !(is_from_source && name.contains(".override.")))
         .map(|name| Loss::ComposeFile { name })
         .collect()
 }

@@ -105,13 +105,13 @@ fn emptied_secrets(old: &Bundle, new: &Bundle) -> Vec<Loss> {
 
 /// Finds the secrets whose file becomes empty, as after a failed `decrypt > secret.txt`.
 fn emptied_secret_files(old: &Bundle, new: &Bundle) -> Vec<Loss> {
-    let empty = sha256_hex(b"");
+    let empty = [&b""[..], b"\n", b"\r\n"].map(sha256_hex);
     let is_empty = |bundle: &Bundle, path: &str| {
         let (_, files) = bundle
             .files
             .iter()
             .find(|(own, _)| is_same_path(own, path))?;
-        Some(files.iter().all(|file| file.content == empty))
+        Some(files.iter().all(|file| empty.contains(&file.content)))
     };
 
     new.secret_files()

@@ -235,6 +235,7 @@ fn deployment(
         .map(|(service, _)| service.to_owned())
         .collect();
     let needed = needed_services(&compose.services);
+    let servers = awaited_servers(&compose.services);
 
     for composed in compose.services {
         let name = composed.name.clone();
@@ -242,6 +243,7 @@ fn deployment(
         let role = ServiceRole {
             is_job: jobs.contains(&name),
             is_routed: routed.contains(name.as_str()),
+            is_awaited_server: servers.contains(&name),
             has_dependents: needed.contains(&name),
         };
         let service = service(composed, entry, role, &declared);
@@ -344,6 +346,16 @@ fn awaited_jobs(services: &[ComposeService]) -> BTreeSet<ServiceName> {
     jobs.map(|(name, _)| ServiceName::new(name)).collect()
 }
 
+/// Returns the services that a dependent waits for until they are healthy.
+fn awaited_servers(services: &[ComposeService]) -> BTreeSet<ServiceName> {
+    services
+        .iter()
+        .flat_map(|service| &service.depends_on)
+        .filter(|dependency| dependency.value.spec.condition == Condition::ServiceHealthy)
+        .map(|dependency| ServiceName::new(&dependency.name))
+        .collect()
+}
+
 /// Returns the services that another one depends on, links to, or shares the network of.
 fn needed_services(services: &[ComposeService]) -> BTreeSet<ServiceName> {
     let mut needed = BTreeSet::new();
@@ -415,6 +427,8 @@ struct ServiceRole {
     /// True if its dependents wait for it to complete.
     is_job: bool,
     is_routed: bool,
+    /// True if a dependent waits for it to be healthy.
+    is_awaited_server: bool,
     has_dependents: bool,
 }
 
@@ -502,7 +516,7 @@ fn service(
         rollback: deploy.rollback.unwrap_or_else(default_rollback),
         restart: deploy
             .restart
-            .unwrap_or_else(|| default_restart(is_job, has_clients)),
+            .unwrap_or_else(|| default_restart(is_job, has_clients || role.is_awaited_server)),
         pull_policy: composed.pull_policy,
         spec_hash: crate::id::SpecHash::new(""),
         manifest_hash: None,

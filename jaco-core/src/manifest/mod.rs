@@ -96,4 +96,5 @@ pub use resolve::{
 pub use starter::DomainChoice;
 pub use starter::{
     Starter, StarterSecret, deployment_name, is_private, trial_address, trial_domain,
+    without_folder,
 };

@@ -113,7 +113,7 @@ pub fn has_new_parts(spec: &DeploymentSpec, deployed: &DeployedParts) -> bool {
 }
 
 /// Plans the move. Unless `is_requested`, a volume that the cluster has counts as imported, and a
-/// stack without data is left running.
+/// stack without data is left running on a machine that is no node.
 ///
 /// # Errors
 ///
@@ -153,7 +153,13 @@ pub fn plan(
         .any(|service| {
             spec.host_mounts(service).next().is_some() || !spec.device_volumes(service).is_empty()
         });
-    if sources.is_empty() && obstacles.is_empty() && !has_host_data && !is_requested {
+    // On a node, the stack is in production, and its workers would run twice.
+    let would_run_twice = stack.node.is_some()
+        && stack.containers.iter().any(|container| {
+            container.is_running && spec.services.contains_key(container.service.as_str())
+        });
+    let is_needed = has_host_data || would_run_twice || is_requested;
+    if sources.is_empty() && obstacles.is_empty() && !is_needed {
         return Ok(MoveIn::default());
     }
     if has_host_data && stack.node.is_none() {

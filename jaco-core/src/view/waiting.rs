@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::status::StatusReport;
-use super::verdict::{ChangeState, ConditionKind, DeploymentCondition, Verdict};
+use super::verdict::{ChangeState, ConditionKind, DeploymentCondition, Severity, Verdict};
 
 /// The time for which a canary must serve without doubt, since its first requests may fail.
 const CANARY_WATCHED_FOR: Duration = Duration::from_secs(5);
@@ -93,6 +93,11 @@ impl RevisionWait {
                     let advice = missing.advice.as_deref().unwrap_or_default();
                     let reason = format!("{}; {advice}", missing.sentence());
                     return Some(RevisionOutcome::Blocked(reason));
+                }
+                if let Some(taken) = verdict.condition(ConditionKind::PortPartlyTaken)
+                    && taken.severity == Severity::Failure
+                {
+                    return Some(RevisionOutcome::Blocked(taken.sentence()));
                 }
                 if verdict
                     .condition(ConditionKind::AwaitsCertificate)

@@ -86,6 +86,21 @@ fn only_a_service_with_clients_restarts_after_success() {
 }
 
 #[test]
+fn dependency_restarts_after_success_only_if_it_must_be_healthy() {
+    for (condition, expected) in [
+        ("service_started", RestartCondition::OnFailure),
+        ("service_healthy", RestartCondition::Always),
+    ] {
+        let compose = format!(
+            "services: {{web: {{image: w, healthcheck: {{test: check}}}}, \
+             app: {{image: a, depends_on: {{web: {{condition: {condition}}}}}}}}}"
+        );
+        let web = Project::default().web(JACO, &compose);
+        assert_eq!(web.restart.condition, expected, "{condition}");
+    }
+}
+
+#[test]
 fn single_worker_stops_before_its_replacement_starts() {
     let stop_first = Some(UpdateOrder::StopFirst);
     let start_first = "deploy: {update_config: {order: start-first}}";

@@ -482,18 +482,34 @@ fn wait_covers_the_publication_of_a_changed_route() {
     assert_eq!(outcome(&cluster, 2), Some(RevisionOutcome::Complete));
 }
 
+fn take_port(cluster: &mut Cluster, node: &str, port: u16) {
+    let mut report = cluster.state.nodes[node].report.clone().unwrap();
+    report.closed = [(format!("[::]:{port}"), "in use".to_owned())].into();
+
+    cluster.must(Command::NodeReport {
+        node: node.into(),
+        report: Box::new(report),
+    });
+}
+
+#[test]
+fn port_that_one_node_lacks_fails_the_change_that_adds_it() {
+    let mut cluster = deployed("", WEB);
+    take_port(&mut cluster, "n2", 8080);
+    let reason = "web: n2 cannot listen on [::]:8080: in use".to_owned();
+    assert_eq!(outcome(&cluster, 1), Some(RevisionOutcome::Blocked(reason)));
+
+    update(&mut cluster, "", WEB, 2);
+    assert_eq!(outcome(&cluster, 2), Some(RevisionOutcome::Complete));
+}
+
 #[test]
 fn route_whose_port_every_node_lacks_blocks_the_change() {
     let mut cluster = deployed(ROUTE, WEB);
 
-    for node in cluster.state.nodes.clone().values() {
+    for node in ["n1", "n2", "n3"] {
         assert_eq!(outcome(&cluster, 1), Some(RevisionOutcome::Complete));
-        let mut report = node.report.clone().unwrap();
-        report.closed = [("[::]:80".to_owned(), "in use".to_owned())].into();
-        cluster.must(Command::NodeReport {
-            node: node.name.clone(),
-            report: Box::new(report),
-        });
+        take_port(&mut cluster, node, 80);
     }
     assert_eq!(
         verdict(&cluster).conditions[0].kind,

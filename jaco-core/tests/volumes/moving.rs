@@ -350,6 +350,23 @@ fn log_of_a_mounted_database_needs_a_mount_too() {
 }
 
 #[test]
+fn stack_without_data_is_replaced_only_on_a_node() {
+    let (bundle, spec) = files("services: {app: {image: app}}");
+    let nodes = view::cluster::nodes(&Cluster::of(3).state);
+    let mut old = container("app", "");
+    old.mounts.clear();
+
+    for node in [Some("n2".into()), None] {
+        let mut stack = stack([old.clone()]);
+        stack.node = node;
+
+        let volumes = VolumeList::default();
+        let plan = inbound::plan((&bundle, &spec), &stack, &nodes, &volumes, false).unwrap();
+        assert_eq!(plan.has_work(), stack.node.is_some());
+    }
+}
+
+#[test]
 fn stack_of_a_renamed_folder_is_not_overlooked() {
     let mut old = container("app", "store_db");
     old.image = "app".to_owned();

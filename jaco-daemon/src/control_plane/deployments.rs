@@ -87,6 +87,10 @@ impl DeploymentCalls for LocalControlPlane {
     ) -> Result<(), Error> {
         let membership = self.require_member()?;
         let state = self.state(false).await?;
+        if kind == FileKind::Secret {
+            htpasswd::check_users(&state, &name, &bytes)?;
+        }
+
         let size = bytes.len() as u64;
         let contents = &membership.blobs;
         let hash = contents

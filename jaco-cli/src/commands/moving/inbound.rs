@@ -201,8 +201,8 @@ impl<'a> StackMove<'a> {
         };
 
         let message = format!(
-            "{name} has data on this machine, and moving it in would {}; {advice}, or pass \
-             --start-empty to leave the data behind",
+            "{name} has data or containers on this machine, and moving it in would {}; {advice}, \
+             or pass --start-empty to leave them behind",
             steps.join(", ")
         );
         Err(Error::new(ErrorCode::LossNotAccepted, message).into())

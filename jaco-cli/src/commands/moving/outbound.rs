@@ -10,9 +10,9 @@ use jaco_client::messages::{NameRequest, ReadRequest, VolumeRequest};
 use jaco_client::project::{self, JACO};
 use jaco_client::{Client, platform};
 use jaco_core::error::Error;
-use jaco_core::manifest::Builds;
 use jaco_core::manifest::bind_facts::FileOwners;
 use jaco_core::manifest::project_files::{COMPOSE_NAMES, OVERRIDE_NAMES};
+use jaco_core::manifest::{Builds, without_folder};
 use jaco_core::moving::outbound::{self, PlannedExport};
 use jaco_core::node::containers::bind_seed::SINGLE_FILE;
 use jaco_core::notice::Notice;
@@ -112,6 +112,12 @@ pub(crate) async fn run(context: &Context, args: &MoveOutArgs) -> Result<(), Fai
         copy_project(&here, &folder, &omitted)
             .await
             .map_err(cannot_write)?;
+
+        // Unlike other copies, this one takes the place of the project.
+        let settings = without_folder(&bundle.jaco);
+        if settings != bundle.jaco {
+            std::fs::write(folder.join(JACO), settings).map_err(cannot_write)?;
+        }
 
         stop::suspend(context, name, &mut stopped).await?;
 

@@ -87,13 +87,17 @@ pub fn is_private(address: IpAddr) -> bool {
 
 /// Returns the beginning of `jaco.yaml` with the deployment named after the compose project.
 pub(crate) fn named(head: &str, name: Option<&str>) -> String {
-    let Some(name) = name.and_then(deployment_name) else {
-        return head.to_owned();
-    };
+    match (name.and_then(deployment_name), head.split_once('\n')) {
+        (Some(name), Some((_, rest))) => format!("deployment: {name}\n{}", without_folder(rest)),
+        _ => head.to_owned(),
+    }
+}
 
-    let rest = head.split_inclusive('\n').skip(1);
-    let rest = String::from_iter(rest.filter(|line| !line.starts_with("folder:")));
-    format!("deployment: {name}\n{rest}")
+/// Removes the line that ties a generated `jaco.yaml` to the name of its folder.
+pub fn without_folder(text: &str) -> String {
+    let lines = text.split_inclusive('\n');
+
+    lines.filter(|line| !line.starts_with("folder:")).collect()
 }
 
 /// A generated `jaco.yaml`.

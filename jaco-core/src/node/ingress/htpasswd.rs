@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::cluster::state::ClusterState;
+use crate::error::Error;
 use crate::manifest::decode_text_lossy;
 use crate::manifest::spec::DeploymentSpec;
 use crate::notice::Notice;
@@ -85,6 +87,31 @@ pub fn notices(text: &str) -> Vec<Notice> {
     } else {
         Vec::new()
     }
+}
+
+/// Checks the new value of a secret. If a route takes its users from it, it must have one who can
+/// log in, unless it is empty, which closes the route on purpose.
+///
+/// # Errors
+///
+/// `validation_failed`.
+pub fn check_users(state: &ClusterState, secret: &str, bytes: &[u8]) -> Result<(), Error> {
+    let is_used = state
+        .deployments
+        .values()
+        .flat_map(|deployment| &deployment.spec().routes)
+        .flat_map(|route| &route.rules.basic_auth)
+        .any(|auth| auth.secret == secret);
+    let text = decode_text_lossy(bytes);
+    if !is_used || entry_for(&text, "").is_some() || content_lines(&text).next().is_none() {
+        return Ok(());
+    }
+
+    let message = format!(
+        "a route has its users in secret {secret}, and this value has no usable line of the form \
+         name:hash; create one with `htpasswd -nB <name>`"
+    );
+    Err(Error::invalid("value", message))
 }
 
 fn unusable_lines(text: &str) -> Vec<Notice> {

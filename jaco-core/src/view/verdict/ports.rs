@@ -3,10 +3,13 @@
 
 use std::net::SocketAddr;
 
-use super::model::{ConditionKind, DeploymentCondition};
+use super::model::{ConditionKind, DeploymentCondition, Severity};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::node::Node;
 use crate::cluster::state::ClusterState;
+use crate::id::ServiceName;
+use crate::manifest::openings::Opening;
+use crate::manifest::spec::PublishedPort;
 
 /// Returns a condition for each service with such a port. `jaco doctor` reports the nodes.
 pub(super) fn conditions(
@@ -38,10 +41,30 @@ pub(super) fn conditions(
             } else {
                 ConditionKind::PortPartlyTaken
             };
-            conditions.push(DeploymentCondition::of_service(kind, name, first));
+            let mut condition = DeploymentCondition::of_service(kind, name, first);
+
+            let is_taken =
+                |port: &PublishedPort| live().any(|node| failure(node, port.host).is_some());
+            let mut added = service
+                .ports
+                .iter()
+                .filter(|port| is_new(deployment, name, port));
+            if added.any(is_taken) {
+                condition.severity = Severity::Failure;
+            }
+            conditions.push(condition);
         }
     }
     conditions
+}
+
+/// Returns true for a port that the current revision has added.
+fn is_new(deployment: &Deployment, service: &ServiceName, port: &PublishedPort) -> bool {
+    deployment.previous().is_none_or(|number| {
+        !deployment.revisions[&number]
+            .spec
+            .opens(service, Opening::Port(port))
+    })
 }
 
 fn failure(node: &Node, port: u16) -> Option<String> {

@@ -352,6 +352,26 @@ fn unusable_users_are_named() {
 }
 
 #[test]
+fn secret_of_a_route_needs_a_usable_user() {
+    let mut cluster = Cluster::of(1);
+    cluster.must(Command::FileSet {
+        kind: FileKind::Secret,
+        name: "users".to_owned(),
+        hash: "0".repeat(64),
+        size: 1,
+    });
+    cluster
+        .deploy(spec(&["domain: a.test, WEB, basic_auth: users"]))
+        .unwrap();
+    let passes =
+        |name, text: &str| htpasswd::check_users(&cluster.state, name, text.as_bytes()).is_ok();
+
+    assert!(!passes("users", "password\n") && !passes("users", "ann:\n"));
+    assert!(passes("users", "ann:{PLAIN}password\n") && passes("users", "# none\n"));
+    assert!(passes("other", "password\n"));
+}
+
+#[test]
 fn apply_names_every_unusable_line() {
     let spec = spec(&["domain: a.test, WEB, basic_auth: users"]);
     let users = b"staff\nada: $apr1$xy$94JxxwMvxqQwA3Iid6OL9.\nbob:secret\n".to_vec();

@@ -16,7 +16,6 @@ services:
     ports: ["8000:8000"]
     depends_on: {setup: service_completed_successfully, warehouse: service_healthy}
   warehouse:
-    restart: {condition: on_failure}
     image: columnar/warehouse:24.3-alpine
     ulimits: {nofile: {soft: 262144, hard: 262144}, nproc: {soft: 65535, hard: 65535}}
     mounts:

@@ -30,7 +30,6 @@ services:
     ports: ["127.0.0.1:5672:5672 v2", "127.0.0.1:15672:15672"]
     shares_volumes: true
   broker-2:
-    restart: {condition: on_failure}
     <<: *broker
     hostname: broker-2
     environment:
