@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::ensure;
+use jaco_core::manifest::without_folder;
 use jaco_testkit::bed::{Bed, Host, SOON, poll_ok};
 
 use crate::support::bed;
@@ -108,7 +109,7 @@ fn relative_binds_need_only_jaco_init() {
 
     jaco(&["init", "--domain", "blog.localhost"]);
     let written = |folder: &Path| std::fs::read_to_string(folder.join("jaco.yaml")).unwrap();
-    assert_eq!(written(&project), written(&example));
+    assert_eq!(without_folder(&written(&project)), written(&example));
     jaco(&["apply", "jaco.yaml", "--wait"]);
     shows(host, "blog.localhost", "/", "a blog of our own");
     assert_eq!(starts(), 1);

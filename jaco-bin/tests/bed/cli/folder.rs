@@ -185,7 +185,7 @@ laptop$ jaco plan --env staging --strict --allow-commands -o markdown
   Changed variables of web: WORD
   Current revision: 1
 
-node-1$ rm app/Dockerfile; jaco deploy --images-from test
+node-1$ rm app/Dockerfile; jaco deploy --images-from test --accept-loss shop.test
 node-1~ jaco exec worker sh -c 'echo "$VERSION"'
   staged
 node-1$ jaco apply jaco.yaml --dry-run
