@@ -7,11 +7,10 @@ use jaco_core::error::ErrorCode;
 use jaco_core::losses::{self, check_new_project};
 use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::manifest::bundle::AcceptedLosses;
-use jaco_core::manifest::spec::FileKind;
 use jaco_core::manifest::{Bundle, parse};
 use jaco_testkit::builders::Cluster;
 
-use crate::support::shop::converge;
+use crate::support::shop::{converge, with_users};
 use crate::support::{JACO, Project, lines};
 
 const COMPOSE: &str = "
@@ -436,13 +435,7 @@ fn new_proxy_settings_are_a_loss_behind_a_password() {
         bundle(&Project::default(), settings, &compose)
     });
 
-    let mut cluster = Cluster::of(1);
-    cluster.must(Command::FileSet {
-        kind: FileKind::Secret,
-        name: "users".to_owned(),
-        hash: "0".repeat(64),
-        size: 1,
-    });
+    let mut cluster = with_users();
     cluster.must(Command::Apply {
         spec: Arc::new(parse(&old).unwrap()),
         bundle: Arc::new(old),

@@ -118,6 +118,19 @@ pub fn scale(service: &str, replicas: u32) -> Command {
     }
 }
 
+/// Returns a cluster of one node with the secret `users`.
+pub fn with_users() -> Cluster {
+    let mut cluster = Cluster::of(1);
+
+    cluster.must(Command::FileSet {
+        kind: FileKind::Secret,
+        name: "users".to_owned(),
+        hash: "0".repeat(64),
+        size: 1,
+    });
+    cluster
+}
+
 /// Sets the cluster's secret `key`.
 pub fn set_secret(cluster: &mut Cluster, value: &str) {
     cluster.must(Command::FileSet {

@@ -119,7 +119,7 @@ async fn issue(
 }
 
 async fn join(context: &Context, peer: String, token: String) -> Result<(), Failure> {
-    // Here `--token` is the join token, which is no credential for other calls.
+    // Here `--token` is the join token, which other calls would reject.
     let mut global = context.global.clone();
     global.token = None;
     let client = client(&global)?;

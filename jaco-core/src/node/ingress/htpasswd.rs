@@ -89,8 +89,8 @@ pub fn notices(text: &str) -> Vec<Notice> {
     }
 }
 
-/// Checks the new value of a secret. If a route takes its users from it, it must have one who can
-/// log in, unless it is empty, which closes the route on purpose.
+/// Checks the new value of a secret. A route's list of users needs a usable entry, unless it is
+/// empty, which closes the route on purpose.
 ///
 /// # Errors
 ///

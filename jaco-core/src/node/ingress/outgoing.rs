@@ -1,4 +1,4 @@
-//! Lets a version be reached only by the clients that it was deployed for.
+//! Limits each version of a service to the clients that it was deployed for.
 //!
 //! An update may remove a rule or publish a port because the new version has a login of its own.
 //! The outgoing version lacks that login, and serves until it is replaced. So its rules stay on the

@@ -6,7 +6,7 @@ use jaco_core::cluster::precheck::{check_inputs, check_revision, keep_open_route
 use jaco_core::id::NodeName;
 use jaco_core::losses::{self, Loss};
 use jaco_core::manifest::route_rules::RouteRules;
-use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
+use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Bundle, parse};
 use jaco_core::node::ingress::redirect::PrefixedSite;
 use jaco_core::node::ingress::route_rules::is_forged_identity;
@@ -15,6 +15,7 @@ use jaco_core::view;
 use jaco_testkit::builders::Cluster;
 
 use crate::node::ingress::route_rules_props::{COMPOSE, jaco, served, spec};
+use crate::support::shop::with_users;
 use crate::support::{Project, texts};
 
 const BEHIND_LOGIN: &str = "domain: a.test, WEB, forward_auth: 'https://sso.test/check'";
@@ -149,13 +150,7 @@ fn login_url_has_no_dot_segments() {
 
 #[test]
 fn secret_of_basic_auth_cannot_be_mounted_by_a_limited_token() {
-    let mut cluster = Cluster::of(1);
-    cluster.must(Command::FileSet {
-        kind: FileKind::Secret,
-        name: "users".to_owned(),
-        hash: "0".repeat(64),
-        size: 1,
-    });
+    let mut cluster = with_users();
     let route = "domain: a.test, WEB, basic_auth: users";
     cluster.deploy(spec(&[route])).unwrap();
 
@@ -353,13 +348,7 @@ fn unusable_users_are_named() {
 
 #[test]
 fn secret_of_a_route_needs_a_usable_user() {
-    let mut cluster = Cluster::of(1);
-    cluster.must(Command::FileSet {
-        kind: FileKind::Secret,
-        name: "users".to_owned(),
-        hash: "0".repeat(64),
-        size: 1,
-    });
+    let mut cluster = with_users();
     cluster
         .deploy(spec(&["domain: a.test, WEB, basic_auth: users"]))
         .unwrap();
