@@ -71,7 +71,7 @@ fn client_that_resolved_once_keeps_its_service() {
     let deploy = |version: u32, replicas: u32| {
         let compose = format!(
             "services:\n  \
-             proxy: {{image: '{}', deploy: {{mode: global}}}}\n  \
+             proxy: {{image: '{}', depends_on: [web], deploy: {{mode: global}}}}\n  \
              web: {{image: '{}', scale: {replicas},\n    \
              environment: [START_DELAY=1, N={version}],\n    \
              healthcheck: {{test: 'wget -qO- http://web/health', interval: 1s, retries: 30}}}}\n",
