@@ -5,6 +5,7 @@ use std::ops::Range;
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use jaco_client::project::Manifests;
 use jaco_core::error::{ErrorCode, Report, Span, Violation};
+use jaco_core::manifest::redacted_line;
 
 use crate::context::Context;
 use crate::exit::Failure;
@@ -71,16 +72,18 @@ fn render_violation(violation: &Violation, manifests: &Manifests, renderer: &Ren
     renderer.render(&[group])
 }
 
-/// Returns the number and text of the first line of a span, and the span within it.
-fn marked_line(span: Span, source: &str) -> Option<(usize, &str, Range<usize>)> {
+/// Returns the number and redacted text of the first line of a span, and the span within it.
+fn marked_line(span: Span, source: &str) -> Option<(usize, String, Range<usize>)> {
     let index = |number: u32| usize::try_from(number).ok();
-    let (before, after) = source.split_at_checked(index(span.start)?)?;
+    let before = source.get(..index(span.start)?)?;
     let first = before.rfind('\n').map_or(0, |newline| newline + 1);
-    let line = source[first..before.len() + after.find('\n').unwrap_or(after.len())]
-        .trim_end_matches('\r');
+    let length = source[first..].lines().next()?.len();
+    if !(1..=MAX_LINE).contains(&length) {
+        return None;
+    }
+
+    let line = redacted_line(source, first, before.len());
     let within = |offset: usize| line.floor_char_boundary(offset.saturating_sub(first));
     let marked = within(before.len())..within(index(span.end)?);
-    (1..=MAX_LINE)
-        .contains(&line.len())
-        .then_some((index(span.line)?, line, marked))
+    Some((index(span.line)?, line, marked))
 }

@@ -71,6 +71,13 @@ impl Block {
     }
 }
 
+/// Returns true if each block of `inner` lies within one of `outer`.
+pub(crate) fn covers_all(outer: &[Block], inner: &[Block]) -> bool {
+    let is_covered = |block: &Block| outer.iter().any(|wider| wider.covers(block));
+
+    outer == inner || inner.iter().all(is_covered)
+}
+
 impl fmt::Display for Block {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.base, self.length)

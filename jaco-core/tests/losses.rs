@@ -494,3 +494,23 @@ fn secret_whose_variable_becomes_empty_is_a_loss() {
     assert_eq!(emptied, "the secret from KEY becomes empty");
     assert_eq!(lost(&files(""), &files("")), "");
 }
+
+#[test]
+fn port_that_bypasses_a_route_is_accepted_once() {
+    let files = |rules: &str, port: &str| {
+        let route = format!("routes: [{{domain: shop.test, service: web, port: 80{rules}}}]");
+        let compose = format!("services: {{web: {{image: w, ports: ['{port}']}}}}");
+        bundle(&Project::default(), &route, &compose)
+    };
+    let allow = ", allow: [192.0.2.1]";
+    let (open, bypassed) = (files("", "8080:80"), files(allow, "8080:80"));
+
+    assert_eq!(
+        lost(&open, &bypassed),
+        "port 8080 reaches web without the login or `allow` of its route"
+    );
+    assert_eq!(lost(&bypassed, &bypassed), "");
+    for port in ["127.0.0.1:8080:80", "8080:80/udp", "2222:22"] {
+        assert_eq!(lost(&files("", port), &files(allow, port)), "");
+    }
+}

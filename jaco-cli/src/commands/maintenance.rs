@@ -5,7 +5,7 @@ use jaco_core::view::receipt::MaintenanceSet;
 use jaco_core::view::verdict::ServingState;
 
 use super::target::deployment_or_local;
-use super::waiting::{for_deployment, read};
+use super::waiting::{for_deployment, read, require_all_nodes};
 use crate::args::MaintenanceCommand;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
@@ -60,5 +60,10 @@ pub(crate) async fn run(context: &Context, command: MaintenanceCommand) -> Resul
         } else {
             format!("{name} is serving requests\n")
         }
-    })
+    })?;
+
+    if set.maintenance {
+        require_all_nodes(&read(context, &request.deployment).await?)?;
+    }
+    Ok(())
 }

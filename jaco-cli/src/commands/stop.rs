@@ -14,7 +14,9 @@ use serde::Serialize;
 use super::confirm::confirm;
 use super::preview::named;
 use super::target::CommandTarget;
-use super::waiting::{for_deployment, for_revision, for_stop, known_revision};
+use super::waiting::{
+    self, for_deployment, for_revision, for_stop, known_revision, require_revision_on_all_nodes,
+};
 use super::{history, revisions};
 use crate::args::WaitArgs;
 use crate::connection::{client, with_retries};
@@ -55,7 +57,12 @@ pub(crate) async fn stop(
     }
 
     let changes = services.into_iter().map(|service| (service, 0)).collect();
-    scale(context, &target, changes, waiting, "Nothing to stop").await
+    scale(context, &target, changes, waiting, "Nothing to stop").await?;
+    if waiting.is_declined() {
+        return Ok(());
+    }
+
+    require_revision_on_all_nodes(&waiting::read(context, &target.deployment).await?)
 }
 
 pub(crate) async fn start(

@@ -9,6 +9,7 @@ use jaco_core::view::cluster::TokenList;
 use serde_json::json;
 
 use super::target::local_deployment;
+use super::waiting::{read, require_all_nodes};
 use crate::args::{IssueToken, TokenCommand};
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table};
@@ -36,10 +37,14 @@ pub(crate) async fn run(context: &Context, command: TokenCommand) -> Result<(), 
                 name: name.clone(),
                 force,
             };
+            // A token that revokes itself cannot read afterwards.
+            let report = read(context, "").await?;
             let answer = with_retries(|| client.revoke_token(request.clone())).await?;
+
             context
                 .printer
-                .document(&answer, |_| format!("Revoked {name}\n"))
+                .document(&answer, |_| format!("Revoked {name}\n"))?;
+            require_all_nodes(&report)
         }
         TokenCommand::List => {
             let consistent = context.global.consistent;

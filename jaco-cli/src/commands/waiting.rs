@@ -8,7 +8,8 @@ use jaco_core::error::ErrorCode;
 use jaco_core::id::ReplicaId;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::status::{Status, StatusReport};
-use jaco_core::view::verdict::ChangeState;
+use jaco_core::view::verdict::{ChangeState, ConditionKind};
+use jaco_core::view::waiting::unreached_reason;
 use tokio::time::{sleep, timeout};
 
 use super::follow::require_converged;
@@ -54,9 +55,27 @@ pub(super) async fn for_revision(
         return Ok(None);
     }
 
-    require_converged(context, applied, args.timeout)
-        .await
-        .map(Some)
+    let report = require_converged(context, applied, args.timeout).await?;
+    require_revision_on_all_nodes(&report)?;
+    Ok(Some(report))
+}
+
+/// Fails if the current revision stops or closes something that a node may still serve.
+pub(super) fn require_revision_on_all_nodes(report: &StatusReport) -> Result<(), Failure> {
+    let unreached = report
+        .verdicts
+        .iter()
+        .find_map(|verdict| verdict.condition(ConditionKind::NodeUnreached));
+
+    unreached.map_or(Ok(()), |unreached| {
+        Err(Failure::NotConverged(unreached.sentence()))
+    })
+}
+
+/// Fails if a node is unreachable, after a command that closes something without a revision.
+pub(super) fn require_all_nodes(report: &StatusReport) -> Result<(), Failure> {
+    unreached_reason(&report.unreachable_nodes)
+        .map_or(Ok(()), |reason| Err(Failure::NotConverged(reason)))
 }
 
 /// Waits for the current revision, after a command that creates none.

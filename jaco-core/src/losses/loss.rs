@@ -46,6 +46,8 @@ pub enum Loss {
     Ports { service: ServiceName },
     /// The compose file closes a port, and `jaco.yaml` keeps it open.
     OpenPort { service: ServiceName, port: u16 },
+    /// A published port leads to a service without the login or `allow` of its route.
+    UnprotectedPort { service: ServiceName, port: u16 },
     /// The compose file adds a port, and `jaco.yaml` keeps it closed.
     ClosedPort { service: ServiceName, port: u16 },
     /// The compose file takes a service off a network, and `jaco.yaml` keeps it there.
@@ -110,7 +112,9 @@ impl Loss {
             | Self::UnmountedFiles { service, .. }
             | Self::Networks { service }
             | Self::Ports { service } => service.to_string(),
-            Self::OpenPort { port, .. } | Self::ClosedPort { port, .. } => port.to_string(),
+            Self::OpenPort { port, .. }
+            | Self::UnprotectedPort { port, .. }
+            | Self::ClosedPort { port, .. } => port.to_string(),
             Self::OutdatedMount { reader: name, .. }
             | Self::OpenRoute { domain: name, .. }
             | Self::ProxySettings { domain: name, .. }
@@ -151,6 +155,9 @@ impl Loss {
             Self::Ports { .. } => "add a network without `internal`".into(),
             Self::OpenPort { .. } | Self::ClosedPort { .. } => {
                 "change the service's `ports` in jaco.yaml too".into()
+            }
+            Self::UnprotectedPort { .. } => {
+                "remove it from the service's `ports`, or publish it on 127.0.0.1".into()
             }
             Self::Networks { .. } => "change the service's `networks` in jaco.yaml too".into(),
             Self::OpenRoute { .. } => "remove the route from jaco.yaml too".into(),
@@ -224,6 +231,10 @@ impl fmt::Display for Loss {
             Self::OpenPort { service, port } => write!(
                 f,
                 "port {port} of {service} stays open, although the compose file closes it"
+            ),
+            Self::UnprotectedPort { service, port } => write!(
+                f,
+                "port {port} reaches {service} without the login or `allow` of its route"
             ),
             Self::ClosedPort { service, port } => write!(
                 f,

@@ -9,6 +9,7 @@
 //! keeps it is still protected against other losses.
 
 mod data;
+mod exposure;
 mod files;
 mod loss;
 mod project;
@@ -65,6 +66,7 @@ pub fn find(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec
     let mut losses = variables::find(running, bundle, spec);
     losses.extend(variables::ignored_store(state, bundle, spec));
     losses.extend(files::unshared_networks(state, running, bundle, spec));
+    losses.extend(exposure::find(running, spec));
 
     if let Some(running) = running {
         losses.extend(project::find(running, bundle, spec));

@@ -6,6 +6,7 @@ use std::fmt;
 
 use super::bounds::{MAX_EXPANDED, MAX_ITEMS, MAX_VIOLATIONS};
 use super::position::{At, FileId};
+use super::redact::is_distinctive;
 use super::size::Size;
 use crate::error::{ErrorCode, Report, Span, Violation};
 use crate::notice::{FileNotice, Notice};
@@ -28,6 +29,8 @@ pub(crate) struct Findings {
     violations: RefCell<Vec<(FileId, Violation)>>,
     notices: RefCell<Vec<(FileId, FileNotice)>>,
     seen: RefCell<BTreeSet<FindingKey>>,
+    /// The values that were interpolated at each file and offset, with their variables.
+    interpolated: RefCell<BTreeMap<(FileId, u32), BTreeMap<String, String>>>,
     reported_bytes: Cell<usize>,
     /// The total size of everything read or copied so far.
     spent: Cell<Size>,
@@ -94,6 +97,31 @@ impl Findings {
         files.get(index).cloned().unwrap_or_default()
     }
 
+    /// Makes the errors at a position quote `${name}` instead of the variable's value.
+    pub(crate) fn hide_in_errors(&self, at: At, name: &str, value: &str) {
+        if is_distinctive(value) {
+            let mut interpolated = self.interpolated.borrow_mut();
+            let values = interpolated.entry((at.file, at.span.start)).or_default();
+            values.insert(value.to_owned(), name.to_owned());
+        }
+    }
+
+    /// Replaces values only between double quotes, so that advice with a path stays usable.
+    fn without_values(&self, at: At, message: String) -> String {
+        let interpolated = self.interpolated.borrow();
+        let Some(values) = interpolated.get(&(at.file, at.span.start)) else {
+            return message;
+        };
+
+        let mut parts = Vec::from_iter(message.split('"').map(str::to_owned));
+        for quoted in parts.iter_mut().skip(1).step_by(2) {
+            for (value, name) in values.iter().rev() {
+                *quoted = quoted.replace(value, &format!("${{{name}}}"));
+            }
+        }
+        parts.join("\"")
+    }
+
     /// Records a violation with the code `validation_failed`.
     pub(crate) fn invalid(&self, at: At, path: impl fmt::Display, message: impl Into<String>) {
         self.refuse(ErrorCode::ValidationFailed, at, path, message, &[]);
@@ -113,7 +141,7 @@ impl Findings {
             .map(|(key, value)| ((*key).to_owned(), shortened(value)));
         let violation = Violation {
             code,
-            message: message.into(),
+            message: self.without_values(at, message.into()),
             file: self.file_name(at.file),
             path: path.to_string(),
             span: Some(at.span),

@@ -86,7 +86,7 @@ pub(crate) use compose::platform_architecture;
 pub use document::Document;
 pub use encoding::{TextError, decode_text, decode_text_lossy};
 pub use paths::is_same_path;
-pub use redact::{SecretValues, redacted, unredacted};
+pub use redact::{SecretValues, redacted, redacted_line, unredacted};
 pub use resolve::project_name::{chosen_project, compose_project};
 pub use resolve::{
     Build, Builds, ResolveRequest, Resolved, ServiceBuild, Source, builds, compose_files, resolve,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::route_rules::prefix_matches;
+use super::route_rules::covers;
 use super::spec::{DeploymentSpec, PublishedPort, RouteSpec};
 use crate::id::{ANY_DOMAIN, ServiceName, find_by_host};
 
@@ -33,7 +33,7 @@ impl DeploymentSpec {
 
         self.routes
             .iter()
-            .filter(|route| route.domain == *domain && prefix_matches(&route.path, path))
+            .filter(|route| route.domain == *domain && covers(&route.path, path))
             .max_by_key(|route| route.path.len())
     }
 
@@ -90,11 +90,10 @@ impl DeploymentSpec {
     fn replaces_route(&self, old: &Self, route: &RouteSpec) -> bool {
         let leads_there = |own: &RouteSpec| {
             let has_moved = old.route_for(own.domain.as_str(), &own.path).is_none()
-                && !prefix_matches(&route.path, &own.path);
+                && !covers(&route.path, &own.path);
 
             (&own.domain, &own.path) == (&route.domain, &route.path)
-                || own.service == route.service
-                    && (prefix_matches(&own.path, &route.path) || has_moved)
+                || own.service == route.service && (covers(&own.path, &route.path) || has_moved)
         };
 
         self.routes.iter().any(|own| {

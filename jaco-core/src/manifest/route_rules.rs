@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cidr::Block;
+use crate::cidr::{Block, covers_all};
 use crate::id::{DeploymentName, ServiceName};
 
 /// What the ingress does with a request besides forwarding it. The default is a plain route.
@@ -181,12 +181,8 @@ impl RouteRules {
     /// Returns true if every client that passes `other` passes these rules too. A login is compared
     /// by its secret's name or its server, so a new password is the same login.
     pub(crate) fn admits_clients_of(&self, other: &Self) -> bool {
-        let covers = |outer: &[Block], inner: &[Block]| {
-            let is_covered = |block: &Block| outer.iter().any(|wider| wider.covers(block));
-            outer == inner || inner.iter().all(is_covered)
-        };
-        let has_addresses =
-            self.allow.is_empty() || !other.allow.is_empty() && covers(&self.allow, &other.allow);
+        let has_addresses = self.allow.is_empty()
+            || !other.allow.is_empty() && covers_all(&self.allow, &other.allow);
         let has_users = self.basic_auth.as_ref().is_none_or(|own| {
             let mut theirs = other.basic_auth.iter();
             theirs.any(|auth| auth.secret == own.secret)
@@ -196,7 +192,7 @@ impl RouteRules {
             theirs.any(|auth| (&auth.host, &auth.path) == (&own.host, &own.path))
         });
 
-        has_addresses && covers(&other.deny, &self.deny) && has_users && has_sessions
+        has_addresses && covers_all(&other.deny, &self.deny) && has_users && has_sessions
     }
 
     /// Returns true if the rules check a password or a session, which must not travel in clear
@@ -274,8 +270,10 @@ impl RouteRules {
     }
 }
 
-/// Returns true if a route with the path `prefix` matches `path`.
-pub(crate) fn prefix_matches(prefix: &str, path: &str) -> bool {
-    path.strip_prefix(prefix.trim_end_matches('/'))
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+/// Returns true if `prefix` matches on a segment boundary: `/api` covers `/api` and `/api/x`.
+pub fn covers(prefix: &str, path: &str) -> bool {
+    let prefix = prefix.trim_end_matches('/');
+
+    path.strip_prefix(prefix)
+        .is_some_and(|rest| prefix.is_empty() || rest.is_empty() || rest.starts_with('/'))
 }

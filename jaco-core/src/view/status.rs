@@ -7,6 +7,7 @@ use super::{cert, replica, route};
 use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::lineage::LineageRecord;
+use crate::cluster::node::NodeStatus;
 use crate::cluster::state::ClusterState;
 use crate::cluster::{bind_owners, written_binds};
 use crate::error::Error;
@@ -41,7 +42,13 @@ pub fn report(
         })
         .unwrap_or_default();
 
+    let unreachable = state
+        .nodes
+        .values()
+        .filter(|node| node.status() == NodeStatus::Unreachable);
+
     Ok(StatusReport {
+        unreachable_nodes: unreachable.map(|node| node.name.clone()).collect(),
         parts: deployment.and_then(|name| parts(state, name)),
         dns_problems: super::dns_records::problems(state)
             .into_iter()

@@ -11,7 +11,7 @@ use super::replica::ReplicaRow;
 use super::route::RouteRow;
 use super::verdict::model::Verdict;
 use crate::cluster::rollout::RolloutStatus;
-use crate::id::{DeploymentKind, DeploymentName, ReplicaId, ServiceName};
+use crate::id::{DeploymentKind, DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::images::Digest;
 use crate::manifest::bind_facts::FileOwners;
 use crate::time::Timestamp;
@@ -26,6 +26,9 @@ pub struct StatusReport {
     /// The verdict on each deployment, in the order of their rows.
     #[serde(default)]
     pub verdicts: Vec<Verdict>,
+    /// The members that do not respond to the leader.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreachable_nodes: Vec<NodeName>,
     /// In the status of one deployment, the lasting host name of each service with data.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hostnames: BTreeMap<ServiceName, String>,

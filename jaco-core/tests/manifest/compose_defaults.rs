@@ -27,6 +27,27 @@ fn dot_env_is_read_unless_environment_is_set() {
 }
 
 #[test]
+fn dot_env_outside_the_compose_folder_needs_a_decision() {
+    let nested = |outer: &str| {
+        let mut project = Project::default().file(".env", outer);
+        project.compose_folder = "docker/";
+        project
+    };
+
+    let project = nested("PASSWORD=outer");
+    let refusal = project.refused(JACO, PASSWORD);
+    let line = refusal.split('`').nth(1).unwrap();
+    assert_eq!(password(&project, line), "outer");
+
+    let both = project.file("docker/.env", "PASSWORD=inner");
+    assert_eq!(password(&both, ""), "inner");
+    assert_eq!(password(&nested("UNUSED=1"), ""), "admin");
+
+    let choosing = nested("PASSWORD=outer\nCOMPOSE_FILE=docker/compose.yaml");
+    assert_eq!(password(&choosing, ""), "outer");
+}
+
+#[test]
 fn other_value_in_the_shell_is_refused_or_read() {
     for file in ["", "PASSWORD=strong"] {
         let files = Project::default().file(".env", file);

@@ -23,6 +23,7 @@ mod reference;
 mod refusals;
 mod resolve;
 mod scale;
+mod secrets_in_errors;
 mod service_refusals;
 mod spellings;
 mod starter;

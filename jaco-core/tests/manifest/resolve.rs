@@ -59,7 +59,7 @@ fn regression_interpolation_errors_have_source_positions() {
         "compose.yaml:3:19 validation_failed services.web.image: interpolate compose.yaml: \
          interpolate ${VAR} at line 3 col 19: required variable TAG is missing a value: set it\n\
          compose.yaml:6:14 validation_failed services.web.command: interpolate compose.yaml: \
-         interpolate ${VAR} at line 6 col 14: invalid template \"${A\"; write $$ for a literal $\n\
+         interpolate ${VAR} at line 6 col 14: invalid template \"${…\"; write $$ for a literal $\n\
          compose.yaml:7:11 validation_failed services.web.user: interpolate compose.yaml: \
          interpolate ${VAR} at line 7 col 11: required variable U is missing a value\n\
          compose.yaml:8:11 validation_failed services.web.cpus: interpolate compose.yaml: \

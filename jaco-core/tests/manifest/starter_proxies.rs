@@ -1,8 +1,8 @@
 //! `jaco init` writes an active route only if it has understood the proxy's own container.
 
+use jaco_core::manifest::route_rules::covers;
 use jaco_core::manifest::spec::RouteSpec;
 use jaco_core::manifest::{Starter, starter, trial_address};
-use jaco_core::node::ingress::covers;
 use jaco_testkit::manifests::Sample;
 use jaco_testkit::traefik_setups;
 use serde_json::json;

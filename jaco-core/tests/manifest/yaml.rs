@@ -46,10 +46,10 @@ fn syntax_errors_have_positions() {
     check_compose(
         "services:\n  web: {image: *nope, command: *neither}\n",
         &[
-            "compose.yaml:2:16 validation_failed services.web.image: alias *nope has no anchor \
-            &nope before it",
-            "compose.yaml:2:32 validation_failed services.web.command: alias *neither has no \
-            anchor &neither before it",
+            "compose.yaml:2:16 validation_failed services.web.image: this alias has no anchor \
+            before it; quote it if it is text",
+            "compose.yaml:2:32 validation_failed services.web.command: this alias has no \
+            anchor before it; quote it if it is text",
         ],
     );
 }
@@ -72,7 +72,10 @@ fn multiple_documents_and_duplicate_keys_are_rejected() {
     );
     check_compose(
         "services: {web: {image: w, command: !ruby/object x}}\n",
-        &["compose.yaml:1:50 validation_failed services.web.command: unknown tag !ruby/object"],
+        &[
+            "compose.yaml:1:50 validation_failed services.web.command: unknown tag; write \
+            !reset or !override, or quote it if it is text",
+        ],
     );
     check_compose(
         "services: {web: {image: w, ? [a] : b}}\n",

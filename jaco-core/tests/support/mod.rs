@@ -29,6 +29,8 @@ pub struct Project {
     pub strict: bool,
     pub inputs: ProjectInputs,
     pub directory: String,
+    /// The folder of the compose file below that, with a final slash.
+    pub compose_folder: &'static str,
     /// The user and group of all files, if they have owners.
     pub owner: Option<u32>,
     /// The names and contents of compose files that are merged over the first.
@@ -68,7 +70,7 @@ impl Project {
             text: jaco.to_owned(),
         };
         let compose = Source {
-            name: format!("{}compose.yaml", self.directory),
+            name: format!("{}{}compose.yaml", self.directory, self.compose_folder),
             text: compose.to_owned(),
         };
         let overrides = self.overrides.iter().map(|(name, text)| Source {

@@ -13,5 +13,6 @@ mod revision_diff;
 mod slow_paths;
 mod stopping;
 mod top;
+mod unreached;
 mod usage_history;
 mod verdicts;

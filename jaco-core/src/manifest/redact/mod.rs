@@ -7,6 +7,7 @@
 //!   of an image or the project. Values too generic to search for (short ones, numbers, common
 //!   words) are not.
 
+mod source_lines;
 pub(super) mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +21,7 @@ use super::placeholders::is_opaque;
 use super::variable_sources::reads_cluster;
 use values::SecretIndex;
 
+pub use source_lines::redacted_line;
 pub use values::SecretValues;
 pub(crate) use values::{REDACTED, is_distinctive};
 

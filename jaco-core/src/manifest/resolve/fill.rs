@@ -89,6 +89,7 @@ impl Filler<'_> {
     fn value(&self, name: &str, at: At) -> Option<&str> {
         let value = self.variables.get_and_record(name, Some(at))?;
         self.findings.charge_budget(Size::bytes(value.len()), at)?;
+        self.findings.hide_in_errors(at, name, value);
         Some(value)
     }
 
@@ -142,7 +143,13 @@ impl Filler<'_> {
                     TemplateError::Invalid(_) => {
                         let mut parts = text[fault.offset..].split_inclusive(['}', '\n']);
                         let template = parts.next().unwrap_or_default().trim_end();
-                        format!("invalid template \"{template}\"; write $$ for a literal $")
+                        // Without its brace, it may be the rest of a password.
+                        let shown = if template.ends_with('}') {
+                            template
+                        } else {
+                            "${…"
+                        };
+                        format!("invalid template \"{shown}\"; write $$ for a literal $")
                     }
                     TemplateError::TooLong => fault.error.to_string(),
                 };

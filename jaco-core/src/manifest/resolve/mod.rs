@@ -30,7 +30,7 @@ mod secret_commands;
 mod shell_paths;
 mod stdin;
 mod supplied;
-mod unread_shell;
+mod unread_variables;
 mod use_log;
 mod variables;
 
@@ -147,8 +147,8 @@ pub fn compose_files(jaco: &Source, files: &dyn ProjectFiles) -> Result<Vec<Stri
         return Err(Error::invalid("environment", message));
     }
     let of_shell = Findings::default();
-    variables.compare_with_shell(FILES, None);
-    variables.check_shell(&of_shell);
+    variables.compare_with_unread(FILES, None);
+    variables.check_unread(&of_shell);
     let mut conflicts = of_shell.into_parts().0.violations.into_iter();
     if let Some(conflict) = conflicts.find(|conflict| conflict.details["variable"] == FILES) {
         return Err(Error::invalid("environment", conflict.message));
@@ -597,7 +597,7 @@ fn resolve_parts(
         &reading,
         findings,
     );
-    variables.check_shell(findings);
+    variables.check_unread(findings);
     if let (Some(spec), Some(compose), Some(jaco)) = (&spec, &documents.compose, &documents.jaco) {
         super::starter::check_guards(compose, &documents.off, jaco, spec, findings);
         choices.warn_about_unused_binds(findings);

@@ -328,7 +328,7 @@ impl ContentSource for ProjectReader<'_> {
     fn variable(&self, name: &str) -> Result<String, ContentError> {
         let value = self.variables.get(name).map(str::to_owned);
         if value.is_some() {
-            self.variables.compare_with_shell(name, None);
+            self.variables.compare_with_unread(name, None);
         }
 
         let value = value.or_else(|| self.files.variable(name));

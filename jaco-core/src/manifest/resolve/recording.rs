@@ -55,13 +55,9 @@ impl<'a> RecordingFiles<'a> {
         }
     }
 
-    /// Returns the directory of `jaco.yaml`, and that of the compose file if it is another.
-    pub(super) fn project_folders(&self) -> impl Iterator<Item = &str> {
-        let [jaco, compose] = &self.inside;
-
-        [jaco.as_str()]
-            .into_iter()
-            .chain((jaco != compose).then_some(compose.as_str()))
+    /// Returns the directories of `jaco.yaml` and of the compose file.
+    pub(super) fn project_folders(&self) -> [&str; 2] {
+        self.inside.each_ref().map(String::as_str)
     }
 
     /// Returns a notice for each recorded file and variable.

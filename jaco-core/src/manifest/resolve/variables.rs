@@ -7,7 +7,7 @@ use std::rc::Rc;
 use super::env_text::EnvText;
 use super::recording::RecordingFiles;
 use super::supplied::SuppliedKey;
-use super::unread_shell::UnreadShell;
+use super::unread_variables::{UnreadSource, UnreadVariables};
 use super::use_log::UseLog;
 use crate::manifest::dotenv::OuterVariables;
 use crate::manifest::findings::Findings;
@@ -34,8 +34,7 @@ const PREVIEW_URL: &str = "JACO_PREVIEW_URL";
 pub(super) struct FileVariables {
     /// Earlier layers take precedence. Included files share the layers of the including file.
     layers: Vec<Rc<dotenv::Variables>>,
-    /// `None` without a shell, or if `environment` lists it.
-    unread_shell: Option<Rc<UnreadShell>>,
+    unread: Vec<Rc<UnreadVariables>>,
     /// The path of the `.env` next to `jaco.yaml`.
     pub(super) dot_env: String,
     /// The values that came from the cluster or from commands.
@@ -87,10 +86,12 @@ impl FileVariables {
         let reads_shell = sources
             .iter()
             .any(|source| matches!(source.value, VariableSource::Shell));
-        variables.unread_shell = inputs
-            .and_then(|inputs| inputs.shell.clone())
-            .filter(|_| !reads_shell)
-            .map(|shell| Rc::new(UnreadShell::new(shell, jaco.at)));
+        if let Some(shell) = inputs.and_then(|inputs| inputs.shell.clone())
+            && !reads_shell
+        {
+            let unread = UnreadVariables::new(UnreadSource::Shell, shell, jaco.at);
+            variables.unread.push(Rc::new(unread));
+        }
 
         let of_shell = inputs.and_then(|inputs| inputs.shell.as_ref()?.get(ENV_FILES));
         if let Some(chosen) = of_shell.filter(|_| !is_preview) {
@@ -99,25 +100,7 @@ impl FileVariables {
 
         // As under docker compose. A preview must not get the values of production.
         if jaco.get("environment").is_none_or(YamlNode::is_null) && !is_preview {
-            for path in files
-                .project_folders()
-                .map(|folder| paths::join(folder, DOT_ENV))
-            {
-                // Python's virtual environments often have that name.
-                if !matches!(
-                    files.read(&path),
-                    Err(FileError::NotFound | FileError::Directory)
-                ) {
-                    let file = EnvText::required(path, jaco.at, "environment");
-                    match variables.read(&file, files, findings) {
-                        // The compose file's `.env` wins, unless the other has chosen that file.
-                        Some(values) if variables.get(FILES).is_some() => {
-                            variables = variables.or(values);
-                        }
-                        values => variables.override_with(values),
-                    }
-                }
-            }
+            variables.add_default_files(jaco.at, files, findings);
         }
 
         for Located {
@@ -144,8 +127,8 @@ impl FileVariables {
             };
 
             if matches!(source, VariableSource::Cluster | VariableSource::Command(_)) {
-                if let Some(shell) = &variables.unread_shell {
-                    shell.ignore(values.iter().flat_map(dotenv::Variables::keys));
+                for unread in &variables.unread {
+                    unread.ignore(values.iter().flat_map(dotenv::Variables::keys));
                 }
                 let secrets = values.iter().flat_map(dotenv::Variables::values);
                 Rc::make_mut(&mut variables.secret_values).extend(secrets.cloned());
@@ -172,6 +155,44 @@ impl FileVariables {
             .of_env_files
             .retain(|name, is_set| *is_set || variables.get(name).is_none_or(str::is_empty));
         variables
+    }
+
+    /// Adds the `.env` next to the compose file, and the one next to `jaco.yaml` if it has chosen
+    /// that file.
+    fn add_default_files(&mut self, jaco: At, files: &RecordingFiles<'_>, findings: &Findings) {
+        let [outer, inner] = files.project_folders();
+        let read = |variables: &Self, folder: &str| {
+            let path = paths::join(folder, DOT_ENV);
+            match files.read(&path) {
+                // Python's virtual environments often have that name.
+                Err(FileError::NotFound | FileError::Directory) => Some(dotenv::Variables::new()),
+                _ => variables.read(
+                    &EnvText::required(path, jaco, "environment"),
+                    files,
+                    findings,
+                ),
+            }
+        };
+
+        match read(self, outer) {
+            values if outer == inner => self.override_with(values),
+            Some(values) if !values.contains_key(FILES) => {
+                let own = read(self, inner);
+                let values = values.into_iter().collect();
+                let unread = UnreadVariables::new(UnreadSource::OuterEnvFile, values, jaco);
+
+                unread.ignore(own.iter().flat_map(dotenv::Variables::keys));
+                self.unread.push(Rc::new(unread));
+                self.override_with(own);
+            }
+            values => {
+                self.override_with(values);
+                match read(self, inner) {
+                    Some(values) => *self = self.or(values),
+                    None => self.are_unknown = true,
+                }
+            }
+        }
     }
 
     /// Reads an env file of the project, whose references can use the variables read so far.
@@ -228,7 +249,7 @@ impl FileVariables {
 
     /// Looks up a variable for interpolation, and records its value for redaction.
     pub(super) fn get_and_record(&self, name: &str, at: Option<At>) -> Option<&str> {
-        self.compare_with_shell(name, at);
+        self.compare_with_unread(name, at);
 
         let value = self.get(name)?;
         let is_public = [COMMIT, PREVIEW, PREVIEW_URL, PROJECT_NAME].contains(&name);
@@ -240,17 +261,17 @@ impl FileVariables {
         Some(value)
     }
 
-    /// Records a variable in use for [`Self::check_shell`].
-    pub(super) fn compare_with_shell(&self, name: &str, at: Option<At>) {
-        if let Some(shell) = self.unread_shell.as_ref().filter(|_| self.are_known()) {
-            shell.compare(name, self.get(name), at);
+    /// Records a variable in use for [`Self::check_unread`].
+    pub(super) fn compare_with_unread(&self, name: &str, at: Option<At>) {
+        for unread in self.unread.iter().filter(|_| self.are_known()) {
+            unread.compare(name, self.get(name), at);
         }
     }
 
-    /// Rejects each variable in use for which docker compose would take the shell's value.
-    pub(super) fn check_shell(&self, findings: &Findings) {
-        if let Some(shell) = &self.unread_shell {
-            shell.report(findings);
+    /// Rejects each variable in use to which a source that is not read gives another value.
+    pub(super) fn check_unread(&self, findings: &Findings) {
+        for unread in &self.unread {
+            unread.report(findings);
         }
     }
 
@@ -406,7 +427,7 @@ impl FileVariables {
     /// Returns the enabled profiles: those of the command line, or else `COMPOSE_PROFILES`.
     pub(super) fn profiles<'a>(&'a self, requested: &'a [String]) -> BTreeSet<&'a str> {
         if requested.is_empty() {
-            self.compare_with_shell(PROFILES, None);
+            self.compare_with_unread(PROFILES, None);
         }
 
         match self.get(PROFILES) {

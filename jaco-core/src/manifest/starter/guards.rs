@@ -12,7 +12,7 @@ use super::route::StarterRoute;
 use super::service::StarterService;
 use super::{labelled_services, proxied_routes};
 use crate::manifest::findings::Findings;
-use crate::manifest::route_rules::prefix_matches;
+use crate::manifest::route_rules::covers;
 use crate::manifest::spec::{DeploymentSpec, RouteSpec};
 use crate::manifest::yaml::scalar::parse_bool;
 use crate::manifest::yaml::{YamlEntry, YamlNode};
@@ -65,7 +65,7 @@ pub(crate) fn check_guards(
         let (mut above, mut below): (Vec<_>, Vec<_>) = routes
             .iter()
             .filter(|(_, (route, _))| has_site_of(route, declared, &all_declared))
-            .partition(|(_, (route, _))| prefix_matches(&route.path, &declared.path));
+            .partition(|(_, (route, _))| covers(&route.path, &declared.path));
 
         // On each domain, the longest path serves.
         above.sort_by_key(|(_, (route, _))| (&route.domain, Reverse(route.path.len())));
@@ -75,9 +75,9 @@ pub(crate) fn check_guards(
             let is_closer = |other: &StarterRoute<'_>| {
                 other.domain == declared.domain
                     && other.path.len() > declared.path.len()
-                    && prefix_matches(&other.path, &route.path)
+                    && covers(&other.path, &route.path)
             };
-            prefix_matches(&declared.path, &route.path) && !all_declared.iter().any(is_closer)
+            covers(&declared.path, &route.path) && !all_declared.iter().any(is_closer)
         });
 
         for (index, (route, entry)) in above.into_iter().chain(below) {

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::cidr::Block;
+use crate::cidr::covers_all;
 use crate::id::ANY_DOMAIN;
 use crate::manifest::bounds::MAX_ROUTES;
 use crate::manifest::compose::ComposeService;
 use crate::manifest::findings::Findings;
 use crate::manifest::route_entry::RouteEntry;
-use crate::manifest::route_rules::RouteRules;
-use crate::manifest::route_rules::prefix_matches;
+use crate::manifest::route_rules::{RouteRules, covers};
 use crate::manifest::spec::NetworkMode;
 
 /// Checks that the services of `canary`, `forward_auth` and `on_demand` have an address on a
@@ -144,7 +143,7 @@ pub(super) fn check_other_domains(routes: &[RouteEntry], findings: &Findings) {
         let bypass = domains.values().find_map(|routes| {
             let route = routes
                 .iter()
-                .filter(|route| prefix_matches(&route.path, &protected.path))
+                .filter(|route| covers(&route.path, &protected.path))
                 .max_by_key(|route| route.path.len())?;
             let is_open = route.port == protected.port
                 && services(route).any(|name| services(protected).any(|other| other == name))
@@ -176,7 +175,7 @@ pub(super) fn check_protected_patterns(routes: &[RouteEntry], findings: &Finding
         let is_below_protection = routes.iter().any(|other| {
             other.domain == route.domain
                 && other.path.len() < route.path.len()
-                && prefix_matches(&other.path, &route.path)
+                && covers(&other.path, &route.path)
                 && other.rules.is_protected()
         });
         let is_pattern =
@@ -206,14 +205,11 @@ fn services(route: &RouteEntry) -> impl Iterator<Item = &str> {
 
 /// Returns a key that restricts access in `outer` more than its counterpart in `inner`.
 fn missing_check(inner: &RouteRules, outer: &RouteRules) -> Option<&'static str> {
-    let is_within = |parts: &[Block], whole: &[Block]| {
-        (parts.iter()).all(|part| whole.iter().any(|block| block.covers(part)))
-    };
-    let allows_more = inner.allow.is_empty() || !is_within(&inner.allow, &outer.allow);
+    let allows_more = inner.allow.is_empty() || !covers_all(&outer.allow, &inner.allow);
 
     let checks = [
         ("allow", !outer.allow.is_empty() && allows_more),
-        ("deny", !is_within(&outer.deny, &inner.deny)),
+        ("deny", !covers_all(&inner.deny, &outer.deny)),
         (
             "basic_auth",
             outer.basic_auth.is_some() && !inner.has_login(),

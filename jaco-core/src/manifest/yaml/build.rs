@@ -146,8 +146,9 @@ impl TreeBuilder<'_> {
             }
             Event::SequenceEnd | Event::MappingEnd => self.finish(),
             Event::Alias(anchor) => self.alias(anchor, at),
-            Event::UnresolvedAlias(name) => {
-                let message = format!("alias *{name} has no anchor &{name} before it");
+            // The name is left out, because it may be a password that starts with `*`.
+            Event::UnresolvedAlias(_) => {
+                let message = "this alias has no anchor before it; quote it if it is text";
                 self.findings.invalid(at, self.path(), message);
                 self.findings.charge_budget(Size::items(1), at)?;
                 self.close(YamlNode::new(Value::Unknown, at), 0, 1)
@@ -353,7 +354,8 @@ impl TreeBuilder<'_> {
                 // The non-specific tag `!` only marks the scalar as text.
                 ("!", "") | ("", "!") => MergeTag::None,
                 _ => {
-                    let message = format!("unknown tag {}", tag.original());
+                    let message =
+                        "unknown tag; write !reset or !override, or quote it if it is text";
                     self.findings.invalid(at, self.path(), message);
                     MergeTag::None
                 }

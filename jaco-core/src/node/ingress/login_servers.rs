@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::covers;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, Domain};
+use crate::manifest::route_rules::covers;
 use crate::manifest::spec::{DeploymentSpec, RouteSpec};
 use crate::notice::Notice;
 

@@ -37,7 +37,7 @@ use crate::id::{
     ANY_DOMAIN, DeploymentName, Domain, NodeName, ServiceName, find_by_host, is_address, is_domain,
 };
 use crate::manifest::openings::Opening;
-use crate::manifest::route_rules::{ForwardAuth, RouteRules};
+use crate::manifest::route_rules::{ForwardAuth, RouteRules, covers};
 use crate::manifest::spec::{Content, Protocol, RouteSpec};
 use crate::path_spellings::{self, dots, has_dot_segments};
 use crate::time::Timestamp;
@@ -260,14 +260,6 @@ impl RouteTable {
     /// Returns true if any domain is routed, so the HTTP listener is needed.
     pub fn needs_http(&self) -> bool {
         !self.domains.is_empty()
-    }
-}
-
-/// Returns true if `prefix` matches on a segment boundary: `/api` covers `/api` and `/api/x`.
-pub fn covers(prefix: &str, path: &str) -> bool {
-    match path.strip_prefix(prefix) {
-        Some(rest) => prefix.is_empty() || rest.is_empty() || rest.starts_with('/'),
-        None => false,
     }
 }
 

@@ -3,8 +3,9 @@
 //! Invariant (`tests/node/ingress/route_rules_props.rs`): no request changes the host that it is
 //! redirected to.
 
-use super::{Route, covers};
+use super::Route;
 use crate::manifest::route_rules::Redirect;
+use crate::manifest::route_rules::covers;
 
 /// The parts of a request that a redirect can keep.
 #[derive(Clone, Copy, Debug)]

@@ -7,6 +7,7 @@
 //! | `serving` | outages, stops and maintenance, and from `certificates` the routes without one |
 //! | `failing` | crash loops and failed runs, which can hide behind a complete change |
 //! | `data` | backups and standby copies |
+//! | `unreached` | the unreachable nodes that have missed a stop or a closed address |
 //! | `probation` | none: it returns the time for which a complete change must last |
 //! | `incidents` | none: it assigns a topic to trouble, unless that is reported already |
 //!
@@ -33,6 +34,7 @@ mod probation;
 mod replicas;
 mod rollouts;
 mod serving;
+mod unreached;
 
 use super::{image_updates, source_problems, variables};
 use crate::cluster::deployment::Deployment;
@@ -52,6 +54,7 @@ pub fn verdict(state: &ClusterState, deployment: &Deployment) -> Verdict {
         conditions = change::conditions(state, deployment);
         conditions.extend(failing::conditions(state, deployment));
         conditions.extend(data::conditions(state, deployment));
+        conditions.extend(unreached::condition(state, deployment));
         conditions.extend(of_automation(state, deployment));
         conditions.extend(serving::conditions(state, deployment, &conditions));
 

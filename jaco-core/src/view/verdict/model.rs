@@ -197,6 +197,8 @@ pub enum ConditionKind {
     /// A route has failed, and no request since shows that it works again.
     RouteUnconfirmed,
     RolledBack,
+    /// An unreachable node may still serve what the current revision stops or closes.
+    NodeUnreached,
     DataAtRisk,
     ImageOutdated,
     /// A canary gets more errors than the old version, but too few requests to decide.
@@ -256,6 +258,7 @@ impl ConditionKind {
                 (Severity::Failure, ChangeEffect::None)
             }
             Self::DataAtRisk
+            | Self::NodeUnreached
             | Self::RouteUnconfirmed
             | Self::ImageOutdated
             | Self::Unplaced
@@ -379,7 +382,8 @@ impl Verdict {
         })
     }
 
-    pub(crate) fn condition(&self, kind: ConditionKind) -> Option<&DeploymentCondition> {
+    /// Returns the most severe condition of a kind.
+    pub fn condition(&self, kind: ConditionKind) -> Option<&DeploymentCondition> {
         self.conditions
             .iter()
             .find(|condition| condition.kind == kind)

@@ -6,13 +6,13 @@ refused:
   - compose.yaml:9 include[6]: 'load compose file canteen.yaml: invalid UTF-8'
   - compose.yaml:10 include[7]: 'load environment file prod.env: no such file or directory'
   - compose.yaml:14 services.portal.image: 'required variable VERSION is missing a value: which one?'
-  - compose.yaml:16 services.portal.environment.URL: invalid template "${DOMAIN"
+  - compose.yaml:16 services.portal.environment.URL: invalid template "${…"
   - compose.yaml:17 services.portal.environment.SMTP_PASSWORD: required variable SMTP_PASSWORD is missing a value
   - compose.yaml:18 services.portal.environment.GREETING: invalid template "${NAME!}"
   - compose.yaml:20 services.portal.env_file: 'load environment file portal.env: line 2'
-  - compose.yaml:21 services.portal.ports: unknown tag !replace
+  - compose.yaml:21 services.portal.ports: unknown tag
   - compose.yaml:22 services.portal.extends: service "web" is not in base.yaml
-  - compose.yaml:26 services.search.<<: alias *defaults has no anchor &defaults before it
+  - compose.yaml:26 services.search.<<: this alias has no anchor before it
   - compose.yaml:27: a mapping key must be a scalar
   - compose.yaml:27 services.search.: unknown key ""
   - mail.yaml:5: unclosed quote

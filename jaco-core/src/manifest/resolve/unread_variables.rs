@@ -1,4 +1,4 @@
-//! Rejects a variable whose value in the shell differs from that of the files.
+//! Rejects a variable that a source sets to another value, if that source is not read.
 //!
 //! docker compose lets the shell win. JACO reads it only on request, so that a deploy gives the
 //! same result on every machine and sends no variable by accident. `TAG=2 jaco deploy` must
@@ -11,8 +11,17 @@ use crate::error::ErrorCode;
 use crate::manifest::findings::Findings;
 use crate::manifest::yaml::At;
 
-/// The variables of a shell that `environment` does not list.
-pub(super) struct UnreadShell {
+/// A source of variables that a user may expect to be read.
+#[derive(Clone, Copy)]
+pub(super) enum UnreadSource {
+    Shell,
+    /// The `.env` next to `jaco.yaml`, if the compose file is in another folder.
+    OuterEnvFile,
+}
+
+/// The variables of a source that `environment` does not list.
+pub(super) struct UnreadVariables {
+    source: UnreadSource,
     values: RefCell<BTreeMap<String, String>>,
     /// The first use of each variable that differs.
     conflicts: RefCell<BTreeMap<String, At>>,
@@ -20,16 +29,17 @@ pub(super) struct UnreadShell {
     jaco: At,
 }
 
-impl UnreadShell {
-    pub(super) fn new(values: BTreeMap<String, String>, jaco: At) -> Self {
+impl UnreadVariables {
+    pub(super) fn new(source: UnreadSource, values: BTreeMap<String, String>, jaco: At) -> Self {
         Self {
+            source,
             values: RefCell::new(values),
             conflicts: RefCell::default(),
             jaco,
         }
     }
 
-    /// Skips the variables of a source that docker compose lacks, such as the cluster.
+    /// Skips the variables of a source that would win anyway, such as the cluster.
     pub(super) fn ignore<'a>(&self, names: impl Iterator<Item = &'a String>) {
         let mut values = self.values.borrow_mut();
         for name in names {
@@ -58,17 +68,26 @@ impl UnreadShell {
                 ErrorCode::ValidationFailed,
                 at,
                 "environment",
-                conflict(&name),
+                self.source.conflict(&name),
                 &[("variable", &name)],
             );
         }
     }
 }
 
-fn conflict(name: &str) -> String {
-    format!(
-        "your shell sets {name}, and the files have another value or none; to use the shell's as \
-         docker compose does, write `environment: [.env, shell]` in jaco.yaml (only \
-         `[shell]` without a .env), or else unset it"
-    )
+impl UnreadSource {
+    fn conflict(self, name: &str) -> String {
+        match self {
+            Self::Shell => format!(
+                "your shell sets {name}, and the files have another value or none; to use the \
+                 shell's as docker compose does, write `environment: [.env, shell]` in jaco.yaml \
+                 (only `[shell]` without a .env), or else unset it"
+            ),
+            Self::OuterEnvFile => format!(
+                "the .env next to jaco.yaml sets {name}, but docker compose reads only the one \
+                 next to the compose file; to use it, write `environment: [.env]` in jaco.yaml, or \
+                 else list the other file or none there"
+            ),
+        }
+    }
 }

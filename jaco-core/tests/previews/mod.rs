@@ -1,5 +1,8 @@
 //! Previews: what they share with production, who controls them, and their end.
 
+mod data;
+mod secrets;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -282,182 +285,6 @@ fn rehearsal_has_no_more_networks_than_its_token_or_parent() {
 }
 
 #[test]
-fn preview_gets_no_volume_that_scrub_sees_in_part() {
-    let part = "{type: volume, source: db, target: /db/new, volume: {subpath: v17}}";
-
-    for (others, is_refused) in [("", true), (", 'db:/db'", true), (", 'db:/all'", false)] {
-        let bundle = Bundle {
-            jaco: format!("{JACO}{WITH_DATA}"),
-            compose: COMPOSE.replace("'db:/db'", &format!("{part}{others}")),
-            ..Bundle::default()
-        };
-        let report = Project::default().refused(&bundle.jaco, &bundle.compose);
-        assert_eq!(report.contains("only a part"), is_refused, "{report}");
-
-        // An earlier version stores the rule, while one preview waits for its data.
-        let (mut cluster, node) = with_store(WITH_DATA, COMPOSE);
-        back_up(&mut cluster, &node);
-        up(&mut cluster, "pr-1").unwrap();
-        let (_, transfer) = transfer(&cluster).unwrap();
-        cluster.deploy(parse(&bundle).unwrap()).unwrap();
-
-        assert_eq!(scrubs(&cluster.state, &transfer).is_err(), is_refused);
-        assert_eq!(up(&mut cluster, "pr-2").is_err(), is_refused);
-    }
-}
-
-#[test]
-fn secret_file_of_production_must_be_repeated() {
-    let secrets = "secrets: {key: {file: key}}\n";
-    let compose = format!("services: {{web: {{image: w, secrets: [key]}}}}\n{secrets}");
-    let project = branch("pr-1").file("key", "production");
-
-    let refusal = project.refused(JACO, &compose);
-    assert!(
-        refusal.contains("secrets.key is the secret of shop"),
-        "{refusal}"
-    );
-
-    let repeated = project.merge_over("compose.preview.yaml", secrets);
-    assert_eq!(lines(&repeated.resolve(JACO, &compose).report), "");
-}
-
-#[test]
-fn indirect_secret_of_production_is_refused() {
-    let web = "services: {web: {image: w, secrets: [key]}}\n";
-    let secrets = "secrets: {key: {file: key}}";
-    let project = || branch("pr-1").file("key", "a").file("more.yaml", secrets);
-    let labels = "secrets: {key: {labels: {a: b}}}";
-
-    for (project, rest) in [
-        (project(), "secrets: {key: {file: '${KEY:-key}'}}"),
-        (project(), "secrets: {key: {x-command: cat key}}"),
-        (project(), "include: [more.yaml]"),
-        (project().merge_over("compose.prod.yaml", secrets), ""),
-        (
-            project().merge_over("compose.preview.yaml", labels),
-            secrets,
-        ),
-    ] {
-        let refusal = project.refused(JACO, &format!("{web}{rest}"));
-        assert!(refusal.contains("is the secret of shop"), "{refusal}");
-    }
-}
-
-#[test]
-fn indirect_env_file_of_production_must_be_repeated() {
-    let web = "services: {web: {image: w, env_file: prod.env}}";
-    let project = || {
-        branch("pr-1")
-            .file("prod.env", "KEY=a")
-            .file("more.yaml", web)
-    };
-
-    for (project, compose) in [
-        (
-            project(),
-            "services: {web: {image: w, env_file: '${FILE:-prod.env}'}}",
-        ),
-        (
-            project(),
-            "services: {web: {extends: {file: more.yaml, service: web}}}",
-        ),
-        (project(), "include: [more.yaml]"),
-        (
-            project().merge_over("compose.prod.yaml", web),
-            "services: {web: {image: w}}",
-        ),
-    ] {
-        let refusal = project.refused(JACO, compose);
-        assert!(refusal.contains("has the variables of shop"), "{refusal}");
-
-        let repeated = project.merge_over("compose.preview.yaml", web);
-        assert_eq!(lines(&repeated.resolve(JACO, compose).report), "");
-    }
-}
-
-#[test]
-fn included_project_gets_no_variable_of_production() {
-    let project = branch("pr-1")
-        .file(
-            "web/compose.yaml",
-            "services: {web: {image: 'w:${KEY:-none}'}}",
-        )
-        .file("web/.env", "KEY=production");
-
-    let web = project.web(JACO, "include: [web/compose.yaml]");
-    assert_eq!(web.container.image, "w:none");
-}
-
-#[test]
-fn rehearsal_names_what_it_cannot_reproduce() {
-    let with_volume = |key: &str, settings: &str| {
-        format!(
-            "services: {{db: {{image: db, volumes: ['{key}:/db']}}}}\n\
-             volumes: {{{key}: {settings}}}\n"
-        )
-    };
-    let (mut cluster, node) = with_store(WITH_DATA, COMPOSE);
-    back_up(&mut cluster, &node);
-    let rehearse = |compose: &str| {
-        let resolved = Project::default().resolve(JACO, compose);
-        let mut spec = resolved.spec.unwrap();
-        spec.name = "shop.rehearsal-1".into();
-
-        let mut bundle = resolved.bundle.unwrap();
-        prepare(&cluster.state, &limited_to("shop"), &mut bundle, &mut spec)
-    };
-
-    for compose in [
-        with_volume("db", "{name: other}"),
-        with_volume("files", "{}"),
-        with_volume("files", "{name: jaco_shop_db}"),
-    ] {
-        let error = rehearse(&compose).unwrap_err();
-        assert!(
-            error.message.contains("changes its key or `name`"),
-            "{error}"
-        );
-    }
-
-    let unchanged = rehearse(COMPOSE).unwrap();
-    assert_eq!(unchanged.len(), 1, "{unchanged:?}");
-    assert!(
-        unchanged[0]
-            .to_string()
-            .starts_with("volume db gets the backup")
-    );
-
-    let compose = "services: {db: {image: db, volumes: ['db:/a', 'new:/b']}, \
-        once: {image: m, restart: 'no'}}\nvolumes: {db: {}, new: {}}\n";
-    let notices = texts(&rehearse(compose).unwrap()).join("\n");
-    assert!(notices.contains("volume new is new"), "{notices}");
-    assert!(
-        notices.contains("the end of once is not awaited"),
-        "{notices}"
-    );
-}
-
-#[test]
-fn variables_of_production_are_no_fallback() {
-    let project = branch("pr-1")
-        .file(".env", "KEY=production")
-        .file("own", "A=1");
-    let jaco = format!("{JACO}environment: .env\npreviews: {{environment: own}}\n");
-
-    let web = project.web(
-        &jaco,
-        "services: {web: {image: 'w:${KEY:-none}-${A}-${JACO_PREVIEW}'}}",
-    );
-    assert_eq!(web.container.image, "w:none-1-pr-1");
-    let refusal = project.refused(&jaco, "services: {web: {image: w, env_file: .env}}");
-    assert!(
-        refusal.contains(".env has the variables of shop"),
-        "{refusal}"
-    );
-}
-
-#[test]
 fn token_for_previews_covers_nothing_else() {
     let names = [
         "shop",
@@ -541,85 +368,6 @@ fn late_build_does_not_open_a_closed_preview() {
 }
 
 #[test]
-fn only_the_parent_chooses_scrub_from() {
-    let (mut cluster, node) = with_store(WITH_DATA, COMPOSE);
-    back_up(&mut cluster, &node);
-    let branch = WITH_DATA.replace("/copy", "/other");
-    cluster.must(command(&cluster, "pr-1", &branch, COMPOSE).unwrap());
-
-    let (_, transfer) = transfer(&cluster).unwrap();
-    let (volume, _) = scrubs(&cluster.state, &transfer).unwrap().remove(0);
-    assert_eq!(scrub_sources(&cluster.state, &transfer)[&volume], "/copy");
-}
-
-#[test]
-fn stored_scrub_without_scrub_from_fills_no_preview() {
-    let (mut cluster, node) = with_store(WITH_DATA, COMPOSE);
-    back_up(&mut cluster, &node);
-    let stored = Bundle {
-        jaco: format!("{JACO}{}", WITH_DATA.replace(SCRUB, "wipe")),
-        compose: COMPOSE.to_owned(),
-        ..Bundle::default()
-    };
-    cluster.deploy(parse(&stored).unwrap()).unwrap();
-
-    let error = up(&mut cluster, "pr-1").unwrap_err();
-    assert!(error.message.contains("scrub_from: /copy"), "{error}");
-}
-
-#[test]
-fn scrub_from_needs_a_command_and_a_separate_path() {
-    for (keys, reason) in [
-        ("wipe", "add `scrub_from: /copy`"),
-        ("none, scrub_from: /copy", "needs a `scrub` command"),
-        ("wipe, scrub_from: copy", "an absolute path"),
-        ("wipe, scrub_from: /", "overlaps the mount"),
-        ("wipe, scrub_from: /x/../db", "overlaps the mount"),
-        ("wipe, scrub_from: /db/old", "overlaps the mount"),
-    ] {
-        let jaco = format!("{JACO}{}", WITH_DATA.replace(SCRUB, keys));
-        let report = Project::default().refused(&jaco, COMPOSE);
-
-        assert!(report.contains(reason), "{keys}: {report}");
-    }
-}
-
-#[test]
-fn data_is_locked_until_the_parent_has_scrubbed_it() {
-    let (mut cluster, node) = with_store(WITH_DATA, COMPOSE);
-    assert!(
-        up(&mut cluster, "pr-1")
-            .unwrap_err()
-            .message
-            .contains("no good backup")
-    );
-
-    back_up(&mut cluster, &node);
-    let hostile = COMPOSE.replace("image: db", "image: hostile");
-    cluster.must(
-        command(
-            &cluster,
-            "pr-1",
-            &WITH_DATA.replace(SCRUB, "none"),
-            &hostile,
-        )
-        .unwrap(),
-    );
-    let (_, transfer) = transfer(&cluster).unwrap();
-    let (volume, scrub) = scrubs(&cluster.state, &transfer).unwrap().remove(0);
-    assert!(
-        cluster
-            .state
-            .volume_copies
-            .is_locked(&transfer.deployment, &volume)
-    );
-    assert_eq!([&scrub.image, &scrub.command[2]], ["db", "wipe"]);
-
-    shop::apply(&mut cluster, POLICY, COMPOSE).unwrap();
-    assert!(scrubs(&cluster.state, &transfer).is_err());
-}
-
-#[test]
 fn preview_ends_when_the_rules_of_its_revisions_change() {
     for (rule, ends) in [
         ("max: 3", false),
@@ -683,32 +431,6 @@ fn restore_ends_previews_and_pauses_sources() {
             .is_none_or(|preview| preview.deleting)
     );
     assert!(view::sources::list(&state, None).sources[0].is_paused);
-}
-
-#[test]
-fn rehearsal_needs_a_backup_of_all_data() {
-    let (mut cluster, node) = with_store(WITH_DATA, COMPOSE);
-    back_up(&mut cluster, &node);
-    let compose = "services: {db: {image: db, volumes: ['db:/db', 'more:/more']}}\n\
-                   volumes: {db: {}, more: {}}";
-
-    for (settings, is_accepted) in [
-        ("", false),
-        ("services: [{name: db, disposable: [/more]}]", true),
-    ] {
-        shop::apply(&mut cluster, settings, compose).unwrap();
-        let resolved = Project::default().resolve(JACO, compose);
-        let mut spec = resolved.spec.unwrap();
-        spec.name = "shop.rehearsal-1".into();
-
-        let prepared = prepare(
-            &cluster.state,
-            &limited_to("shop"),
-            &mut resolved.bundle.unwrap(),
-            &mut spec,
-        );
-        assert_eq!(prepared.is_ok(), is_accepted, "{prepared:?}");
-    }
 }
 
 #[test]
@@ -853,23 +575,6 @@ fn external_volume_is_not_called_shared() {
     let notices = format!("{:?}", branch("a").resolve(JACO, compose).notices);
 
     assert!(!notices.contains("is also the volume"), "{notices}");
-}
-
-#[test]
-fn mount_cannot_copy_an_env_file_of_production() {
-    let jaco = format!("{JACO}environment: app/live.env\n");
-    let listed = "services: {web: {env_file: app/live.env}}";
-
-    for source in ["./app", "./app/live.env"] {
-        let project = branch("pr-1").file("app/live.env", "KEY=production");
-        let compose = format!("services: {{web: {{image: w, volumes: ['{source}:/a:ro']}}}}");
-
-        let refusal = project.refused(&jaco, &compose);
-        assert!(refusal.contains("has the variables of shop"), "{refusal}");
-
-        let shared = project.merge_over("compose.preview.yaml", listed);
-        assert_eq!(shared.refused(&jaco, &compose), "");
-    }
 }
 
 #[test]

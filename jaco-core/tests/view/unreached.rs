@@ -1,0 +1,74 @@
+//! A stop or a closed address is not in effect on a node that is only cut off.
+
+use std::time::Duration;
+
+use jaco_core::cluster::Command;
+use jaco_core::cluster::node::NodeCondition;
+use jaco_core::view::verdict::{ConditionKind, verdict};
+use jaco_testkit::builders::Cluster;
+
+use crate::support::shop;
+
+const COMPOSE: &str = "services: {web: {image: w, ports: ['81:81']}, worker: {image: w}}";
+const ROUTE: &str = "routes: [{domain: shop.test, service: web, port: 80, tls: off}]";
+
+fn is_unreached(cluster: &Cluster) -> bool {
+    let verdict = verdict(&cluster.state, &cluster.state.deployments["shop"]);
+
+    verdict.condition(ConditionKind::NodeUnreached).is_some()
+}
+
+fn later(cluster: &mut Cluster, seconds: u64) {
+    cluster.now = cluster.now + Duration::from_secs(seconds);
+}
+
+#[test]
+fn only_a_withdrawal_needs_every_node() {
+    for (old, new, expected) in [
+        ("tls: off", "tls: off, allow: [192.0.2.1]", true),
+        (ROUTE, "", true),
+        ("'81:81'", "", true),
+        (", worker: {image: w}", "", true),
+        ("image: w", "image: other", false),
+        ("'81:81'", "'81:81', '82:82'", false),
+    ] {
+        let mut cluster = shop::running(ROUTE, COMPOSE);
+        later(&mut cluster, 60);
+        shop::lose(&mut cluster, &"n3".into());
+        assert!(!is_unreached(&cluster));
+
+        later(&mut cluster, 60);
+        let (route, compose) = (ROUTE.replace(old, new), COMPOSE.replace(old, new));
+        shop::apply(&mut cluster, &route, &compose).unwrap();
+        assert_eq!(is_unreached(&cluster), expected, "{old} to {new}");
+    }
+}
+
+#[test]
+fn stop_is_unconfirmed_if_a_node_was_already_silent() {
+    for (seconds, expected) in [(5, true), (60, false)] {
+        let mut cluster = shop::running(ROUTE, COMPOSE);
+        cluster.must(shop::scale("worker", 0));
+
+        later(&mut cluster, seconds);
+        shop::lose(&mut cluster, &"n3".into());
+        assert_eq!(is_unreached(&cluster), expected);
+
+        cluster.must(Command::NodeCondition {
+            node: "n3".into(),
+            condition: NodeCondition::Reachable,
+        });
+        assert!(!is_unreached(&cluster));
+    }
+}
+
+#[test]
+fn node_cannot_serve_a_deployment_newer_than_its_loss() {
+    let mut cluster = Cluster::of(3);
+    shop::lose(&mut cluster, &"n3".into());
+    later(&mut cluster, 60);
+
+    shop::apply(&mut cluster, ROUTE, COMPOSE).unwrap();
+    cluster.must(shop::scale("worker", 0));
+    assert!(!is_unreached(&cluster));
+}
