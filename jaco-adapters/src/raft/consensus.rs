@@ -99,7 +99,7 @@ impl RaftShared {
             term: metrics.current_term,
             applied: metrics.last_applied.map_or(0, |id| id.index()),
             voters: membership.voter_ids().collect(),
-            learners: membership.membership().learner_ids().collect(),
+            learners: membership.membership().non_write_voter_ids().collect(),
             followers: followers(&metrics, self.me, self.term_age(&metrics)),
         }
     }

@@ -13,7 +13,7 @@ use openraft::errors::{
 };
 use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, v2::RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::types::{RaftPeer, Snapshot, Types, Vote};
+use super::types::{AppendReply, RaftPeer, Snapshot, Types, Vote};
 use crate::transport::proto::internal::raft_client::RaftClient;
 use crate::transport::proto::internal::{Chunk, Frame};
 use crate::transport::{MAX_MESSAGE, connect};
@@ -224,8 +224,12 @@ impl RaftNetworkV2<Types> for Link {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        self.call(Call::Append, &rpc, &option).await
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let reply: AppendReply = self.call(Call::Append, &rpc, &option).await?;
+
+        reply
+            .into_result(&rpc)
+            .ok_or_else(|| unreachable_peer(&Status::internal("conflict at the start of the log")))
     }
 
     async fn vote(

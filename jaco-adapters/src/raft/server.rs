@@ -8,7 +8,7 @@ use jaco_core::cluster::fork::ClusterFork;
 use jaco_core::cluster::{Applied, Command, version_skew, vouching};
 use jaco_core::id::NodeName;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::{Request, Response, Status, Streaming};
@@ -17,7 +17,7 @@ use super::consensus::{LeaderRefusal, RaftShared};
 use super::gate::CallingMember;
 use super::lineage::{contradicts, excludes};
 use super::state_machine::read_state;
-use super::types::{LogId, Snapshot, SnapshotMeta, Types, Vote};
+use super::types::{AppendReply, LogId, Snapshot, SnapshotMeta, Types, Vote};
 use crate::transport::MAX_MESSAGE;
 use crate::transport::Reply;
 use crate::transport::proto::internal::raft_server::{Raft as Service, RaftServer};
@@ -97,9 +97,9 @@ impl Service for Handler {
         self.require_unforked()?;
 
         let answer = self.shared.raft.append_entries(rpc).await;
-        let answer = answer.map_err(failed)?;
+        let answer = AppendReply::of(answer.map_err(failed)?);
         // A sender with an older vote is no longer the leader.
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(answer, AppendReply::HigherVote(_)) {
             self.shared.record_leader_contact();
         }
         encode(&answer)

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use jaco_core::cluster::{Applied, Proposal};
+use openraft::raft::{AppendEntriesRequest, AppendResult, StreamAppendError};
 use serde::{Deserialize, Serialize};
 
 openraft::declare_raft_types!(
@@ -57,3 +58,35 @@ impl fmt::Debug for RaftRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct RaftResponse(pub Option<Applied>);
+
+/// A follower's reply to entries, as it is sent. openraft's own type is not serializable.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum AppendReply {
+    Success,
+    /// The follower lacks the entry before the first one sent.
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl AppendReply {
+    pub(crate) fn of(result: AppendResult<Types>) -> Self {
+        match result.map_err(StreamAppendError::from) {
+            Ok(_) => Self::Success,
+            Err(StreamAppendError::Conflict(_)) => Self::Conflict,
+            Err(StreamAppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+
+    /// Returns the result of `request`, or `None` for a conflict at the start of the log, which no
+    /// correct follower reports.
+    pub(crate) fn into_result(
+        self,
+        request: &AppendEntriesRequest<Types>,
+    ) -> Option<AppendResult<Types>> {
+        Some(match self {
+            Self::Success => Ok(request.last_log_id()),
+            Self::Conflict => Err(StreamAppendError::Conflict(request.prev_log_id?).into()),
+            Self::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote).into()),
+        })
+    }
+}

@@ -268,3 +268,54 @@ fn regression_follower_logs_not_the_leader() {
     let message: Vec<&str> = log[before..].lines().filter(complaints).collect();
     assert!(message.is_empty(), "{message:#?}");
 }
+
+#[test]
+fn stop_fails_while_a_cut_off_node_may_still_serve() {
+    let (bed, project) = three_webs("unreached");
+    let host = bed.host(leader(&bed).unwrap());
+    let isolated = follower(&bed).index();
+    let others = Vec::from_iter((1..=3).filter(|index| *index != isolated));
+    host.jaco_text(&["token", "issue", "ci", "--all"]).unwrap();
+    bed.partition(&[isolated], &others).unwrap();
+
+    let fails = |words: &[&str]| {
+        let output = host.jaco(words).unwrap();
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(4), "{words:?}: {printed}");
+        assert!(
+            printed.contains(&format!("except on node-{isolated}")),
+            "{printed}"
+        );
+    };
+    fails(&["stop", "web", "--yes"]);
+    fails(&["stop", "web", "--yes"]);
+    fails(&["maintenance", "on", "web"]);
+    fails(&["token", "revoke", "ci"]);
+
+    // A change that takes nothing away must work after the loss of a host.
+    deploy_web(&bed, &project, 2);
+    apply(host, &project);
+    fails(&["delete", "web", "--yes"]);
+}
+
+#[test]
+fn failed_post_start_fails_the_deploy_with_its_name() {
+    let bed = bed("post-start", 1);
+    bed.form_cluster().unwrap();
+    let project = Project::new("post-start").unwrap();
+    let hook = "{command: [sh, -c, 'sleep 6; exit 3']}";
+    let compose = format!(
+        "services: {{web: {{image: '{}', restart: 'no', post_start: [{hook}]}}}}",
+        bed.image("sleep:1")
+    );
+    project.write("jaco.yaml", "deployment: web").unwrap();
+    project.write("compose.yaml", &compose).unwrap();
+
+    let output = bed
+        .host(1)
+        .jaco(&["apply", &project.path("jaco.yaml")])
+        .unwrap();
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(4), "{printed}");
+    assert!(printed.contains("exited with status 3"), "{printed}");
+}

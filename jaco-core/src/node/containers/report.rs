@@ -287,6 +287,13 @@ fn observe(
         let container = promoted.as_ref().unwrap_or(container);
         let seen =
             ours.then(|| readiness::assess(replica, service, container, &ports, probes, now))?;
+        // The exit code of a container that a failed `post_start` has killed explains nothing.
+        if seen.state == ReplicaState::Failed
+            && let Some(error @ RuntimeError::Refused(_)) = local.refusal(replica)
+        {
+            let cause = Some(refused(error));
+            return Some(Observation { cause, ..seen });
+        }
         if seen.state == ReplicaState::Completed && may_be_long_running(service) {
             // How it exited is unknown until Docker's events are being watched.
             let watched_since = local.watched_since?;
