@@ -121,9 +121,11 @@ test-all: ## Also run the long tests, compatibility, real applications and most 
 test-compat: deps ## Open the data of the releases, and upgrade their clusters
 	@packaging/compat.sh $(RELEASED) $(EARLIER_RELEASES)
 
-.PHONY: record-logs
-record-logs: ## Record the logs that `make test` replays, with the code of the releases
-	@for commit in $(RELEASED) $(EARLIER_RELEASES); do packaging/recorder/record.sh $$commit; done
+.PHONY: record
+record: deps build ## Record the logs and disks of a release, which the tests open (COMMIT=<commit>)
+	@packaging/recorder/record.sh $(or $(COMMIT),$(RELEASED))
+	@binaries=$$(packaging/released.sh $(or $(COMMIT),$(RELEASED))); \
+		packaging/recorder/cluster.sh $(or $(COMMIT),$(RELEASED)) "$$binaries"
 
 .PHONY: test-apps
 test-apps: apps-root ## Take real applications through updates, failures and moves (APP=django for one)

@@ -19,16 +19,13 @@ if [ -n "$given" ] && [ "$("$given/jaco" --version)" = "jaco $(version_of "$1")"
 fi
 
 if [ ! -x "$binaries/jacod" ]; then
-    # Cargo reuses a dependency only if its version and its features are the same. This member is
-    # never compiled, but turns on today's features. `--examples` adds those of dev-dependencies.
+    # With today's versions, and the features that `--examples` adds, cargo reuses most dependencies.
     cp Cargo.lock "$sources"
-    sed -i 's/^members = \[/&"today",/' "$sources/Cargo.toml"
-    install -D /dev/null "$sources/today/src/lib.rs"
-    cat >"$sources/today/Cargo.toml" <<END
-package = { name = "today", edition = "2024" }
-dependencies.jaco-bin.path = "$PWD/jaco-bin"
-dependencies.jaco-testkit.path = "$PWD/jaco-testkit"
-END
+    # An alpha of openraft allows later versions of its parts, but does not compile with them.
+    raft=$(sed -n 's/^openraft = { version = "=\([^"]*\)".*/\1/p' "$sources/Cargo.toml")
+    for part in ${raft:+rt-tokio rt macros}; do
+        (cd "$sources" && cargo update --quiet "openraft-$part" --precise "$raft")
+    done
 
     (cd "$sources" && CARGO_INCREMENTAL=0 \
         cargo build --profile test --workspace --bin jaco --bin jacod --examples)

@@ -9,6 +9,7 @@ mod help;
 mod installer;
 mod local_socket;
 mod long;
+mod recorded_disks;
 mod rust_guide;
 mod schema;
 mod spellings;

@@ -11,6 +11,7 @@ pub mod lets_encrypt;
 pub mod network;
 pub mod operator;
 pub mod packages;
+pub mod recordings;
 pub mod releases;
 pub mod replaced;
 pub mod ssh;

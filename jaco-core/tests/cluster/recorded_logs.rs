@@ -1,6 +1,6 @@
 //! Replays logs that released versions recorded. Members of different versions apply the same log
 //! during an upgrade, so a failure here means that their states would diverge. Fix `apply`: only
-//! released code may write these files (`make record-logs`).
+//! released code may write these files (`make record`).
 //!
 //! A file in `tests/recorded` holds logs that are separated by an empty line. Each log has
 //!

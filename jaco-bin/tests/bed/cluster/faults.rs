@@ -300,7 +300,7 @@ fn stop_fails_while_a_cut_off_node_may_still_serve() {
 
 #[test]
 fn failed_post_start_fails_the_deploy_with_its_name() {
-    let bed = bed("post-start", 1);
+    let bed = bed("poststart", 1);
     bed.form_cluster().unwrap();
     let project = Project::new("post-start").unwrap();
     let hook = "{command: [sh, -c, 'sleep 6; exit 3']}";

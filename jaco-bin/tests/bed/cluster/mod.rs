@@ -5,6 +5,7 @@ mod backup;
 mod disasters;
 mod faults;
 mod membership;
+mod recorded;
 mod recover;
 mod released;
 mod security;

@@ -7,6 +7,7 @@ use jaco_testkit::bed::{Host, SOON, poll_ok, poll_until};
 use jaco_testkit::project::Project;
 use serde_json::Value;
 
+use crate::support::recordings::assert_contains;
 use crate::support::releases::INSTALLED;
 use crate::support::{
     apply, binaries, builder, containers, deploy_web, is_first_release, released_binaries, replicas,
@@ -21,23 +22,6 @@ const QUERIES: [&[&str]; 6] = [
     &["network", "list"],
     &["audit", "--type", "apply,token_issue,secret_set"],
 ];
-
-/// Asserts that `new` has every field of `old`, with the same value.
-fn assert_contains(new: &Value, old: &Value, path: &str) {
-    match (new, old) {
-        (Value::Object(_), Value::Object(fields)) => {
-            for (key, value) in fields {
-                assert_contains(&new[key], value, &format!("{path}.{key}"));
-            }
-        }
-        (Value::Array(new), Value::Array(old)) if new.len() == old.len() => {
-            for (new, old) in new.iter().zip(old) {
-                assert_contains(new, old, path);
-            }
-        }
-        _ => assert_eq!(new, old, "{path}"),
-    }
-}
 
 fn assert_serves(host: &Host) {
     poll_until(SOON, "the route is served", || {

@@ -18,8 +18,9 @@ routes:
   - {domain: shop.test, service: web, port: 80, aliases: [www], sticky: true,
      error_pages: {404: ./404.html}}
   - {domain: shop.test, path: /cgi-bin, service: web, port: 80, basic_auth: users}
-  - {domain: '*.shop.test', service: web, port: 80, canary: {service: next, percent: 50}}
-  - {domain: limited.test, service: web, port: 80, rate_limit: 6/h}
+  - {domain: '*.shop.test', service: web, port: 80, canary: {service: next, percent: 50},
+     public: true}
+  - {domain: limited.test, service: web, port: 80, rate_limit: 6/h, public: true}
   - {domain: sso.test, service: web, port: 80, forward_auth: 'http://next:80/health'}
   - {domain: closed.test, service: web, port: 80, forward_auth: 'http://next:80/missing'}
   - {domain: '*', redirect: 'http://shop.test/'}
