@@ -240,6 +240,7 @@ fn ready_node_runs_containers_and_reaches_its_peers() {
         target: target.to_owned(),
         ok,
         detail: "no answer".to_owned(),
+        round_trip_micros: None,
     };
     let check = |rows: &[CheckRow], expect: &[&str]| {
         let found = unreachable_peers(&NetworkCheck::of(rows.to_vec()), &names);

@@ -22,8 +22,9 @@ async fn crash_each_loop(fault: &str, cause: Crash) {
     let containers = shop.containers().await;
 
     // A fake machine has no git, and so no `sources` loop. A test cluster crashes that one.
-    let loops = bed::Daemon::loops()
-        .into_iter()
+    let loops = bed::Daemon::LOOPS
+        .iter()
+        .copied()
         .filter(|name| *name != "sources");
 
     for name in loops {

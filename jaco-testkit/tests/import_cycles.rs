@@ -41,8 +41,7 @@ const LAYERS: [(&str, &str); 7] = [
     ),
     (
         "decisions",
-        "images losses node notify previews scheduler sources view codec::messages::checks \
-         dns_records",
+        "images losses node notify previews scheduler sources view dns_records",
     ),
     (
         "interfaces",

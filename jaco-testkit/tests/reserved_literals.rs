@@ -73,7 +73,7 @@ fn reserved_literals() -> BTreeSet<String> {
     let sources = product_sources();
     let literals: BTreeSet<String> = sources
         .iter()
-        .filter(|(path, _)| path.starts_with(CODEC) && !path.contains("/messages/"))
+        .filter(|(path, _)| path.starts_with(CODEC) && !path.contains("/messages.rs"))
         .flat_map(|(_, source)| constants(source))
         .map(|(_, value)| value.to_owned())
         .collect();

@@ -7,7 +7,7 @@
 //! | `*/1/` to `*/3/` | a killed host's `data/` and `state.key`, and its containers and volumes |
 //! | `*/printed/` | the JSON that each command printed just before |
 //! | `*/projects/` | the files of the last deploy |
-//! | `state.backup`, `store/`, `store-password` | backups of the state and of `shop/db`, without images |
+//! | `state.backup`, `store/`, `store-password` | backups of the state and `shop/db`, no images |
 //!
 //! A release has only the parts for which it has commands.
 

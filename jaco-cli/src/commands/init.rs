@@ -73,7 +73,7 @@ pub(crate) async fn run(context: &Context, args: &Init) -> Result<(), Failure> {
     let answer = json!({
         "file": JACO,
         "without_domain": starter.without_domain,
-        "withheld_routes": starter.withheld_routes().collect::<Vec<_>>(),
+        "withheld_routes": starter.withheld_routes,
         "secrets": secrets.collect::<Vec<_>>(),
     });
     context.printer.document(&answer, |_| {
@@ -193,9 +193,9 @@ pub(super) async fn choose_trial_domain(context: &Context) -> Result<String, Fai
 }
 
 pub(super) fn write(context: &Context, starter: &Starter) -> Result<(), Failure> {
-    for reason in starter.withheld_routes() {
+    for reason in &starter.withheld_routes {
         context.printer.notice(&Notice::RouteWithheld {
-            reason: reason.to_string(),
+            reason: reason.clone(),
         });
     }
     for StarterSecret { name, command } in &starter.secrets {

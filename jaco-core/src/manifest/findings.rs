@@ -6,7 +6,6 @@ use std::fmt;
 
 use super::bounds::{MAX_EXPANDED, MAX_ITEMS, MAX_VIOLATIONS};
 use super::position::{At, FileId};
-use super::redact::is_distinctive;
 use super::size::Size;
 use crate::error::{ErrorCode, Report, Span, Violation};
 use crate::notice::{FileNotice, Notice};
@@ -97,13 +96,12 @@ impl Findings {
         files.get(index).cloned().unwrap_or_default()
     }
 
-    /// Makes the errors at a position quote `${name}` instead of the variable's value.
+    /// Records a value that the errors at a position replace by `${name}`.
     pub(crate) fn hide_in_errors(&self, at: At, name: &str, value: &str) {
-        if is_distinctive(value) {
-            let mut interpolated = self.interpolated.borrow_mut();
-            let values = interpolated.entry((at.file, at.span.start)).or_default();
-            values.insert(value.to_owned(), name.to_owned());
-        }
+        let mut interpolated = self.interpolated.borrow_mut();
+        let values = interpolated.entry((at.file, at.span.start)).or_default();
+
+        values.insert(value.to_owned(), name.to_owned());
     }
 
     /// Replaces values only between double quotes, so that advice with a path stays usable.

@@ -25,6 +25,9 @@ pub struct CheckRow {
     pub ok: bool,
     /// The observed result, or the reason for the failure.
     pub detail: String,
+    /// The round trip of a mesh check that has passed, in microseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub round_trip_micros: Option<u64>,
 }
 
 /// The kind of a network check.

@@ -23,6 +23,11 @@ fn logs_of_0_2_0_give_the_same_states() {
     check_release("0.2.0");
 }
 
+#[test]
+fn logs_of_0_3_0_give_the_same_states() {
+    check_release("0.3.0");
+}
+
 fn check_release(version: &str) {
     let recording = read_recording(version);
     let mut failures = Vec::new();

@@ -189,7 +189,7 @@ fn unclear_domain_is_commented_out_or_named_explicitly() {
 
         let starter = begin(&compose, Some("a.test"));
         assert!(!starter.routes("a.test"), "{}", starter.text);
-        assert_eq!(starter.withheld_routes().count(), candidates);
+        assert_eq!(starter.withheld_routes.len(), candidates);
         assert!(routes_for(&compose, "a.test").is_empty());
 
         assert_eq!(routes_for(&compose, "a.test=web:81"), ["a.test web:81"]);

@@ -27,7 +27,7 @@ fn check(app: &str, proxy: &str, routes: &[&str], reason: &str) {
     let found = resolved.spec.unwrap().routes.into_iter();
     let found = found.map(|it| format!("{}{} {}", it.domain, it.path, it.service));
     assert_eq!(found.collect::<Vec<_>>(), routes, "{}", written.text);
-    let reasons: String = written.withheld_routes().collect();
+    let reasons = written.withheld_routes.concat();
     assert_eq!(reasons.is_empty(), reason.is_empty(), "{}", written.text);
     assert!(reasons.contains(reason), "{}", written.text);
 }

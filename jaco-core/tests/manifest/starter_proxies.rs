@@ -29,7 +29,7 @@ fn behind(proxy: &str, app: &str) -> Starter {
 #[track_caller]
 fn assert_withheld(proxy: &str, app: &str, reason: &str) {
     let starter = behind(proxy, app);
-    let reasons: String = starter.withheld_routes().collect();
+    let reasons = starter.withheld_routes.concat();
     assert!(
         !starter.routes("a.test") && reasons.contains(reason),
         "{proxy}\n{}",
@@ -328,7 +328,12 @@ fn port_that_a_network_keeps_private_gets_no_route() {
          {com.docker.network.bridge.host_binding_ipv4: 127.0.0.1}}}",
     );
 
-    assert!(String::from_iter(starter.withheld_routes()).contains("one address only"));
+    assert!(
+        starter
+            .withheld_routes
+            .concat()
+            .contains("one address only")
+    );
 }
 
 #[test]

@@ -48,51 +48,43 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// Returns the names of the daemon's supervised loops.
-    pub fn loops() -> Vec<&'static str> {
-        let newer = [
-            "alone",
-            "bind_watch",
-            "floating",
-            "floating_assign",
-            "dns_records",
-            "domain_lookups",
-            "image_copies",
-            "lone_notices",
-            "port_forwards",
-            "saved_states",
-        ];
-
-        [Self::LOOPS.as_slice(), &newer].concat()
-    }
-
-    /// The loops of version 0.2. The length is part of the type, so it cannot grow.
-    pub const LOOPS: [&str; 31] = [
+    /// The names of the daemon's supervised loops.
+    pub const LOOPS: &[&str] = &[
+        "alone",
         "audit",
         "backups",
+        "bind_watch",
         "blobs",
         "cert_demand",
         "certs",
         "clock",
         "dns",
+        "dns_records",
+        "domain_lookups",
         "engine_events",
         "firewall",
+        "floating",
+        "floating_assign",
         "heartbeat",
+        "image_copies",
         "image_updates",
         "images",
         "ingress",
         "keys",
         "leases",
         "logs",
+        "lone_notices",
         "membership",
         "mesh",
         "network",
         "notify",
+        "port_forwards",
         "previews",
         "published",
         "rate_limits",
         "responses",
         "runtime",
+        "saved_states",
         "scheduler",
         "sources",
         "usage",

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::ensure;
-use jaco_testkit::bed::{Bed, Host, SOON, poll_ok};
+use jaco_testkit::bed::{Bed, Host, SOON, poll_ok, poll_until};
 use serde_json::Value;
 
 use crate::support::bed;
-use crate::support::recordings::{assert_contains, hosts, printed, state, unpack};
+use crate::support::recordings::{RELEASES, assert_contains, hosts, printed, state, unpack};
 
 /// The commands whose output does not depend on the engines: as recorded, and as typed today.
 const VIEWS: [(&str, &str); 8] = [
@@ -46,6 +46,36 @@ fn format_3_continues_and_restores() {
     check_release("76709851");
 }
 
+#[test]
+fn recorded_work_in_progress_continues() {
+    for release in &RELEASES[1..] {
+        let recording = unpack(release);
+        let busy = recording.path().join("busy");
+        let bed = bed("inprogress", 3);
+        start_without_engines(&bed, &busy);
+        check_views(bed.host(1), &busy);
+
+        if let Some(rollout) = printed(&busy, "rollout status shop") {
+            assert!(rollout.to_string().contains("canary"), "{rollout}");
+            bed.host(1)
+                .jaco_text(&["rollout", "abort", "shop", "--no-wait"])
+                .unwrap();
+        }
+
+        let newest_key = |host: &Path| {
+            let keys = fs::read_to_string(host.join("state.key")).unwrap();
+            keys.lines().next().unwrap().to_owned()
+        };
+        let former = newest_key(&recording.path().join("settled/1"));
+        poll_until(SOON, "each host has the rotated key", || {
+            bed.hosts()
+                .iter()
+                .all(|host| newest_key(host.directory()) != former)
+        })
+        .unwrap();
+    }
+}
+
 fn check_release(release: &str) {
     let recording = unpack(release);
     let settled = recording.path().join("settled");
@@ -57,18 +87,20 @@ fn check_release(release: &str) {
     }
     start_without_engines(&bed, &settled);
 
-    let host = bed.host(1);
+    check_views(bed.host(1), &settled);
+    check_redeploy(bed.host(1), &settled);
+    if store.exists() {
+        restore_rows(&bed, &settled);
+    }
+}
+
+fn check_views(host: &Host, stage: &Path) {
     for (recorded, command) in VIEWS {
-        if let Some(mut old) = printed(&settled, recorded) {
+        if let Some(mut old) = printed(stage, recorded) {
             remove_changed_fields(&mut old);
             let new = host.jaco_json(&Vec::from_iter(command.split(' '))).unwrap();
             assert_contains(&new, &old, command);
         }
-    }
-
-    check_redeploy(host, &settled);
-    if store.exists() {
-        restore_rows(&bed, &settled);
     }
 }
 
@@ -96,7 +128,7 @@ fn check_redeploy(host: &Host, stage: &Path) {
 fn remove_changed_fields(view: &mut Value) {
     // No replica is ready without an engine.
     let fields = view.as_object_mut().unwrap();
-    fields.retain(|key, _| !["status", "services"].contains(&key.as_str()));
+    fields.retain(|key, _| !["status", "status_details", "services"].contains(&key.as_str()));
 
     // A scale had the type `apply` before version 0.4.
     for event in fields

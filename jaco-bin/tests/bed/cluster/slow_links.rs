@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use jaco_core::node::network::round_trip;
 use jaco_core::view::check::NetworkCheck;
 use jaco_testkit::bed::{SOON, poll_ok, poll_until};
 
@@ -22,8 +21,11 @@ fn distant_leader_can_be_kept_from_voting() {
         bed.host(1).jaco_json(&["network", "check"])
     });
     let checked: NetworkCheck = serde_json::from_value(checked.unwrap()).unwrap();
-    let measured = checked.checks.iter().filter_map(round_trip::of_row);
-    let delayed = measured.filter(|measured| *measured > ROUND_TRIP / 2);
+    let measured = checked
+        .checks
+        .iter()
+        .filter_map(|row| row.round_trip_micros);
+    let delayed = measured.filter(|measured| Duration::from_micros(*measured) > ROUND_TRIP / 2);
     assert_eq!(delayed.count(), 6, "{checked:?}");
 
     let first = poll_ok(SOON, "there is a leader", || {

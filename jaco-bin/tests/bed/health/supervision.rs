@@ -74,7 +74,7 @@ fn crashed_loop_restarts_the_daemon_and_nothing_else() {
         name.ends_with("_recovery") || ["volume_check", "address_change"].contains(&name)
     };
     let loops: BTreeSet<&str> = names.filter(|name| !is_task(name)).collect();
-    assert_eq!(loops, Daemon::loops().into_iter().collect());
+    assert_eq!(loops, Daemon::LOOPS.iter().copied().collect());
 
     let project = Project::new("loops").unwrap();
     deploy_web(&bed, &project, 1);

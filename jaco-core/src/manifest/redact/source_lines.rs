@@ -15,6 +15,9 @@ const FREE_TEXT: [&str; 10] = [
     "test",
 ];
 
+/// A dash counts, because a list can have the indentation of its key.
+const INDENTATION: [char; 3] = [' ', '\t', '-'];
+
 /// Returns the line of `source` that starts at the byte `start`, with `*` for each byte of free
 /// text, so that positions in it stay valid. The punctuation at the byte `marked` stays visible.
 pub fn redacted_line(source: &str, start: usize, marked: usize) -> String {
@@ -43,8 +46,7 @@ pub fn redacted_line(source: &str, start: usize, marked: usize) -> String {
 
 /// Returns the lines that contain `line`, innermost first.
 fn ancestors<'a>(before: &'a str, line: &str) -> impl Iterator<Item = &'a str> {
-    // A list can have the indentation of its key.
-    let depth = |line: &str| line.len() - line.trim_start_matches([' ', '\t', '-']).len();
+    let depth = |line: &str| line.len() - line.trim_start_matches(INDENTATION).len();
     let mut inner = depth(line);
 
     before
@@ -71,8 +73,7 @@ fn free_text_start(line: &str) -> Option<usize> {
 
 /// Returns the position after `NAME: ` or `NAME=`, or else that of the line's content.
 fn value_start(line: &str) -> usize {
-    let content = line.trim_start_matches([' ', '\t']);
-    let content = content.strip_prefix("- ").unwrap_or(content);
+    let content = line.trim_start_matches(INDENTATION);
     let after_name = content.trim_start_matches(is_in_name);
 
     let value = ["=", ": "]

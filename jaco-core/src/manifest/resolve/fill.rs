@@ -8,6 +8,7 @@ use crate::error::{ErrorCode, Span};
 use crate::manifest::findings::Findings;
 use crate::manifest::interpolate::{Fault, TemplateError, interpolate, interpolate_with_defaults};
 use crate::manifest::read::Path;
+use crate::manifest::redact::is_distinctive;
 use crate::manifest::size::Size;
 use crate::manifest::yaml::{At, Scalar, Value, YamlEntry, YamlNode};
 use crate::notice::Notice;
@@ -89,7 +90,9 @@ impl Filler<'_> {
     fn value(&self, name: &str, at: At) -> Option<&str> {
         let value = self.variables.get_and_record(name, Some(at))?;
         self.findings.charge_budget(Size::bytes(value.len()), at)?;
-        self.findings.hide_in_errors(at, name, value);
+        if is_distinctive(value) {
+            self.findings.hide_in_errors(at, name, value);
+        }
         Some(value)
     }
 

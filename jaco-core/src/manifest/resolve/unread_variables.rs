@@ -1,6 +1,6 @@
 //! Rejects a variable that a source sets to another value, if that source is not read.
 //!
-//! docker compose lets the shell win. JACO reads it only on request, so that a deploy gives the
+//! docker compose lets the shell win. JACO reads it only on request, so that a deploy has the
 //! same result on every machine and sends no variable by accident. `TAG=2 jaco deploy` must
 //! therefore fail, and not deploy the default.
 

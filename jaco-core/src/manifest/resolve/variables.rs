@@ -268,7 +268,7 @@ impl FileVariables {
         }
     }
 
-    /// Rejects each variable in use to which a source that is not read gives another value.
+    /// Rejects each variable in use that has another value in a source that is not read.
     pub(super) fn check_unread(&self, findings: &Findings) {
         for unread in &self.unread {
             unread.report(findings);

@@ -41,7 +41,6 @@ pub use self::domain::DomainChoice;
 pub use self::logins::StarterSecret;
 pub use self::text::deployment_name;
 pub(crate) use guards::{check_guards, proxy_settings};
-pub(crate) use route::WITHHELD;
 
 /// Returns an sslip.io domain, which resolves to `address` without any DNS setup.
 pub fn trial_domain(deployment: &str, address: IpAddr) -> String {
@@ -107,6 +106,8 @@ pub struct Starter {
     pub text: String,
     /// The services whose routes still lack a domain.
     pub without_domain: Vec<String>,
+    /// A sentence for each route that is commented out.
+    pub withheld_routes: Vec<String>,
     /// The cluster secrets to set before the file is applied.
     pub secrets: Vec<StarterSecret>,
     /// True if the compose file publishes port 80 or 443, and no route takes its place.
@@ -230,6 +231,10 @@ pub(crate) fn write(
         secrets,
         drops_site,
         routed,
+        withheld_routes: routes
+            .iter()
+            .filter_map(StarterRoute::why_withheld)
+            .collect(),
         without_domain: open.map(|route| route.service.to_owned()).collect(),
     }
 }

@@ -9,8 +9,6 @@ use crate::id::{is_address, is_domain};
 
 /// The suffix of names that resolve to the address that they contain.
 pub(super) const TRIAL: &str = ".sslip.io";
-/// The beginning of the comment above a route that is commented out.
-pub(crate) const WITHHELD: &str = "No route to ";
 const GUESSED: &str = " # a guess: check on which port the service listens";
 /// The placeholder for a missing domain, which `jaco validate` rejects.
 const NO_DOMAIN: &str = "YOUR-DOMAIN";
@@ -145,11 +143,23 @@ impl<'a> StarterRoute<'a> {
         }
         lines.extend(self.keys.lines().iter().map(|line| format!("  {line}")));
         let mut indent = "  ";
-        if let Some(Withheld::Unsupported(reason) | Withheld::Protected(reason)) = &self.withheld {
-            lines.insert(0, format!("{WITHHELD}{service}: {}.", one_line(reason)));
+        if let Some(sentence) = self.why_withheld() {
+            lines.insert(0, sentence);
             indent = "  # ";
         }
         lines.iter().flat_map(|line| [indent, line, "\n"]).collect()
+    }
+
+    /// Returns a sentence with the reason, if the route is commented out.
+    pub(super) fn why_withheld(&self) -> Option<String> {
+        let (Withheld::Unsupported(reason) | Withheld::Protected(reason)) =
+            self.withheld.as_ref()?;
+
+        Some(format!(
+            "No route to {}: {}.",
+            scalar(self.service),
+            one_line(reason)
+        ))
     }
 }
 

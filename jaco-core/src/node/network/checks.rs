@@ -238,6 +238,7 @@ pub fn row(node: &NodeName, check: &Check, seen: &CheckOutcome) -> CheckRow {
         target,
         ok,
         detail,
+        round_trip_micros: None,
     }
 }
 
@@ -249,5 +250,6 @@ pub fn unreachable_row(node: &NodeName, reason: &str) -> CheckRow {
         target: node.to_string(),
         ok: false,
         detail: reason.to_owned(),
+        round_trip_micros: None,
     }
 }

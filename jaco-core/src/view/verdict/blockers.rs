@@ -9,7 +9,6 @@ use crate::cluster::per_node_losses;
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::runs_behind_slow_engine;
 use crate::cluster::update::OpenStage;
-use crate::codec::messages::{AWAITS_TURN, UNTIL_PROMOTED};
 use crate::id::{NodeName, ReplicaId, ServiceName};
 use crate::scheduler::blocker::Blocker;
 use crate::scheduler::{canary, explain};
@@ -182,7 +181,7 @@ fn canary(deployment: &Deployment, name: &ServiceName, share: u8) -> Description
     } else {
         (
             ConditionKind::AwaitsPromotion,
-            format!("{serves} {UNTIL_PROMOTED}"),
+            format!("{serves} until `jaco rollout promote` or `jaco rollout abort`"),
         )
     }
 }
@@ -234,7 +233,7 @@ fn lost_node(state: &ClusterState, deployment: &Deployment, name: &ServiceName) 
 }
 
 fn turn(deployment: &Deployment, other: &ServiceName) -> Description {
-    let mut message = format!("{AWAITS_TURN}{other}");
+    let mut message = format!("its rollout waits for {other}");
     if deployment.is_stopped(other) {
         message += &format!(
             ", which is stopped: run `jaco start {}/{other}`",

@@ -6,7 +6,6 @@ use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
-use crate::codec::messages::{PAUSED, ROLLED_BACK};
 use crate::volumes::undo;
 
 /// Returns a condition for each paused rollout, and one for a rollback. The first has the incident.
@@ -29,12 +28,12 @@ pub(super) fn failures(state: &ClusterState, deployment: &Deployment) -> Vec<Dep
             RolloutStatus::Completed => continue,
             RolloutStatus::InProgress if !rollout.is_rollback => continue,
             RolloutStatus::Paused => {
-                let message = format!("{PAUSED}{reason}");
+                let message = format!("rollout paused: {reason}");
                 DeploymentCondition::of_service(ConditionKind::RolloutPaused, service, message)
             }
             _ => {
                 // A rollback stores its cause in the rollout of every service that it changes.
-                let message = format!("{ROLLED_BACK}{reason}");
+                let message = format!("rolled back: {reason}");
                 if conditions.iter().any(|known| known.message == message) {
                     continue;
                 }

@@ -1,6 +1,6 @@
 //! Finds the nodes that have missed a stop, or the closing of a route or port.
 //!
-//! The cluster cannot tell a dead node from one that is only cut off, and the latter serves as
+//! To the leader, a dead node and a partitioned node look the same, but the latter serves as
 //! before. An ordinary update succeeds anyway, since it must work after the loss of a host.
 
 use super::model::{ConditionKind, DeploymentCondition};

@@ -1,10 +1,4 @@
 //! Reads the messages that released types store in place of a code. Their words can never change.
-//!
-//! This file has those of the replicated state. The others read the documents of the API and of
-//! `jaco init`, for released functions that receive nothing else, and for older daemons.
-
-pub(crate) mod checks;
-mod starter;
 
 use std::collections::BTreeSet;
 
@@ -25,15 +19,6 @@ pub(crate) const STANDBY_DAMAGED: &str = "it was damaged on its node, and is bei
 
 /// The beginning of the line that a node adds to the log of a failed run, if its check has failed.
 const CHECK_OUTPUT: &str = "health check: ";
-
-/// The beginning of the status detail of a service whose update was reverted.
-pub(crate) const ROLLED_BACK: &str = "rolled back: ";
-/// The beginning of the status detail of a service whose update has stopped.
-pub(crate) const PAUSED: &str = "rollout paused: ";
-/// The beginning of the status detail of a service that is replaced after another.
-pub(crate) const AWAITS_TURN: &str = "its rollout waits for ";
-/// The end of the status detail of a canary that only an operator promotes.
-pub(crate) const UNTIL_PROMOTED: &str = "until `jaco rollout promote` or `jaco rollout abort`";
 
 /// Splits an entry of a node's report on its host into the problem and the advice.
 pub(crate) fn host_problem(text: &str) -> (&str, &str) {
