@@ -8,8 +8,7 @@ use jaco_core::error::ErrorCode;
 use jaco_core::id::ReplicaId;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::status::{Status, StatusReport};
-use jaco_core::view::verdict::{ChangeState, ConditionKind};
-use jaco_core::view::waiting::unreached_reason;
+use jaco_core::view::verdict::{ChangeState, ConditionKind, unreached_reason};
 use tokio::time::{sleep, timeout};
 
 use super::follow::require_converged;

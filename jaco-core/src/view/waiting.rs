@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::status::StatusReport;
 use super::verdict::{ChangeState, ConditionKind, DeploymentCondition, Severity, Verdict};
-use crate::id::NodeName;
 
 /// The time for which a canary must serve without doubt, since its first requests may fail.
 const CANARY_WATCHED_FOR: Duration = Duration::from_secs(5);
@@ -123,19 +122,6 @@ impl RevisionWait {
             )),
         }
     }
-}
-
-/// Returns the reason why a command that stops or closes something fails while these nodes are
-/// unreachable, or `None` without any.
-pub fn unreached_reason(nodes: &[NodeName]) -> Option<String> {
-    let first = nodes.first()?;
-    let names = Vec::from_iter(nodes.iter().map(NodeName::as_str)).join(", ");
-
-    Some(format!(
-        "the change is in effect, except on {names}: an unreachable node that is only cut off \
-         serves as before until it returns; if it is gone for good, switch it off and run \
-         `jaco node remove {first}`"
-    ))
 }
 
 fn superseded_reason(verdict: &Verdict) -> String {

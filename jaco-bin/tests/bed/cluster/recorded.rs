@@ -53,7 +53,9 @@ fn recorded_work_in_progress_continues() {
         let busy = recording.path().join("busy");
         let bed = bed("inprogress", 3);
         start_without_engines(&bed, &busy);
-        check_views(bed.host(1), &busy);
+        // The deletion of `site` may end at any time.
+        let views = VIEWS.iter().filter(|(view, _)| !view.ends_with("site"));
+        check_views(bed.host(1), &busy, views);
 
         if let Some(rollout) = printed(&busy, "rollout status shop") {
             assert!(rollout.to_string().contains("canary"), "{rollout}");
@@ -87,15 +89,15 @@ fn check_release(release: &str) {
     }
     start_without_engines(&bed, &settled);
 
-    check_views(bed.host(1), &settled);
+    check_views(bed.host(1), &settled, VIEWS.iter());
     check_redeploy(bed.host(1), &settled);
     if store.exists() {
         restore_rows(&bed, &settled);
     }
 }
 
-fn check_views(host: &Host, stage: &Path) {
-    for (recorded, command) in VIEWS {
+fn check_views<'a>(host: &Host, stage: &Path, views: impl Iterator<Item = &'a (&'a str, &'a str)>) {
+    for (recorded, command) in views {
         if let Some(mut old) = printed(stage, recorded) {
             remove_changed_fields(&mut old);
             let new = host.jaco_json(&Vec::from_iter(command.split(' '))).unwrap();

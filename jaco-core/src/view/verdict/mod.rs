@@ -45,6 +45,7 @@ pub use model::{
     ChangeState, ConditionKind, DataProtection, DeploymentCondition, Headline, ServingState,
     Severity, Verdict,
 };
+pub use unreached::unreached_reason;
 
 /// Judges a deployment at the time of the state's last entry.
 pub fn verdict(state: &ClusterState, deployment: &Deployment) -> Verdict {

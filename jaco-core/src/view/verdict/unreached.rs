@@ -6,9 +6,9 @@
 use super::model::{ConditionKind, DeploymentCondition};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::state::ClusterState;
+use crate::id::NodeName;
 use crate::manifest::spec::DeploymentSpec;
 use crate::scheduler::barrier::BARRIER_TIMEOUT;
-use crate::view::waiting::unreached_reason;
 
 pub(super) fn condition(
     state: &ClusterState,
@@ -29,6 +29,19 @@ pub(super) fn condition(
     let previous = &deployment.revisions[&deployment.previous()?];
     withdraws(deployment.spec(), &previous.spec)
         .then(|| DeploymentCondition::new(ConditionKind::NodeUnreached, "", reason))
+}
+
+/// Returns the reason why a command that stops or closes something fails while these nodes are
+/// unreachable, or `None` without any.
+pub fn unreached_reason(nodes: &[NodeName]) -> Option<String> {
+    let first = nodes.first()?;
+    let names = Vec::from_iter(nodes.iter().map(NodeName::as_str)).join(", ");
+
+    Some(format!(
+        "the change is in effect, except on {names}: an unreachable node that is only cut off \
+         serves as before until it returns; if it is gone for good, switch it off and run \
+         `jaco node remove {first}`"
+    ))
 }
 
 /// Returns true if `new` stops a service of `old`, or closes or restricts one of its addresses.
