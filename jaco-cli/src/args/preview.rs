@@ -16,6 +16,8 @@ pub(crate) enum PreviewCommand {
     Down {
         /// Name such as pr-12 next to jaco.yaml, or shop.pr-12
         name: String,
+        #[command(flatten)]
+        waiting: WaitArgs,
     },
     /// List previews and rehearsals
     List {

@@ -14,6 +14,7 @@ use super::build::{self, BuildSettings};
 use super::follow::require_converged;
 use super::inputs::{BundlePurpose, LoadedProject};
 use super::target::deployment_or_local;
+use super::waiting::for_deletion_on_all_nodes;
 use crate::args::{PreviewCommand, PreviewUp};
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table, upper};
@@ -26,7 +27,7 @@ pub(crate) async fn run(context: &Context, command: PreviewCommand) -> Result<()
 
     match command {
         PreviewCommand::Up(args) => up(context, &client, &args).await,
-        PreviewCommand::Down { name } => {
+        PreviewCommand::Down { name, waiting } => {
             let mut name = DeploymentName::new(name);
             if !name.is_preview() {
                 name = DeploymentName::new(deployment_or_local(context, None).await?)
@@ -39,7 +40,8 @@ pub(crate) async fn run(context: &Context, command: PreviewCommand) -> Result<()
                 None => format!("{name} does not exist; its name is blocked for an hour\n"),
             };
             let receipt = with_retries(|| client.delete(named(&name))).await?;
-            context.printer.document(&receipt, |_| outcome)
+            context.printer.document(&receipt, |_| outcome)?;
+            for_deletion_on_all_nodes(context, name.as_str(), waiting).await
         }
         PreviewCommand::List { deployment } => {
             let request = messages::NameRequest {

@@ -12,7 +12,7 @@ use super::apply::print_changes;
 use super::confirm::{confirm, require_consent};
 use super::preview::named;
 use super::target::{CommandTarget, container, deployment_or_local};
-use super::waiting::{conclude, for_deletion, read, require_all_nodes};
+use super::waiting::{conclude, for_deletion_on_all_nodes};
 use crate::args::{DeleteArgs, Scaling, WaitArgs};
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure, go_output};
@@ -57,12 +57,7 @@ pub(crate) async fn delete(context: &Context, args: DeleteArgs) -> Result<(), Fa
             format!("Deleted deployment: {deployment}\n"),
         )
     })?;
-    if waiting.is_declined() {
-        return Ok(());
-    }
-
-    for_deletion(context, &deployment, waiting).await?;
-    require_all_nodes(&read(context, "").await?)
+    for_deletion_on_all_nodes(context, &deployment, waiting).await
 }
 
 pub(crate) async fn undelete(

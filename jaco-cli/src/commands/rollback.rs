@@ -6,7 +6,7 @@ use jaco_core::view::rollback::RollbackPlan;
 use jaco_core::view::rollout::SavedData;
 
 use super::change_line::describe;
-use super::confirm::confirm;
+use super::confirm::{confirm, require_consent};
 use super::preview::named;
 use super::revisions::revision;
 use super::target::deployment_or_local;
@@ -48,6 +48,11 @@ pub(crate) async fn run(context: &Context, mut args: RollbackArgs) -> Result<(),
         context.printer.note(&line);
     }
 
+    if let Some(route) = &plan.weakened_route {
+        let consequence = format!("This opens {route} to more clients; a deploy keeps its rules.");
+        require_consent(context, &consequence, args.yes)?;
+    }
+
     args.to = Some(plan.to);
     if args.data {
         return with_data(context, deployment, &args).await;
@@ -87,6 +92,9 @@ pub(super) fn lines(plan: &RollbackPlan) -> Vec<String> {
     lines.extend(plan.changes.iter().map(describe));
     for swap in &plan.images {
         lines.push(format!("  {}: {} -> {}", swap.service, swap.from, swap.to));
+    }
+    if let Some(route) = &plan.weakened_route {
+        lines.push(format!("  {route} loses access rules"));
     }
     lines.extend(plan.notices.iter().map(notice_line));
     lines

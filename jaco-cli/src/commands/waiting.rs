@@ -122,6 +122,20 @@ pub(super) async fn for_deletion(
     within(args, &format!("{deployment} is still stopping"), poll).await
 }
 
+/// Works like [`for_deletion`], and fails if an unreachable node may still serve the deployment.
+pub(super) async fn for_deletion_on_all_nodes(
+    context: &Context,
+    deployment: &str,
+    args: WaitArgs,
+) -> Result<(), Failure> {
+    if args.is_declined() {
+        return Ok(());
+    }
+
+    for_deletion(context, deployment, args).await?;
+    require_all_nodes(&read(context, "").await?)
+}
+
 /// Waits until the containers of a stopped service are gone, whatever state the others are in.
 pub(super) async fn for_stop(
     context: &Context,

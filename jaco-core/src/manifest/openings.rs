@@ -62,14 +62,18 @@ impl DeploymentSpec {
         self.routes == other.routes && self.all_ports().eq(other.all_ports())
     }
 
-    /// Returns an address that this spec closes or restricts, and that `old` has open. An address
-    /// that has only moved, as to another domain or host port, does not count.
-    pub(crate) fn closed_since<'a>(&'a self, old: &'a Self) -> Option<Opening<'a>> {
-        let restricted = self.routes.iter().find(|route| {
+    /// Returns a route that keeps out some clients that `old` admits.
+    pub(crate) fn restricted_since(&self, old: &Self) -> Option<&RouteSpec> {
+        self.routes.iter().find(|route| {
             old.route_for(route.domain.as_str(), &route.path)
                 .filter(|before| before.rules.redirect.is_none())
                 .is_some_and(|before| !route.rules.admits_clients_of(&before.rules))
-        });
+        })
+    }
+
+    /// Returns an address that this spec closes or restricts, and that `old` has open. An address
+    /// that has only moved, as to another domain or host port, does not count.
+    pub(crate) fn closed_since<'a>(&'a self, old: &'a Self) -> Option<Opening<'a>> {
         let removed = || {
             let mut routes = old.routes.iter();
             routes.find(|route| route.rules.redirect.is_none() && !self.replaces_route(old, route))
@@ -80,7 +84,7 @@ impl DeploymentSpec {
                 .map(|(_, port)| Opening::Port(port))
         };
 
-        restricted
+        self.restricted_since(old)
             .or_else(removed)
             .map(Opening::Route)
             .or_else(port)

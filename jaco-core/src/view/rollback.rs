@@ -18,6 +18,7 @@ use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 use crate::images::PinnedImage;
 use crate::manifest::annotations::SourceCommit;
+use crate::manifest::openings::Opening;
 use crate::manifest::spec::DeploymentSpec;
 use crate::notice::Notice;
 use crate::previews::parent_notices;
@@ -42,6 +43,9 @@ pub struct RollbackPlan {
     pub commit: Option<SourceCommit>,
     pub changes: Vec<Change>,
     pub images: Vec<ImageSwap>,
+    /// A route that would lose its login, or admit more addresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub weakened_route: Option<String>,
     pub notices: Vec<Notice>,
 }
 
@@ -91,6 +95,7 @@ pub fn plan(
     let spec = bind(&state.files, &spec).unwrap_or(spec);
 
     let to_release = deployment.release_of(to).release;
+    let weakened = deployment.spec().restricted_since(&spec);
     let mut plan = RollbackPlan {
         deployment: name.clone(),
         from: deployment.current,
@@ -101,6 +106,7 @@ pub fn plan(
         commit: target.bundle.commit(),
         changes: changes(Some(deployment.spec()), &spec),
         images: Vec::new(),
+        weakened_route: weakened.map(|route| Opening::Route(route).to_string()),
         notices,
     };
 

@@ -526,3 +526,20 @@ fn restart_of_a_stopped_service_is_refused() {
     assert!(shop::refusal(&cluster, &all).ends_with("run `jaco start shop`"));
     assert!(shop::refusal(&cluster, &shop::restart("web")).ends_with("`jaco start shop/web`"));
 }
+
+#[test]
+fn rollback_plan_names_a_route_that_it_weakens() {
+    let route = "routes: [{domain: shop.test, service: web, port: 80}]";
+    let restricted = &route.replace("80", "80, allow: [192.0.2.1]");
+
+    for (old, new, expected) in [
+        (route, restricted.as_str(), Some("shop.test")),
+        (restricted, route, None),
+    ] {
+        let mut cluster = shop::running(old, "services: {web: {image: a}}");
+        shop::apply(&mut cluster, new, "services: {web: {image: b}}").unwrap();
+
+        let plan = planned(&cluster, RollbackScope::Release).unwrap();
+        assert_eq!(plan.weakened_route.as_deref(), expected);
+    }
+}

@@ -33,6 +33,7 @@ fn error_shows_the_key_and_not_its_free_text() {
         ("environment:\n  A: !SECRET", "A: "),
         ("environment:\n  - A: SECRET", "- A: ***"),
         ("labels:\n  a: SECRET\n  a: SECRET", "a: ***"),
+        ("enviroment: [A=SECRET]", "enviroment: ***"),
         ("ports: ['${PW}']", r#"port "${PW}""#),
         ("volumes: ['./a:${PW}']", r#"target "${PW}""#),
         ("command: SECRET\nports: [wrong]", "ports: [wrong]"),

@@ -63,6 +63,34 @@ fn stop_is_unconfirmed_if_a_node_was_already_silent() {
 }
 
 #[test]
+fn later_revision_does_not_hide_a_missed_withdrawal() {
+    let mut cluster = shop::running(ROUTE, COMPOSE);
+    shop::lose(&mut cluster, &"n3".into());
+
+    for (service, replicas, expected) in
+        [("worker", 0, true), ("web", 2, true), ("worker", 1, false)]
+    {
+        later(&mut cluster, 60);
+        cluster.must(shop::scale(service, replicas));
+        assert_eq!(is_unreached(&cluster), expected, "{service}={replicas}");
+    }
+}
+
+#[test]
+fn new_password_needs_every_node() {
+    let mut cluster = Cluster::of(3);
+    shop::set_secret(&mut cluster, "ada:one");
+    let route = ROUTE.replace("tls: off", "tls: off, basic_auth: key");
+    shop::apply(&mut cluster, &route, COMPOSE).unwrap();
+    later(&mut cluster, 60);
+    shop::lose(&mut cluster, &"n3".into());
+    assert!(!is_unreached(&cluster));
+
+    shop::set_secret(&mut cluster, "ada:two");
+    assert!(is_unreached(&cluster));
+}
+
+#[test]
 fn node_cannot_serve_a_deployment_newer_than_its_loss() {
     let mut cluster = Cluster::of(3);
     shop::lose(&mut cluster, &"n3".into());

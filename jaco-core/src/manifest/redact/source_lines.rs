@@ -2,9 +2,10 @@
 //! line are found by indentation.
 
 /// The keys of both kinds of file whose values can be any text, in addition to `x-*`.
-const FREE_TEXT: [&str; 10] = [
+const FREE_TEXT: [&str; 11] = [
     "annotations",
     "args",
+    "basic_auth",
     "content",
     "driver_opts",
     "entrypoint",
@@ -24,11 +25,17 @@ pub fn redacted_line(source: &str, start: usize, marked: usize) -> String {
     let (before, rest) = source.split_at(start);
     let line = rest.lines().next().unwrap_or_default();
 
-    let hidden_from = if ancestors(before, line).any(|above| free_text_start(above).is_some()) {
+    let mut hidden_from = if ancestors(before, line).any(|above| free_text_start(above).is_some()) {
         value_start(line)
     } else {
         free_text_start(line).unwrap_or(line.len())
     };
+
+    // An error at a key may be about its spelling, so its value can be anything.
+    let after_key = source[marked..].trim_start_matches(is_in_name);
+    if let Some(value) = after_key.strip_prefix(':') {
+        hidden_from = hidden_from.min(source.len() - value.len() - start);
+    }
 
     let mut shown = String::new();
     for (at, letter) in line.char_indices() {
