@@ -122,8 +122,7 @@ test-compat: deps ## Open the data of the releases, and upgrade their clusters
 	@packaging/compat.sh $(RELEASED) $(EARLIER_RELEASES)
 
 .PHONY: record
-record: deps build ## Record the logs and disks of a release, which the tests open (COMMIT=<commit>)
-	@packaging/recorder/record.sh $(or $(COMMIT),$(RELEASED))
+record: deps build ## Record the disks of a release, which the tests open (COMMIT=<commit>)
 	@binaries=$$(packaging/released.sh $(or $(COMMIT),$(RELEASED))); \
 		packaging/recorder/cluster.sh $(or $(COMMIT),$(RELEASED)) "$$binaries"
 

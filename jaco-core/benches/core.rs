@@ -62,14 +62,11 @@ fn manifests(criterion: &mut Criterion) {
     group.bench_function("parse_and_validate_1000_services", |b| {
         b.iter(|| parse(black_box(&bundle)));
     });
-    let container = &spec.services["s0"].container;
+    let service = &spec.services["s0"];
     group.throughput(Throughput::Elements(1));
     group.bench_function("spec_hash", |b| {
         let (networks, volumes) = (BTreeMap::new(), BTreeMap::new());
-        b.iter(|| {
-            let mode = &NetworkMode::Networks;
-            spec_hash::spec_hash(black_box(container), mode, &networks, &volumes)
-        });
+        b.iter(|| spec_hash::spec_hash(black_box(service), &networks, &volumes));
     });
     group.finish();
 }

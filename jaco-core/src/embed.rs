@@ -1,7 +1,6 @@
 //! The scheduler for a program that has its own machines and needs no replicated log.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::addresses::Pool;
@@ -10,9 +9,9 @@ use crate::cluster::deployment::{Observation, ReplicaState};
 use crate::cluster::mesh_pool::MeshPool;
 use crate::cluster::node::{Engine, Isolation, NodeCondition, NodeReport};
 use crate::cluster::update_action::UpdateAction;
-use crate::cluster::{Applied, ClusterState, Command, Entry, Proposal, apply};
+use crate::cluster::{Applied, ClusterState, Command, Proposal};
 use crate::error::{Error, ErrorCode};
-use crate::id::{ClusterId, Identity, NodeName, ReplicaId, is_hostname};
+use crate::id::{ClusterId, NodeName, ReplicaId, is_hostname};
 use crate::manifest::spec::Resources;
 use crate::manifest::{Bundle, parse};
 use crate::node::containers::replacement;
@@ -117,12 +116,8 @@ impl Scheduler {
             ..Bundle::default()
         };
 
-        let command = Command::Apply {
-            spec: Arc::new(parse(&bundle)?),
-            bundle: Arc::new(bundle),
-            privileged: false,
-        };
-        self.apply(command).map(drop)
+        let spec = parse(&bundle)?;
+        self.apply(Command::apply(bundle, spec)).map(drop)
     }
 
     /// Plans the next steps, commits them and returns them. Stop routing to a replica once it is
@@ -221,7 +216,7 @@ impl Scheduler {
     ///
     /// Fails if the deployment does not exist, or if no canary waits for promotion.
     pub fn promote(&mut self, deployment: &str) -> Result<(), Error> {
-        let command = UpdateAction::Promote.command(&deployment.into());
+        let command = Command::SteerUpdate(deployment.into(), UpdateAction::Promote);
         self.apply(command).map(drop)
     }
 
@@ -231,7 +226,7 @@ impl Scheduler {
     ///
     /// Fails if the deployment does not exist, or if no update is in progress.
     pub fn abort(&mut self, deployment: &str) -> Result<(), Error> {
-        let command = UpdateAction::Abort.command(&deployment.into());
+        let command = Command::SteerUpdate(deployment.into(), UpdateAction::Abort);
         self.apply(command).map(drop)
     }
 
@@ -241,16 +236,8 @@ impl Scheduler {
     ///
     /// Returns the reason why the state rejects the command.
     pub fn apply(&mut self, command: Command) -> Applied {
-        let entry = Entry {
-            index: self.state.index + 1,
-            proposal: Proposal {
-                at: self.now,
-                identity: Identity::new(NAME),
-                author: None,
-                command,
-            },
-        };
-        apply(&mut self.state, &entry)
+        let proposal = Proposal::trusted(&self.state, self.now, command);
+        crate::cluster::decide(&mut self.state, &proposal)
     }
 
     fn set_condition(&mut self, name: &str, condition: NodeCondition) -> Result<(), Error> {

@@ -17,7 +17,7 @@ macro_rules! names {
     ($($(#[$doc:meta])* $name:ident;)*) => {$(
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        #[derive(JsonSchema)]
+        #[derive(Default, JsonSchema)]
         #[serde(transparent)]
         pub struct $name(Arc<str>);
 
@@ -304,4 +304,87 @@ pub fn find_by_host<T>(host: &str, get: impl Fn(&str) -> Option<T>) -> Option<T>
         let host = host.to_ascii_lowercase();
         get(&host).or_else(|| get(&wildcard_of(&host)?))
     })
+}
+
+/// Separates a service from the number of its one-off container, as in `web@7` or `web@verify7`. No
+/// name in a manifest contains it.
+const SEPARATOR: char = '@';
+
+impl ServiceName {
+    /// Returns the service name under which a one-off container is placed.
+    pub fn one_off(&self, number: u64) -> Self {
+        Self::new(format!("{self}{SEPARATOR}{number}"))
+    }
+
+    /// Returns true if this is the name of a one-off container.
+    pub fn is_one_off(&self) -> bool {
+        self.as_str().contains(SEPARATOR)
+    }
+
+    /// Returns the name of the service as written in the manifests.
+    pub fn base(&self) -> Self {
+        match self.as_str().split_once(SEPARATOR) {
+            Some((base, _)) => Self::new(base),
+            None => self.clone(),
+        }
+    }
+}
+
+/// The deployment that owns the routes of the exposed API. No manifest can have this name.
+pub const API_DEPLOYMENT: &str = "jaco_api";
+
+const SOURCE_PREFIX: &str = "git:";
+const ISSUER_MARK: &str = " (via ";
+
+impl DeploymentName {
+    /// Returns the name under which the routes of the exposed API are stored.
+    pub(crate) fn of_api() -> Self {
+        Self::new(API_DEPLOYMENT)
+    }
+
+    /// Returns the kind of deployment that has this name.
+    pub fn kind(&self) -> DeploymentKind {
+        match self.preview_name() {
+            Some(name) if name.starts_with(REHEARSAL_PREFIX) => DeploymentKind::Rehearsal,
+            Some(_) => DeploymentKind::Preview,
+            None if self.as_str() == API_DEPLOYMENT => DeploymentKind::Api,
+            None => DeploymentKind::Ordinary,
+        }
+    }
+}
+
+impl Identity {
+    /// Returns the identity of a git source, which is also the key of its token. No secret has that
+    /// hash.
+    pub(crate) fn of_source(deployment: &DeploymentName) -> Self {
+        Self::new(format!("{SOURCE_PREFIX}{deployment}"))
+    }
+
+    /// Returns the identity of a console session. The issuer chooses the person's name, so the
+    /// audit log shows both.
+    pub(crate) fn of_session(person: &str, issuer: &Self) -> Self {
+        let person = person.replace(could_mislead, "_");
+
+        Self::new(format!("{person}{ISSUER_MARK}{issuer})"))
+    }
+
+    pub(crate) fn kind(&self) -> IdentityKind {
+        let text = self.as_str();
+        let session = text
+            .strip_suffix(')')
+            .and_then(|rest| rest.split_once(ISSUER_MARK));
+
+        match session {
+            Some((_, issuer)) => IdentityKind::Session {
+                issuer: issuer.into(),
+            },
+            None if text.starts_with(SOURCE_PREFIX) => IdentityKind::Source,
+            None => IdentityKind::Direct,
+        }
+    }
+}
+
+/// Returns true for a character with which a name could fake or hide the issuer after it.
+fn could_mislead(letter: char) -> bool {
+    crate::text::is_display_control(letter) || matches!(letter, '(' | ')')
 }

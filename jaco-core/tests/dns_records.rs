@@ -10,18 +10,17 @@ use jaco_core::cluster::floating::{FloatingOffer, FloatingStep};
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::node_findings::NodeFinding;
 use jaco_core::cluster::{Command, precheck};
-use jaco_core::dns_records::RecordSetKind::{self, A, Aaaa, Alias, Mx, Ns};
+use jaco_core::dns_records::RecordSetKind::{A, Aaaa, Alias, Mx, Ns};
 use jaco_core::dns_records::{
-    DnsAction, DnsNameState, DomainSurvey, RecordSet, ZoneAddresses, ZoneFollower, ZoneGoal,
-    ZonePlan,
+    DnsAction, DnsNameState, DomainSurvey, RecordSet, RecordSetKind, ZoneAddresses, ZoneFollower,
+    ZoneGoal, ZonePlan,
 };
 use jaco_core::id::NodeName;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::view::{dns_records, doctor, status};
-use jaco_testkit::builders::{Cluster, capacity, new_node, node_report};
+use jaco_testkit::builders::{Cluster, capacity, new_node, node_report, try_command};
 
-use crate::support::shop;
-use crate::support::texts;
+use crate::support::{shop, texts};
 
 const NAME: &str = "shop.example.com";
 const ROUTE: &str = "routes: [{domain: shop.example.com, service: web, port: 80}]\n";
@@ -95,7 +94,7 @@ impl Site {
     }
 
     fn steer(&mut self, action: DnsAction) {
-        self.cluster.must(action.command());
+        self.cluster.must(Command::SteerDns(action));
         self.run(1);
     }
 
@@ -460,7 +459,7 @@ fn malformed_address_label_is_refused() {
 
     for value in ["", "example.com", "192.0.2.1/24", "127.0.0.1", "192.0.2.1,"] {
         assert!(
-            precheck::check(&state, &root, &label("n1", value)).is_err(),
+            try_command(&state, &root.author, &label("n1", value)).is_err(),
             "{value}"
         );
     }
@@ -526,8 +525,8 @@ fn floating_address_is_healthy_and_can_be_published() {
     for node in ["n2", "n3"] {
         let offer = FloatingStep::Offer(Some(FloatingOffer::Ready));
         let finding = NodeFinding::Floating(floating.parse().unwrap(), offer);
-        let command = finding.command(&site.cluster.state, &node.into());
-        site.cluster.must(command.unwrap());
+        site.cluster
+            .must(Command::ReportOfNode(node.into(), finding));
     }
 
     site.resolve(floating);
@@ -572,7 +571,7 @@ fn doctor_asks_for_the_port_of_a_name_without_a_route() {
     assert!(site.problems().contains("port 25 is closed on"));
 
     let mistyped = DnsAction::Adopt(NAME.into(), Some(26));
-    assert!(site.cluster.apply(mistyped.command()).is_err());
+    assert!(site.cluster.apply(Command::SteerDns(mistyped)).is_err());
 
     site.steer(DnsAction::Adopt(NAME.into(), Some(443)));
     assert_eq!([site.values(A), site.problems()], [ALL, ""]);
@@ -618,8 +617,10 @@ fn drain_and_status_report_a_provider_that_is_down() {
 #[test]
 fn zone_that_was_never_read_differs_from_an_outage() {
     for (mut site, is_found) in [(Site::unmanaged(), false), (Site::managed(), true)] {
-        site.cluster
-            .must(DnsAction::Manage("example.com".into(), None).command());
+        site.cluster.must(Command::SteerDns(DnsAction::Manage(
+            "example.com".into(),
+            None,
+        )));
         site.fail_to_read();
         assert_eq!(site.list().zones[0].found, is_found);
     }

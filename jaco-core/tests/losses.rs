@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use jaco_core::cluster::Command;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::error::ErrorCode;
 use jaco_core::losses::{self, check_new_project};
 use jaco_core::manifest::annotations::SourceCommit;
@@ -32,7 +33,7 @@ fn running(bundle: &Bundle) -> Cluster {
     cluster.must(Command::Apply {
         spec: Arc::new(parse(bundle).unwrap()),
         bundle: Arc::new(bundle.clone()),
-        privileged: false,
+        origin: ApplyOrigin::Files,
     });
 
     converge(&mut cluster, |_| {});
@@ -335,7 +336,7 @@ fn other_project_is_recognized_by_its_services_and_domains() {
 fn other_project_is_recognized_by_its_repository() {
     let from = |id: char, remote: &str| {
         let mut bundle = bundle(&Project::default(), "", COMPOSE);
-        bundle.set_commit(&commit(id, remote));
+        bundle.facts.commit = Some(commit(id, remote));
         bundle
     };
     let shop = from('a', "git@git.test:team/shop.git");
@@ -439,7 +440,7 @@ fn new_proxy_settings_are_a_loss_behind_a_password() {
     cluster.must(Command::Apply {
         spec: Arc::new(parse(&old).unwrap()),
         bundle: Arc::new(old),
-        privileged: false,
+        origin: ApplyOrigin::Files,
     });
 
     let found = losses::find(&cluster.state, &new, &parse(&new).unwrap());

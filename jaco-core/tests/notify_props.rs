@@ -9,9 +9,9 @@ use jaco_core::cluster::copy_findings::CopyFinding;
 use jaco_core::cluster::deployment::{Cause, ReplicaState};
 use jaco_core::cluster::incidents::{MAX_RECEIVERS, ReceiverKind, Topic};
 use jaco_core::cluster::mail::RecipientRejection;
-use jaco_core::cluster::node::NodeCondition;
+use jaco_core::cluster::node::{HostProblem, NodeCondition};
 use jaco_core::cluster::rollout::{Rollout, RolloutStatus};
-use jaco_core::cluster::volume_copies::CopyStep;
+use jaco_core::cluster::volume_copies::{CopyEvent, CopyStep};
 use jaco_core::id::{DeploymentName, NodeName, ReceiverName, ReplicaId, ServiceName};
 use jaco_core::notify::{DeferredMail, OPEN_AFTER, RESOLVE_AFTER, Watch, due};
 use jaco_core::ports::consensus::ConsensusStatus;
@@ -135,8 +135,8 @@ impl World {
     fn fill_disk(&mut self, node: &str, is_full: bool) {
         let mut report = Box::new(node_report(node, capacity()));
         if is_full {
-            let text = "it is full; free it".to_owned();
-            report.host.insert("data_disk".to_owned(), text);
+            let problem = HostProblem::new("it is full", "free it");
+            report.host.insert("data_disk".to_owned(), problem);
         }
         let node = NodeName::new(node);
         self.cluster.must(Command::NodeReport { node, report });
@@ -413,6 +413,7 @@ fn failed_rollout_and_exhausted_replica_are_notified() {
             code: None,
             message: "it exits".to_owned(),
             details: BTreeMap::new(),
+            kind: None,
         }),
     };
     let web = ServiceName::new("web");
@@ -458,11 +459,14 @@ fn lost_volume_is_notified_under_its_own_name() {
     world.cluster = shop::running("", compose);
     world.add("chat");
 
-    let missing = CopyFinding::VolumeMissing.event(&world.cluster.state, "jaco_shop_data");
+    let missing = CopyEvent::Found {
+        volume: "jaco_shop_data".to_owned(),
+        finding: CopyFinding::VolumeMissing,
+    };
     world.cluster.must(Command::VolumeCopies(CopyStep::Report {
         node: shop::only(&world.cluster, "db").node,
         deployment: "shop".into(),
-        event: missing.unwrap(),
+        event: missing,
     }));
     world.pass(OPEN_AFTER + CHECK_INTERVAL * 2);
 

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::{Caller, Rights, Role};
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::fork::ClusterFork;
 use jaco_core::cluster::sources::GitSource;
 use jaco_core::cluster::variables::VariableChange;
-use jaco_core::cluster::{ClusterState, Command, Entry, Outcome, Proposal, apply};
+use jaco_core::cluster::{ClusterState, Command, Outcome, Proposal};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
@@ -22,19 +23,16 @@ use jaco_core::manifest::Bundle;
 use jaco_core::manifest::schedule::{Concurrency, Schedule};
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
 use jaco_core::notice::Notice;
-use jaco_core::ports::RuntimeError;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
-use jaco_core::ports::container_runtime::Archive;
-use jaco_core::ports::container_runtime::ImageEvents;
+use jaco_core::ports::container_runtime::{Archive, ImageEvents};
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
-use jaco_core::ports::{NodeApi, NodeError};
+use jaco_core::ports::{NodeApi, NodeError, RuntimeError};
 use jaco_core::scheduler::forecast::Forecast;
 use jaco_core::secret::Secret;
-use jaco_core::use_cases::SameThread;
 use jaco_core::use_cases::releases::{RollbackOrder, roll_back};
-use jaco_core::use_cases::{Offload, PlanQuery, UseCases, variables};
+use jaco_core::use_cases::{Offload, PlanQuery, SameThread, UseCases, variables};
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::image::ImagePush;
 use jaco_core::view::image_transfer::PushPlan;
@@ -45,8 +43,7 @@ use jaco_core::view::usage_history::UsageHistory;
 use jaco_testkit::builders::{Cluster, deployment, service};
 
 use crate::dns_records::Site;
-use crate::support::Project;
-use crate::support::texts;
+use crate::support::{Project, texts};
 
 const FROM_CLUSTER: &str = "deployment: shop\nenvironment: [cluster]";
 const COMPOSE: &str = "services: {web: {image: nginx, deploy: {replicas: 2}}}";
@@ -226,7 +223,7 @@ fn plan_places_nothing_after_the_loss_of_the_majority() {
 #[test]
 fn plan_rejects_a_deployment_outside_the_callers_scope() {
     let mut caller = reader();
-    caller.rights.deployments = Some(BTreeSet::from([shop()]));
+    caller.rights.deployments = Some(BTreeSet::from(["shop".into()]));
     let planned = ready(Follower::new().plan(&caller, blog(), &CountingExecutor::default()));
     assert_eq!(planned.unwrap_err().code, ErrorCode::PermissionDenied);
 }
@@ -295,7 +292,7 @@ fn reader_plans_with_variables_that_it_cannot_read() {
     let apply = Command::Apply {
         bundle: Arc::new(resolved.bundle.unwrap()),
         spec: Arc::new(resolved.spec.unwrap()),
-        privileged: false,
+        origin: ApplyOrigin::Files,
     };
     ready(node.write(&root(), apply)).unwrap();
 
@@ -371,7 +368,7 @@ fn blog() -> PlanQuery {
         ..Bundle::default()
     };
     PlanQuery {
-        bundle: Some(serde_json::to_vec(&bundle).unwrap()),
+        bundle: Some(bundle.clone()),
         ..PlanQuery::default()
     }
 }
@@ -467,7 +464,7 @@ impl Follower {
 
     fn plan_as(&self, caller: &Caller, bundle: &Bundle) -> Result<Forecast, Error> {
         let query = PlanQuery {
-            bundle: Some(serde_json::to_vec(bundle).unwrap()),
+            bundle: Some(bundle.clone()),
             ..PlanQuery::default()
         };
         ready(self.plan(caller, query, &CountingExecutor::default()))
@@ -551,12 +548,10 @@ impl DeploymentCalls for Follower {
         let mut state = self.leader.lock().unwrap();
         let proposal = Proposal {
             at: state.clock,
-            identity: caller.identity.clone(),
-            author: Some(caller.author.clone()),
+            author: caller.author.clone(),
             command,
         };
-        let index = state.index + 1;
-        apply(&mut state, &Entry { index, proposal })
+        jaco_core::cluster::decide(&mut state, &proposal)
     }
 
     async fn run(
@@ -591,6 +586,12 @@ impl DeploymentCalls for Follower {
         unreachable!()
     }
 
+    async fn store_blob(&self, _: &Caller, bytes: Vec<u8>) -> Result<String, Error> {
+        let hash = sha256_hex(&bytes);
+        self.blobs.lock().unwrap().insert(hash.clone(), bytes);
+        Ok(hash)
+    }
+
     async fn set_file(
         &self,
         caller: &Caller,
@@ -598,9 +599,8 @@ impl DeploymentCalls for Follower {
         name: String,
         bytes: Vec<u8>,
     ) -> Result<(), Error> {
-        let hash = sha256_hex(&bytes);
         let size = bytes.len() as u64;
-        self.blobs.lock().unwrap().insert(hash.clone(), bytes);
+        let hash = self.store_blob(caller, bytes).await?;
 
         self.write(
             caller,

@@ -86,16 +86,17 @@ impl LocalMember {
         (deployment, volume): &OwnedVolume,
         finding: &CopyFinding,
     ) {
-        if let Some(event) = finding.event(&self.state(), volume) {
-            self.write(self.copy_report(deployment, event)).await;
-        }
+        let event = CopyEvent::Found {
+            volume: volume.clone(),
+            finding: finding.clone(),
+        };
+        self.write(self.copy_report(deployment, event)).await;
     }
 
     /// Commits a finding about this node, like [`Self::write`].
     pub(crate) async fn report(&self, finding: NodeFinding) {
-        if let Some(command) = finding.command(&self.state(), &self.name) {
-            self.write(command).await;
-        }
+        self.write(Command::ReportOfNode(self.name.clone(), finding))
+            .await;
     }
 
     /// Returns the command that records this node's work on volumes.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
+use jaco_core::cluster::Command;
 use jaco_core::cluster::node_findings::NodeFinding;
 
 use crate::address::Endpoints;
@@ -49,9 +49,7 @@ async fn try_announce(
             *is_certified = true;
         }
 
-        let command = NodeFinding::Moved(api, raft)
-            .command(&state, &member.name)
-            .context("a new address needs JACO 0.3 on every node")?;
+        let command = Command::ReportOfNode(member.name.clone(), NodeFinding::Moved(api, raft));
         keys.log.write_unheard(&member.author(), command).await??;
         tracing::info!(
             subsystem = "cluster",

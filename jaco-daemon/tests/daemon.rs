@@ -69,10 +69,3 @@ async fn key_of_an_interrupted_removal_is_discarded() {
 
     assert_ne!(std::fs::read_to_string(key).unwrap(), of_former_cluster);
 }
-
-#[tokio::test(start_paused = true)]
-async fn deploy_right_after_init_gets_the_newest_format() {
-    let (shop, _daemon) = Shop::running().await;
-
-    assert_eq!(shop.machine.state().format, 3);
-}

@@ -240,7 +240,10 @@ async fn variable_is_not_applied_to_a_canary_alone() {
     assert!(error.message.contains("only the canary"), "{error}");
 
     incident
-        .write(UpdateAction::Abort.command(&incident.name))
+        .write(Command::SteerUpdate(
+            incident.name.clone(),
+            UpdateAction::Abort,
+        ))
         .await;
     incident.set_key(1).await.unwrap();
     assert_eq!(incident.images(), ["web:1"]);
@@ -272,7 +275,10 @@ services:
     assert!(error.message.contains("update is in progress"), "{error}");
 
     incident
-        .write(UpdateAction::Abort.command(&incident.name))
+        .write(Command::SteerUpdate(
+            incident.name.clone(),
+            UpdateAction::Abort,
+        ))
         .await;
     incident.set_key(1).await.unwrap();
     assert_eq!(incident.images(), ["web:2"]);
@@ -360,7 +366,10 @@ services:
     incident.apply("", monitored).await;
     incident.set_key(1).await.unwrap();
     incident
-        .write(UpdateAction::Abort.command(&incident.name))
+        .write(Command::SteerUpdate(
+            incident.name.clone(),
+            UpdateAction::Abort,
+        ))
         .await;
 
     let state = incident.shop.machine.state();

@@ -53,6 +53,7 @@ fn reported_problems(shop: &Shop) -> String {
     let reports = state.nodes.values().filter_map(|node| node.report.as_ref());
 
     reports
-        .flat_map(|report| report.host.values().cloned())
+        .flat_map(|report| report.host.values())
+        .map(|host| host.problem.clone())
         .collect()
 }

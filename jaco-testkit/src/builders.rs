@@ -3,22 +3,23 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use jaco_core::access::Author;
 use jaco_core::cluster::addresses::Pool;
 use jaco_core::cluster::command::{ClusterInit, NewNode, Observed, Step};
 use jaco_core::cluster::deployment::{Observation, Phase, Replica, ReplicaState};
 use jaco_core::cluster::mesh_pool::MeshPool;
 use jaco_core::cluster::node::{Engine, Isolation, MeshBackend, MeshEnd, NodeReport};
-use jaco_core::cluster::{Applied, ClusterState, Command, Entry, Proposal, apply};
-use jaco_core::id::{
-    ClusterId, DeploymentName, Identity, MeshKey, NodeName, ServiceName, SpecHash,
-};
+use jaco_core::cluster::{Applied, ClusterState, Command, Proposal, decide, invariants};
+use jaco_core::error::Error;
+use jaco_core::id::{ClusterId, DeploymentName, MeshKey, NodeName, ServiceName, SpecHash};
+use jaco_core::log::{self, LogFollower};
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::spec::{
-    ContainerSpec, DeploymentSpec, Mount, MountSource, NetworkAttachment, NetworkMode, NetworkSpec,
-    Placement, PullPolicy, Resources, RestartPolicy, ServiceKind, ServiceSpec, UpdateConfig,
+    ContainerSpec, DeploymentSpec, Mount, MountSource, NetworkAttachment, NetworkSpec, Resources,
+    ServiceSpec,
 };
 use jaco_core::node::containers::replacement;
-use jaco_core::scheduler::{Planner, decide, plan};
+use jaco_core::scheduler::{self, Planner, plan};
 use jaco_core::time::Timestamp;
 
 /// A cluster state that tests change with commands, as the raft log would.
@@ -27,8 +28,6 @@ pub struct Cluster {
     pub state: ClusterState,
     /// The timestamp of the next entry.
     pub now: Timestamp,
-    /// All entries applied so far.
-    pub log: Vec<Entry>,
     planner: Planner,
 }
 
@@ -51,39 +50,23 @@ impl Cluster {
         let mut cluster = Self {
             state,
             now: Timestamp(1_000_000),
-            log: Vec::new(),
             planner: Planner::default(),
         };
-        let pool = Pool::parse("10.244.0.0/16").expect("a valid pool");
-        let init = ClusterInit {
-            id: ClusterId::new("cluster"),
-            name: "test".to_owned(),
-            ca_cert: String::new(),
-            ca_key_sealed: String::new(),
-            ipam_pool: pool,
-            mesh_pool: MeshPool::parse("10.240.0.0/16").expect("a valid pool"),
-            node: new_node("n1"),
-            token_hash: "bootstrap".to_owned(),
-        };
-        cluster.must(Command::ClusterInit(Box::new(init)));
+        cluster.must(init());
         cluster
     }
 
     /// Applies a command and returns its outcome.
     pub fn apply(&mut self, command: Command) -> Applied {
-        let identity = Identity::new("tester");
-        let proposal = Proposal {
-            at: self.now,
-            identity,
-            author: None,
-            command,
-        };
-        let entry = Entry {
-            index: self.state.index + 1,
-            proposal,
-        };
-        self.log.push(entry.clone());
-        apply(&mut self.state, &entry)
+        self.propose(&Proposal::trusted(&self.state, self.now, command))
+    }
+
+    /// Decides a proposal and returns its outcome.
+    pub fn propose(&mut self, proposal: &Proposal) -> Applied {
+        let mut state = Arc::new(std::mem::take(&mut self.state));
+        let applied = commit(&mut state, proposal);
+        self.state = Arc::unwrap_or_clone(state);
+        applied
     }
 
     /// Applies a command that must succeed.
@@ -125,26 +108,9 @@ impl Cluster {
         });
     }
 
-    /// Applies a node's report that it runs this version of JACO.
-    pub fn report_version(&mut self, name: &str, version: &str) {
-        let report = NodeReport {
-            version: version.to_owned(),
-            ..node_report(name, capacity())
-        };
-        self.must(Command::NodeReport {
-            node: NodeName::new(name),
-            report: Box::new(report),
-        });
-    }
-
     /// Applies a deployment spec.
     pub fn deploy(&mut self, spec: DeploymentSpec) -> Applied {
-        let command = Command::Apply {
-            bundle: Arc::new(bundle()),
-            spec: Arc::new(spec),
-            privileged: true,
-        };
-        self.apply(command)
+        self.apply(Command::apply(bundle(), spec))
     }
 
     /// Plans once and applies the steps. Returns true if there were any.
@@ -155,7 +121,7 @@ impl Cluster {
             planned, fresh,
             "the planner's cache must not change the plan"
         );
-        let steps = decide(&mut self.planner, &self.state, self.now);
+        let steps = scheduler::decide(&mut self.planner, &self.state, self.now);
         let any = !steps.is_empty();
         if any {
             self.execute(steps);
@@ -310,35 +276,21 @@ pub fn deployment(
         services,
         volumes: BTreeMap::new(),
         contents: BTreeMap::new(),
+        previews: None,
     }
 }
 
 /// Builds a spread service on the default network.
 pub fn service(replicas: u32, hash: &str) -> ServiceSpec {
     ServiceSpec {
-        kind: ServiceKind::Service,
         replicas,
-        schedule: None,
-        placement: Placement::Spread,
-        constraints: Vec::new(),
-        disposable: Default::default(),
-        spread_over: Vec::new(),
-        max_replicas_per_node: None,
-        reservations: Resources::default(),
         container: ContainerSpec {
             image: format!("image:{hash}"),
             ..ContainerSpec::default()
         },
-        network_mode: NetworkMode::Networks,
         networks: BTreeMap::from([("_default".into(), NetworkAttachment::default())]),
-        ports: Vec::new(),
-        depends_on: BTreeMap::new(),
-        update: UpdateConfig::default(),
-        rollback: UpdateConfig::default(),
-        restart: RestartPolicy::default(),
-        pull_policy: PullPolicy::default(),
         spec_hash: SpecHash::new(hash),
-        manifest_hash: None,
+        ..ServiceSpec::default()
     }
 }
 
@@ -380,4 +332,70 @@ pub fn serving_images(state: &ClusterState, service: Option<&str>) -> Vec<String
 
     images.sort();
     images
+}
+
+/// Decides a proposal, and takes its effect through the log as a member would.
+///
+/// # Panics
+///
+/// Panics if the member's state then differs from the leader's, or newly breaks an invariant.
+pub fn commit(state: &mut Arc<ClusterState>, proposal: &Proposal) -> Applied {
+    let mut decided = ClusterState::clone(state);
+    let applied = decide(&mut decided, proposal);
+    assert!(
+        applied.is_ok() || decided == **state,
+        "the refused {proposal:?} has changed the state"
+    );
+
+    let mut follower = LogFollower::new(Arc::clone(state));
+    for entry in log::entries(state, &decided, proposal.at) {
+        follower
+            .apply(entry)
+            .expect("the leader's rows are readable");
+    }
+    assert!(
+        **follower.state() == decided,
+        "the log lost a change of {proposal:?}"
+    );
+
+    // A test may have built an impossible state by hand.
+    let broken = invariants::check(&decided);
+    assert!(
+        broken.is_empty() || !invariants::check(state).is_empty(),
+        "{broken:?} after {proposal:?}"
+    );
+
+    *state = Arc::clone(follower.state());
+    applied
+}
+
+/// Decides an author's command on a copy of the state.
+///
+/// # Errors
+///
+/// The reason why the command is refused.
+pub fn try_command(state: &ClusterState, author: &Author, command: &Command) -> Result<(), Error> {
+    let proposal = Proposal {
+        at: state.clock,
+        author: author.clone(),
+        command: command.clone(),
+    };
+
+    decide(&mut state.clone(), &proposal).map(drop)
+}
+
+/// Returns the command that creates a cluster with the node `n1`.
+pub fn init() -> Command {
+    let pool = Pool::parse("10.244.0.0/16").expect("a valid pool");
+    let init = ClusterInit {
+        id: ClusterId::new("cluster"),
+        name: "test".to_owned(),
+        ca_cert: String::new(),
+        ca_key_sealed: String::new(),
+        ipam_pool: pool,
+        mesh_pool: MeshPool::parse("10.240.0.0/16").expect("a valid pool"),
+        node: new_node("n1"),
+        token_hash: "bootstrap".to_owned(),
+    };
+    Command::ClusterInit(Box::new(init))
 }

@@ -169,7 +169,7 @@ impl Backup {
         let json = ranges.remove(META).ok_or_else(not_a_backup)?;
         let json = read(&mut file, json)?;
         let meta: BackupMeta = serde_json::from_slice(&json).map_err(|_| not_a_backup())?;
-        meta.check_format()?;
+        jaco_upgrade::check_archive(&meta)?;
         let names = RecordNames::of(&json);
         let records = Records {
             file: Mutex::new(file),
@@ -178,7 +178,7 @@ impl Backup {
         };
         let snapshot = ranges.remove(SNAPSHOT).ok_or_else(truncated)?;
         let snapshot = records.open(SNAPSHOT, snapshot)?;
-        let state: ClusterState = serde_json::from_slice(&snapshot).map_err(|error| {
+        let state = jaco_upgrade::read_state(&snapshot).map_err(|error| {
             let version = &meta.version;
             let message = format!(
                 "backup was made by JACO {version}; restore it with that version ({error})"

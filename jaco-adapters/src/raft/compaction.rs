@@ -51,7 +51,7 @@ async fn compact(shared: &RaftShared) -> Result<(), Box<dyn std::error::Error + 
     };
 
     // A snapshot covers only the entries that have been applied.
-    let last_removed = last_removed.min(shared.state.borrow().index);
+    let last_removed = last_removed.min(shared.progress.borrow().index);
     shared.raft.trigger().snapshot().await?;
     shared
         .raft

@@ -7,25 +7,26 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::access::{Author, entry};
 use jaco_core::cluster::fork::ClusterFork;
-use jaco_core::cluster::{
-    Applied, ClusterState, Command, Proposal, members, precheck, version_skew,
-};
+use jaco_core::cluster::{Applied, ClusterState, Command, Proposal, members};
+use jaco_core::error::Error;
 use jaco_core::id::{MemberId, NodeName};
-use jaco_core::ports::consensus::{ConsensusStatus, Follower, MAX_ENTRY, MemberProbe};
+use jaco_core::ports::consensus::{ConsensusStatus, Follower, MemberProbe};
 use jaco_core::ports::{Clock, Consensus, ConsensusError, Measured, Meter};
+use jaco_upgrade::{RecordEffect, bridge};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Instant, RaftMetrics, ReadPolicy};
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, oneshot, watch};
 use tonic::Code;
 use tracing::Instrument;
 
+use super::batches::QueuedWrite;
 use super::disk::RaftStorage;
 use super::lineage::ForkMarker;
 use super::log_store::LogStore;
 use super::network::Peers;
-use super::state_machine::StateMachine;
+use super::state_machine::{LogProgress, StateMachine};
 use super::types::{RaftPeer, RaftRecord, Types};
 use crate::transport::connect;
 use crate::transport::proto::internal::{Frame, Proposed};
@@ -51,8 +52,9 @@ pub(super) struct RaftShared {
     pub(super) state: watch::Receiver<Arc<ClusterState>>,
     /// The last time at which this member was the leader or heard from the leader.
     pub(super) leader_seen: parking_lot::Mutex<std::time::Instant>,
-    /// Held from the check of a command that may publish ports until it is applied.
-    pub(super) publishing: tokio::sync::Mutex<()>,
+    pub(super) progress: watch::Receiver<LogProgress>,
+    /// The commands that wait for the leader's next batch.
+    pub(super) queue: mpsc::UnboundedSender<QueuedWrite>,
     /// The most recently observed term, and the time at which it was first observed.
     pub(super) term_began: parking_lot::Mutex<(u64, std::time::Instant)>,
     /// The index of the last entry that was in the log when this process started.
@@ -69,7 +71,6 @@ pub(super) enum LeaderRefusal {
     NotLeader,
     QuorumLost,
     Unknown,
-    TooLarge(usize),
     Failed(String),
 }
 
@@ -79,7 +80,6 @@ impl From<LeaderRefusal> for ConsensusError {
             LeaderRefusal::NotLeader => ConsensusError::NoLeader,
             LeaderRefusal::QuorumLost => ConsensusError::QuorumLost,
             LeaderRefusal::Unknown => ConsensusError::Unknown,
-            LeaderRefusal::TooLarge(bytes) => ConsensusError::TooLarge { bytes },
             LeaderRefusal::Failed(reason) => ConsensusError::Failed(reason),
         }
     }
@@ -90,7 +90,11 @@ impl RaftShared {
         self.raft.metrics().borrow_watched().clone()
     }
 
-    fn status(&self) -> ConsensusStatus {
+    pub(super) fn awaits_upgrade(&self) -> bool {
+        self.progress.borrow().machine.awaits_upgrade()
+    }
+
+    pub(super) fn status(&self) -> ConsensusStatus {
         let metrics = self.metrics();
         let membership = &metrics.membership_config;
         ConsensusStatus {
@@ -101,6 +105,7 @@ impl RaftShared {
             voters: membership.voter_ids().collect(),
             learners: membership.membership().non_write_voter_ids().collect(),
             followers: followers(&metrics, self.me, self.term_age(&metrics)),
+            awaits_upgrade: self.awaits_upgrade(),
         }
     }
 
@@ -193,16 +198,7 @@ impl RaftShared {
         command: Command,
     ) -> Result<Applied, LeaderRefusal> {
         self.require_one_history().await?;
-        let _publishing = if precheck::may_publish_ports(&command) {
-            Some(self.publishing.lock().await)
-        } else {
-            None
-        };
         let state = Arc::clone(&self.state.borrow());
-        if let Err(refused) = precheck::check_on_leader(&state, author, &command) {
-            return Ok(Err(refused));
-        }
-
         let status = self.status();
         if status.is_leader() {
             match members::successor_before(&state, &status, &command) {
@@ -216,17 +212,30 @@ impl RaftShared {
         }
         drop(state);
 
-        let proposal = Proposal {
-            at: self.clock.now(),
-            identity: author.identity(&self.state.borrow()),
-            author: Some(author.clone()),
+        if self.awaits_upgrade() {
+            return match self.encode_write(author, &command) {
+                Ok(request) => self.lead_former_write(&request.json, None).await,
+                Err(refused) => Ok(Err(refused)),
+            };
+        }
+
+        let (reply, outcome) = oneshot::channel();
+        let author = author.clone();
+        let _ = self.queue.send(QueuedWrite {
+            author,
             command,
-        };
-        check_size(&proposal)?;
+            reply,
+        });
+        outcome.await.unwrap_or(Err(LeaderRefusal::Unknown))
+    }
+
+    /// Commits a record as the leader, and returns its effect. Fails as soon as the quorum is lost.
+    pub(super) async fn append(&self, record: RaftRecord) -> Result<RecordEffect, LeaderRefusal> {
         if self.has_lost_majority() {
             return Err(LeaderRefusal::QuorumLost);
         }
-        let write = self.raft.client_write(RaftRecord(proposal));
+
+        let write = self.raft.client_write(record);
         let written = tokio::select! {
             written = tokio::time::timeout(WRITE_TIMEOUT, write) => written,
             () = self.majority_lost() => return Err(LeaderRefusal::Unknown),
@@ -236,7 +245,7 @@ impl RaftShared {
             Ok(Ok(response)) => response
                 .data
                 .0
-                .ok_or_else(|| LeaderRefusal::Failed("the command produced no outcome".to_owned())),
+                .ok_or_else(|| LeaderRefusal::Failed("the record had no effect".to_owned())),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => {
                 Err(LeaderRefusal::NotLeader)
             }
@@ -246,6 +255,21 @@ impl RaftShared {
             )) => Err(LeaderRefusal::Unknown),
             Ok(Err(error)) => Err(LeaderRefusal::Failed(error.to_string())),
         }
+    }
+
+    /// Returns the frame that forwards a command, in the format of the log.
+    fn encode_write(&self, author: &Author, command: &Command) -> Result<Frame, Error> {
+        if !self.awaits_upgrade() {
+            return super::network::encode(&(author, command)).map_err(Error::internal);
+        }
+
+        let state = Arc::clone(&self.state.borrow());
+        let proposal = Proposal {
+            at: self.clock.now(),
+            author: author.clone(),
+            command: command.clone(),
+        };
+        bridge::request(&state, &proposal).map(|json| Frame { json })
     }
 
     /// Completes once this leader has not heard from a majority for [`LEASE`].
@@ -372,7 +396,10 @@ impl RaftShared {
         author: &Author,
         command: &Command,
     ) -> Result<Applied, ConsensusError> {
-        let frame = super::network::encode(&(author, command)).map_err(failed)?;
+        let frame = match self.encode_write(author, command) {
+            Ok(frame) => frame,
+            Err(refused) => return Ok(Err(refused)),
+        };
         let mut client = self.peers.client(&peer.address).map_err(failed)?;
         let answer = self.while_leader(*leader, client.propose(frame)).await;
         let answer = answer.map_err(|_| ConsensusError::Unknown)?;
@@ -381,7 +408,7 @@ impl RaftShared {
             // The leader failed to decode the command.
             Err(status)
                 if status.code() == Code::InvalidArgument
-                    && version_skew::needs_full_support(author) =>
+                    && !matches!(author, Author::Member(_)) =>
             {
                 return Ok(Err(entry::newer_than_leader()));
             }
@@ -405,7 +432,10 @@ impl RaftShared {
         command: &Command,
     ) -> Result<Applied, ConsensusError> {
         let state = Arc::clone(&self.state.borrow());
-        let frame = super::network::encode(&(author, command)).map_err(failed)?;
+        let frame = match self.encode_write(author, command) {
+            Ok(frame) => frame,
+            Err(refused) => return Ok(Err(refused)),
+        };
 
         for node in state.nodes.values() {
             let mut client = self.peers.client(&node.cluster_address).map_err(failed)?;
@@ -436,36 +466,18 @@ impl RaftShared {
         Ok(answer?)
     }
 
-    async fn applied_to(&self, index: u64) {
-        let mut state = self.state.clone();
-        // This fails only if the state machine has stopped, which ends the process.
-        let _ = state.wait_for(|state| state.index >= index).await;
+    /// Waits for an index of the raft log. Returns false if raft has stopped before that.
+    pub(super) async fn applied_to(&self, index: u64) -> bool {
+        let mut progress = self.progress.clone();
+        progress
+            .wait_for(|progress| progress.index >= index)
+            .await
+            .is_ok()
     }
 }
 
 fn has_one_voter(metrics: &RaftMetrics<Types>) -> bool {
     metrics.membership_config.voter_ids().count() <= 1
-}
-
-/// Rejects an oversized proposal before it is appended, since it would stall the log.
-fn check_size(proposal: &Proposal) -> Result<(), LeaderRefusal> {
-    struct Count(usize);
-    impl std::io::Write for Count {
-        fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-            self.0 += bytes.len();
-            Ok(bytes.len())
-        }
-        fn flush(&mut self) -> std::io::Result<()> {
-            Ok(())
-        }
-    }
-    let mut count = Count(0);
-    let counted = serde_json::to_writer(&mut count, proposal);
-    counted.map_err(|error| LeaderRefusal::Failed(error.to_string()))?;
-    match count.0 {
-        bytes if bytes > MAX_ENTRY => Err(LeaderRefusal::TooLarge(bytes)),
-        _ => Ok(()),
-    }
 }
 
 fn failed<E: std::fmt::Display>(error: E) -> ConsensusError {
@@ -549,10 +561,7 @@ impl Consensus for RaftConsensus {
         } else {
             self.shared.forward_read_index(&leader).await?
         };
-        self.shared.applied_to(index).await;
-
-        // The wait also ends when raft stops.
-        if self.snapshot().index < index {
+        if !self.shared.applied_to(index).await {
             return Err(ConsensusError::NoLeader);
         }
         Ok(())
@@ -563,8 +572,8 @@ impl Consensus for RaftConsensus {
     }
 
     async fn applied_after(&self, index: u64) {
-        self.shared.applied_to(index + 1).await;
-        if self.snapshot().index <= index {
+        let mut states = self.shared.state.clone();
+        if states.wait_for(|state| state.index > index).await.is_err() {
             // Raft has shut down. Returning would make every loop spin until the process ends.
             std::future::pending::<()>().await;
         }

@@ -14,7 +14,6 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::consensus::RaftShared;
-use super::inquiries::{self, Inquiry};
 use crate::transport::gate::Gate;
 use crate::transport::incoming::Connection;
 
@@ -105,11 +104,7 @@ impl MemberGate {
     }
 
     async fn inquire(self, addresses: Vec<String>, key_hash: String, serial: String) {
-        let inquiry = Inquiry::IsMember {
-            key_hash: &key_hash,
-            serial: &serial,
-        };
-        if inquiries::any(&self.shared.peers, &addresses, inquiry).await {
+        if super::vouching::any(&self.shared.peers, &addresses, &key_hash, &serial).await {
             self.newer.lock().insert(key_hash.clone());
         } else {
             tracing::warn!(

@@ -116,7 +116,7 @@ pub(super) async fn prepare_start(
         .iter()
         .rev()
         .find_map(time_of)
-        .unwrap_or(machine.state().clock);
+        .unwrap_or(machine.subscribe().borrow().clock);
 
     let term = log.read_vote().await?.map_or(0, |vote| vote.leader_id.term);
     log.save_vote(&Vote::new(term + skipped_terms(last_at, now), member))
@@ -169,7 +169,7 @@ pub(super) async fn contradicts(
 
 fn time_of(entry: &RaftEntry) -> Option<Timestamp> {
     match &entry.payload {
-        EntryPayload::Normal(record) => Some(record.0.at),
+        EntryPayload::Normal(record) => record.time(),
         _ => None,
     }
 }

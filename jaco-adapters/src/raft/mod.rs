@@ -1,12 +1,12 @@
 //! Replicates the cluster state with openraft, using redb for storage and mutual TLS between
 //! members. See `docs/concepts/cluster.md`.
 
+mod batches;
 mod compaction;
 mod consensus;
 mod disk;
 mod election;
 mod gate;
-mod inquiries;
 mod lineage;
 mod log_store;
 mod network;
@@ -15,6 +15,8 @@ mod recover;
 mod server;
 mod state_machine;
 mod types;
+mod upgrade;
+mod vouching;
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -25,7 +27,6 @@ use async_trait::async_trait;
 use jaco_core::access::Author;
 use jaco_core::cluster::failure_detection::LEADER_LEASE;
 use jaco_core::cluster::fork::{ClusterFork, WITNESS_TIMEOUT};
-use jaco_core::cluster::state::STATE_FORMAT;
 use jaco_core::cluster::{Applied, ClusterState, Command};
 use jaco_core::id::MemberId;
 use jaco_core::ports::{Clock, Consensus, ConsensusError, MemberLog, Meter, Sealer};
@@ -35,7 +36,7 @@ use openraft::storage::RaftLogStorage;
 use openraft::{Config, SnapshotPolicy};
 use redb::{Database, DatabaseError};
 use rustls::ClientConfig;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 pub use consensus::RaftConsensus;
 pub use disk::OpenError;
@@ -50,7 +51,6 @@ pub use types::{RaftPeer, RaftRecord, Types};
 use crate::transport::proto::internal::raft_server::RaftServer;
 use consensus::RaftShared;
 use disk::{LOG_FILE, RaftStorage};
-use inquiries::Inquiry;
 use lineage::{ForkMarker, GroupRole};
 use log_store::open_database;
 
@@ -93,7 +93,15 @@ pub async fn open(
     let last_entry = stored.map_err(|error| log(error.to_string()))?.last_log_id;
     let machine = StateMachine::open(dir, sealer).map_err(|error| log(error.to_string()))?;
     let mut machine = machine.metered(Arc::clone(&meter));
+    machine.replay_until(
+        store
+            .read_committed()
+            .await
+            .map_err(|error| log(error.to_string()))?,
+    );
     let state = machine.subscribe();
+    let progress = machine.progress();
+    let (queue, writes) = mpsc::unbounded_channel();
     let disk = RaftStorage {
         log: store.clone(),
         file: dir.join(LOG_FILE),
@@ -119,7 +127,8 @@ pub async fn open(
         peers,
         state,
         leader_seen: parking_lot::Mutex::new(Instant::now()),
-        publishing: tokio::sync::Mutex::new(()),
+        progress,
+        queue,
         term_began: parking_lot::Mutex::new((0, Instant::now())),
         last_index_at_start: last_entry.map_or(0, |id| id.index()),
         log: disk.log.clone(),
@@ -131,7 +140,8 @@ pub async fn open(
         let _ = shared.raft.trigger().elect(false).await;
     }
     tokio::spawn(Arc::clone(&shared).follow_leader());
-    tokio::spawn(save_new_formats(shared.raft.clone(), shared.state.clone()));
+    tokio::spawn(batches::run(Arc::downgrade(&shared), writes));
+    tokio::spawn(upgrade::run(Arc::clone(&shared)));
     tokio::spawn(sync_commit_index(
         Arc::downgrade(&shared),
         shared.state.clone(),
@@ -187,26 +197,6 @@ async fn send_heartbeats(shared: Arc<RaftShared>) {
 
         // This has no effect on a follower.
         if shared.raft.trigger().heartbeat().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Takes a snapshot whenever the format of the state changes. An older version then refuses to
-/// start, instead of replaying the log by its own rules.
-async fn save_new_formats(
-    raft: openraft::Raft<Types, StateMachine>,
-    mut states: watch::Receiver<Arc<ClusterState>>,
-) {
-    let mut saved = STATE_FORMAT;
-    loop {
-        let changed = states.wait_for(|state| state.format != saved).await;
-        let Ok(format) = changed.map(|state| state.format) else {
-            return;
-        };
-        saved = format;
-
-        if raft.trigger().snapshot().await.is_err() {
             return;
         }
     }
@@ -290,18 +280,6 @@ impl MemberLog for RaftConsensus {
 
     fn hears_leader(&self) -> bool {
         self.shared.hears_leader()
-    }
-
-    async fn is_too_new(&self, command: &Command) -> bool {
-        let addresses: Vec<String> = {
-            let state = self.shared.state.borrow();
-            let others = state
-                .nodes
-                .values()
-                .filter(|it| it.member != self.shared.me);
-            others.map(|node| node.cluster_address.clone()).collect()
-        };
-        inquiries::any(&self.shared.peers, &addresses, Inquiry::IsTooNew(command)).await
     }
 
     async fn is_revoked_by(&self, address: &str) -> bool {

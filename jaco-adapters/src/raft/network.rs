@@ -25,9 +25,12 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::types::{AppendReply, RaftPeer, Snapshot, Types, Vote};
+use crate::transport::connect;
 use crate::transport::proto::internal::raft_client::RaftClient;
 use crate::transport::proto::internal::{Chunk, Frame};
-use crate::transport::{MAX_MESSAGE, connect};
+
+/// Maximum size of a state that a member sends, in a snapshot or for a restore.
+pub(super) const MAX_STATE_BYTES: usize = 1 << 30;
 
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
@@ -117,8 +120,8 @@ impl Peers {
             .channel(address)
             .map_err(|error| unreachable_peer(&error))?;
         Ok(RaftClient::new(channel)
-            .max_decoding_message_size(MAX_MESSAGE)
-            .max_encoding_message_size(MAX_MESSAGE))
+            .max_decoding_message_size(MAX_STATE_BYTES)
+            .max_encoding_message_size(MAX_STATE_BYTES))
     }
 }
 

@@ -11,8 +11,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use jaco_core::cluster::recover::prepare;
-use jaco_core::cluster::{ClusterState, Command, Entry, Proposal, apply};
-use jaco_core::id::{Identity, MemberId, NodeName};
+use jaco_core::cluster::{ClusterState, Command, Proposal, decide};
+use jaco_core::id::{MemberId, NodeName};
 use jaco_core::ports::Sealer;
 use jaco_core::time::Timestamp;
 use openraft::Membership;
@@ -29,6 +29,7 @@ use super::types::{LogId, RaftPeer, StoredMembership, Vote};
 pub struct StoppedMember {
     log: LogStore,
     machine: StateMachine,
+    state: ClusterState,
     last: Option<LogId>,
     fork: ForkMarker,
 }
@@ -53,13 +54,20 @@ impl StoppedMember {
         let first = machine.last_applied().map_or(0, |last| last.index() + 1);
         let entries = log.try_get_log_entries(first..).await;
         for entry in entries.map_err(|error| failed(error.to_string()))? {
-            machine.apply_entry(entry);
+            machine
+                .apply_entry(entry)
+                .map_err(|error| failed(error.to_string()))?;
         }
+        let state = machine
+            .machine()
+            .verified_state()
+            .map_err(|error| failed(error.to_string()))?;
         let last = machine.last_applied();
         let fork = ForkMarker::open(dir).map_err(|error| failed(error.to_string()))?;
         Ok(Self {
             log,
             machine,
+            state,
             last,
             fork,
         })
@@ -67,7 +75,7 @@ impl StoppedMember {
 
     /// Returns the state after applying every entry of the log.
     pub fn state(&self) -> &ClusterState {
-        self.machine.state()
+        &self.state
     }
 
     /// Applies `commands` after the log and makes `member` the only member. Returns the new index.
@@ -93,25 +101,19 @@ impl StoppedMember {
         let logged = self.last.map_or(0, |last| last.committed_leader_id().term);
         // Use a term higher than any that a lost member might still send.
         let term = voted.max(logged) + 1;
-        let mut state = self.machine.state().clone();
+        let mut state = self.state;
         prepare(&mut state, name, at);
         for command in commands {
-            let proposal = Proposal {
-                at,
-                identity: Identity::new("local"),
-                author: None,
-                command,
-            };
-            let index = state.index + 1;
-            let done = apply(&mut state, &Entry { index, proposal });
-            done.map_err(|error| failed(error.to_string()))?;
+            let proposal = Proposal::trusted(&state, at, command);
+            decide(&mut state, &proposal).map_err(|error| failed(error.to_string()))?;
         }
         let index = state.index;
+        let position = self.last.map_or(0, |last| last.index()) + 1;
         let written = write_single_member_snapshot(
             self.log,
             self.machine,
             state,
-            term,
+            (term, position),
             (member, name, address),
         );
         written.await.map_err(|error| failed(error.to_string()))?;
@@ -143,23 +145,23 @@ pub async fn seed(
     let log = LogStore::new(db, Arc::clone(&sealer));
     let log = log.map_err(|error| failed(error.to_string()))?;
     let machine = StateMachine::open(dir, sealer).map_err(|error| failed(error.to_string()))?;
-    let written = write_single_member_snapshot(log, machine, state, term, voter);
+    let written = write_single_member_snapshot(log, machine, state, (term, 1), voter);
     written.await.map_err(|error| failed(error.to_string()))
 }
 
 /// A member's ID, its name and the `host:port` at which others reach it.
 pub type Voter<'a> = (MemberId, &'a NodeName, &'a str);
 
-/// Writes a snapshot with this member as the only member.
+/// Writes a snapshot with this member as the only member, at a position of the raft log.
 async fn write_single_member_snapshot(
     mut log: LogStore,
     machine: StateMachine,
     state: ClusterState,
-    term: u64,
+    (term, index): (u64, u64),
     (member, name, address): Voter<'_>,
 ) -> io::Result<()> {
     let vote = Vote::new(term, member);
-    let last = LogId::new(vote.leader_id, state.index);
+    let last = LogId::new(vote.leader_id, index);
     let peer = RaftPeer {
         name: name.to_string(),
         address: address.to_owned(),

@@ -5,8 +5,11 @@ use std::sync::Arc;
 use futures::StreamExt;
 use jaco_core::access::{Author, entry};
 use jaco_core::cluster::fork::ClusterFork;
-use jaco_core::cluster::{Applied, Command, version_skew, vouching};
+use jaco_core::cluster::{Applied, Command, vouching};
+use jaco_core::error::Error;
 use jaco_core::id::NodeName;
+use jaco_core::json::dropped_field;
+use jaco_upgrade::Machine;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 use serde::Serialize;
@@ -16,21 +19,17 @@ use tonic::{Request, Response, Status, Streaming};
 use super::consensus::{LeaderRefusal, RaftShared};
 use super::gate::CallingMember;
 use super::lineage::{contradicts, excludes};
-use super::state_machine::read_state;
+use super::network::MAX_STATE_BYTES;
 use super::types::{AppendReply, LogId, Snapshot, SnapshotMeta, Types, Vote};
-use crate::transport::MAX_MESSAGE;
 use crate::transport::Reply;
 use crate::transport::proto::internal::raft_server::{Raft as Service, RaftServer};
 use crate::transport::proto::internal::{Chunk, Frame, Proposed};
 
-/// Maximum size in bytes of a snapshot received from another member.
-const MAX_SNAPSHOT: usize = 1 << 30;
-
 /// Creates the service for the raft listener.
 pub(super) fn service(shared: Arc<RaftShared>) -> RaftServer<Handler> {
     RaftServer::new(Handler { shared })
-        .max_decoding_message_size(MAX_MESSAGE)
-        .max_encoding_message_size(MAX_MESSAGE)
+        .max_decoding_message_size(MAX_STATE_BYTES)
+        .max_encoding_message_size(MAX_STATE_BYTES)
 }
 
 /// A service that passes frames to openraft. Malformed frames are rejected without any effect.
@@ -51,6 +50,28 @@ fn encode<T: Serialize>(answer: &T) -> Reply<Frame> {
 
 fn failed<E: std::fmt::Display>(error: E) -> Status {
     Status::unavailable(error.to_string())
+}
+
+/// Checks a forwarded command. An operator's must not take effect in part, so it is refused if a
+/// newer member has added a field. A member's report can lose one.
+fn check_forwarded(
+    member: &NodeName,
+    sent: &Frame,
+    author: &Author,
+    command: &Command,
+) -> Result<(), Error> {
+    entry::may_forward(member, author, command)?;
+
+    if !matches!(author, Author::Member(_))
+        && dropped_field(
+            &(author, command),
+            &serde_json::from_slice(&sent.json).unwrap_or_default(),
+        )
+        .is_some()
+    {
+        return Err(entry::newer_than_leader());
+    }
+    Ok(())
 }
 
 impl Handler {
@@ -139,13 +160,15 @@ impl Service for Handler {
         let mut data = first.data;
         while let Some(chunk) = chunks.next().await {
             data.extend(chunk?.data);
-            if data.len() > MAX_SNAPSHOT {
+            if data.len() > MAX_STATE_BYTES {
                 return Err(Status::resource_exhausted("the snapshot is too large"));
             }
         }
         // Validate the snapshot first, because a failed install would stop this member.
         let (data, read) = tokio::task::spawn_blocking(move || {
-            let read = read_state(&data).map(drop);
+            let read = Machine::from_snapshot(&data)
+                .and_then(|machine| machine.state())
+                .map(drop);
             (data, read)
         })
         .await
@@ -171,18 +194,23 @@ impl Service for Handler {
 
     async fn propose(&self, request: Request<Frame>) -> Reply<Proposed> {
         let member = request.extensions().get::<CallingMember>().cloned();
-        let sent = request.into_inner();
-        let (author, command): (Author, Command) = decode(&sent)?;
         let CallingMember(member) =
             member.ok_or_else(|| Status::unauthenticated("only a member can propose"))?;
-        let checked = entry::may_forward(&member, &author, &command)
-            .and_then(|()| version_skew::check_decoded(&sent.json, &author, &command));
-        let answer: Result<Applied, LeaderRefusal> = match checked {
-            Err(refused) => Ok(Err(refused)),
-            Ok(()) => self.shared.lead_write(&author, command).await,
+        let sent = request.into_inner();
+
+        let answer: Result<Applied, LeaderRefusal> = if self.shared.awaits_upgrade() {
+            self.shared
+                .lead_former_write(&sent.json, Some(&member))
+                .await
+        } else {
+            let (author, command): (Author, Command) = decode(&sent)?;
+            match check_forwarded(&member, &sent, &author, &command) {
+                Err(refused) => Ok(Err(refused)),
+                Ok(()) => self.shared.lead_write(&author, command).await,
+            }
         };
         let Frame { json } = encode(&answer)?.into_inner();
-        let index = self.shared.state.borrow().index;
+        let index = self.shared.progress.borrow().index;
         Ok(Response::new(Proposed { json, index }))
     }
 
@@ -199,7 +227,7 @@ impl Service for Handler {
         ))
     }
 
-    async fn understands(&self, request: Request<Frame>) -> Reply<Frame> {
-        encode(&decode::<Command>(request.get_ref()).is_ok())
+    async fn understands(&self, _: Request<Frame>) -> Reply<Frame> {
+        encode(&true)
     }
 }

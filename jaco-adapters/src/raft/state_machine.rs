@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use futures::StreamExt;
-use jaco_core::cluster::format::{self, NEWEST_FORMAT};
-use jaco_core::cluster::{ClusterState, Command, Entry as CoreEntry, apply};
+use jaco_core::cluster::ClusterState;
+use jaco_core::cluster::audit::EventType;
 use jaco_core::ports::{Measured, Meter, Sealer};
+use jaco_upgrade::Machine;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use parking_lot::Mutex;
@@ -27,12 +28,23 @@ const PARTIAL: &str = "snapshot.partial";
 
 /// The state machine that openraft drives.
 pub struct StateMachine {
-    state: Arc<ClusterState>,
-    last_applied: Option<LogId>,
-    membership: StoredMembership,
-    published: watch::Sender<Arc<ClusterState>>,
+    machine: Machine,
+    applied: SnapshotMeta,
+    /// The last position outside a batch, which is where a snapshot can end.
+    settled: SnapshotMeta,
+    /// The index up to which a start replays the log. No reader needs the states before it.
+    replayed_until: u64,
+    states: watch::Sender<Arc<ClusterState>>,
+    progress: watch::Sender<LogProgress>,
     disk: SnapshotDisk,
     meter: Option<Arc<dyn Meter>>,
+}
+
+/// The position in the raft log that the published state reflects.
+#[derive(Clone, Default)]
+pub(super) struct LogProgress {
+    pub(super) index: u64,
+    pub(super) machine: Machine,
 }
 
 /// The on-disk storage of the newest snapshot.
@@ -64,10 +76,12 @@ impl StateMachine {
             writing: Arc::default(),
         };
         let mut machine = Self {
-            state: Arc::new(ClusterState::default()),
-            last_applied: None,
-            membership: StoredMembership::default(),
-            published: watch::Sender::new(Arc::new(ClusterState::default())),
+            machine: Machine::default(),
+            applied: SnapshotMeta::default(),
+            settled: SnapshotMeta::default(),
+            replayed_until: 0,
+            states: watch::Sender::default(),
+            progress: watch::Sender::default(),
             disk,
             meter: None,
         };
@@ -86,7 +100,15 @@ impl StateMachine {
 
     /// Returns a receiver of the most recently applied state.
     pub fn subscribe(&self) -> watch::Receiver<Arc<ClusterState>> {
-        self.published.subscribe()
+        self.states.subscribe()
+    }
+
+    pub(super) fn progress(&self) -> watch::Receiver<LogProgress> {
+        self.progress.subscribe()
+    }
+
+    pub(super) fn replay_until(&mut self, committed: Option<LogId>) {
+        self.replayed_until = committed.map_or(0, |id| id.index());
     }
 
     /// Returns a handle to the snapshot storage.
@@ -96,39 +118,39 @@ impl StateMachine {
 
     /// Returns the ID of the last applied entry.
     pub(super) fn last_applied(&self) -> Option<LogId> {
-        self.last_applied
+        self.applied.last_log_id
     }
 
-    /// Returns the current state, which may not be published yet.
-    pub(super) fn state(&self) -> &ClusterState {
-        &self.state
+    pub(super) fn machine(&self) -> &Machine {
+        &self.machine
     }
 
     /// Applies one entry without publishing the state.
-    pub(super) fn apply_entry(&mut self, entry: RaftEntry) -> RaftResponse {
-        self.last_applied = Some(entry.log_id);
+    pub(super) fn apply_entry(&mut self, entry: RaftEntry) -> io::Result<RaftResponse> {
         let index = entry.log_id.index();
-        let state = Arc::make_mut(&mut self.state);
-        let answer = match entry.payload {
-            EntryPayload::Blank => None,
+        let mut effect = None;
+
+        match entry.payload {
+            EntryPayload::Blank => self.machine.pass(index, true),
             EntryPayload::Normal(record) => {
-                let proposal = record.0;
-                let entry = CoreEntry { index, proposal };
-                let applied = apply(state, &entry);
-                if let (Some(meter), Ok(_), Command::TokenRevoke { .. }) =
-                    (&self.meter, &applied, entry.proposal.command.plain())
-                {
-                    meter.record_revocation(entry.proposal.at);
-                }
-                Some(applied)
+                effect = Some(
+                    self.machine
+                        .apply(index, record.0.get())
+                        .map_err(io::Error::other)?,
+                );
             }
             EntryPayload::Membership(membership) => {
-                self.membership = StoredMembership::new(Some(entry.log_id), membership);
-                None
+                self.applied.last_membership =
+                    StoredMembership::new(Some(entry.log_id), membership);
+                self.machine.pass(index, false);
             }
-        };
-        state.index = index;
-        RaftResponse(answer)
+        }
+
+        self.applied.last_log_id = Some(entry.log_id);
+        if !self.machine.is_in_batch() {
+            self.settled.clone_from(&self.applied);
+        }
+        Ok(RaftResponse(effect))
     }
 
     /// Saves `state` as the newest snapshot.
@@ -151,29 +173,42 @@ impl StateMachine {
     }
 
     fn adopt(&mut self, meta: &SnapshotMeta, data: &[u8]) -> io::Result<()> {
-        self.state = Arc::new(read_state(data)?);
-        self.last_applied = meta.last_log_id;
-        self.membership = meta.last_membership.clone();
-        self.publish();
+        self.machine = Machine::from_snapshot(data).map_err(io::Error::other)?;
+        self.applied = meta.clone();
+        self.settled = meta.clone();
+        self.publish()
+    }
+
+    fn publish(&self) -> io::Result<()> {
+        let index = self.last_applied().map_or(0, |id| id.index());
+        if index < self.replayed_until {
+            return Ok(());
+        }
+
+        let state = self.machine.state().map_err(io::Error::other)?;
+        let before = self.states.borrow().index;
+        if let Some(meter) = &self.meter {
+            let new = state
+                .audit
+                .iter()
+                .rev()
+                .take_while(|event| event.index > before);
+            for revocation in new.filter(|event| event.kind == EventType::TokenRevoke) {
+                meter.record_revocation(revocation.at);
+            }
+        }
+
+        // A reader that finds the index or the switch must find their state too, and one that finds
+        // an old state must find its format.
+        let machine = self.machine.clone();
+        if machine.awaits_upgrade() {
+            self.progress
+                .send_modify(|progress| progress.machine = machine.clone());
+        }
+        self.states.send_replace(state);
+        self.progress.send_replace(LogProgress { index, machine });
         Ok(())
     }
-
-    fn publish(&self) {
-        self.published.send_replace(Arc::clone(&self.state));
-    }
-}
-
-/// Parses the state in a snapshot and checks its format.
-pub(super) fn read_state(data: &[u8]) -> io::Result<ClusterState> {
-    let state: ClusterState = serde_json::from_slice(data).map_err(io::Error::other)?;
-    if !format::is_supported(state.format) {
-        let message = format!(
-            "the state has format {}, but this version supports at most {NEWEST_FORMAT}",
-            state.format
-        );
-        return Err(io::Error::other(message));
-    }
-    Ok(state)
 }
 
 impl RaftStateMachine<Types> for StateMachine {
@@ -181,7 +216,7 @@ impl RaftStateMachine<Types> for StateMachine {
     type SnapshotBuilder = SnapshotWriter;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        Ok((self.last_applied, self.membership.clone()))
+        Ok((self.last_applied(), self.applied.last_membership.clone()))
     }
 
     async fn apply<Strm>(&mut self, mut entries: Strm) -> Result<(), io::Error>
@@ -189,29 +224,29 @@ impl RaftStateMachine<Types> for StateMachine {
         Strm:
             futures::Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
+        let mut answers = Vec::new();
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             let started = Instant::now();
-            let answer = self.apply_entry(entry);
-            // Publish before responding, so that the caller can read its own write.
-            self.publish();
+            let answer = self.apply_entry(entry)?;
             if let Some(meter) = &self.meter {
                 meter.record(Measured::Apply(started.elapsed()));
             }
-            if let Some(responder) = responder {
-                responder.send(answer);
-            }
+            answers.extend(responder.map(|responder| (responder, answer)));
+        }
+
+        // Publish before responding, so that the caller can read its own write.
+        self.publish()?;
+        for (responder, answer) in answers {
+            responder.send(answer);
         }
         Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotWriter {
         SnapshotWriter {
-            state: Arc::clone(&self.state),
-            meta: SnapshotMeta {
-                last_log_id: self.last_applied,
-                last_membership: self.membership.clone(),
-            },
+            machine: self.machine.clone(),
+            meta: self.settled.clone(),
             disk: self.disk.clone(),
         }
     }
@@ -236,7 +271,7 @@ impl RaftStateMachine<Types> for StateMachine {
 
 /// Writes a snapshot of the state as of the request, while new entries continue to be applied.
 pub struct SnapshotWriter {
-    state: Arc<ClusterState>,
+    machine: Machine,
     meta: SnapshotMeta,
     disk: SnapshotDisk,
 }
@@ -245,12 +280,9 @@ impl RaftSnapshotBuilder<Types> for SnapshotWriter {
     type SnapshotData = Vec<u8>;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        let state = Arc::clone(&self.state);
-        let encode = tokio::task::spawn_blocking(move || serde_json::to_vec(&*state));
-        let data = encode
-            .await
-            .map_err(io::Error::other)?
-            .map_err(io::Error::other)?;
+        let machine = self.machine.clone();
+        let encode = tokio::task::spawn_blocking(move || machine.to_snapshot());
+        let data = encode.await.map_err(io::Error::other)?;
         self.disk.save(self.meta.clone(), data.clone()).await?;
         Ok(Snapshot {
             meta: self.meta.clone(),

@@ -2,9 +2,12 @@
 
 use std::fmt;
 
-use jaco_core::cluster::{Applied, Proposal};
+use jaco_core::log::Entry;
+use jaco_core::time::Timestamp;
+use jaco_upgrade::RecordEffect;
 use openraft::raft::{AppendEntriesRequest, AppendResult, StreamAppendError};
 use serde::{Deserialize, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
 
 openraft::declare_raft_types!(
     /// JACO's type configuration for openraft.
@@ -37,14 +40,35 @@ impl fmt::Display for RaftPeer {
     }
 }
 
-/// A log record. `Display` and `Debug` omit its content, which may contain secrets.
+/// The JSON of a log record, in any format. `Display` and `Debug` omit it, since it may contain
+/// secrets.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct RaftRecord(pub Proposal);
+pub struct RaftRecord(pub(super) Box<RawValue>);
+
+impl RaftRecord {
+    /// Returns the leader's time, which records of all formats have.
+    pub(super) fn time(&self) -> Option<Timestamp> {
+        #[derive(Deserialize)]
+        struct Head {
+            at: Timestamp,
+        }
+
+        serde_json::from_str(self.0.get())
+            .ok()
+            .map(|head: Head| head.at)
+    }
+}
+
+impl From<&Entry> for RaftRecord {
+    fn from(entry: &Entry) -> Self {
+        Self(to_raw_value(entry).expect("an entry is plain data"))
+    }
+}
 
 impl fmt::Display for RaftRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a command from {}", self.0.identity)
+        write!(f, "a record of {} bytes", self.0.get().len())
     }
 }
 
@@ -54,10 +78,10 @@ impl fmt::Debug for RaftRecord {
     }
 }
 
-/// The result of applying a record. `None` for openraft's own entries.
+/// The effect of a record. `None` for openraft's own entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct RaftResponse(pub Option<Applied>);
+pub struct RaftResponse(pub Option<RecordEffect>);
 
 /// A follower's reply to entries, as it is sent. openraft's own type is not serializable.
 #[derive(Debug, Serialize, Deserialize)]

@@ -15,10 +15,10 @@ use jaco_adapters::transport::gate::Gated;
 use jaco_adapters::transport::incoming::Connection;
 use jaco_core::access::rpc::{Need, RPCS, Rpc};
 use jaco_core::access::{Author, Caller, Rights, Role};
-use jaco_core::cluster::{Command, Entry, Proposal, apply};
+use jaco_core::cluster::{Command, Proposal};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
-use jaco_core::id::{DeploymentName, Identity, NodeName};
+use jaco_core::id::{Identity, NodeName};
 use jaco_core::images::building::NodeBuild;
 use jaco_core::images::layers::{LayerPush, LayerSource};
 use jaco_core::node::health::backlog::{MAX_BYTES_PER_IDENTITY, MAX_THREADS};
@@ -51,12 +51,10 @@ pub(super) fn daemon() -> Arc<Daemon> {
     let mut write = |command: Command| {
         let proposal = Proposal {
             at: state.clock,
-            identity: Identity::new("local"),
-            author: Some(root()),
+            author: root(),
             command,
         };
-        let index = state.index + 1;
-        apply(&mut state, &Entry { index, proposal }).unwrap();
+        jaco_core::cluster::decide(&mut state, &proposal).unwrap();
     };
     for (name, rights, ttl) in tokens() {
         write(Command::TokenIssue {
@@ -78,7 +76,7 @@ pub(super) fn daemon() -> Arc<Daemon> {
 
 fn tokens() -> Vec<(&'static str, Rights, Option<Duration>)> {
     let scoped = Rights {
-        deployments: Some(BTreeSet::from([DeploymentName::new("mine")])),
+        deployments: Some(BTreeSet::from(["mine".into()])),
         ..Rights::of(Role::Deploy)
     };
     vec![

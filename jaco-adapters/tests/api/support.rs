@@ -10,7 +10,7 @@ use jaco_core::cluster::backup::schedule::BackupPlan;
 use jaco_core::cluster::fork::ClusterFork;
 use jaco_core::cluster::incidents::ReceiverKind;
 use jaco_core::cluster::sources::GitSource;
-use jaco_core::cluster::{ClusterState, Command, Entry, Outcome, Proposal, apply};
+use jaco_core::cluster::{ClusterState, Command, Outcome, Proposal};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, NodeName, ReceiverName, ReplicaId, ServiceName};
 use jaco_core::images::building::NodeBuild;
@@ -209,12 +209,10 @@ impl DeploymentCalls for Daemon {
         let mut state = ClusterState::clone(&held);
         let proposal = Proposal {
             at: state.clock,
-            identity: caller.identity.clone(),
-            author: Some(caller.author.clone()),
+            author: caller.author.clone(),
             command,
         };
-        let index = state.index + 1;
-        let outcome = apply(&mut state, &Entry { index, proposal });
+        let outcome = jaco_core::cluster::decide(&mut state, &proposal);
         *held = Arc::new(state);
         outcome
     }
@@ -262,6 +260,10 @@ impl DeploymentCalls for Daemon {
     ) -> Result<AppliedRevision, Error> {
         self.deploy(caller, Bundle::default(), DeployOptions::default())
             .await
+    }
+
+    async fn store_blob(&self, _: &Caller, _: Vec<u8>) -> Result<String, Error> {
+        unimplemented_call()
     }
 
     async fn set_file(&self, _: &Caller, _: FileKind, _: String, _: Vec<u8>) -> Result<(), Error> {

@@ -11,10 +11,12 @@ use jaco_adapters::transport::proto::internal::raft_client::RaftClient;
 use jaco_adapters::transport::proto::internal::{Chunk, Frame};
 use jaco_adapters::transport::{pki, tls};
 use jaco_core::access::Author;
-use jaco_core::cluster::{Command, Proposal};
+use jaco_core::cluster::Command;
 use jaco_core::id::{Identity, NodeName};
+use jaco_core::log;
 use jaco_core::ports::{Consensus, ConsensusError};
 use jaco_core::time::Timestamp;
+use jaco_testkit::builders::Cluster;
 use openraft::alias::{EntryOf, LeaderIdOf, LogIdOf, SnapshotMetaOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
@@ -217,12 +219,8 @@ fn decode_corrupted<T: Serialize + DeserializeOwned>(seed: &T) {
 fn frame_decoding_never_panics() {
     let vote = VoteOf::<Types>::new(9, 2);
     let log_id = |index| LogIdOf::<Types>::new(LeaderIdOf::<Types>::new(9, 2), index);
-    let record = raft::RaftRecord(Proposal {
-        at: Timestamp(1),
-        identity: Identity::new("a"),
-        author: None,
-        command: command(),
-    });
+    let entries = log::entries(&Cluster::of(1).state, &Cluster::of(2).state, Timestamp(1));
+    let record = raft::RaftRecord::from(&entries[0]);
 
     decode_corrupted(&record);
     decode_corrupted(&VoteRequest::<Types>::new(vote, Some(log_id(1))));

@@ -13,7 +13,6 @@ use jaco_adapters::transport::incoming::{self, Connection, PeerCertificate};
 use jaco_adapters::transport::{pki, tls};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::NodeName;
-use jaco_core::ports::MemberLog;
 use jaco_testkit::builders::Cluster;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -100,12 +99,4 @@ async fn leaderless_member_accepts_only_vouched_keys() {
         assert!(begin.elapsed() < DEADLINE, "n4 is still rejected");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    assert!(!member.is_too_new(&Command::ImagePrune).await);
-}
-
-#[tokio::test]
-async fn new_command_is_too_new_for_member_without_the_call() {
-    let dir = TempDir::new().unwrap();
-    let member = stale_member(&dir, |_| Routes::default()).await;
-    assert!(member.is_too_new(&Command::ImagePrune).await);
 }

@@ -4,10 +4,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use jaco_adapters::raft::{LogStore, RaftRecord, StateMachine, Types};
 use jaco_adapters::seal::AesSealer;
-use jaco_core::cluster::{Command, Proposal};
-use jaco_core::id::Identity;
-use jaco_core::ports::Keyring;
-use jaco_core::ports::Sealer;
+use jaco_core::cluster::ClusterState;
+use jaco_core::ports::{Keyring, Sealer};
 use jaco_core::time::Timestamp;
 use openraft::StorageError;
 use openraft::alias::{EntryOf, LeaderIdOf, LogIdOf, VoteOf};
@@ -138,18 +136,19 @@ fn open(disk: &Disk) -> LogStore {
 
 fn entry(index: u64) -> EntryOf<Types> {
     let leader = LeaderIdOf::<Types>::new(1, 1);
-    let command = Command::TokenRevoke {
-        name: Identity::new(format!("n{index}")),
-        force: true,
-    };
-    let identity = Identity::new("local");
-    let proposal = Proposal {
-        at: Timestamp(index),
-        identity,
-        author: None,
-        command,
-    };
-    EntryOf::<Types>::new_normal(LogIdOf::<Types>::new(leader, index), RaftRecord(proposal))
+    EntryOf::<Types>::new_normal(LogIdOf::<Types>::new(leader, index), record(index, 0))
+}
+
+/// Returns a record that changes the state of `index`, with about `bytes` of padding.
+fn record(index: u64, bytes: usize) -> RaftRecord {
+    let mut after = ClusterState::default();
+    after
+        .revoked_serials
+        .insert("a".repeat(bytes), Timestamp(index));
+
+    RaftRecord::from(
+        &jaco_core::log::entries(&ClusterState::default(), &after, Timestamp(index))[0],
+    )
 }
 
 proptest! {
@@ -244,17 +243,9 @@ async fn follower_batch_fits_in_one_message() {
     let mut store = LogStore::new(db, sealer()).unwrap();
     let large = |index: u64| {
         let leader = LeaderIdOf::<Types>::new(1, 1);
-        let command = Command::TokenRevoke {
-            name: Identity::new("n".repeat(3 << 20)),
-            force: true,
-        };
-        let proposal = Proposal {
-            at: Timestamp(index),
-            identity: Identity::new("local"),
-            author: None,
-            command,
-        };
-        EntryOf::<Types>::new_normal(LogIdOf::<Types>::new(leader, index), RaftRecord(proposal))
+        let record = serde_json::json!({"at": index, "changes": "n".repeat(3 << 20)});
+        let record: RaftRecord = serde_json::from_str(&record.to_string()).unwrap();
+        EntryOf::<Types>::new_normal(LogIdOf::<Types>::new(leader, index), record)
     };
     store
         .append((1..=6).map(large), IOFlushed::noop())

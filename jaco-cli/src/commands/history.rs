@@ -82,7 +82,7 @@ async fn list(context: &Context, deployment: String) -> Result<(), Failure> {
                 row.identity,
                 match answer.inputs.get(&row.revision) {
                     Some(input) => format!("{} ({input})", row.cause),
-                    None => row.cause.clone(),
+                    None => row.cause.to_string(),
                 },
                 release(answer, row.revision),
                 commit.unwrap_or_default(),

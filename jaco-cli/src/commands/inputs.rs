@@ -128,10 +128,10 @@ impl<'a> LoadedProject<'a> {
         };
         bundle.accepted = self.accepted.clone();
         if let Some(revision) = self.expected_revision {
-            bundle.expect_revision(revision);
+            bundle.facts.expected_revision = Some(revision);
         }
         if let Some(commit) = &self.commit {
-            bundle.set_commit(commit);
+            bundle.facts.commit = Some(commit.clone());
         }
         if let Some(promoted) = &self.promoted {
             let of_images = promoted.promote(&spec, &mut bundle)?;

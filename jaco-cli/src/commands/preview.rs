@@ -83,7 +83,7 @@ async fn up(context: &Context, client: &Client, args: &PreviewUp) -> Result<(), 
     let (mut bundle, _) = project.resolve(true, &images)?;
     let resets = args.reset && find(client, &name).await?.is_some();
     if resets || args.reopen {
-        bundle.reopen_preview();
+        bundle.facts.reopens = true;
     }
     bundle.accepted.data = args.reset;
 

@@ -1,12 +1,10 @@
 //! `jaco stop` and `jaco start`: scale services to zero and back, all or none.
 
 use jaco_client::{GetQuery, messages};
-use jaco_core::error::ErrorCode;
 use jaco_core::id::ServiceName;
 use jaco_core::notice::Notice;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::deployment::DeploymentDetail;
-use jaco_core::view::history::History;
 use jaco_core::view::status::Status;
 use jaco_core::view::stopping;
 use serde::Serialize;
@@ -79,10 +77,7 @@ pub(crate) async fn start(
 
     let mut changes = Vec::new();
     for service in stopping::services_to_start(&deployment, &status, service_of(&target).as_ref()) {
-        let before = match &history.stopped {
-            Some(stopped) => stopped.get(service).copied(),
-            None => replicas_before_stop(context, &history, service).await?,
-        };
+        let before = history.stopped.get(service).copied();
         let replicas = before.unwrap_or_else(|| declared_replicas(context, &deployment, service));
         if replicas > 0 {
             changes.push((service.clone(), replicas));
@@ -188,31 +183,6 @@ fn service_of(target: &CommandTarget) -> Option<ServiceName> {
     (!target.service.is_empty()).then(|| target.service.as_str().into())
 }
 
-/// Returns the number of replicas before the service was stopped, if those revisions are kept.
-async fn replicas_before_stop(
-    context: &Context,
-    history: &History,
-    service: &ServiceName,
-) -> Result<Option<u32>, Failure> {
-    let Some(revision) = stopping::stopped_in(history, service) else {
-        return Ok(None);
-    };
-
-    let client = client(&context.global)?;
-    let request = messages::DiffRequest {
-        deployment: history.deployment.to_string(),
-        from: Some(revision - 1),
-        to: Some(revision),
-        show_secrets: false,
-        consistent: true,
-    };
-    match with_retries(|| client.diff(request.clone())).await {
-        Ok(diff) => Ok(stopping::replicas_before(&diff, service)),
-        Err(Failure::Error(error)) if error.code == ErrorCode::NoPreviousRevision => Ok(None),
-        Err(failure) => Err(failure),
-    }
-}
-
 /// Returns the number of replicas in the applied files, with a notice that it is used.
 fn declared_replicas(
     context: &Context,
@@ -229,23 +199,12 @@ fn declared_replicas(
     replicas
 }
 
-/// Scales services in one step, or singly if a node runs version 0.2. Returns the last revision.
+/// Scales services in one step. Returns the last revision.
 async fn scale_all(
     context: &Context,
     name: &str,
     sizes: &[(ServiceName, u32)],
 ) -> Result<u64, Failure> {
-    let history = history::read(context, name).await?;
-    if history.stopped.is_none() {
-        let mut revision = 0;
-        for (service, replicas) in sizes {
-            revision = scale_service(context, name, service, *replicas)
-                .await?
-                .revision;
-        }
-        return Ok(revision);
-    }
-
     let mut sizes = sizes
         .iter()
         .map(|(service, replicas)| messages::ServiceReplicas {
@@ -253,7 +212,7 @@ async fn scale_all(
             replicas: *replicas,
         });
     let Some(first) = sizes.next() else {
-        return Ok(history.current_revision());
+        return Ok(history::read(context, name).await?.current_revision());
     };
     let request = messages::ScaleRequest {
         deployment: name.to_owned(),

@@ -1,9 +1,8 @@
 //! `jaco token`: issues, revokes and lists operator tokens.
 
 use jaco_client::{Client, messages};
-use jaco_core::access::{Rights, TokenScope};
+use jaco_core::access::TokenScope;
 use jaco_core::error::Error;
-use jaco_core::id::DeploymentName;
 use jaco_core::time::Timestamp;
 use jaco_core::view::cluster::TokenList;
 use serde_json::json;
@@ -63,7 +62,7 @@ pub(super) async fn issue(
     args: IssueToken,
 ) -> Result<messages::IssueTokenAnswer, Failure> {
     for name in &args.deployments {
-        if TokenScope::of(&DeploymentName::new(name)) != TokenScope::Deployment(name) {
+        if !matches!(name.as_str().into(), TokenScope::Deployment(_)) {
             let message = format!("\"{name}\" is not a deployment; use --previews-of or --domain");
             return Err(Error::invalid("deployment", message).into());
         }
@@ -72,11 +71,11 @@ pub(super) async fn issue(
     let domains = args
         .domains
         .iter()
-        .map(|domain| Rights::domain_entry(domain));
+        .map(|domain| TokenScope::Domain(domain.clone()).to_string());
     let previews = args
         .previews_of
         .iter()
-        .map(|parent| Rights::previews_entry(parent));
+        .map(|parent| TokenScope::PreviewsOf(parent.as_str().into()).to_string());
     let mut request = messages::IssueTokenRequest {
         name: args.holder.unwrap_or_default(),
         allow_privileged: args.allow_privileged,
@@ -112,7 +111,13 @@ fn render(list: &TokenList) -> String {
     let time = |at: Option<Timestamp>| at.map_or("-".to_owned(), |at| at.to_string());
     let rows = list.tokens.iter().map(|token| {
         let rights = &token.rights;
-        let scopes: Vec<String> = rights.scopes().map(|scope| scope.to_string()).collect();
+        let scopes: Vec<String> = rights
+            .scopes()
+            .map(|scope| match scope {
+                TokenScope::PreviewsOf(parent) => format!("previews of {parent}"),
+                other => other.to_string(),
+            })
+            .collect();
         let names = scopes.iter().map(String::as_str).collect();
         let flags = [
             (rights.allow_host, "host"),

@@ -1,20 +1,18 @@
-//! Authorization of log entries: the right that each command requires, and its author's rights.
-//!
-//! Entries written by older versions have no author and are accepted unchecked. They were checked
-//! when they were written, and replaying them must produce the same result on every member.
+//! Authorization of commands: the right that each requires, and its author's rights.
 
 use super::{Author, Rights, Role, denied};
 use crate::cluster::backup::schedule::BackupStep;
 use crate::cluster::command::{Command, Proposal};
-use crate::cluster::operation::Operation;
+use crate::cluster::console_logins;
 use crate::cluster::sources::SourceAction;
 use crate::cluster::state::ClusterState;
-use crate::cluster::variables;
+use crate::cluster::token::OperatorToken;
 use crate::cluster::volume_copies::CopyStep;
-use crate::error::{Error, ErrorCode};
+use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, Identity, NodeName};
 use crate::images::reference::built_for;
 use crate::manifest::host_access::Granted;
+use crate::time::Timestamp;
 use crate::trace::TraceParent;
 
 /// The author or right that a command requires.
@@ -40,51 +38,6 @@ pub enum EntryRequirement<'a> {
 
 /// Returns the author or right that `command` requires.
 pub fn need(command: &Command) -> EntryRequirement<'_> {
-    Operation::of(command).need()
-}
-
-impl<'a> Operation<'a> {
-    /// Returns the author or right that the operation requires.
-    pub(crate) fn need(&self) -> EntryRequirement<'a> {
-        match self {
-            Self::Basic(command) => need_of_basic(command),
-            Self::ReportFinding { node, .. } => EntryRequirement::Own(node),
-            Self::FollowTags(..)
-            | Self::DoubtCanaries { .. }
-            | Self::ReportDns(_)
-            | Self::ExpirePreviews
-            | Self::ReportCommit(..)
-            | Self::DeploysNotified(..)
-            | Self::SourcePolled { .. } => EntryRequirement::Leader,
-            Self::LogIn { .. }
-            | Self::LogOut { .. }
-            | Self::RecordRefusal(_)
-            | Self::ReportOfNode(..) => EntryRequirement::Member,
-            Self::AddSource { .. }
-            | Self::SteerSource(_, SourceAction::Remove)
-            | Self::SteerDns(_)
-            | Self::Expose(_)
-            | Self::UseStore(_)
-            | Self::SubscribeToDeploys(_)
-            | Self::KeepHistory(_) => EntryRequirement::Role(Role::Admin, None),
-            Self::SteerUpdate(deployment, _)
-            | Self::SteerSource(deployment, _)
-            | Self::RestartInPlace(deployment, _)
-            | Self::ScaleTogether(deployment, _)
-            | Self::ApproveCommit(deployment, _)
-            | Self::Undelete(deployment)
-            | Self::AdoptVolume(deployment, ..)
-            | Self::ForgetHostData(deployment, _) => {
-                EntryRequirement::Role(Role::Deploy, Some(deployment))
-            }
-            // The right to the deployment is checked when the entry is applied.
-            Self::SetVariables { .. } => EntryRequirement::Role(Role::Deploy, None),
-            Self::IssueLink { .. } => EntryRequirement::Role(Role::Read, None),
-        }
-    }
-}
-
-fn need_of_basic(command: &Command) -> EntryRequirement<'_> {
     let deploy = |name| EntryRequirement::Role(Role::Deploy, Some(name));
     match command {
         Command::Once { command, .. } => need(command),
@@ -96,6 +49,7 @@ fn need_of_basic(command: &Command) -> EntryRequirement<'_> {
         | Command::Published { node, .. }
         | Command::Observe { node, .. }
         | Command::LoginFailed { node, .. }
+        | Command::ReportOfNode(node, _)
         | Command::Backups(BackupStep::Done { node, .. }) => EntryRequirement::Own(node),
         Command::VolumeCopies(step) => match step {
             CopyStep::SetStore(_) => EntryRequirement::Role(Role::Admin, None),
@@ -109,11 +63,21 @@ fn need_of_basic(command: &Command) -> EntryRequirement<'_> {
         | Command::NodeCondition { .. }
         | Command::Schedule { .. }
         | Command::Incidents { .. }
+        | Command::FollowTags(..)
+        | Command::DoubtCanaries { .. }
+        | Command::ReportDns(_)
+        | Command::ExpirePreviews
+        | Command::ReportCommit(..)
+        | Command::DeploysNotified(..)
+        | Command::SourcePolled { .. }
         | Command::KeyStep(_) => EntryRequirement::Leader,
         Command::Certificate { .. }
         | Command::CertificateDemand { .. }
         | Command::OneOffEnd { .. }
         | Command::Notified { .. }
+        | Command::LogIn { .. }
+        | Command::LogOut { .. }
+        | Command::RecordRefusal(_)
         | Command::AcmeAccount { .. }
         | Command::AcmeAccountGone { .. } => EntryRequirement::Member,
         Command::JoinTokenIssue { .. }
@@ -122,7 +86,6 @@ fn need_of_basic(command: &Command) -> EntryRequirement<'_> {
         | Command::NodeDrain { .. }
         | Command::NodeLabel { .. }
         | Command::NodeRemove { .. }
-        | Command::Backup
         | Command::BackupBegun
         | Command::BackupTaken
         | Command::Backups(BackupStep::Set(_) | BackupStep::End)
@@ -136,6 +99,14 @@ fn need_of_basic(command: &Command) -> EntryRequirement<'_> {
         | Command::ImagePrune
         | Command::CertificateImport(_)
         | Command::CertificateRemove { .. }
+        | Command::AddSource { .. }
+        | Command::SteerSource(_, SourceAction::Remove)
+        | Command::SteerDns(_)
+        | Command::Expose(_)
+        | Command::LimitStore { .. }
+        | Command::Import { .. }
+        | Command::SubscribeToDeploys(_)
+        | Command::KeepHistory(_)
         | Command::CertificateRenew { .. } => EntryRequirement::Role(Role::Admin, None),
         Command::TokenRevoke { name, .. } => EntryRequirement::Named(name),
         Command::Apply { spec, .. } => deploy(&spec.name),
@@ -144,143 +115,131 @@ fn need_of_basic(command: &Command) -> EntryRequirement<'_> {
         | Command::Scale { deployment, .. }
         | Command::Restart { deployment, .. }
         | Command::Maintenance { deployment, .. }
+        | Command::SteerUpdate(deployment, _)
+        | Command::SteerSource(deployment, _)
+        | Command::RestartInPlace(deployment, _)
+        | Command::ScaleTogether(deployment, _)
+        | Command::ApproveCommit(deployment, _)
+        | Command::Undelete(deployment)
+        | Command::ForgetHostData(deployment, _)
         | Command::ShowSecrets { deployment } => deploy(deployment),
-        Command::Volume { id, .. } | Command::VolumeHeld { id, .. } => deploy(&id.deployment),
+        Command::Volume { id, .. } | Command::VolumeHeld { id, .. } | Command::AdoptVolume(id) => {
+            deploy(&id.deployment)
+        }
         Command::Exec { deployment, .. }
         | Command::OneOff { deployment, .. }
         | Command::RunNow { deployment, .. } => deploy(deployment),
-        // This is a malformed change of variables, which is then rejected for its name.
-        Command::FileSet { name, .. } if variables::is_reserved(name) => {
-            EntryRequirement::Role(Role::Deploy, None)
-        }
+        Command::SetVariables { basis, .. } => deploy(&basis.deployment),
+        Command::IssueLink { .. } => EntryRequirement::Role(Role::Read, None),
         Command::FileSet { .. } | Command::FileRemove { .. } => EntryRequirement::DeployAll,
     }
 }
 
-/// The identity and rights with which an entry is applied.
+impl Proposal {
+    /// Creates a proposal by the author that the command requires, with every right. Use it where
+    /// one program plays all members and operators, as in a dry run.
+    pub fn trusted(state: &ClusterState, at: Timestamp, command: Command) -> Self {
+        let node = match (command.plain(), need(&command)) {
+            (Command::ClusterInit(init), _) => init.node.name.clone(),
+            (_, EntryRequirement::Own(node)) => node.clone(),
+            _ => state
+                .nodes
+                .keys()
+                .next()
+                .cloned()
+                .unwrap_or_else(|| NodeName::new("")),
+        };
+
+        let author = if need(&command).is_for_members() {
+            Author::Member(node)
+        } else {
+            Author::Local {
+                node,
+                uid: 0,
+                user: "root".to_owned(),
+            }
+        };
+        Self {
+            at,
+            author,
+            command,
+        }
+    }
+}
+
+impl EntryRequirement<'_> {
+    fn is_for_members(self) -> bool {
+        matches!(
+            self,
+            Self::Own(_) | Self::Leader | Self::Member | Self::JoinToken
+        )
+    }
+}
+
+/// The identity and rights with which a command runs.
 #[derive(Clone, Debug)]
 pub(crate) struct EntryCaller {
     pub(crate) identity: Identity,
     pub(crate) rights: Rights,
-    /// True if the entry has an author. Only such entries are subject to this version's limits.
-    pub(crate) is_named: bool,
-    /// The trace that the entry belongs to.
+    /// The trace that the command belongs to.
     pub(crate) trace: Option<TraceParent>,
 }
 
 impl EntryCaller {
-    /// Returns the caller for scheduler steps inside an entry that is already authorized.
-    pub(crate) fn scheduler() -> Self {
+    /// Returns the cluster itself with these rights, for automatic rollbacks and dry runs.
+    pub(crate) fn with(rights: Rights) -> Self {
         Self {
             identity: Identity::system(),
-            rights: Rights::every(),
-            is_named: false,
+            rights,
             trace: None,
         }
     }
 
-    /// Returns an anonymous caller with the given rights, for dry runs.
-    pub(crate) fn with(rights: &Rights) -> Self {
-        Self {
-            identity: Identity::new(""),
-            rights: rights.clone(),
-            is_named: true,
-            trace: None,
-        }
-    }
-
-    /// Returns the grants to record in a revision. Entries without an author record none.
+    /// Returns the grants to record in a revision.
     pub(crate) fn granted(&self) -> Granted {
-        if self.is_named {
-            Granted {
-                host: self.rights.allow_host,
-                privileged: self.rights.allow_privileged,
-            }
-        } else {
-            Granted::default()
+        Granted {
+            host: self.rights.allow_host,
+            privileged: self.rights.allow_privileged,
         }
     }
 }
 
-/// Checks that the author of an entry is allowed to write it, and returns the caller.
+/// Checks that the author of a command is allowed to propose it, and returns the caller.
 ///
 /// # Errors
 ///
 /// `permission_denied`, `token_invalid`, `token_revoked`, `node_not_found`.
-pub(crate) fn authorize(
-    state: &ClusterState,
-    proposal: &Proposal,
-    operation: &Operation<'_>,
-) -> Result<EntryCaller, Error> {
-    let command = &proposal.command;
-    let Some(author) = &proposal.author else {
-        let allow_privileged = match command.plain() {
-            Command::Apply { privileged, .. } => *privileged,
-            _ => true,
-        };
-        return Ok(EntryCaller {
-            identity: proposal.identity.clone(),
-            rights: Rights {
-                allow_privileged,
-                ..Rights::every()
-            },
-            is_named: false,
-            trace: None,
-        });
-    };
-    let (identity, rights) = match author {
-        Author::Token(hash) => {
-            let token = state.authenticate(hash, state.clock)?;
-            let (identity, rights) = (&token.identity, &token.rights);
-            match operation.need() {
-                _ if is_own_push(state, rights, command) => (identity.clone(), rights.clone()),
-                EntryRequirement::Role(role, deployment) if !rights.has(role, deployment) => {
-                    return Err(denied(state, identity, role, deployment));
-                }
-                EntryRequirement::DeployAll if !rights.may_deploy_all() => {
-                    return Err(denied(state, identity, Role::Deploy, None));
-                }
-                EntryRequirement::Named(name)
-                    if !is_own_name(state, identity, name) && rights.role < Role::Admin =>
-                {
-                    return Err(denied(state, identity, Role::Admin, None));
-                }
-                EntryRequirement::Role(..)
-                | EntryRequirement::Named(_)
-                | EntryRequirement::DeployAll => (identity.clone(), rights.clone()),
-                _ => return Err(author_mismatch(author)),
-            }
+pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<EntryCaller, Error> {
+    let Proposal {
+        author, command, ..
+    } = proposal;
+
+    let (identity, rights) = match (author, need(command)) {
+        (Author::Member(member), EntryRequirement::Own(node)) if node != member => {
+            return Err(author_mismatch(author));
         }
-        Author::Local { node, .. } => {
-            match operation.need() {
-                EntryRequirement::Socket => {}
-                EntryRequirement::Role(..)
-                | EntryRequirement::Named(_)
-                | EntryRequirement::DeployAll => drop(state.node(node)?),
-                _ => return Err(author_mismatch(author)),
+        (Author::Member(member), need) if need.is_for_members() => {
+            state.node(member)?;
+            let identity = match command {
+                Command::NodeJoin { node, .. } => Identity::new(node.name.as_str()),
+                _ => Identity::system(),
+            };
+            (identity, Rights::of(Role::Read))
+        }
+        (Author::Local { node, .. }, need) if !need.is_for_members() => {
+            if need != EntryRequirement::Socket {
+                state.node(node)?;
             }
             (Identity::new("local"), Rights::every())
         }
-        Author::Member(member) => {
-            state.node(member)?;
-            if matches!(operation, Operation::ReportOfNode(node, _) if node != member) {
-                return Err(author_mismatch(author));
-            }
-
-            match (operation.need(), command) {
-                (EntryRequirement::JoinToken, Command::NodeJoin { node, .. }) => {
-                    (Identity::new(node.name.as_str()), Rights::of(Role::Read))
-                }
-                (EntryRequirement::Own(node), _) if node == member => {
-                    (Identity::system(), Rights::of(Role::Read))
-                }
-                (EntryRequirement::Leader | EntryRequirement::Member, _) => {
-                    (Identity::system(), Rights::of(Role::Read))
-                }
-                _ => return Err(author_mismatch(author)),
-            }
+        (Author::Token(hash), _) => {
+            let token = console_logins::authenticate(state, hash, state.clock)?;
+            check_token(state, author, token, command)?;
+            (token.identity.clone(), token.rights.clone())
         }
+        _ => return Err(author_mismatch(author)),
     };
+
     let trace = match command {
         Command::Once { trace, .. } => trace.clone(),
         _ => None,
@@ -288,24 +247,47 @@ pub(crate) fn authorize(
     Ok(EntryCaller {
         identity,
         rights,
-        is_named: true,
         trace,
     })
 }
 
-/// Returns true for the name of a token or, from format 3 on, of one of its sessions.
-fn is_own_name(state: &ClusterState, token: &Identity, name: &Identity) -> bool {
-    name == token || state.supports_format_3() && name.origin() == *token
+fn check_token(
+    state: &ClusterState,
+    author: &Author,
+    token: &OperatorToken,
+    command: &Command,
+) -> Result<(), Error> {
+    let OperatorToken {
+        identity, rights, ..
+    } = token;
+
+    let (is_allowed, role, deployment) = match need(command) {
+        EntryRequirement::Role(role, deployment) => (
+            rights.has(role, deployment) || is_own_push(rights, command),
+            role,
+            deployment,
+        ),
+        EntryRequirement::DeployAll => (rights.may_deploy_all(), Role::Deploy, None),
+        // A token can revoke itself and its sessions.
+        EntryRequirement::Named(name) => {
+            let is_own = name == identity || name.origin() == *identity;
+            (is_own || rights.role == Role::Admin, Role::Admin, None)
+        }
+        _ => return Err(author_mismatch(author)),
+    };
+
+    if !is_allowed {
+        return Err(denied(state, identity, role, deployment));
+    }
+    Ok(())
 }
 
-/// Returns true for the push of an image that was built for one of the token's deployments. Before
-/// format 2, every push needs an admin.
-fn is_own_push(state: &ClusterState, rights: &Rights, command: &Command) -> bool {
+/// Returns true for the push of an image that was built for one of the token's deployments.
+fn is_own_push(rights: &Rights, command: &Command) -> bool {
     let Command::ImagePush { image, .. } = command.plain() else {
         return false;
     };
-    state.supports_format_2()
-        && built_for(image).is_some_and(|name| rights.has(Role::Deploy, Some(&name)))
+    built_for(image).is_some_and(|name| rights.has(Role::Deploy, Some(&name)))
 }
 
 /// Checks that `member` is allowed to forward a command to the leader.
@@ -337,17 +319,12 @@ pub fn may_forward(member: &NodeName, author: &Author, command: &Command) -> Res
 pub fn newer_than_leader() -> Error {
     let message = "the leader runs an older version of JACO that does not fully support this \
         command; finish the upgrade first (`jaco node list` shows the versions)";
-    Error::new(ErrorCode::ValidationFailed, message).with("field", "version")
+    Error::new(ErrorCode::ValidationFailed, message)
+        .of_kind(ErrorKind::UpgradeInProgress)
+        .with("field", "version")
 }
 
 fn author_mismatch(author: &Author) -> Error {
     let message = format!("{author:?} is not allowed to propose this command");
     Error::new(ErrorCode::PermissionDenied, message).with("right", "another author's")
-}
-
-/// Returns the error for a command that [needs upgraded members](Command::needs_upgraded_members).
-pub fn newer_than_member() -> Error {
-    let message =
-        "a node runs an older version that does not support this; upgrade all nodes first";
-    Error::new(ErrorCode::ValidationFailed, message).with("field", "version")
 }

@@ -1,8 +1,8 @@
 //! Access control. See `docs/operations/security.md`.
 //!
-//! [`rpc`] defines the right that each API call requires, and [`entry`] the right that each log
-//! entry requires. The former is checked before a request is read. The latter is checked by every
-//! member when it applies the entry, against the token in the replicated state.
+//! [`rpc`] defines the right that each API call requires, and [`entry`] the right that each
+//! command requires. The former is checked before a request is read. The leader checks the latter
+//! against the token in the replicated state.
 //!
 //! | modules | subject |
 //! |---|---|
@@ -35,20 +35,6 @@ use crate::trace::TraceParent;
 
 pub use rights::{Author, Rights, Role, TokenScope};
 
-impl Author {
-    /// Returns the identity to record in audit events. For a token, this is its name in the state.
-    pub fn identity(&self, state: &ClusterState) -> Identity {
-        match self {
-            Author::Member(_) => Identity::new("system"),
-            Author::Local { .. } => Identity::new("local"),
-            Author::Token(hash) => {
-                let token = state.tokens.get(hash);
-                token.map_or_else(|| Identity::new("token"), |token| token.identity.clone())
-            }
-        }
-    }
-}
-
 /// An authenticated caller of the API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
@@ -63,20 +49,26 @@ pub struct Caller {
 
 impl Caller {
     /// Wraps a command so that it runs only once, even if the caller retries it.
-    ///
-    /// The log stores only a hash of the write id, because secrets are derived from the id itself.
     pub fn once(&self, command: Command) -> Command {
-        match &self.write_id {
-            // Otherwise a caller could reuse one id to gain access many times with a single audit
-            // event.
-            Some(_) if command.only_grants_access() => command,
+        // Otherwise a caller could reuse one id to gain access many times with a single audit
+        // event.
+        match self.write_key().filter(|_| !command.only_grants_access()) {
             Some(id) => Command::Once {
-                id: sha256_hex(format!("write {} {}", self.identity, &**id).as_bytes()),
+                id,
                 trace: self.trace.clone(),
                 command: Box::new(command),
             },
             None => command,
         }
+    }
+
+    /// Returns the key of the write's stored outcome. It is a hash, because secrets are derived
+    /// from the write ID itself.
+    pub fn write_key(&self) -> Option<String> {
+        let id = self.write_id.as_deref()?;
+        Some(sha256_hex(
+            format!("write {} {id}", self.identity).as_bytes(),
+        ))
     }
 
     /// Returns a secret for this write. A retry with the same write id returns the same secret.

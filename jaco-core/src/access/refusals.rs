@@ -4,9 +4,8 @@ use std::net::IpAddr;
 
 use super::logins::REPORT_INTERVAL;
 use super::rpc::Rpc;
-use crate::cluster::command::Command;
-use crate::cluster::event_kind::EventKind;
-use crate::cluster::operation::{Operation, RefusedCall};
+use crate::cluster::audit::EventType;
+use crate::cluster::command::{Command, RefusedCall};
 use crate::cluster::state::ClusterState;
 use crate::id::{Identity, NodeName};
 
@@ -24,7 +23,7 @@ pub fn audit(
         .iter()
         .rev()
         .take_while(|event| state.clock.since(event.at) < REPORT_INTERVAL)
-        .filter(|event| event.exact_kind() == EventKind::CallRefused)
+        .filter(|event| event.kind == EventType::CallRefused)
         .any(|event| event.identity == token && event.payload.get("call") == Some(&call));
 
     let refused = RefusedCall {
@@ -33,6 +32,5 @@ pub fn audit(
         node,
         address: address.to_canonical(),
     };
-    (!is_known && state.supports_format_3())
-        .then(|| Operation::RecordRefusal(refused).into_command())
+    (!is_known).then_some(Command::RecordRefusal(refused))
 }

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{DeploymentName, NodeName};
+use crate::serde_text::as_text;
 
 /// The role of a token. Each role includes the rights of the preceding ones.
 #[derive(
@@ -60,35 +61,51 @@ impl fmt::Display for Role {
 }
 
 /// One of the things that a token is limited to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum TokenScope<'a> {
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TokenScope {
     /// A deployment, with its previews and rehearsals.
-    Deployment(&'a str),
-    /// Only the previews of a deployment.
-    PreviewsOf(&'a str),
-    /// A domain or a pattern that the token's routes may have.
-    Domain(&'a str),
+    Deployment(DeploymentName),
+    /// Only the previews of a deployment. The API spells it `previews:shop`.
+    PreviewsOf(DeploymentName),
+    /// A domain or a pattern that the token's routes may have. The API spells it `domain:shop.com`.
+    Domain(String),
 }
 
-impl fmt::Display for TokenScope<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Deployment(name) | Self::Domain(name) => f.write_str(name),
-            Self::PreviewsOf(parent) => write!(f, "previews of {parent}"),
+impl From<&str> for TokenScope {
+    fn from(text: &str) -> Self {
+        match text.split_once(':') {
+            Some(("domain", pattern)) => Self::Domain(pattern.to_ascii_lowercase()),
+            Some(("previews", parent)) => Self::PreviewsOf(parent.into()),
+            _ => Self::Deployment(text.into()),
         }
     }
 }
 
+impl TokenScope {
+    fn parse(text: &str) -> Option<Self> {
+        Some(text.into())
+    }
+}
+
+impl fmt::Display for TokenScope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Deployment(name) => name.fmt(f),
+            Self::PreviewsOf(parent) => write!(f, "previews:{parent}"),
+            Self::Domain(pattern) => write!(f, "domain:{pattern}"),
+        }
+    }
+}
+
+as_text!(TokenScope, "not a scope");
+
 /// The rights of a token or caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Rights {
-    /// Defaults to `deploy` for tokens issued by versions that had no roles.
-    #[serde(default)]
     pub role: Role,
     /// The deployments that the caller can see and change. `None` means all of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub deployments: Option<BTreeSet<DeploymentName>>,
+    pub deployments: Option<BTreeSet<TokenScope>>,
     /// Allows containers that access their host.
     #[serde(default)]
     pub allow_host: bool,
@@ -117,14 +134,14 @@ impl Rights {
     }
 
     /// Returns the limits of the caller. A caller for all deployments has none.
-    pub fn scopes(&self) -> impl Iterator<Item = TokenScope<'_>> {
-        self.deployments.iter().flatten().map(TokenScope::of)
+    pub fn scopes(&self) -> impl Iterator<Item = &TokenScope> {
+        self.deployments.iter().flatten()
     }
 
     /// Returns the domains and patterns that the caller's routes are limited to, if there are any.
     pub fn domains(&self) -> impl Iterator<Item = &str> {
         self.scopes().filter_map(|scope| match scope {
-            TokenScope::Domain(pattern) => Some(pattern),
+            TokenScope::Domain(pattern) => Some(pattern.as_str()),
             TokenScope::Deployment(_) | TokenScope::PreviewsOf(_) => None,
         })
     }
@@ -133,7 +150,7 @@ impl Rights {
     #[must_use]
     pub(crate) fn without_domains(mut self) -> Self {
         if let Some(entries) = &mut self.deployments {
-            entries.retain(|entry| !matches!(TokenScope::of(entry), TokenScope::Domain(_)));
+            entries.retain(|entry| !matches!(entry, TokenScope::Domain(_)));
         }
         self
     }
@@ -154,12 +171,11 @@ impl Rights {
             return true;
         };
         let Some(parent) = deployment.parent() else {
-            return listed.contains(deployment);
+            return listed.contains(&TokenScope::Deployment(deployment.clone()));
         };
 
-        listed.contains(&parent)
-            || !deployment.is_rehearsal()
-                && listed.contains(&*Self::previews_entry(parent.as_str()))
+        listed.contains(&TokenScope::Deployment(parent.clone()))
+            || !deployment.is_rehearsal() && listed.contains(&TokenScope::PreviewsOf(parent))
     }
 
     /// Returns true if these rights allow deploying to all deployments. Cluster secrets and configs

@@ -117,9 +117,10 @@ as_text!(Scope, "not deployment/network");
 pub struct Subnet {
     /// The address that ends in `.0`.
     pub base: Ipv4Addr,
-    /// The replica that holds each address, by last octet. An address that a service keeps has
-    /// `<deployment>/<service>/<node>` in place of a replica id.
+    /// The replica that holds each address, by last octet.
     pub used: BTreeMap<u8, ReplicaId>,
+    /// The addresses without a replica that services keep, by last octet.
+    pub kept: BTreeMap<u8, AddressKeeper>,
     /// Recently released addresses by last octet, with the time from which each can be reused.
     pub resting: BTreeMap<u8, Timestamp>,
 }
@@ -133,8 +134,7 @@ impl Subnet {
     /// Returns the number of addresses available at `now`, including those that services keep.
     pub fn free(&self, now: Timestamp) -> usize {
         let resting = self.resting.values().filter(|until| **until > now).count();
-        let held = self.used.len() - self.kept_octets().count();
-        ADDRESSES_PER_NETWORK.saturating_sub(held + resting)
+        ADDRESSES_PER_NETWORK.saturating_sub(self.used.len() + resting)
     }
 
     /// Returns the addresses without a replica that services keep.
@@ -143,9 +143,13 @@ impl Subnet {
             .map(|(last, keeper)| (self.host(last), keeper))
     }
 
-    fn kept_octets(&self) -> impl Iterator<Item = (u8, AddressKeeper)> {
-        let holders = self.used.iter();
-        holders.filter_map(|(last, holder)| Some((*last, AddressKeeper::of(holder)?)))
+    fn kept_octets(&self) -> impl Iterator<Item = (u8, AddressKeeper)> + use<> {
+        self.kept.clone().into_iter()
+    }
+
+    /// Returns true if no replica holds an address, and no service keeps one.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.used.is_empty() && self.kept.is_empty()
     }
 
     fn host(&self, last: u8) -> Ipv4Addr {
@@ -171,12 +175,15 @@ impl Subnet {
                 other.node != keeper.node,
             )
         });
-        let unused = (2..=254).find(|last| !self.used.contains_key(last) && is_rested(last));
+        let unused = (2..=254).find(|last| {
+            !self.used.contains_key(last) && !self.kept.contains_key(last) && is_rested(last)
+        });
 
         let last = match closest {
             Some((last, other)) if other == *keeper || unused.is_none() => last,
             _ => unused?,
         };
+        self.kept.remove(&last);
         self.used.insert(last, replica.clone());
         Some(self.host(last))
     }
@@ -193,6 +200,7 @@ impl Subnet {
             .find(|(last, other)| self.host(*last) == address && other == keeper)?;
 
         self.resting.remove(&last);
+        self.kept.remove(&last);
         self.used.insert(last, replica.clone());
         Some(address)
     }
@@ -209,16 +217,15 @@ impl Subnet {
 
         for last in freed {
             self.used.remove(&last);
-            self.used
-                .extend(keeper.map(|keeper| (last, keeper.as_holder())));
+            self.kept
+                .extend(keeper.map(|keeper| (last, keeper.clone())));
             self.resting.insert(last, now + ADDRESS_COOLDOWN);
         }
     }
 
     /// Frees the kept addresses whose keeper satisfies `is_gone`.
     pub(super) fn release_kept(&mut self, is_gone: impl Fn(&AddressKeeper) -> bool) {
-        self.used
-            .retain(|_, holder| !AddressKeeper::of(holder).is_some_and(|keeper| is_gone(&keeper)));
+        self.kept.retain(|_, keeper| !is_gone(keeper));
     }
 }
 
@@ -226,8 +233,8 @@ impl Subnet {
 ///
 /// The address returns only to that node. Containers there have the old container's MAC address in
 /// their ARP caches, and would not find the new one on another node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct AddressKeeper {
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddressKeeper {
     pub(crate) deployment: DeploymentName,
     pub(crate) service: ServiceName,
     pub(crate) node: NodeName,

@@ -85,9 +85,9 @@ pub fn check_version(state: &ClusterState, name: &NodeName, version: &str) -> Re
     let Ok(own) = version.parse::<Version>() else {
         return Ok(());
     };
-    let lacks_format = Some(own) < state.format_since();
-    let mut members = state.member_versions().filter_map(|(_, version)| version);
-    let Some(other) = members.find(|member| lacks_format || !own.works_with(*member)) else {
+    let reports = state.nodes.values().filter_map(|node| node.report.as_ref());
+    let mut members = reports.filter_map(|report| report.version.parse::<Version>().ok());
+    let Some(other) = members.find(|member| own < *member || !own.works_with(*member)) else {
         return Ok(());
     };
     let message = format!(

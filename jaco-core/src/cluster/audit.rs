@@ -1,205 +1,143 @@
-//! The audit log. Each event is appended by the log entry that makes the change.
+//! The audit log. Each event is appended by the command that makes the change.
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use crate::id::Identity;
+use super::rows::rows;
+use crate::id::{DeploymentName, Identity};
 use crate::time::Timestamp;
 
-/// The type of an audit event.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "snake_case")]
-pub enum EventType {
-    ClusterInit,
-    NodeJoin,
-    NodeRemove,
-    NodeLabel,
-    NodeDrain,
-    LeaderElected,
-    Apply,
-    Delete,
-    Rollback,
-    RolloutCompleted,
-    RolloutAborted,
-    RolloutInvariantHold,
-    RebalanceMoved,
-    RebalanceSkipped,
-    TokenIssue,
-    TokenRevoke,
-    JoinTokenIssue,
-    LoginFailed,
-    SecretsShown,
-    Exec,
-    Run,
-    SecretSet,
-    ConfigSet,
-    RegistryCredentialUpsert,
-    RegistryCredentialRemove,
-    NotifyReceiverSet,
-    NotifyReceiverRemove,
-    VolumeBackup,
-    VolumeRestore,
-    VolumeRemove,
-    CertRenewRequested,
-    SubnetAllocated,
-    SubnetReleased,
-    IsolationRulesetReconciled,
-    IsolationUnavailable,
-    PrivilegedWorkloadAdmitted,
-    CertificateIssued,
-    CertificateRenewed,
-    CertificateFailed,
-    CaRotated,
-    StateKeyRotated,
-    BackupTaken,
-    BackupScheduleSet,
-    BackupScheduleRemove,
-    RestoreCompleted,
-    UpgradeSucceeded,
-    UpgradeFailed,
-    // `Newer` must come last for serde, but keeps the number that it was released with.
-    ImagePush = 48,
-    ImagePrune,
-    ReplicaCrashed,
-    Maintenance,
-    CertificateImported,
-    CertificateRemoved,
-    VolumeStoreSet,
-    VolumeTransfer,
-    /// An unknown type, recorded while this node ran a newer version.
-    #[serde(other)]
-    Newer = 47,
+macro_rules! event_types {
+    ($($variant:ident = $name:literal,)*) => {
+        /// The type of an audit event. See `docs/reference/states.md`.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        pub enum EventType {
+            $(#[serde(rename = $name)] $variant,)*
+        }
+
+        impl EventType {
+            /// Every type.
+            pub const ALL: &[Self] = &[$(Self::$variant,)*];
+
+            /// Returns the name in snake_case.
+            pub fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)*
+                }
+            }
+        }
+    };
+}
+
+event_types! {
+    ClusterInit = "cluster_init",
+    NodeJoin = "node_join",
+    NodeRemove = "node_remove",
+    NodeLabel = "node_label",
+    NodeDrain = "node_drain",
+    LeaderElected = "leader_elected",
+    Apply = "apply",
+    Delete = "delete",
+    Rollback = "rollback",
+    RolloutCompleted = "rollout_completed",
+    RolloutAborted = "rollout_aborted",
+    RolloutInvariantHold = "rollout_invariant_hold",
+    RebalanceMoved = "rebalance_moved",
+    RebalanceSkipped = "rebalance_skipped",
+    TokenIssue = "token_issue",
+    TokenRevoke = "token_revoke",
+    JoinTokenIssue = "join_token_issue",
+    LoginFailed = "login_failed",
+    SecretsShown = "secrets_shown",
+    Exec = "exec",
+    Run = "run",
+    SecretSet = "secret_set",
+    ConfigSet = "config_set",
+    RegistryCredentialUpsert = "registry_credential_upsert",
+    RegistryCredentialRemove = "registry_credential_remove",
+    NotifyReceiverSet = "notify_receiver_set",
+    NotifyReceiverRemove = "notify_receiver_remove",
+    VolumeBackup = "volume_backup",
+    VolumeRestore = "volume_restore",
+    VolumeRemove = "volume_remove",
+    CertRenewRequested = "cert_renew_requested",
+    SubnetAllocated = "subnet_allocated",
+    SubnetReleased = "subnet_released",
+    IsolationRulesetReconciled = "isolation_ruleset_reconciled",
+    IsolationUnavailable = "isolation_unavailable",
+    PrivilegedWorkloadAdmitted = "privileged_workload_admitted",
+    CertificateIssued = "certificate_issued",
+    CertificateRenewed = "certificate_renewed",
+    CertificateFailed = "certificate_failed",
+    CaRotated = "ca_rotated",
+    StateKeyRotated = "state_key_rotated",
+    BackupTaken = "backup_taken",
+    BackupScheduleSet = "backup_schedule_set",
+    BackupScheduleRemove = "backup_schedule_remove",
+    RestoreCompleted = "restore_completed",
+    UpgradeSucceeded = "upgrade_succeeded",
+    UpgradeFailed = "upgrade_failed",
+    ImagePush = "image_push",
+    ImagePrune = "image_prune",
+    ReplicaCrashed = "replica_crashed",
+    Maintenance = "maintenance",
+    CertificateImported = "certificate_imported",
+    CertificateRemoved = "certificate_removed",
+    VolumeStoreSet = "volume_store_set",
+    VolumeTransfer = "volume_transfer",
+    Scale = "scale",
+    Restart = "restart",
+    ImageUpdate = "image_update",
+    FileUpdate = "file_update",
+    RolloutPromoted = "rollout_promoted",
+    ApiExpose = "api_expose",
+    ApiHide = "api_hide",
+    ApiRoutesSet = "api_routes_set",
+    ApiRoutesRemove = "api_routes_remove",
+    ConsoleLinkIssue = "console_link_issue",
+    ConsoleLogin = "console_login",
+    ConsoleLogout = "console_logout",
+    CallRefused = "call_refused",
+    HistorySet = "history_set",
+    DnsManage = "dns_manage",
+    DnsUnmanage = "dns_unmanage",
+    DnsAdopt = "dns_adopt",
+    DnsRelease = "dns_release",
+    SourceAdd = "source_add",
+    SourceApprove = "source_approve",
+    SourceSync = "source_sync",
+    SourcePause = "source_pause",
+    SourceResume = "source_resume",
+    SourceRemove = "source_remove",
+    VariablesSet = "variables_set",
+    SecretRemove = "secret_remove",
+    ConfigRemove = "config_remove",
+    VolumeMissing = "volume_missing",
+    VolumeForget = "volume_forget",
+    VolumeAdopt = "volume_adopt",
+    NodeMove = "node_move",
+    VolumeFound = "volume_found",
+    VolumeBackupsExpired = "volume_backups_expired",
 }
 
 impl EventType {
-    /// Every type that this version emits.
-    pub const ALL: &[EventType] = &[
-        EventType::ClusterInit,
-        EventType::NodeJoin,
-        EventType::NodeRemove,
-        EventType::NodeLabel,
-        EventType::NodeDrain,
-        EventType::LeaderElected,
-        EventType::Apply,
-        EventType::Delete,
-        EventType::Rollback,
-        EventType::RolloutCompleted,
-        EventType::RolloutAborted,
-        EventType::RolloutInvariantHold,
-        EventType::RebalanceMoved,
-        EventType::RebalanceSkipped,
-        EventType::TokenIssue,
-        EventType::TokenRevoke,
-        EventType::JoinTokenIssue,
-        EventType::LoginFailed,
-        EventType::SecretsShown,
-        EventType::Exec,
-        EventType::Run,
-        EventType::SecretSet,
-        EventType::ConfigSet,
-        EventType::RegistryCredentialUpsert,
-        EventType::RegistryCredentialRemove,
-        EventType::NotifyReceiverSet,
-        EventType::NotifyReceiverRemove,
-        EventType::VolumeBackup,
-        EventType::VolumeRestore,
-        EventType::VolumeRemove,
-        EventType::CertRenewRequested,
-        EventType::SubnetAllocated,
-        EventType::SubnetReleased,
-        EventType::IsolationRulesetReconciled,
-        EventType::IsolationUnavailable,
-        EventType::PrivilegedWorkloadAdmitted,
-        EventType::CertificateIssued,
-        EventType::CertificateRenewed,
-        EventType::CertificateFailed,
-        EventType::CaRotated,
-        EventType::StateKeyRotated,
-        EventType::BackupTaken,
-        EventType::BackupScheduleSet,
-        EventType::BackupScheduleRemove,
-        EventType::RestoreCompleted,
-        EventType::UpgradeSucceeded,
-        EventType::UpgradeFailed,
-        EventType::ImagePush,
-        EventType::ImagePrune,
-        EventType::ReplicaCrashed,
-        EventType::Maintenance,
-        EventType::CertificateImported,
-        EventType::CertificateRemoved,
-        EventType::VolumeStoreSet,
-        EventType::VolumeTransfer,
-    ];
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|kind| kind.as_str() == name)
+    }
 
-    /// Returns the name in snake_case.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            EventType::ClusterInit => "cluster_init",
-            EventType::NodeJoin => "node_join",
-            EventType::NodeRemove => "node_remove",
-            EventType::NodeLabel => "node_label",
-            EventType::NodeDrain => "node_drain",
-            EventType::LeaderElected => "leader_elected",
-            EventType::Apply => "apply",
-            EventType::Delete => "delete",
-            EventType::Rollback => "rollback",
-            EventType::RolloutCompleted => "rollout_completed",
-            EventType::RolloutAborted => "rollout_aborted",
-            EventType::RolloutInvariantHold => "rollout_invariant_hold",
-            EventType::RebalanceMoved => "rebalance_moved",
-            EventType::RebalanceSkipped => "rebalance_skipped",
-            EventType::TokenIssue => "token_issue",
-            EventType::TokenRevoke => "token_revoke",
-            EventType::JoinTokenIssue => "join_token_issue",
-            EventType::LoginFailed => "login_failed",
-            EventType::SecretsShown => "secrets_shown",
-            EventType::Exec => "exec",
-            EventType::Run => "run",
-            EventType::SecretSet => "secret_set",
-            EventType::ConfigSet => "config_set",
-            EventType::RegistryCredentialUpsert => "registry_credential_upsert",
-            EventType::RegistryCredentialRemove => "registry_credential_remove",
-            EventType::NotifyReceiverSet => "notify_receiver_set",
-            EventType::NotifyReceiverRemove => "notify_receiver_remove",
-            EventType::VolumeBackup => "volume_backup",
-            EventType::VolumeRestore => "volume_restore",
-            EventType::VolumeRemove => "volume_remove",
-            EventType::CertRenewRequested => "cert_renew_requested",
-            EventType::SubnetAllocated => "subnet_allocated",
-            EventType::SubnetReleased => "subnet_released",
-            EventType::IsolationRulesetReconciled => "isolation_ruleset_reconciled",
-            EventType::IsolationUnavailable => "isolation_unavailable",
-            EventType::PrivilegedWorkloadAdmitted => "privileged_workload_admitted",
-            EventType::CertificateIssued => "certificate_issued",
-            EventType::CertificateImported => "certificate_imported",
-            EventType::CertificateRemoved => "certificate_removed",
-            EventType::VolumeStoreSet => "volume_store_set",
-            EventType::VolumeTransfer => "volume_transfer",
-            EventType::CertificateRenewed => "certificate_renewed",
-            EventType::CertificateFailed => "certificate_failed",
-            EventType::CaRotated => "ca_rotated",
-            EventType::StateKeyRotated => "state_key_rotated",
-            EventType::BackupTaken => "backup_taken",
-            EventType::BackupScheduleSet => "backup_schedule_set",
-            EventType::BackupScheduleRemove => "backup_schedule_remove",
-            EventType::RestoreCompleted => "restore_completed",
-            EventType::UpgradeSucceeded => "upgrade_succeeded",
-            EventType::UpgradeFailed => "upgrade_failed",
-            EventType::ImagePush => "image_push",
-            EventType::ImagePrune => "image_prune",
-            EventType::ReplicaCrashed => "replica_crashed",
-            EventType::Maintenance => "maintenance",
-            EventType::Newer => "newer",
-        }
+    /// Returns true if even a `read` token can cause it. Such events displace each other.
+    pub(crate) fn is_limited(self) -> bool {
+        matches!(
+            self,
+            Self::CallRefused | Self::ConsoleLinkIssue | Self::ConsoleLogin | Self::ConsoleLogout
+        )
     }
 }
 
 /// An audit event for a committed change. Never contains secrets.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     pub index: u64,
     pub at: Timestamp,
@@ -207,4 +145,70 @@ pub struct Event {
     pub kind: EventType,
     pub identity: Identity,
     pub payload: BTreeMap<String, String>,
+}
+
+impl Event {
+    /// Returns the deployment whose tokens see the event.
+    pub(crate) fn deployment(&self) -> Option<DeploymentName> {
+        self.payload.get("deployment").map(DeploymentName::new)
+    }
+}
+
+/// The most recent audit events.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditTrail {
+    /// The keys give the order, and make each event a row of its own.
+    events: OrdMap<u64, Event>,
+}
+
+rows!(AuditTrail { tables: [events] });
+
+impl AuditTrail {
+    /// Returns the events, oldest first.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Event> + ExactSizeIterator {
+        self.events.values()
+    }
+
+    /// Returns the newest event.
+    pub fn last(&self) -> Option<&Event> {
+        self.iter().next_back()
+    }
+
+    /// Appends an event, and drops the oldest ones beyond `retention`.
+    pub(crate) fn push(&mut self, event: Event, retention: usize) {
+        let key = self.events.get_max().map_or(0, |(last, _)| last + 1);
+        self.events.insert(key, event);
+
+        while self.events.len() > retention {
+            self.remove(0);
+        }
+    }
+
+    /// Removes the event at a position of [`Self::iter`].
+    pub(crate) fn remove(&mut self, position: usize) {
+        if let Some(key) = self.events.keys().nth(position).copied() {
+            self.events.remove(&key);
+        }
+    }
+
+    /// Changes the events from the state's index `index` on.
+    pub(crate) fn change_since(&mut self, index: u64, change: impl Fn(&mut Event)) {
+        let newest = self
+            .events
+            .iter()
+            .rev()
+            .take_while(|(_, event)| event.index >= index);
+
+        for key in Vec::from_iter(newest.map(|(key, _)| *key)) {
+            change(&mut self.events[&key]);
+        }
+    }
+}
+
+impl FromIterator<Event> for AuditTrail {
+    fn from_iter<I: IntoIterator<Item = Event>>(events: I) -> Self {
+        Self {
+            events: (0_u64..).zip(events).collect(),
+        }
+    }
 }

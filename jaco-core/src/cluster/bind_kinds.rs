@@ -3,6 +3,7 @@
 
 use super::deployment::Deployment;
 use crate::error::{Error, ErrorCode};
+use crate::manifest::annotations::SourceCommit;
 use crate::manifest::{BindKind, Bundle};
 
 pub(crate) fn check_bind_kinds(old: &Deployment, new: &Bundle) -> Result<(), Error> {
@@ -15,7 +16,15 @@ pub(crate) fn check_bind_kinds(old: &Deployment, new: &Bundle) -> Result<(), Err
 
         // The advice is never `config`, which drops the writes to a copy.
         let change = match bound.kind {
-            BindKind::Data if new.is_from_source() => "config to data; commit its files, or",
+            BindKind::Data
+                if new
+                    .facts
+                    .commit
+                    .as_ref()
+                    .is_some_and(SourceCommit::is_from_source) =>
+            {
+                "config to data; commit its files, or"
+            }
             BindKind::Data => "config to data, because its files are gone; put them back, or",
             BindKind::Config => "data to config, because the files there have changed; to keep it,",
         };

@@ -14,7 +14,7 @@ use crate::id::DeploymentName;
 use crate::manifest::bind_facts::FileOwners;
 
 /// The owners in each bind of a deployment, by its [`volume_name`].
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct BindOwnerRecord {
     pub(crate) binds: BTreeMap<String, FileOwners>,
 }
@@ -22,8 +22,9 @@ pub(crate) struct BindOwnerRecord {
 /// Returns the recorded owners of one bind.
 pub(crate) fn of(state: &ClusterState, deployment: &DeploymentName, bind: &str) -> FileOwners {
     state
-        .record::<BindOwnerRecord>(deployment.as_str())
-        .and_then(|mut record| record.binds.remove(bind))
+        .bind_owners
+        .get(deployment)
+        .and_then(|record| record.binds.get(bind).cloned())
         .unwrap_or_default()
 }
 
@@ -33,7 +34,7 @@ pub(crate) fn by_path(
     deployment: &Deployment,
 ) -> BTreeMap<String, FileOwners> {
     let name = &deployment.name;
-    let mut record: BindOwnerRecord = state.record(name.as_str()).unwrap_or_default();
+    let mut record = state.bind_owners.get(name).cloned().unwrap_or_default();
     let paths = deployment.revision().bundle.binds.keys();
 
     paths

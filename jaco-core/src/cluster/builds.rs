@@ -49,7 +49,7 @@ pub struct BuildTrace {
 
 /// The image that a source has last built for a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct BuiltImage {
+pub struct BuiltImage {
     pub(crate) name: String,
     pub(crate) trace: BuildTrace,
     pub(crate) fingerprint: String,

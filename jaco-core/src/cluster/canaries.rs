@@ -16,7 +16,7 @@ impl Deployment {
             };
             let record = records
                 .entry(revision.number)
-                .or_insert_with(|| revision.update());
+                .or_insert_with(|| revision.update.clone());
             let is_waiting = replica.observed.container_id.is_none() && replica.restarts.total == 0;
 
             record.canaries.contains_key(&replica.service)

@@ -1,5 +1,7 @@
-//! Commands, the only way to change the state. They are plain data and carry any times and random
-//! values that they need.
+//! The changes that can be proposed.
+//!
+//! Authorization and `decide` each match all variants, so a new command does not compile until it
+//! has a right and an effect. Commands are never stored: only members of one cluster exchange them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,19 +13,33 @@ use serde::{Deserialize, Serialize};
 use super::addresses::Pool;
 use super::backup::schedule::BackupStep;
 use super::certs::{AccountKey, CertStep, ImportedCertificate};
+use super::commit_log::CommitReport;
+use super::console_logins::{ConsoleSession, LoginProof};
+use super::dns_zones::{DnsAction, DnsReport};
+use super::exposure::ApiExposure;
 use super::failed_run::LastLine;
+use super::image_updates::TagCommand;
 use super::incidents::{NotifiedState, ReceiverKind, Topic};
+use super::kept_variables::RollbackTarget;
 use super::key_records::KeyStep;
 use super::mesh_pool::MeshPool;
 use super::node::{NodeCondition, NodeReport};
+use super::node_findings::NodeFinding;
 use super::one_off::OneOffRequest;
 pub use super::outcome::{Applied, Outcome};
+use super::previews::PreviewOpening;
 use super::replica::Observation;
 pub use super::replica::Skip;
+use super::sources::{GitSource, SourceAction, SourceApply, SourceFailure};
+use super::state::ClusterState;
 pub use super::step::{Load, Step};
 use super::traffic::Traffic;
+use super::update_action::UpdateAction;
 use super::usage::MeasuredUsage;
+use super::variables::VariablesBasis;
+use super::volume_copies::CopyStep;
 use super::volumes::{VolumeAccess, VolumeId};
+use crate::access::rights::Role;
 use crate::access::rights::{Author, Rights};
 use crate::id::{
     ClusterId, DeploymentName, Domain, Identity, NodeName, ReceiverName, ReplicaId, ServiceName,
@@ -34,24 +50,13 @@ use crate::manifest::spec::{DeploymentSpec, FileKind, Resources};
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
 
-/// A command as the leader appends it to the log.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+/// A command as the leader decides it.
+#[derive(Clone, Debug, PartialEq)]
 pub struct Proposal {
     /// The time on the leader's clock.
     pub at: Timestamp,
-    /// The identity recorded in audit events. For a token, this is its name in the state.
-    pub identity: Identity,
-    /// The proposer, or `None` in entries from versions that did not record it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub author: Option<Author>,
+    pub author: Author,
     pub command: Command,
-}
-
-/// A proposal and its position in the log.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Entry {
-    pub index: u64,
-    pub proposal: Proposal,
 }
 
 /// A change to the replicated state.
@@ -119,15 +124,12 @@ pub enum Command {
         node: NodeName,
         force: bool,
         /// True if everything that the node could read may have leaked.
-        #[serde(default, skip_serializing_if = "is_false")]
         is_compromised: bool,
     },
     /// Authorizes a caller to copy the entire state.
     BackupBegun,
     /// Records that a backup was downloaded completely.
     BackupTaken,
-    /// `BackupBegun` and `BackupTaken` in one command, as written by older versions.
-    Backup,
     /// Changes the backup schedule or records the result of a backup.
     Backups(BackupStep),
     /// Requests rotation of the cluster's keys.
@@ -146,12 +148,11 @@ pub enum Command {
     },
     /// Revokes the active token with this name.
     TokenRevoke { name: Identity, force: bool },
-    /// Creates a revision and sets it as current. `privileged` allows privileged services, and is
-    /// used only in entries without an author.
+    /// Creates a revision and sets it as current.
     Apply {
         bundle: Arc<Bundle>,
         spec: Arc<DeploymentSpec>,
-        privileged: bool,
+        origin: ApplyOrigin,
     },
     /// Records that a caller viewed the secrets of a deployment.
     ShowSecrets { deployment: DeploymentName },
@@ -319,15 +320,125 @@ pub enum Command {
     /// Requests a certificate for a host that the service of `on_demand` has approved.
     CertificateDemand { host: Domain },
     /// Changes the backups, standby copies or transfers of volumes.
-    VolumeCopies(super::volume_copies::CopyStep),
+    VolumeCopies(CopyStep),
+    /// Continues a lost volume with the data that a node has.
+    AdoptVolume(VolumeId),
+    /// Drops the recorded nodes of a path of the host, or of an external volume.
+    ForgetHostData(DeploymentName, String),
+    /// Promotes, aborts or undoes an update.
+    SteerUpdate(DeploymentName, UpdateAction),
+    /// Records which canaries of a revision get more errors than their old version.
+    DoubtCanaries {
+        deployment: DeploymentName,
+        revision: u64,
+        services: BTreeSet<ServiceName>,
+    },
+    /// Records the checks of watched tags, or rolls out their new images.
+    FollowTags(DeploymentName, TagCommand),
+    /// Stops and starts the existing containers of a service, or of all.
+    RestartInPlace(DeploymentName, Option<ServiceName>),
+    /// Scales several services in this order, or none of them.
+    ScaleTogether(DeploymentName, Vec<(ServiceName, u32)>),
+    /// Brings a deleted deployment back.
+    Undelete(DeploymentName),
+    /// Replaces the variables of a deployment by a blob, unless they have changed since `basis`.
+    SetVariables {
+        basis: VariablesBasis,
+        hash: String,
+        size: u64,
+    },
+    /// Deletes the previews that are due, and drops the records of closed ones.
+    ExpirePreviews,
+    /// Adds a git source, or replaces its settings.
+    AddSource {
+        deployment: DeploymentName,
+        source: Box<GitSource>,
+        /// The hash and the size of the blob with the key or password.
+        credential: Option<(String, u64)>,
+    },
+    /// Syncs, pauses, resumes or removes a git source.
+    SteerSource(DeploymentName, SourceAction),
+    /// Records the progress of a poll.
+    ReportCommit(DeploymentName, CommitReport),
+    /// Records a poll that led to no apply: the commit that needs none, or the failure.
+    SourcePolled {
+        deployment: DeploymentName,
+        step: u64,
+        outcome: Result<String, SourceFailure>,
+    },
+    /// Accepts the warnings of the commit with this ID.
+    ApproveCommit(DeploymentName, String),
+    /// Subscribes a receiver to successful deploys.
+    SubscribeToDeploys(ReceiverName),
+    /// Records the releases that a receiver was notified of.
+    DeploysNotified(ReceiverName, Vec<(DeploymentName, u64)>),
+    /// Serves the API on a domain, or stops doing so.
+    Expose(Option<ApiExposure>),
+    /// Issues a link to the shared console.
+    IssueLink {
+        hash: String,
+        person: Option<String>,
+        role: Role,
+    },
+    /// Opens a session of the shared console.
+    LogIn {
+        proof: LoginProof,
+        cookie_hash: String,
+        session: ConsoleSession,
+    },
+    /// Ends a session of the shared console.
+    LogOut { cookie_hash: String },
+    /// Adds a refused call to the audit log.
+    RecordRefusal(RefusedCall),
+    /// Turns the history of usage on or off.
+    KeepHistory(bool),
+    /// Changes which zones and names have managed records.
+    SteerDns(DnsAction),
+    /// Records the state of a managed zone, or where the domains point.
+    ReportDns(DnsReport),
+    /// Records a fact that a member reports about itself.
+    ReportOfNode(NodeName, NodeFinding),
+    /// Makes the store read-only, or writable.
+    LimitStore { is_read_only: bool },
+    /// Takes the deployments of a saved state, and the ID of its cluster unless this is a drill.
+    Import {
+        saved: Box<ClusterState>,
+        id: Option<ClusterId>,
+    },
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref)] // serde passes a reference
-fn is_false(value: &bool) -> bool {
-    !value
+/// The source of an apply's files.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ApplyOrigin {
+    /// A client has sent them, or a backup had them.
+    Files,
+    Preview(PreviewOpening),
+    Source(SourceApply),
+    /// They are those of an earlier revision, with the current variables.
+    Rollback(RollbackTarget),
+}
+
+/// An API call that exceeded the rights of a valid token.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RefusedCall {
+    pub(crate) token: Identity,
+    /// The name of the call, such as `Deploy/Apply`.
+    pub(crate) call: String,
+    pub(crate) node: NodeName,
+    pub(crate) address: IpAddr,
 }
 
 impl Command {
+    /// Returns the apply of a client's files.
+    pub fn apply(bundle: Bundle, spec: DeploymentSpec) -> Self {
+        Self::Apply {
+            bundle: Arc::new(bundle),
+            spec: Arc::new(spec),
+            origin: ApplyOrigin::Files,
+        }
+    }
+
     /// Returns the command without its [`Command::Once`] wrapper.
     pub fn plain(&self) -> &Self {
         match self {
@@ -336,42 +447,11 @@ impl Command {
         }
     }
 
-    /// Returns true for an audit record that earlier versions cannot decode. It is left out of the
-    /// log while a member runs such a version.
-    pub fn is_optional_record(&self) -> bool {
-        matches!(self, Self::ImagePush { .. } | Self::ImagePrune)
-    }
-
-    /// Returns true if an older member would fail to decode the command, or ignore a part of it.
-    /// Such a member would, for example, serve a route without asking for its password.
-    pub fn needs_upgraded_members(&self) -> bool {
-        match self.plain() {
-            Self::Apply { spec, .. } if !spec.policies.is_empty() => true,
-            Self::Apply { spec, .. } => (spec.routes.iter())
-                .any(|it| !it.rules.is_empty() || it.domain.as_str().starts_with('*')),
-            Self::Maintenance { .. }
-            | Self::VolumeCopies(_)
-            | Self::CertificateImport(_)
-            | Self::CertificateRemove { .. } => true,
-            _ => false,
-        }
-    }
-
-    /// Returns a command that only upgraded members can decode, for asking them. It is never
-    /// committed.
-    pub fn version_probe() -> Self {
-        Self::Maintenance {
-            deployment: DeploymentName::new(""),
-            mode: None,
-        }
-    }
-
     /// Returns true if the command only authorizes and audits an action of the caller.
     pub(crate) fn only_grants_access(&self) -> bool {
         matches!(
             self,
-            Self::Backup
-                | Self::BackupBegun
+            Self::BackupBegun
                 | Self::BackupTaken
                 | Self::ShowSecrets { .. }
                 | Self::Volume { .. }
@@ -442,8 +522,7 @@ pub struct Observed {
     /// The last log lines of a container that has just failed, or is removed before it served.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub last_lines: Vec<LastLine>,
-    /// True if the container has crashed. Older versions never set it, so their log entries still
-    /// give the same state.
+    /// True if the container has crashed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_crash: bool,
 }

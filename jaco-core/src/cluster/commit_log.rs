@@ -18,7 +18,7 @@ pub(super) const KEPT_COMMITS: usize = 20;
 /// Maximum size of the output of one commit's builds. Its end is kept.
 const MAX_OUTPUT_BYTES: usize = 24 << 10;
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct CommitLog {
     /// The head of the branch, followed by earlier commits.
     pub(crate) commits: Vec<LoggedCommit>,
@@ -28,7 +28,7 @@ pub(crate) struct CommitLog {
     pub(crate) images: BTreeMap<String, BuiltImage>,
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct LoggedCommit {
     pub(crate) id: String,
     pub(crate) subject: String,
@@ -76,12 +76,12 @@ pub(crate) struct CommitApply {
 }
 
 /// The output of the builds, by commit. It has its own record, since most readers do not need it.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct BuildOutputs(pub(crate) BTreeMap<String, Vec<String>>);
 
 /// The progress of a poll.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct CommitReport {
+pub struct CommitReport {
     pub(crate) step: u64,
     pub(crate) commit: String,
     pub(crate) news: CommitNews,
@@ -102,7 +102,7 @@ pub(crate) enum CommitNews {
 
 impl CommitLog {
     pub(crate) fn of(state: &ClusterState, name: &DeploymentName) -> Self {
-        state.record(name.as_str()).unwrap_or_default()
+        state.commits.get(name).cloned().unwrap_or_default()
     }
 
     pub(crate) fn head(&self) -> Option<&LoggedCommit> {

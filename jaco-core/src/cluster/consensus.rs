@@ -30,11 +30,14 @@ pub struct ConsensusStatus {
     pub me: MemberId,
     pub leader: Option<MemberId>,
     pub term: u64,
+    /// The index in the raft log of the last applied entry.
     pub applied: u64,
     pub voters: BTreeSet<MemberId>,
     pub learners: BTreeSet<MemberId>,
     /// The replication status of every other member. Available on the leader only.
     pub followers: BTreeMap<MemberId, Follower>,
+    /// True while the log has an earlier format, until every member runs this version.
+    pub awaits_upgrade: bool,
 }
 
 impl ConsensusStatus {
@@ -74,9 +77,6 @@ pub struct Follower {
     pub silent_for: Duration,
 }
 
-/// Maximum size of a log entry in bytes. Sending larger ones would make the leader miss heartbeats.
-pub const MAX_ENTRY: usize = 1 << 20;
-
 /// An error from a write or a consistent read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConsensusError {
@@ -89,9 +89,6 @@ pub enum ConsensusError {
     /// The leader was lost after accepting a write but before responding.
     #[error("the leader was lost before it responded")]
     Unknown,
-    /// The command exceeds [`MAX_ENTRY`]. Nothing was proposed.
-    #[error("the change is {bytes} bytes, but a log entry is limited to {MAX_ENTRY}")]
-    TooLarge { bytes: usize },
     /// The log or its disk failed, or the member is stopping.
     #[error("the replicated log failed: {0}")]
     Failed(String),
@@ -124,10 +121,6 @@ impl From<ConsensusError> for Error {
             ),
             unknown @ ConsensusError::Unknown => {
                 Error::new(ErrorCode::OutcomeUnknown, unknown.to_string())
-            }
-            too_large @ ConsensusError::TooLarge { .. } => {
-                let message = format!("{too_large}; split the deployment");
-                Error::new(ErrorCode::ValidationFailed, message).with("field", "size")
             }
             ConsensusError::Failed(reason) => Error::internal(reason),
         }

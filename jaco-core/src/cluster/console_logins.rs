@@ -20,7 +20,7 @@ pub const LINK_TTL: Duration = Duration::from_secs(15 * 60);
 /// The lifetime of a session.
 pub const SESSION_TTL: Duration = Duration::from_secs(12 * 3_600);
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ConsoleLogin {
     /// The hash of the token whose rights it has, or `None` for a node's socket.
     pub(crate) issuer: Option<String>,
@@ -32,7 +32,7 @@ pub(crate) struct ConsoleLogin {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ConsoleSession {
+pub struct ConsoleSession {
     pub(crate) salt: String,
     pub(crate) token_hash: String,
 }
@@ -40,7 +40,7 @@ pub(crate) struct ConsoleSession {
 /// The reason for which a node opens a session.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum LoginProof {
+pub enum LoginProof {
     /// The hash of a link.
     Link(String),
     /// The login server has named a person whose group has the rights of this token.
@@ -63,18 +63,14 @@ impl ConsoleLogin {
 
 impl ClusterState {
     /// Returns the links that can still be opened.
-    pub(crate) fn open_links(&self) -> impl Iterator<Item = ConsoleLogin> {
-        self.records::<ConsoleLogin>()
-            .into_iter()
-            .map(|(_, login)| login)
+    pub(crate) fn open_links(&self) -> impl Iterator<Item = &ConsoleLogin> {
+        self.logins
+            .values()
             .filter(|login| login.session.is_none() && login.is_valid(self, self.clock))
     }
 }
 
 /// Returns a token if it is active, and so is the token that its rights come from.
-///
-/// Version 0.2 stored sessions that outlast their issuer, and sessions that other sessions had
-/// issued. `apply` must still accept their log entries, so this is checked where requests enter.
 pub(crate) fn authenticate<'a>(
     state: &'a ClusterState,
     hash: &str,
@@ -85,7 +81,10 @@ pub(crate) fn authenticate<'a>(
         return Ok(token);
     };
 
-    let login = state.session_of(hash);
+    let login = state
+        .logins
+        .values()
+        .find(|login| login.token_hash() == Some(hash));
     if issuer.kind() == IdentityKind::Direct
         && login.is_some_and(|login| login.is_valid(state, now))
     {

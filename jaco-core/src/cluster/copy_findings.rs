@@ -1,4 +1,4 @@
-//! The facts about volumes that nodes report. They take effect from state format 2 on.
+//! The facts about volumes that nodes report.
 
 use serde::{Deserialize, Serialize};
 
@@ -24,18 +24,18 @@ pub enum CopyFinding {
     BackupsRemoved(usize),
     /// A transfer could not copy something, such as an extended attribute.
     Inexact(String),
-    /// A container has written to this node's copy of a relative bind. Needs state format 3.
+    /// A container has written to this node's copy of a relative bind.
     BindWritten,
-    /// The volume is older than a copy that was taken from it. Needs state format 3.
+    /// The volume is older than a copy that was taken from it.
     VolumeOutdated,
-    /// This node has joined again, with the volume that was lost with it. Needs state format 3.
+    /// This node has joined again, with the volume that was lost with it.
     VolumeRejoined,
-    /// This node has begun to mark the volume's generation. Needs state format 3.
+    /// This node has begun to mark the volume's generation.
     VolumeMarked,
-    /// The store has the receipt of a backup that the state has forgotten. Needs state format 3.
+    /// The store has the receipt of a backup that the state has forgotten.
     BackupFound(VolumeSnapshot),
-    /// Like `VolumeMissing`, while replicas on other nodes have their own. Needs state format 3.
+    /// Like `VolumeMissing`, while replicas on other nodes have their own.
     PerNodeVolumeMissing,
-    /// Containers have given the files in the copy of a bind these owners. Needs state format 3.
+    /// Containers have given the files in the copy of a bind these owners.
     BindOwnersSet(FileOwners),
 }

@@ -11,26 +11,32 @@ use super::state::ClusterState;
 use super::volumes::unnamed;
 use crate::error::{Error, ErrorCode};
 use crate::id::DeploymentName;
+use crate::images::reference::Digest;
 use crate::time::Timestamp;
 
 const KEPT_FOR: Duration = Duration::from_secs(7 * 86_400);
 
-/// The part that nodes read often, to keep what the revisions refer to.
-#[derive(Serialize, Deserialize)]
+/// A deployment whose last container is gone.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct DeletionRecord {
     pub(crate) at: Timestamp,
-    pub(crate) blobs: BTreeSet<String>,
-    /// The images that no registry has.
-    pub(crate) images: BTreeSet<String>,
+    /// The deployment with its lasting revisions.
+    pub(crate) deployment: Arc<Deployment>,
     /// The volumes that were removed with the deployment.
     pub(crate) unnamed_volumes: BTreeSet<String>,
 }
 
-/// The deployment with its lasting revisions.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct DeletedHistory(pub(crate) Arc<Deployment>);
-
 impl DeletionRecord {
+    /// Returns the images of its revisions that no registry has.
+    pub(crate) fn images(&self) -> impl Iterator<Item = String> {
+        self.deployment
+            .revisions
+            .values()
+            .flat_map(|revision| revision.spec.services.values())
+            .filter(|service| matches!(service.container.digest, Some(Digest::Loaded(_))))
+            .map(|service| service.container.reference())
+    }
+
     pub(crate) fn has_expired(&self, now: Timestamp) -> bool {
         now.since(self.at) >= KEPT_FOR
     }
@@ -40,7 +46,8 @@ impl ClusterState {
     /// Returns a deployment that is being deleted, or was in the last week.
     pub(crate) fn deleted(&self, name: &DeploymentName) -> Result<Arc<Deployment>, Error> {
         let record = self
-            .record::<DeletionRecord>(name.as_str())
+            .deleted
+            .get(name)
             .filter(|record| !record.has_expired(self.clock));
 
         let advice = match self.deployments.get(name) {
@@ -52,7 +59,7 @@ impl ClusterState {
             None => {
                 let message = format!("no deployment \"{name:.80}\" was deleted in the last week");
                 return record
-                    .and_then(|_| Some(self.record::<DeletedHistory>(name.as_str())?.0))
+                    .map(|record| Arc::clone(&record.deployment))
                     .ok_or_else(|| Error::new(ErrorCode::DeploymentNotFound, message));
             }
         };

@@ -7,22 +7,26 @@ use std::time::Duration;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::audit::EventType;
-use super::event_kind::EventKind;
 use super::failed_run::FailedRun;
+use super::image_updates::TagRecords;
 use super::one_off::OneOff;
+use super::releases::ReleaseRecord;
 use super::rollout::Rollout;
+use super::rows::rows;
+use super::update::UpdateRecord;
 use crate::id::{DeploymentName, Identity, ReplicaId, ServiceName};
 use crate::manifest::Bundle;
 use crate::manifest::host_access::Granted;
-use crate::manifest::spec::{DeploymentSpec, FileKind, ServiceSpec};
+use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
 
 pub(crate) use super::replica::{AWAITED_VOLUME, EXIT_CODE, SILENT_PORTS};
 pub use super::replica::{
-    Cause, Observation, Phase, RESET_FAILURES_AFTER, Replacement, Replica, ReplicaState, Restarts,
+    Cause, CauseKind, Observation, Phase, RESET_FAILURES_AFTER, Replacement, Replica, ReplicaState,
+    Restarts,
 };
+pub use super::revision_cause::RevisionCause;
 
 /// Number of revisions kept for `jaco history` and `jaco rollback`.
 pub const KEPT_REVISIONS: usize = 10;
@@ -37,7 +41,7 @@ pub struct Maintenance {
 }
 
 /// The replicated state of a deployment.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deployment {
     pub name: DeploymentName,
     /// The number of the revision that should run.
@@ -88,7 +92,7 @@ fn is_zero(count: &u64) -> bool {
 }
 
 /// An applied version of a deployment's manifests.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revision {
     /// The revision number, starting at 1 in each deployment.
     pub number: u64,
@@ -96,9 +100,7 @@ pub struct Revision {
     pub at: Timestamp,
     /// The identity that applied it.
     pub identity: Identity,
-    /// The command that created it, such as `apply`, `rollback to 3`, `scale web=5` or `restart
-    /// web`.
-    pub cause: String,
+    pub cause: RevisionCause,
     /// The resolved manifests as they were sent.
     pub bundle: Arc<Bundle>,
     /// The parsed manifests, with any later scaling applied.
@@ -109,48 +111,35 @@ pub struct Revision {
     /// The trace context of the API call that created it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<TraceParent>,
+    pub(crate) release: ReleaseRecord,
+    pub(crate) update: UpdateRecord,
+    pub(crate) tags: TagRecords,
 }
 
-/// The reason why a revision was created.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RevisionCause<'a> {
-    /// A client or a git source applied files.
-    Apply,
-    /// A watched tag has moved.
-    ImageUpdate,
-    /// This revision was restored.
-    Rollback(u64),
-    /// A deleted deployment came back with this revision.
-    Undelete(u64),
-    Scale {
-        service: &'a str,
-        replicas: u32,
-    },
-    /// One service was restarted, or all of them.
-    Restart(Option<&'a str>),
-    /// A secret or config of the cluster has a new version.
-    NewFile {
-        kind: FileKind,
-        name: &'a str,
-        version: u64,
-    },
-    /// A program has built the revision itself, with this text.
-    Other(&'a str),
-}
+rows!(Deployment {
+    values: [
+        name,
+        current,
+        deleting,
+        counters,
+        ran_whole,
+        rollouts,
+        held,
+        last_one_off,
+        scheduled,
+        ground,
+        maintenance,
+        failed_runs
+    ],
+    tables: [one_offs],
+    nested: [revisions, replicas],
+});
 
-impl RevisionCause<'_> {
-    /// Returns the kind of the revision's audit event.
-    pub(crate) fn event(self) -> EventKind {
-        match self {
-            Self::Apply | Self::Undelete(_) | Self::Other(_) => EventType::Apply.into(),
-            Self::ImageUpdate => EventKind::ImageUpdate,
-            Self::Rollback(_) => EventType::Rollback.into(),
-            Self::Scale { .. } => EventKind::Scale,
-            Self::Restart(_) => EventKind::Restart,
-            Self::NewFile { .. } => EventKind::FileUpdate,
-        }
-    }
-}
+rows!(Revision {
+    values: [
+        number, at, identity, cause, bundle, spec, granted, trace, release, update, tags
+    ],
+});
 
 impl Deployment {
     /// Returns the current revision.
@@ -158,6 +147,13 @@ impl Deployment {
         self.revisions
             .get(&self.current)
             .expect("the current revision is never pruned")
+    }
+
+    /// Changes a revision, if it is still kept.
+    pub(crate) fn change_revision(&mut self, number: u64, change: impl FnOnce(&mut Revision)) {
+        if let Some(revision) = self.revisions.get_mut(&number) {
+            change(Arc::make_mut(revision));
+        }
     }
 
     /// Returns the spec of the current revision.
@@ -275,13 +271,13 @@ impl Revision {
     /// Returns true if the revision may bring a new version, unlike a scale, restart or rollback.
     pub(crate) fn is_update(&self) -> bool {
         matches!(
-            self.cause(),
+            self.cause,
             RevisionCause::Apply | RevisionCause::ImageUpdate
         )
     }
 
     pub(super) fn is_rollback(&self) -> bool {
-        matches!(self.cause(), RevisionCause::Rollback(_))
+        matches!(self.cause, RevisionCause::Rollback(_))
     }
 
     /// Returns the trace of the apply if it is recent enough to attribute new containers to it.

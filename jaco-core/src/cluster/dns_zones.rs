@@ -16,7 +16,7 @@ use crate::id::{ANY_DOMAIN, Domain, NodeName, is_address, wildcard_of};
 use crate::time::Timestamp;
 
 /// A zone of `jaco dns manage`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ManagedZone {
     pub(crate) name: Domain,
     /// The log index of an admin's last change. A report about an earlier one is rejected.
@@ -57,7 +57,7 @@ pub(crate) enum NameChoice {
 
 /// The leader's last findings about a zone.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ZoneStatus {
+pub struct ZoneStatus {
     /// False from an admin's change until the end of the next attempt.
     pub(crate) is_checked: bool,
     /// True once the provider has listed the zone.
@@ -111,11 +111,10 @@ pub enum DnsNameState {
 }
 
 /// The targets that the leader's resolvers returned for each domain that leads to the cluster.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ResolvedDomains(pub(crate) BTreeMap<Domain, DomainTargets>);
+pub(crate) type ResolvedDomains = BTreeMap<Domain, DomainTargets>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct DomainTargets {
+pub struct DomainTargets {
     /// The addresses of present and former members.
     pub(crate) nodes: BTreeMap<IpAddr, NodeName>,
     pub(crate) floating: BTreeSet<IpAddr>,
@@ -142,7 +141,7 @@ pub enum DnsAction {
 /// A finding of the leader.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum DnsReport {
+pub enum DnsReport {
     Zone {
         name: Domain,
         revision: u64,
@@ -153,16 +152,11 @@ pub(crate) enum DnsReport {
 
 impl ManagedZone {
     pub(crate) fn all(state: &ClusterState) -> Vec<Self> {
-        state.records().into_iter().map(|(_, zone)| zone).collect()
+        state.dns_zones.values().cloned().collect()
     }
 
     pub(crate) fn named(state: &ClusterState, name: &Domain) -> Option<Self> {
-        state.record(&Self::key(name))
-    }
-
-    /// Returns the name of the record. Its first character keeps it from being that of a preview.
-    pub(crate) fn key(name: &Domain) -> String {
-        format!("_{name}")
+        state.dns_zones.get(name).cloned()
     }
 
     /// Returns the innermost of `zones` that contains a domain.
@@ -176,8 +170,8 @@ impl ManagedZone {
             .max_by_key(|zone| zone.name.as_str().len())
     }
 
-    pub(crate) fn store(&self, state: &mut ClusterState) {
-        state.store_record(&Self::key(&self.name), self);
+    pub(crate) fn store(self, state: &mut ClusterState) {
+        state.dns_zones.insert(self.name.clone(), self);
     }
 
     /// Returns the names that should have records in this zone, which is one of `zones`.
@@ -255,7 +249,8 @@ pub(crate) fn served_domains(state: &ClusterState) -> BTreeSet<Domain> {
             let spec = deployment.spec();
             domains.extend(spec.routes.iter().map(|route| route.domain.clone()));
             domains.extend(
-                spec.preview_policy()
+                spec.previews
+                    .as_ref()
                     .map(|policy| format!("*.{}", policy.zone).into()),
             );
         }
@@ -319,5 +314,5 @@ pub(crate) fn pause_after_restore(state: &mut ClusterState) {
         Arc::make_mut(&mut node).labels.remove(ADDRESS_LABEL);
         state.nodes.insert(name, node);
     }
-    state.remove_records::<ResolvedDomains>();
+    state.resolved_domains.clear();
 }

@@ -14,13 +14,11 @@ use super::state::ClusterState;
 use super::volume_copies::VolumeSnapshot;
 use crate::time::Timestamp;
 
-/// The name of a record that belongs to no deployment.
-pub(crate) const OF_CLUSTER: &str = "";
 /// The time for which former members can reach the control plane, and so learn of their removal.
 const FORMER_HOSTS_ADMITTED_FOR: Duration = Duration::from_secs(90 * 86_400);
 
-/// The origin of an epoch. The first has no record.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+/// The origin of an epoch.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct EpochRecord {
     pub(crate) began_at: Option<Timestamp>,
     /// The earlier epochs, each with the time at which the next one began.
@@ -33,21 +31,11 @@ pub(crate) struct EpochRecord {
     pub(crate) has_dropped_tokens: bool,
 }
 
-/// Marks a cluster that only rehearses a restore, and must not affect the outside.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct DrillRecord {
-    pub(crate) began_at: Timestamp,
-}
-
 impl EpochRecord {
-    pub(crate) fn of(state: &ClusterState) -> Self {
-        state.record(OF_CLUSTER).unwrap_or_default()
-    }
-
     /// Returns the record of the epoch that follows `ended`, whose state this is.
     pub(crate) fn after(state: &ClusterState, ended: String, at: Timestamp) -> Self {
         let at = at.max(state.clock);
-        let mut ancestors = Self::of(state).ancestors;
+        let mut ancestors = state.epoch.ancestors.clone();
         ancestors.insert(ended, at);
 
         Self {
@@ -57,9 +45,9 @@ impl EpochRecord {
         }
     }
 
-    pub(crate) fn admitted_hosts(self, now: Timestamp) -> BTreeSet<IpAddr> {
+    pub(crate) fn admitted_hosts(&self, now: Timestamp) -> BTreeSet<IpAddr> {
         match self.began_at {
-            Some(at) if now.since(at) < FORMER_HOSTS_ADMITTED_FOR => self.former_hosts,
+            Some(at) if now.since(at) < FORMER_HOSTS_ADMITTED_FOR => self.former_hosts.clone(),
             _ => BTreeSet::new(),
         }
     }
@@ -73,7 +61,7 @@ impl ClusterState {
             .as_ref()
             .map_or("", |cluster| cluster.id.as_str());
 
-        match EpochRecord::of(self).began_at.max(self.restored_at) {
+        match self.epoch.began_at.max(self.restored_at) {
             Some(at) => format!("{id}-{}", at.0),
             None => id.to_owned(),
         }
@@ -82,7 +70,7 @@ impl ClusterState {
     /// Returns the epochs of which the store may know more than this state: the current one, and
     /// the one before it unless an operator has chosen its state from the store.
     pub fn comparable_epochs(&self) -> Vec<String> {
-        let record = EpochRecord::of(self);
+        let record = self.epoch.clone();
         let parent = record
             .ancestors
             .into_iter()
@@ -96,7 +84,7 @@ impl ClusterState {
 
     /// Begins a new epoch. The members of the last one must still be in the state.
     pub fn begin_epoch(&mut self, at: Timestamp) {
-        let record = EpochRecord {
+        self.epoch = EpochRecord {
             former_hosts: self
                 .nodes
                 .values()
@@ -104,18 +92,17 @@ impl ClusterState {
                 .collect(),
             ..EpochRecord::after(self, self.epoch(), at)
         };
-        self.store_record(OF_CLUSTER, &record);
     }
 
     /// Returns true in a cluster that `jaco backup restore-cluster --drill` has filled.
     pub fn is_drill(&self) -> bool {
-        self.has_record::<DrillRecord>(OF_CLUSTER)
+        self.drill_began_at.is_some()
     }
 
     /// Returns a test for the snapshots that belong to this cluster's history.
     pub(crate) fn own_history(&self) -> impl Fn(&VolumeSnapshot) -> bool + use<> {
         let current = self.epoch();
-        let ancestors = EpochRecord::of(self).ancestors;
+        let ancestors = self.epoch.ancestors.clone();
 
         move |snapshot| {
             snapshot.origin == current || ancestors.get(&snapshot.origin) >= Some(&snapshot.at)

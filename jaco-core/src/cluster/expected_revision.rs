@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::state::ClusterState;
-use crate::error::{Error, ErrorCode};
+use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::DeploymentName;
 use crate::manifest::Bundle;
 
@@ -25,15 +25,13 @@ pub(super) fn check(
     bundle: &Arc<Bundle>,
 ) -> Result<Arc<Bundle>, Error> {
     let mut stored = Arc::clone(bundle);
-    if !state.has_format_2() {
-        return Ok(stored);
-    }
-    let Some(expected) = bundle.expected_revision()? else {
+
+    let Some(expected) = bundle.facts.expected_revision else {
         return Ok(stored);
     };
 
     compare(name, current(state, name), expected)?;
-    Arc::make_mut(&mut stored).remove_expected_revision();
+    Arc::make_mut(&mut stored).facts.expected_revision = None;
     Ok(stored)
 }
 
@@ -55,6 +53,7 @@ pub fn compare(name: &DeploymentName, current: u64, expected: u64) -> Result<(),
         "deployment \"{name}\" {found}, but revision {expected} was expected; run `jaco plan` again"
     );
     Err(Error::new(ErrorCode::ValidationFailed, message)
+        .of_kind(ErrorKind::RevisionChanged)
         .with("field", "if_revision")
         .with("current_revision", current))
 }

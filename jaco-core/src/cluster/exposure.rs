@@ -17,8 +17,6 @@ use crate::manifest::route_rules::{ForwardAuth, RouteRules};
 use crate::manifest::spec::{DeploymentSpec, RouteSpec};
 use crate::web_url::WebUrl;
 
-pub use crate::codec::names::API_DEPLOYMENT;
-
 /// The path whose requests the login server must approve.
 pub const SIGN_ON_PATH: &str = "/sso";
 
@@ -55,11 +53,6 @@ pub struct SingleSignOn {
 }
 
 impl ApiExposure {
-    /// Returns the settings, if the API is exposed.
-    pub fn of(state: &ClusterState) -> Option<Self> {
-        state.record("")
-    }
-
     /// Checks the settings, and returns the deployment with their routes.
     pub(crate) fn deployment(&self, state: &ClusterState) -> Result<DeploymentSpec, Error> {
         let allow: Vec<Block> = self
@@ -114,6 +107,7 @@ impl ApiExposure {
             volumes: BTreeMap::new(),
             contents: BTreeMap::new(),
             policies: BTreeMap::new(),
+            previews: None,
         })
     }
 }

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
+use crate::engine::LogLine;
 use crate::id::{NodeName, ReplicaId, ServiceName};
 use crate::time::Timestamp;
 
@@ -12,6 +13,9 @@ use crate::time::Timestamp;
 pub const KEPT_LINES: u32 = 20;
 /// Maximum number of bytes kept per run.
 const KEPT_BYTES: usize = 4096;
+
+/// The start of the line with the output of a health check.
+const CHECK_LABEL: &str = "health check: ";
 
 /// A container that failed, and the last lines of its log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +40,29 @@ pub struct LastLine {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stderr: bool,
     pub text: String,
+    /// True for the output of a failed health check, which a node adds as the last line.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_check: bool,
+}
+
+impl LastLine {
+    /// Returns the line for the output of a failed health check.
+    pub fn of_check(output: &LogLine) -> Self {
+        Self {
+            at: output.at,
+            stderr: true,
+            text: format!("{CHECK_LABEL}{}", output.text),
+            is_check: true,
+        }
+    }
+}
+
+impl FailedRun {
+    /// Returns the output of the container's last health check, if that check has failed.
+    pub(crate) fn check_output(&self) -> Option<&str> {
+        let line = self.lines.last().filter(|line| line.is_check)?;
+        line.text.get(CHECK_LABEL.len()..)
+    }
 }
 
 /// Returns the newest lines that fit the limits. A line that is too long is cut at the start.
@@ -74,6 +101,7 @@ mod tests {
             at: None,
             stderr: false,
             text: text.to_owned(),
+            is_check: false,
         }
     }
 

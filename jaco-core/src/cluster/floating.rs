@@ -61,7 +61,7 @@ pub enum FloatingStep {
     Announced { turn: u64 },
 }
 
-/// The state of one address, which is also the name of the record.
+/// The state of one address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FloatingRecord {
     pub(crate) offers: BTreeMap<NodeName, FloatingOffer>,
@@ -74,16 +74,16 @@ pub(crate) struct FloatingRecord {
 impl FloatingRecord {
     /// Returns the record of an address, without the offers of former members.
     pub(crate) fn of(state: &ClusterState, address: IpAddr) -> Self {
-        let record: Self = state.record(&address.to_string()).unwrap_or_default();
+        let record = state.floating.get(&address).cloned().unwrap_or_default();
         record.among_members(state)
     }
 
     /// Returns each address that a member offers to hold.
     pub(crate) fn all(state: &ClusterState) -> impl Iterator<Item = (IpAddr, Self)> {
         state
-            .records::<Self>()
-            .into_iter()
-            .filter_map(|(name, record)| Some((name.parse().ok()?, record.among_members(state))))
+            .floating
+            .iter()
+            .map(|(address, record)| (*address, record.clone().among_members(state)))
             .filter(|(_, record)| !record.offers.is_empty())
     }
 

@@ -17,7 +17,7 @@ use crate::id::{DeploymentName, NodeName};
 use crate::time::Timestamp;
 
 /// The lineage of a deployment's volumes, by their Docker names.
-#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct GenerationRecord {
     /// The volumes whose latest loss was that of their recent writes.
     pub(crate) outdated: BTreeSet<String>,
@@ -33,15 +33,11 @@ pub(crate) struct GenerationRecord {
 
 impl GenerationRecord {
     pub(crate) fn of(state: &ClusterState, deployment: &DeploymentName) -> Self {
-        state.record(deployment.as_str()).unwrap_or_default()
-    }
-}
-
-impl ClusterState {
-    /// Returns true once no member can return to a version that takes copies without advancing
-    /// their generations.
-    pub fn has_generations(&self) -> bool {
-        self.has_format_3()
+        state
+            .generations
+            .get(deployment)
+            .cloned()
+            .unwrap_or_default()
     }
 }
 

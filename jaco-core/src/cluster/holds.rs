@@ -28,7 +28,7 @@ pub(crate) enum OperatorHold {
 impl Deployment {
     /// Returns the token that set up the image updates, if it has expired or was revoked.
     pub(crate) fn ended_update_token(&self, state: &ClusterState) -> Option<Identity> {
-        let (name, issued_at) = self.release().applied_with?;
+        let (name, issued_at) = self.release().applied_with.clone()?;
         let is_valid = state
             .active_token(&name)
             .is_some_and(|(_, token)| token.issued_at == issued_at);
@@ -47,7 +47,11 @@ impl Deployment {
             return stands.then_some(OperatorHold::Rollback);
         }
 
-        let stopped = record.sizes.into_keys().find(|name| self.is_stopped(name));
+        let stopped = record
+            .sizes
+            .keys()
+            .find(|name| self.is_stopped(name))
+            .cloned();
         if self.maintenance.is_some() {
             Some(OperatorHold::Maintenance)
         } else {
@@ -65,7 +69,14 @@ impl SourceRecord {
         state: &ClusterState,
         name: &DeploymentName,
     ) -> Option<String> {
-        let commit = state.deployments.get(name)?.revision().bundle.commit()?;
+        let commit = state
+            .deployments
+            .get(name)?
+            .revision()
+            .bundle
+            .facts
+            .commit
+            .clone()?;
 
         (!commit.dirty && self.hold(state, name).is_none()).then_some(commit.id)
     }

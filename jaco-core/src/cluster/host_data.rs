@@ -23,7 +23,7 @@ pub(crate) struct HostDataRecord {
 impl HostDataRecord {
     /// Returns the record, with the containers that an earlier version has started.
     pub(crate) fn of(state: &ClusterState, name: &DeploymentName) -> Self {
-        let mut record: Self = state.record(name.as_str()).unwrap_or_default();
+        let mut record = state.host_data.get(name).cloned().unwrap_or_default();
 
         if let Some(deployment) = state.deployments.get(name) {
             // A node reports a replica as starting before it creates the container.
@@ -97,15 +97,7 @@ pub(crate) fn obstacle(
     spec: &DeploymentSpec,
     service: &ServiceSpec,
 ) -> Option<String> {
-    let first = spec.host_data(service).pop_first()?;
     let name = &spec.name;
-    if state.is_unreadable::<HostDataRecord>(name.as_str()) {
-        return Some(format!(
-            "the node of {first} is unknown; {}",
-            advice(name, &first)
-        ));
-    }
-
     let (path, node) = HostDataRecord::of(state, name)
         .homes(spec, service)
         .into_iter()

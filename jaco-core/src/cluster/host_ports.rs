@@ -57,7 +57,7 @@ fn services(state: &ClusterState) -> Vec<(&ServiceSpec, Vec<&Replica>)> {
 }
 
 fn answering(service: &ServiceSpec, replicas: &[&Replica]) -> BTreeSet<AnsweringPort> {
-    let host_ports = service.extras().host_ports;
+    let host_ports = &service.host_ports;
     // UDP is not probed, so a closed TCP port of the same number stands for it.
     let has_listener = |port: u16| {
         replicas

@@ -44,7 +44,7 @@ pub(crate) struct UsedTag<'a> {
 
 /// A command of the leader. It is rejected unless `revision` is still current.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct TagCommand {
+pub struct TagCommand {
     pub(crate) revision: u64,
     pub(crate) step: TagStep,
 }
@@ -116,7 +116,7 @@ impl DeploymentSpec {
                     Some(Digest::Index(digest)) => Some(digest),
                     _ => None,
                 },
-                policy: service.extras().image_update,
+                policy: service.image_update.clone(),
             };
             if tag.policy.is_some() || !tags.contains_key(tag.image) {
                 tags.insert(tag.image, tag);

@@ -25,7 +25,7 @@ pub struct ClusterImage {
 }
 
 /// The images of a deployment that nodes should keep and cannot get, each with the reason.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ImageGaps(pub(crate) BTreeMap<NodeName, BTreeMap<String, String>>);
 
 impl ClusterImage {
@@ -41,10 +41,10 @@ impl ClusterImage {
 
     /// Returns the images of a service and of its steps.
     pub(crate) fn all_of(service: &ServiceSpec) -> impl Iterator<Item = Self> + use<> {
-        let steps = service.extras().pre_start.into_iter();
+        let steps = service.pre_start.clone().into_iter();
 
         steps
-            .filter_map(|step| Self::pinned(&step.image?, step.digest.as_ref()))
+            .filter_map(|step| Self::pinned(&step.image.clone()?, step.digest.as_ref()))
             .chain(Self::of(service))
     }
 
@@ -116,8 +116,8 @@ pub fn in_use(state: &ClusterState) -> BTreeSet<ClusterImage> {
 /// Returns the images that a node has last reported as lacking.
 pub fn reported_lacking(state: &ClusterState, node: &NodeName) -> LackingImages {
     state
-        .records::<ImageGaps>()
-        .into_iter()
-        .filter_map(|(deployment, mut gaps)| Some((deployment.into(), gaps.0.remove(node)?)))
+        .image_gaps
+        .iter()
+        .filter_map(|(deployment, gaps)| Some((deployment.clone(), gaps.0.get(node)?.clone())))
         .collect()
 }

@@ -10,9 +10,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::mail;
+use super::rows::rows;
 use crate::backoff::Backoff;
 use crate::error::{Error, ErrorCode};
-use crate::id::{Identity, NodeName, ReceiverName};
+use crate::id::{DeploymentName, Identity, NodeName, ReceiverName};
 use crate::time::Timestamp;
 use crate::web_url::WebUrl;
 
@@ -45,6 +46,11 @@ pub struct Notifications {
     pub last_incident: u64,
 }
 
+rows!(Notifications {
+    values: [last_incident],
+    tables: [receivers, incidents]
+});
+
 /// A destination for incident notifications.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receiver {
@@ -62,6 +68,8 @@ pub struct Receiver {
     /// Rate limiter state: the time at which the full burst of messages is available again.
     #[serde(default)]
     pub paced_until: Timestamp,
+    /// The release of each deployment that it was last notified of, if it follows deploys.
+    pub deploys: Option<BTreeMap<DeploymentName, u64>>,
     /// The latest delivery failure, cleared by a successful delivery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<SendFailure>,
@@ -117,7 +125,6 @@ pub enum NotifiedState {
 
 /// The identity of a problem, which stays the same when its description changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(from = "StoredTopic", into = "StoredTopic")]
 pub struct Topic {
     pub kind: ProblemKind,
     pub node: Option<NodeName>,
@@ -127,47 +134,7 @@ pub struct Topic {
     pub rollout: Option<Timestamp>,
 }
 
-/// A [`Topic`] in the log and in snapshots. A member that cannot decode an entry stops following
-/// the cluster, so `kind` holds only variants of the first release.
-#[derive(Serialize, Deserialize)]
-struct StoredTopic {
-    kind: ProblemKind,
-    /// The real kind, if it differs. Older versions ignore this field.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    exact_kind: Option<ProblemKind>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    node: Option<NodeName>,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    subject: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    rollout: Option<Timestamp>,
-}
-
-impl From<Topic> for StoredTopic {
-    fn from(topic: Topic) -> Self {
-        let kind = topic.kind.in_older_versions();
-        Self {
-            kind,
-            exact_kind: Some(topic.kind).filter(|exact| *exact != kind),
-            node: topic.node,
-            subject: topic.subject,
-            rollout: topic.rollout,
-        }
-    }
-}
-
-impl From<StoredTopic> for Topic {
-    fn from(stored: StoredTopic) -> Self {
-        Self {
-            kind: stored.exact_kind.unwrap_or(stored.kind),
-            node: stored.node,
-            subject: stored.subject,
-            rollout: stored.rollout,
-        }
-    }
-}
-
-/// The kinds of problem that JACO detects.
+/// The kinds of problem that JACO detects. See `docs/operations/notifications.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemKind {
@@ -193,6 +160,25 @@ pub enum ProblemKind {
     StandbyOld,
     TransferFailing,
     DataSetAside,
+    RouteFailing,
+    FloatingDown,
+    FloatingUnprotected,
+    ImageOutdated,
+    ImageUnchecked,
+    SourceFailing,
+    SourceDrift,
+    VolumeLost,
+    BackupNewer,
+    DnsFailing,
+    DnsConflict,
+    DomainAtLostNode,
+    DomainAtOneNode,
+    LoginServerMissing,
+    ServiceDown,
+    ChangeStuck,
+    ImageUnprotected,
+    StoreConflict,
+    StateInconsistent,
 }
 
 impl ProblemKind {
@@ -201,17 +187,12 @@ impl ProblemKind {
     pub fn is_notifiable(self) -> bool {
         !matches!(
             self,
-            Self::NoLeader | Self::MixedVersions | Self::SlowMesh | Self::HostLimit
+            Self::NoLeader
+                | Self::MixedVersions
+                | Self::SlowMesh
+                | Self::HostLimit
+                | Self::DomainAtOneNode
         )
-    }
-
-    /// Returns the closest kind that every released version can decode.
-    fn in_older_versions(self) -> Self {
-        match self {
-            Self::CrashLoop | Self::JobFailing => Self::ReplicaGivenUp,
-            Self::StandbyOld | Self::TransferFailing | Self::DataSetAside => Self::BackupFailing,
-            known => known,
-        }
     }
 }
 
@@ -255,11 +236,6 @@ impl ReceiverKind {
 }
 
 impl Notifications {
-    /// Returns true if no receivers are configured and no incident has been recorded.
-    pub fn is_default(&self) -> bool {
-        *self == Self::default()
-    }
-
     /// Returns the incident updates that a receiver has not been notified of, with their numbers.
     pub fn undelivered<'a>(
         &'a self,
@@ -435,6 +411,7 @@ mod tests {
             told_at: None,
             paced_until: Timestamp(0),
             failure: None,
+            deploys: Default::default(),
         };
         let begun = Timestamp(1_700_000_000_000);
         let second = Duration::from_secs(1);

@@ -21,8 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::deployment::{Deployment, Revision};
 use super::releases::changed_versions;
 use super::resizing::RollbackScope;
-use super::state::ClusterState;
-use super::update_action::RollbackRisks;
+use super::restore_options::RestoreOptions;
 use crate::error::{Error, ErrorCode};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::manifest::{Bundle, parse};
@@ -30,10 +29,10 @@ use crate::manifest::{Bundle, parse};
 /// The revision that a rollback returns to, for each [`RollbackScope`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum RollbackTarget {
+pub enum RollbackTarget {
     Revision(u64),
     Release(u64),
-    Data(u64, RollbackRisks),
+    Data(u64, RestoreOptions),
 }
 
 /// The files of an earlier revision, with the variables of the current one.
@@ -69,18 +68,17 @@ impl RenewedFiles {
 /// Returns the files that a rollback restores, and the variables that keep their current values.
 /// Returns `None` if the files come back unchanged.
 pub(crate) fn renew(
-    state: &ClusterState,
     deployment: &Deployment,
     target: &Revision,
     scope: RollbackScope,
 ) -> Result<Option<(RenewedFiles, BTreeSet<String>)>, Error> {
-    if !state.has_format_3() || !deployment.name.is_ordinary() {
+    if !deployment.name.is_ordinary() {
         return Ok(None);
     }
 
     let running = deployment.revision();
     let mut bundle = Bundle::clone(&target.bundle);
-    bundle.remove_records();
+    bundle.prepare_reuse();
     let kept = bundle.keep_variables_of(&running.bundle)?;
     if kept.is_empty() {
         return Ok(None);
@@ -119,9 +117,8 @@ fn take_container(old: &mut ServiceSpec, mut parsed: ServiceSpec) {
         parsed.pin_image(digest);
     }
 
-    let mut extras = old.extras();
-    let pinned = std::mem::replace(&mut extras.pre_start, parsed.extras().pre_start);
-    for (step, pinned) in extras.pre_start.iter_mut().zip(pinned) {
+    let pinned = std::mem::replace(&mut old.pre_start, parsed.pre_start.clone());
+    for (step, pinned) in old.pre_start.iter_mut().zip(pinned) {
         if let Some(digest) = &pinned.digest {
             parsed.hash_digest(digest);
         }
@@ -131,7 +128,6 @@ fn take_container(old: &mut ServiceSpec, mut parsed: ServiceSpec) {
     old.container = parsed.container;
     old.spec_hash = parsed.spec_hash;
     old.manifest_hash = None;
-    old.set_extras(&extras);
 }
 
 fn differs_only_in_variables(

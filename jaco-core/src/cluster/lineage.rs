@@ -45,7 +45,7 @@ pub(crate) struct VacantIdentity {
 
 impl LineageRecord {
     pub(crate) fn of(state: &ClusterState, name: &DeploymentName) -> Self {
-        state.record(name.as_str()).unwrap_or_default()
+        state.lineage.get(name).cloned().unwrap_or_default()
     }
 
     pub(crate) fn add_vacant(&mut self, identity: VacantIdentity) {

@@ -16,7 +16,6 @@
 //! | `failure_detection` | the difference between a lost node and a slow one |
 //! | `keys` | the rotation of keys, and node certificates |
 //! | `backup`, `recover` | backups of the state, and recovery without a majority |
-//! | `format`, `version_skew` | the rules while members run different versions |
 
 pub mod addresses;
 pub mod admission;
@@ -40,12 +39,10 @@ pub mod console_logins;
 pub mod copy_findings;
 pub mod crash;
 pub(crate) mod deleted;
-pub(crate) mod deploy_news;
 pub mod deployment;
 pub(crate) mod dns_zones;
 pub(crate) mod entrances;
 pub mod epoch;
-pub(crate) mod event_kind;
 pub mod expected_revision;
 pub mod exposure;
 pub mod failed_run;
@@ -54,15 +51,14 @@ pub(crate) mod file_users;
 pub mod files;
 pub mod floating;
 pub mod fork;
-pub mod format;
 pub(crate) mod generations;
 pub(crate) mod holds;
 pub(crate) mod host_data;
 mod host_ports;
 pub(crate) mod image_updates;
 pub mod images;
-pub(crate) mod incident_kind;
 pub mod incidents;
+pub mod invariants;
 pub mod kept_data;
 pub(crate) mod kept_variables;
 mod key_records;
@@ -76,7 +72,6 @@ pub mod node;
 pub mod node_findings;
 pub mod occupied_ports;
 pub mod one_off;
-pub(crate) mod operation;
 mod outcome;
 pub(crate) mod per_node_losses;
 pub(crate) mod port_reach;
@@ -90,7 +85,9 @@ mod replica;
 pub(crate) mod resizing;
 pub(crate) mod restore_options;
 pub(crate) mod retention;
+mod revision_cause;
 pub mod rollout;
+pub(crate) mod rows;
 pub(crate) mod running_migrations;
 mod secret_values;
 pub(crate) mod service_names;
@@ -107,7 +104,6 @@ pub(crate) mod update;
 pub mod update_action;
 pub mod usage;
 pub mod variables;
-pub mod version_skew;
 pub mod volume_copies;
 pub(crate) mod volume_grants;
 pub(crate) mod volume_users;
@@ -117,6 +113,6 @@ pub mod voters;
 pub mod vouching;
 pub(crate) mod written_binds;
 
-pub use apply::apply;
-pub use command::{Applied, Command, Entry, Outcome, Proposal};
+pub use apply::decide;
+pub use command::{Applied, Command, Outcome, Proposal};
 pub use state::ClusterState;

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::key_records::HeldKeys;
+use super::rows::rows;
 use super::traffic::Traffic;
 use super::usage::{Dimension, NodeUsage, share};
 use crate::error::ErrorCode;
@@ -68,6 +69,30 @@ pub struct Node {
     pub joined_at: Timestamp,
 }
 
+rows!(Node {
+    values: [
+        name,
+        member,
+        api_address,
+        cluster_address,
+        mesh_address,
+        serial,
+        key_hash,
+        report,
+        labels,
+        condition,
+        unreachable_since,
+        drain,
+        usage,
+        traffic,
+        received_at,
+        returned,
+        published,
+        in_use,
+        joined_at
+    ],
+});
+
 /// The progress of a node drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drain {
@@ -110,7 +135,7 @@ pub struct NodeReport {
     pub closed: BTreeMap<String, String>,
     /// Problems with the host, by name. Each value has the form `<problem>; <advice>`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub host: BTreeMap<String, String>,
+    pub host: BTreeMap<String, HostProblem>,
     /// The last upgrade, if it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_upgrade: Option<FailedUpgrade>,
@@ -296,5 +321,22 @@ impl Node {
         let reported = self.report.iter().flat_map(|report| &report.addresses);
         let host = self.host().trim_matches(['[', ']']).parse().ok();
         reported.copied().chain(host)
+    }
+}
+
+/// A problem of a node's host or daemon.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostProblem {
+    pub problem: String,
+    pub advice: String,
+}
+
+impl HostProblem {
+    /// Creates a problem with its advice.
+    pub fn new(problem: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self {
+            problem: problem.into(),
+            advice: advice.into(),
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! The facts that a member reports in addition to its `NodeReport`. They need state format 3.
+//! The facts that a member reports in addition to its `NodeReport`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

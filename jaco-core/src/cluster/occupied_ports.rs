@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::epoch::OF_CLUSTER;
 use super::node_findings::NodeFinding;
 use super::state::ClusterState;
 use crate::id::NodeName;
@@ -33,7 +32,7 @@ struct OccupiedPort {
 
 impl OccupiedPorts {
     pub(super) fn of(state: &ClusterState) -> Self {
-        let mut record: Self = state.record(OF_CLUSTER).unwrap_or_default();
+        let mut record = state.occupied_ports.clone();
         record.0.retain(|node, _| state.nodes.contains_key(node));
         record
     }

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{NodeName, ReplicaId};
+use crate::id::{NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{Healthcheck, Placement, ServiceKind, ServiceSpec};
 
 /// Maximum number of concurrent one-off containers per deployment. Scheduled and attached ones are
@@ -116,5 +116,27 @@ impl OneOffRequest {
             container.user.clone_from(&self.user);
         }
         spec
+    }
+}
+
+impl OneOff {
+    /// Returns the kind of the container that is placed under `name`.
+    pub(crate) fn kind(&self, name: &ServiceName) -> RunKind<'_> {
+        match (&self.attendant, name.hook_kind()) {
+            (Some(node), _) => RunKind::Attached(node),
+            (None, Some(hook)) => RunKind::Hook(hook),
+            (None, None) => RunKind::Scheduled,
+        }
+    }
+}
+
+impl ServiceName {
+    /// Returns the kind of hook that is placed under this name.
+    pub(crate) fn hook_kind(&self) -> Option<HookKind> {
+        let (_, suffix) = self.as_str().split_once('@')?;
+
+        [HookKind::PreStart, HookKind::Verify]
+            .into_iter()
+            .find(|kind| suffix.starts_with(kind.as_str()))
     }
 }

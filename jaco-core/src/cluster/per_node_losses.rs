@@ -17,7 +17,7 @@ use crate::shell::Suggestion;
 /// The nodes on which each volume of a deployment is missing, with the log index of its last use.
 ///
 /// Whatever removes or fills the volume changes that index in the state, and so ends the loss.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct PerNodeLosses {
     pub(crate) volumes: BTreeMap<String, BTreeMap<NodeName, u64>>,
 }
@@ -25,7 +25,11 @@ pub(crate) struct PerNodeLosses {
 impl PerNodeLosses {
     /// Returns the losses that have not ended.
     pub(crate) fn of(state: &ClusterState, deployment: &DeploymentName) -> Self {
-        let mut losses: Self = state.record(deployment.as_str()).unwrap_or_default();
+        let mut losses = state
+            .per_node_losses
+            .get(deployment)
+            .cloned()
+            .unwrap_or_default();
 
         losses.volumes.retain(|volume, nodes| {
             nodes.retain(|node, index| last_use(state, deployment, volume, node) == Some(*index));

@@ -22,7 +22,7 @@ impl PortReach {
                 if deployment.deleting || service.ports.is_empty() {
                     continue;
                 }
-                let host_ports = service.extras().host_ports;
+                let host_ports = &service.host_ports;
 
                 for port in service.ports.iter().filter(|port| !port.is_local) {
                     let reach = ports

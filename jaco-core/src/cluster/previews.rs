@@ -18,7 +18,7 @@ pub(crate) const BLOCKED_FOR: Duration = Duration::from_secs(3_600);
 /// The lifetime of a rehearsal whose command did not remove it.
 const REHEARSAL_TTL: Duration = Duration::from_secs(6 * 3_600);
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum PreviewRecord {
     Open {
@@ -40,8 +40,8 @@ pub(crate) enum PreviewRecord {
 
 /// The part of a preview's apply that the daemon adds. One log entry thus creates the services and
 /// the transfers that hold them back.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct PreviewOpening {
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PreviewOpening {
     pub(crate) instance: u64,
     pub(crate) is_new: bool,
     pub(crate) terms: Option<String>,
@@ -74,10 +74,16 @@ fn ttl(state: &ClusterState, name: &DeploymentName) -> Option<Duration> {
 /// Returns a hash of the rules that go into the revisions and volumes of a preview. It ends when
 /// they change, since a rollback would otherwise restore a route without a login.
 pub(crate) fn terms(parent: &DeploymentSpec) -> Option<String> {
-    let policy = parent.preview_policy()?;
-    let login = policy.basic_auth.map(|login| login.secret);
+    let policy = parent.previews.as_ref()?;
+    let login = policy.basic_auth.as_ref().map(|login| login.secret.clone());
     let lacks_login = login.is_none() && needs_login(parent);
-    let rules = (policy.zone, login, lacks_login, policy.memory, policy.data);
+    let rules = (
+        policy.zone.clone(),
+        login,
+        lacks_login,
+        policy.memory,
+        policy.data.clone(),
+    );
 
     Some(sha256_hex(serde_json::json!(rules).to_string().as_bytes()))
 }
@@ -105,8 +111,8 @@ pub(crate) fn has_outdated_terms(state: &ClusterState, name: &DeploymentName) ->
     let current = current_terms(state, name);
 
     matches!(
-        state.record::<PreviewRecord>(name.as_str()),
-        Some(PreviewRecord::Open { terms, .. }) if terms != current
+        state.previews.get(name),
+        Some(PreviewRecord::Open { terms, .. }) if *terms != current
     )
 }
 
@@ -121,12 +127,12 @@ pub(crate) fn parent<'a>(state: &'a ClusterState, name: &DeploymentName) -> Opti
 pub(crate) fn policy(state: &ClusterState, name: &DeploymentName) -> Option<PreviewPolicy> {
     let parent = parent(state, name).filter(|_| !name.is_rehearsal())?;
 
-    parent.spec().preview_policy()
+    parent.spec().previews.clone()
 }
 
 pub(crate) fn instance(state: &ClusterState, name: &DeploymentName) -> Option<u64> {
-    match state.record::<PreviewRecord>(name.as_str())? {
-        PreviewRecord::Open { instance, .. } => Some(instance),
+    match state.previews.get(name)? {
+        PreviewRecord::Open { instance, .. } => Some(*instance),
         _ => None,
     }
 }

@@ -141,7 +141,7 @@ impl ReleaseRecord {
         let is_forward = target.release > self.release;
         let mut record = target.clone();
 
-        record.entry = match new.cause() {
+        record.entry = match new.cause {
             RevisionCause::Undelete(_) => ReleaseEntry::Applied,
             _ if is_automatic => ReleaseEntry::Reverted,
             _ => ReleaseEntry::RolledBack,
@@ -168,7 +168,7 @@ impl ReleaseRecord {
 
         let migrates = |name: &&ServiceName| {
             let service = &new.spec.services[*name];
-            service.kind == ServiceKind::Job || !service.extras().pre_start.is_empty()
+            service.kind == ServiceKind::Job || !service.pre_start.is_empty()
         };
         let changed = changed_versions(&old.spec, &new.spec).filter(migrates);
         record
@@ -218,9 +218,9 @@ pub(super) fn changed_versions<'a>(
 impl Revision {
     /// Returns the input that this revision has changed, if it is only one.
     pub(crate) fn edit(&self) -> Option<ReleaseEdit> {
-        match self.cause() {
+        match self.cause {
             RevisionCause::ImageUpdate => Some(ReleaseEdit::Image),
-            RevisionCause::Apply => self.bundle.edit(),
+            RevisionCause::Apply => self.bundle.facts.edit,
             _ => None,
         }
     }
@@ -228,34 +228,29 @@ impl Revision {
 
 impl Deployment {
     /// Returns the record of the current revision.
-    pub(crate) fn release(&self) -> ReleaseRecord {
-        self.release_of(self.current)
+    pub(crate) fn release(&self) -> &ReleaseRecord {
+        &self.revision().release
     }
 
+    /// Returns the record of a revision, or an empty one if it is no longer kept.
     pub(crate) fn release_of(&self, number: u64) -> ReleaseRecord {
         self.revisions
             .get(&number)
-            .and_then(|revision| revision.stored_release())
-            .or_else(|| self.releases().remove(&number))
+            .map(|revision| revision.release.clone())
             .unwrap_or_default()
     }
 
-    /// Returns the record of each kept revision. Those of earlier versions have none stored, so
-    /// it is derived from their causes.
+    /// Returns the record of each kept revision.
     pub(crate) fn releases(&self) -> BTreeMap<u64, ReleaseRecord> {
-        let mut records = BTreeMap::new();
+        let revisions = self.revisions.values();
+        revisions
+            .map(|revision| (revision.number, revision.release.clone()))
+            .collect()
+    }
 
-        for (&number, revision) in &self.revisions {
-            let record = revision.stored_release().unwrap_or_else(|| {
-                let mut record = self.next_release(&records, revision);
-                if !record.has_served() {
-                    record.outcome = self.presumed_outcome(revision);
-                }
-                record
-            });
-            records.insert(number, record);
-        }
-        records
+    /// Changes the record of a revision's release.
+    pub(crate) fn change_release(&mut self, number: u64, change: impl FnOnce(&mut ReleaseRecord)) {
+        self.change_revision(number, |revision| change(&mut revision.release));
     }
 
     /// Returns the record of a revision, given those of all earlier ones.
@@ -275,7 +270,7 @@ impl Deployment {
         };
         let old = &self.revisions[number];
 
-        match new.cause() {
+        match new.cause {
             Rollback(to) | Undelete(to)
                 if let Some((_, target)) = earlier.range(..=to).next_back() =>
             {
@@ -283,22 +278,6 @@ impl Deployment {
             }
             Scale { .. } | Restart(_) | NewFile { .. } => last.after_operation(old, new),
             _ => last.after_update(old, new),
-        }
-    }
-
-    fn presumed_outcome(&self, revision: &Revision) -> ReleaseOutcome {
-        let number = revision.number;
-        let is_reverted = self.revisions.range(number + 1..).any(|(_, later)| {
-            later.identity == Identity::system()
-                && matches!(later.cause(), RevisionCause::Rollback(to) if to < number)
-        });
-
-        if is_reverted {
-            ReleaseOutcome::Failed
-        } else if revision.was_accepted() && Some(number) <= self.ran_whole {
-            ReleaseOutcome::Served
-        } else {
-            ReleaseOutcome::Unproven
         }
     }
 
@@ -378,18 +357,12 @@ impl Deployment {
     }
 
     pub(super) fn is_rollback_on_newer_data(&self) -> bool {
-        self.is_rolled_back()
-            && !self
-                .revision()
-                .stored_release()
-                .is_some_and(|record| record.lacks_jobs)
+        self.is_rolled_back() && !self.release().lacks_jobs
     }
 
     /// Returns true if the data has had a later migration of this service.
     pub(super) fn is_overtaken(&self, name: &ServiceName) -> bool {
-        self.revision()
-            .stored_release()
-            .is_some_and(|record| record.overtaken.contains(name))
+        self.release().overtaken.contains(name)
     }
 
     /// Returns true if the current release is not the last healthy one.
@@ -412,10 +385,9 @@ impl Deployment {
     /// Returns true if `revision` was rolled back automatically.
     pub fn has_failed(&self, revision: u64) -> bool {
         let next = self.revisions.get(&(revision + 1));
-        let record = || self.revisions.get(&revision)?.stored_release();
 
         next.is_some_and(|next| next.identity == Identity::system() && next.is_rollback())
             || revision < self.current
-                && record().is_some_and(|record| record.outcome == ReleaseOutcome::Failed)
+                && self.release_of(revision).outcome == ReleaseOutcome::Failed
     }
 }

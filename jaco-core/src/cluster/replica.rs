@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::crash::ReplicaCrash;
+use super::rows::rows;
 use crate::error::ErrorCode;
 use crate::id::{DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName, SpecHash};
 use crate::manifest::spec::{Resources, ServiceSpec};
@@ -65,6 +66,14 @@ pub struct Replica {
     pub seen_at: Timestamp,
 }
 
+rows!(Replica {
+    values: [
+        id, deployment, service, number, node, revision, spec_hash, generation, addresses,
+        reserved, phase, move_to, fled_from, usage, skips, placed_at, restarts, crashes, observed,
+        seen_at
+    ],
+});
+
 /// The desired life cycle phase of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -111,8 +120,7 @@ pub struct Observation {
     /// The mount paths of its anonymous volumes that outlive the container.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub volumes: BTreeSet<String>,
-    /// The state of its replacement's image on this node. `None` if no replacement is due, and in
-    /// reports from older versions.
+    /// The state of its replacement's image on this node. `None` if no replacement is due.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replacement: Option<Replacement>,
 }
@@ -130,6 +138,27 @@ pub struct Replacement {
 }
 
 impl Observation {
+    /// Returns true if the container is unhealthy and has not passed any check since its start.
+    pub(crate) fn was_never_healthy(&self) -> bool {
+        let cause = self.cause.as_ref();
+        cause.is_some_and(|cause| cause.kind == Some(CauseKind::NeverHealthy))
+    }
+
+    /// Returns the routed and published ports that are known to have no listener.
+    pub fn silent_ports(&self) -> BTreeSet<u16> {
+        let cause = self.cause.as_ref();
+        let cause = cause.filter(|cause| cause.code == Some(ErrorCode::PortNotListening));
+        let ports = cause.and_then(|cause| cause.details.get(SILENT_PORTS));
+        let ports = ports.into_iter().flat_map(|ports| ports.split(", "));
+        ports.filter_map(|port| port.parse().ok()).collect()
+    }
+
+    /// Returns true if the container has stopped with its host, and not by itself.
+    pub(crate) fn is_stopped_by_boot(&self) -> bool {
+        let cause = self.cause.as_ref();
+        cause.is_some_and(|cause| cause.kind == Some(CauseKind::HostRestarted))
+    }
+
     /// Returns true if the replica is waiting for a volume to be restored.
     pub fn awaits_volume(&self) -> bool {
         let cause = self.cause.as_ref();
@@ -154,15 +183,41 @@ pub struct Cause {
     pub message: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<CauseKind>,
+}
+
+/// A cause that has no error code, and on which the scheduler acts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum CauseKind {
+    /// The container became unhealthy without ever being healthy.
+    NeverHealthy,
+    /// The container ran until its host went down.
+    HostRestarted,
 }
 
 impl Cause {
+    /// Names the service that has made a rollout fail, which may be another than the rollout's.
+    #[must_use]
+    pub(crate) fn blaming(mut self, service: &ServiceName) -> Self {
+        self.details
+            .insert("service".to_owned(), service.base().to_string());
+        self
+    }
+
+    /// Returns the service of [`Self::blaming`].
+    pub(crate) fn culprit(&self) -> Option<ServiceName> {
+        self.details.get("service").map(ServiceName::new)
+    }
+
     /// Creates a cause without a code or details.
     pub(crate) fn plain(message: impl Into<String>) -> Self {
         Self {
             code: None,
             message: message.into(),
             details: BTreeMap::new(),
+            kind: None,
         }
     }
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::deployment::{Deployment, Revision};
 use super::releases::{ServiceSize, ServiceSizes, resize};
-use super::state::ClusterState;
 use crate::manifest::spec::{DeploymentSpec, Placement, ServiceSpec};
 
 /// The spec of a release with operations laid over it.
@@ -28,23 +27,19 @@ pub enum RollbackScope {
 impl ServiceSpec {
     /// Returns true if the files make the service global, even while it is stopped.
     pub(super) fn is_declared_global(&self) -> bool {
-        self.placement == Placement::Global || self.extras().stopped_global
+        self.placement == Placement::Global || self.stopped_global
     }
 
     /// Sets the number of replicas. A global placement ignores that number, so a stop replaces the
     /// placement until the next start. A scheduled service only stops or starts.
     pub(super) fn set_replicas(&mut self, replicas: u32) {
         if self.schedule.is_some() {
-            let mut extras = self.extras();
-            extras.stopped_schedule = replicas == 0;
-            self.set_extras(&extras);
+            self.stopped_schedule = replicas == 0;
             return;
         }
 
         if self.is_declared_global() {
-            let mut extras = self.extras();
-            extras.stopped_global = replicas == 0;
-            self.set_extras(&extras);
+            self.stopped_global = replicas == 0;
 
             self.placement = match replicas {
                 0 => Placement::Spread,
@@ -56,16 +51,10 @@ impl ServiceSpec {
 }
 
 impl RollbackScope {
-    pub(crate) fn resize(
-        self,
-        state: &ClusterState,
-        deployment: &Deployment,
-        target: &Revision,
-    ) -> ResizedSpec {
+    pub(crate) fn resize(self, deployment: &Deployment, target: &Revision) -> ResizedSpec {
         let as_it_ran = ResizedSpec::of(deployment, target);
 
         match self {
-            _ if !state.supports_format_3() => as_it_ran,
             Self::Release => as_it_ran
                 .reset(|_| true)
                 .with_sizes_of(deployment, |_, _| true),
@@ -131,7 +120,7 @@ impl ResizedSpec {
             self.stop_added_services(deployment.spec());
         }
 
-        for (name, size) in deployment.release().sizes {
+        for (name, size) in deployment.release().sizes.clone() {
             let services = &mut Arc::make_mut(&mut self.spec).services;
             let (Some(own), Some(running)) = (
                 services.get_mut(&name),

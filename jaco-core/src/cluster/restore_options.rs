@@ -3,14 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 /// The ways in which a restore departs from the safe default.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RestoreOptions {
     /// If true, the current data is not saved as a snapshot first.
     pub skips_save: bool,
     /// If true, the current data is deleted before the snapshot is unpacked.
     pub overwrites: bool,
-    /// The Docker name of the volume whose repository has the snapshot, if it is another one.
-    pub source: Option<String>,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::iter::successors;
 use std::time::Duration;
 
-use super::deployment::{Deployment, RevisionCause};
+use super::deployment::Deployment;
 use super::update::DataStage;
 use crate::time::Timestamp;
 
@@ -22,10 +22,6 @@ const KEPT_VERSIONS: usize = 5;
 impl Deployment {
     /// Returns the first and the last revision of each kept release, and those with its snapshots.
     pub(super) fn lasting_revisions(&self) -> BTreeSet<u64> {
-        if self.revision().stored_release().is_none() {
-            return self.latest_applies().collect();
-        }
-
         let records = self.releases();
         let served = self.served_releases();
         let current = &records[&self.current];
@@ -44,7 +40,7 @@ impl Deployment {
 
         let points = Vec::from_iter(self.undo_points());
         let restores = self.restores();
-        let mut lasting = BTreeSet::from_iter(self.update().data.map(|data| data.base));
+        let mut lasting = BTreeSet::from_iter(self.update().data.as_ref().map(|data| data.base));
         lasting.insert(self.current);
 
         for release in releases {
@@ -86,18 +82,6 @@ impl Deployment {
             .collect()
     }
 
-    /// Returns the revisions that format 2 keeps.
-    fn latest_applies(&self) -> impl Iterator<Item = u64> {
-        let revisions = self.revisions.values().rev();
-
-        revisions
-            .filter(|revision| {
-                revision.cause() == RevisionCause::Apply && !self.has_failed(revision.number)
-            })
-            .take(KEPT_RELEASES)
-            .map(|revision| revision.number)
-    }
-
     /// Returns the complete snapshots whose revisions are still kept, newest first.
     pub(crate) fn undo_points(&self) -> impl Iterator<Item = UndoPoint> {
         self.completed_stages()
@@ -116,8 +100,9 @@ impl Deployment {
         self.revisions.values().rev().filter_map(|revision| {
             Some(UndoPoint {
                 data: revision
-                    .update()
+                    .update
                     .data
+                    .clone()
                     .filter(|data| data.open_stage().is_none())?,
                 stored_in: revision.number,
                 at: revision.at,

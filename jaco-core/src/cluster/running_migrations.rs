@@ -43,7 +43,7 @@ impl DeploymentSpec {
             let is_presumed = declared.is_empty()
                 && service.is_stateful()
                 && Some(&service.container.image) != image
-                && service.extras().pre_start.is_empty()
+                && service.pre_start.is_empty()
                 && !self.needed_by(name).contains(owner);
 
             service.kind == ServiceKind::Service && (is_presumed || declared.contains(name))
@@ -72,7 +72,7 @@ impl DeploymentSpec {
         owners
             .iter()
             .flat_map(|owner| self.services_with_image(&self.services[owner].container.image))
-            .filter(|(name, service)| !needed.contains(name) && service.extras().group.is_none())
+            .filter(|(name, service)| !needed.contains(name) && service.group.is_none())
             .map(|(name, _)| name.clone())
             .collect()
     }

@@ -8,6 +8,8 @@ use http::Uri;
 use serde::{Deserialize, Serialize};
 
 use super::builds::SourceBuilder;
+use super::files::FileVersion;
+use super::revision_cause::RevisionCause;
 use super::state::ClusterState;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity, MAX_DEPLOYMENT_NAME, is_dns_label};
@@ -55,9 +57,11 @@ pub enum SourceAction {
     Remove,
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SourceRecord {
     pub(crate) source: GitSource,
+    /// The blob with the key or password.
+    pub(crate) credential: Option<FileVersion>,
     /// The log index of the last change. The outcome of a poll that began earlier is rejected.
     pub(crate) step: u64,
     pub(crate) is_paused: bool,
@@ -101,17 +105,17 @@ pub enum SourceFailure {
 }
 
 /// The first change since the last apply from git.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SourceDrift {
-    pub(crate) cause: String,
+    pub(crate) cause: RevisionCause,
     pub(crate) by: Identity,
     pub(crate) at: Timestamp,
 }
 
 /// The update of a source's record, which is in the same log entry as its apply. If the leader
 /// failed between two entries, the next one would apply the files again, even after a rollback.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct SourceApply {
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SourceApply {
     pub(crate) step: u64,
     pub(crate) fingerprint: String,
     #[serde(default)]
@@ -120,7 +124,7 @@ pub(crate) struct SourceApply {
 
 impl SourceRecord {
     pub(crate) fn find(state: &ClusterState, name: &DeploymentName) -> Result<Self, Error> {
-        state.record(name.as_str()).ok_or_else(|| {
+        state.sources.get(name).cloned().ok_or_else(|| {
             Error::invalid(
                 "source",
                 format!("\"{name:.80}\" has no source; see `jaco source list`"),

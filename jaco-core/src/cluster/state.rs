@@ -5,7 +5,7 @@
 //! logs produce byte-identical snapshots (`tests/cluster/cluster_props.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,23 +13,40 @@ use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
 use super::addresses::{Pool, Scope, Subnet};
-use super::audit::Event;
+use super::audit::{AuditTrail, Event};
 use super::backup::schedule::BackupSchedule;
+use super::bind_owners::BindOwnerRecord;
 use super::cert_names::overlaps;
 use super::certs::{Account, Certificate, ImportedCertificate};
+use super::commit_log::{BuildOutputs, CommitLog};
+use super::console_logins::ConsoleLogin;
+use super::deleted::DeletionRecord;
 use super::deployment::Deployment;
-use super::files::{self, ClusterFiles};
+use super::dns_zones::{ManagedZone, ResolvedDomains};
+use super::epoch::EpochRecord;
+use super::exposure::ApiExposure;
+use super::files::{self, ClusterFiles, FileVersion};
+use super::floating::FloatingRecord;
+use super::generations::GenerationRecord;
+use super::host_data::HostDataRecord;
+use super::images::ImageGaps;
 use super::incidents::Notifications;
 use super::key_records::Keys;
+use super::lineage::LineageRecord;
 use super::mesh_pool::MeshPool;
 use super::node::{Node, NodeStatus};
+use super::occupied_ports::OccupiedPorts;
 use super::outcome::Outcome;
+use super::per_node_losses::PerNodeLosses;
+use super::previews::PreviewRecord;
 use super::replica::Replica;
+use super::rows::rows;
+use super::sources::SourceRecord;
+use super::store_record::StoreRecord;
 use super::token::{JoinToken, OperatorToken};
 use super::volume_copies::{SnapshotStore, VolumeCopies};
 use super::volumes::VolumeNodes;
 use crate::access::rights::Rights;
-use crate::codec::file_keys::FileKey;
 use crate::error::{Error, ErrorCode};
 use crate::id::{
     ClusterId, DeploymentName, Domain, Identity, MemberId, NetworkName, NodeName, ReplicaId,
@@ -37,18 +54,22 @@ use crate::id::{
 use crate::images::registries::RegistryCredentials;
 use crate::time::Timestamp;
 
-/// The format in which every state begins. See [`super::format`] for later ones.
-pub const STATE_FORMAT: u32 = 1;
+/// The format of the stored state. `jaco-upgrade` converts earlier ones, and refuses later ones.
+pub const STATE_FORMAT: u32 = 4;
+
+/// The number of audit events that are kept until a leader announces its own setting.
+pub(crate) const DEFAULT_AUDIT_RETENTION: usize = 10_000;
 
 /// Maximum tolerated clock skew between members.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(5);
 
 /// The replicated state of one cluster.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct ClusterState {
-    /// The [format](super::format) of the state, which selects the rules for applying entries.
+    /// [`STATE_FORMAT`], or 0 before `jaco cluster init`.
     pub format: u32,
-    /// Index of the last applied entry.
+    /// The number of the last change. It only rises, and is not the index of the raft log.
     pub index: u64,
     /// The latest timestamp in the current leader's entries. A new leader can set it back.
     pub clock: Timestamp,
@@ -61,67 +82,133 @@ pub struct ClusterState {
     /// Serial numbers of revoked member certificates, in lower-case hex.
     pub revoked_serials: OrdMap<String, Timestamp>,
     /// Hashes of the public keys of removed members.
-    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub removed_keys: OrdMap<String, Timestamp>,
     /// Join tokens by the hex SHA-256 of their secret.
     pub join_tokens: OrdMap<String, JoinToken>,
     /// The outcomes of recent writes, by write id, for deduplicating retries.
-    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub written: OrdMap<String, CompletedWrite>,
     /// Operator tokens by the hex SHA-256 of their secret.
     pub tokens: OrdMap<String, OperatorToken>,
     /// Deployments with their revisions and replicas.
     pub deployments: OrdMap<DeploymentName, Arc<Deployment>>,
     /// The time of the last backup.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backed_up_at: Option<Timestamp>,
     /// The schedule of automatic backups.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_schedule: Option<BackupSchedule>,
     /// The time at which the cluster was restored from a backup, which distinguishes it from the
     /// original.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_at: Option<Timestamp>,
     /// Cluster secrets and configs.
-    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub files: ClusterFiles,
     /// Credentials for private registries.
-    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub registries: RegistryCredentials,
     /// Incidents and their receivers.
-    #[serde(default, skip_serializing_if = "Notifications::is_default")]
     pub notifications: Notifications,
     /// The nodes that hold the volumes of each deployment, including deleted deployments.
-    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub volumes: OrdMap<DeploymentName, VolumeNodes>,
     /// The backups, standby copies and transfers of volumes.
-    #[serde(default, skip_serializing_if = "VolumeCopies::is_default")]
     pub volume_copies: VolumeCopies,
     /// The /24 of each (deployment, network), with the addresses in use.
     pub subnets: OrdMap<Scope, Subnet>,
     /// Released /24s whose addresses are still cooling down.
     pub resting_subnets: OrdMap<Ipv4Addr, BTreeMap<u8, Timestamp>>,
     /// Certificates and pending orders, by domain.
-    #[serde(default)]
     pub certs: OrdMap<Domain, Arc<Certificate>>,
     /// Imported certificates, oldest first. No two share a name.
-    #[serde(default, skip_serializing_if = "Vector::is_empty")]
     pub imported_certs: Vector<ImportedCertificate>,
     /// ACME accounts, by formatted account key.
-    #[serde(default)]
     pub acme_accounts: OrdMap<String, Account>,
     /// The latest term in which a leader announced itself.
-    #[serde(default)]
     pub led_term: u64,
     /// The plan basis: the index of the latest plan, node change or leader change. Plans based on
     /// an older state are stale.
-    #[serde(default)]
     pub ground: u64,
     /// The most recent audit events, oldest first.
-    pub audit: Vector<Event>,
+    pub audit: AuditTrail,
     /// Maximum number of audit events to keep.
     pub audit_retention: usize,
+    /// The blob with the variables of each deployment.
+    pub variables: OrdMap<DeploymentName, FileVersion>,
+    /// The settings of the API, if it is exposed on a domain.
+    pub exposure: Option<ApiExposure>,
+    /// True while the nodes keep a history of usage.
+    pub keeps_usage: bool,
+    pub(crate) epoch: EpochRecord,
+    /// Set in a cluster that only rehearses a restore, and must not affect the outside.
+    pub(crate) drill_began_at: Option<Timestamp>,
+    pub(crate) store: StoreRecord,
+    /// The links and sessions of the shared console, by the hash of their secret.
+    pub(crate) logins: OrdMap<String, ConsoleLogin>,
+    pub(crate) deleted: OrdMap<DeploymentName, DeletionRecord>,
+    pub(crate) previews: OrdMap<DeploymentName, PreviewRecord>,
+    pub(crate) sources: OrdMap<DeploymentName, SourceRecord>,
+    pub(crate) commits: OrdMap<DeploymentName, CommitLog>,
+    pub(crate) build_outputs: OrdMap<DeploymentName, BuildOutputs>,
+    pub(crate) image_gaps: OrdMap<DeploymentName, ImageGaps>,
+    pub(crate) lineage: OrdMap<DeploymentName, LineageRecord>,
+    pub(crate) generations: OrdMap<DeploymentName, GenerationRecord>,
+    pub(crate) host_data: OrdMap<DeploymentName, HostDataRecord>,
+    pub(crate) per_node_losses: OrdMap<DeploymentName, PerNodeLosses>,
+    pub(crate) bind_owners: OrdMap<DeploymentName, BindOwnerRecord>,
+    pub(crate) dns_zones: OrdMap<Domain, ManagedZone>,
+    pub(crate) resolved_domains: ResolvedDomains,
+    pub(crate) floating: OrdMap<IpAddr, FloatingRecord>,
+    pub(crate) occupied_ports: OccupiedPorts,
 }
+
+rows!(ClusterState {
+    values: [
+        format,
+        index,
+        clock,
+        cluster,
+        next_member,
+        backed_up_at,
+        backup_schedule,
+        restored_at,
+        imported_certs,
+        led_term,
+        ground,
+        audit_retention,
+        exposure,
+        keeps_usage,
+        epoch,
+        drill_began_at,
+        store,
+        resolved_domains,
+        occupied_ports
+    ],
+    tables: [
+        revoked_serials,
+        removed_keys,
+        join_tokens,
+        written,
+        tokens,
+        files,
+        registries,
+        volumes,
+        subnets,
+        resting_subnets,
+        certs,
+        acme_accounts,
+        variables,
+        logins,
+        deleted,
+        previews,
+        sources,
+        commits,
+        build_outputs,
+        image_gaps,
+        lineage,
+        generations,
+        host_data,
+        per_node_losses,
+        bind_owners,
+        dns_zones,
+        floating
+    ],
+    nested: [nodes, deployments, notifications, volume_copies, audit],
+});
 
 /// The cluster's identity, CA and address pools.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,8 +236,9 @@ pub struct Cluster {
 pub struct CompletedWrite {
     /// The identity that made the write.
     pub by: Identity,
-    /// The log index of the write.
+    /// The index of the write.
     pub index: u64,
+    pub at: Timestamp,
     pub outcome: Outcome,
 }
 
@@ -166,43 +254,29 @@ pub enum CertificateStatus {
     Unknown,
 }
 
-impl Default for ClusterState {
-    fn default() -> Self {
-        Self {
-            format: STATE_FORMAT,
-            index: 0,
-            clock: Timestamp::default(),
-            cluster: None,
-            nodes: OrdMap::new(),
-            next_member: 1,
-            revoked_serials: OrdMap::new(),
-            removed_keys: OrdMap::new(),
-            join_tokens: OrdMap::new(),
-            written: OrdMap::new(),
-            tokens: OrdMap::new(),
-            deployments: OrdMap::new(),
-            backed_up_at: None,
-            backup_schedule: None,
-            restored_at: None,
-            files: OrdMap::new(),
-            registries: OrdMap::new(),
-            notifications: Notifications::default(),
-            volumes: OrdMap::new(),
-            volume_copies: VolumeCopies::default(),
-            subnets: OrdMap::new(),
-            resting_subnets: OrdMap::new(),
-            certs: OrdMap::new(),
-            imported_certs: Vector::new(),
-            acme_accounts: OrdMap::new(),
-            led_term: 0,
-            ground: 0,
-            audit: Vector::new(),
-            audit_retention: 10_000,
-        }
-    }
-}
-
 impl ClusterState {
+    /// Returns true if the cluster must not write to its store.
+    pub fn has_read_only_store(&self) -> bool {
+        self.is_drill() || self.store.is_read_only
+    }
+
+    /// Returns the blobs that belong to no revision, with names such as `secret/api-key`.
+    pub(crate) fn own_blobs(&self) -> impl Iterator<Item = (String, &FileVersion)> {
+        let files = self
+            .files
+            .iter()
+            .filter_map(|(key, file)| Some((key.clone(), file.newest()?)));
+        let variables = self
+            .variables
+            .iter()
+            .map(|(name, blob)| (format!("variables/{name}"), blob));
+        let credentials = self.sources.iter().filter_map(|(name, source)| {
+            Some((format!("source/{name}"), source.credential.as_ref()?))
+        });
+
+        files.chain(credentials).chain(variables)
+    }
+
     /// Looks up a deployment by name.
     ///
     /// # Errors
@@ -391,12 +465,18 @@ impl ClusterState {
             .values()
             .flat_map(|it| files::used(it.spec()));
         let used: BTreeSet<String> = used.map(|(kind, name)| files::key(kind, name)).collect();
-        seen.files = filter_keys(&seen.files, |key| {
-            used.contains(key)
-                || FileKey::of(key)
-                    .record_owner()
-                    .is_some_and(|name| rights.covers(&name))
-        });
+        seen.files = filter_keys(&seen.files, |key| used.contains(key));
+        seen.retain_records(|name| rights.covers(name));
+        seen.logins = OrdMap::new();
+        seen.dns_zones = OrdMap::new();
+        seen.floating = OrdMap::new();
+        seen.resolved_domains.clear();
+        seen.exposure = None;
+        seen.keeps_usage = false;
+        seen.drill_began_at = None;
+        seen.epoch = EpochRecord::default();
+        seen.store = StoreRecord::default();
+        seen.occupied_ports = OccupiedPorts::default();
         seen.registries = OrdMap::new();
         seen.notifications = Notifications::default();
         seen.backup_schedule = None;
@@ -418,9 +498,25 @@ impl ClusterState {
         let domains: BTreeSet<Domain> = domains.collect();
         seen.certs = filter_keys(&seen.certs, |it| rights.covers(&self.certs[it].deployment));
         seen.retain_imported(|name| domains.iter().any(|domain| overlaps(name, domain)));
-        let is_theirs = |event: &Event| event.deployment().is_some_and(|name| rights.covers(&name));
-        seen.audit = seen.audit.into_iter().filter(is_theirs).collect();
+        let is_theirs =
+            |event: &&Event| event.deployment().is_some_and(|name| rights.covers(&name));
+        seen.audit = self.audit.iter().filter(is_theirs).cloned().collect();
         Arc::new(seen)
+    }
+
+    fn retain_records(&mut self, is_kept: impl Fn(&DeploymentName) -> bool) {
+        self.variables = filter_keys(&self.variables, &is_kept);
+        self.deleted = filter_keys(&self.deleted, &is_kept);
+        self.previews = filter_keys(&self.previews, &is_kept);
+        self.sources = filter_keys(&self.sources, &is_kept);
+        self.commits = filter_keys(&self.commits, &is_kept);
+        self.build_outputs = filter_keys(&self.build_outputs, &is_kept);
+        self.image_gaps = filter_keys(&self.image_gaps, &is_kept);
+        self.lineage = filter_keys(&self.lineage, &is_kept);
+        self.generations = filter_keys(&self.generations, &is_kept);
+        self.host_data = filter_keys(&self.host_data, &is_kept);
+        self.per_node_losses = filter_keys(&self.per_node_losses, &is_kept);
+        self.bind_owners = filter_keys(&self.bind_owners, &is_kept);
     }
 
     /// Keeps the imported names that satisfy `is_kept`, and the certificates that still have one.

@@ -1,17 +1,14 @@
 //! Operator tokens and join tokens. Only the hashes of their secrets are stored.
 
-use std::collections::BTreeSet;
-
 use serde::{Deserialize, Serialize};
 
-use crate::access::rights::{Rights, Role};
-use crate::id::{DeploymentName, Identity, NodeName};
+use crate::access::rights::Rights;
+use crate::id::{Identity, NodeName};
 use crate::time::Timestamp;
 
 /// A bearer token for a person or program. It is kept after revocation, so that its holder gets
 /// `token_revoked` instead of `token_invalid`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "StoredToken")]
 pub struct OperatorToken {
     pub identity: Identity,
     #[serde(flatten)]
@@ -33,41 +30,6 @@ impl OperatorToken {
     pub fn ended_at(&self, now: Timestamp) -> Option<Timestamp> {
         self.revoked_at
             .or(self.expires_at.filter(|end| *end <= now))
-    }
-}
-
-/// The stored form of a token, which may come from a version without roles.
-#[derive(Deserialize)]
-struct StoredToken {
-    identity: Identity,
-    role: Option<Role>,
-    deployments: Option<BTreeSet<DeploymentName>>,
-    #[serde(default)]
-    allow_host: bool,
-    allow_privileged: bool,
-    issued_at: Timestamp,
-    revoked_at: Option<Timestamp>,
-    expires_at: Option<Timestamp>,
-}
-
-impl From<StoredToken> for OperatorToken {
-    fn from(stored: StoredToken) -> Self {
-        // Before roles existed, the bootstrap token administered the cluster and all others
-        // deployed.
-        let is_first = stored.identity.as_str() == BOOTSTRAP;
-        let former = if is_first { Role::Admin } else { Role::Deploy };
-        Self {
-            identity: stored.identity,
-            rights: Rights {
-                role: stored.role.unwrap_or(former),
-                deployments: stored.deployments,
-                allow_host: stored.allow_host,
-                allow_privileged: stored.allow_privileged,
-            },
-            issued_at: stored.issued_at,
-            revoked_at: stored.revoked_at,
-            expires_at: stored.expires_at,
-        }
     }
 }
 

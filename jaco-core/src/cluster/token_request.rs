@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::command::Command;
 use super::state::ClusterState;
-use crate::access::{Rights, Role};
+use crate::access::{Rights, Role, TokenScope};
 use crate::error::Error;
-use crate::id::{DeploymentName, Identity};
+use crate::id::Identity;
 
 /// The arguments of `jaco token issue`. `None` stands for an omitted one.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ pub struct TokenRequest {
 pub enum RequestedScope {
     All,
     /// The entries of [`Rights::deployments`].
-    Limited(BTreeSet<DeploymentName>),
+    Limited(BTreeSet<TokenScope>),
 }
 
 impl TokenRequest {

@@ -19,7 +19,7 @@ use super::deployment::{Deployment, Replica, ReplicaState, Revision};
 use super::one_off::HookKind;
 use super::rollout::Rollout;
 use super::volume_copies::VolumeSnapshot;
-use crate::error::{Error, ErrorCode};
+use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, Identity, ReplicaId, ServiceName, SpecHash};
 use crate::manifest::spec::{DeploymentSpec, FailureAction, Protocol, RouteSpec, ServiceSpec};
 use crate::time::Timestamp;
@@ -48,9 +48,6 @@ pub(crate) struct UpdateRecord {
     pub(crate) passed_at: Timestamp,
     /// The short IDs of the snapshots of this and earlier updates, oldest first.
     pub(crate) snapshot_ids: Vec<String>,
-    /// The number of the revision, if its stored record is unreadable.
-    #[serde(skip)]
-    pub(crate) held_revision: Option<u64>,
 }
 
 /// The snapshot before an update, or the restore that undoes one.
@@ -116,9 +113,7 @@ impl Revision {
     /// Returns false for a revision that was left at its canary or before the end of a hook. A
     /// rollback to it would skip that stage.
     pub(crate) fn was_accepted(&self) -> bool {
-        let record = self.update();
-
-        record.has_passed() && record.canaries.is_empty()
+        self.update.has_passed() && self.update.canaries.is_empty()
     }
 }
 
@@ -130,6 +125,13 @@ impl HookRun {
             "{deployment}-{}-{kind}{}",
             self.service, self.number
         ))
+    }
+
+    /// Returns the name under which its container is placed.
+    pub(crate) fn key(&self) -> ServiceName {
+        let kind = self.kind.as_str();
+
+        ServiceName::new(format!("{}@{kind}{}", self.service, self.number))
     }
 
     pub(crate) fn has_passed(&self) -> bool {
@@ -179,7 +181,9 @@ impl DataStage {
             self.advice(name)
         );
 
-        Error::new(ErrorCode::ValidationFailed, message).with("field", "data")
+        Error::new(ErrorCode::ValidationFailed, message)
+            .of_kind(ErrorKind::RestoreIncomplete)
+            .with("field", "data")
     }
 
     pub(crate) fn is_running(&self) -> bool {
@@ -203,38 +207,6 @@ impl DataStage {
 }
 
 impl UpdateRecord {
-    /// Returns the substitute for an unreadable record. It assumes that no stage has passed and no
-    /// canary was promoted, so the last healthy version keeps serving until the next apply.
-    pub(crate) fn held(revision: &Revision) -> Self {
-        let canaries =
-            revision.spec.services.iter().filter_map(|(name, service)| {
-                Some((name.clone(), service.extras().rollout.canary?))
-            });
-
-        Self {
-            canaries: canaries.collect(),
-            held_revision: Some(revision.number),
-            ..Self::default()
-        }
-    }
-
-    pub(crate) fn is_unreadable(&self) -> bool {
-        self.held_revision.is_some()
-    }
-
-    /// Returns true if the record is unreadable, and this version of the service was never healthy.
-    fn holds_back(&self, deployment: &Deployment, name: &ServiceName) -> bool {
-        let find = |number| deployment.revisions.get(&number);
-        let Some(held) = self.held_revision.and_then(find) else {
-            return false;
-        };
-
-        deployment
-            .ran_whole
-            .and_then(find)
-            .is_none_or(|healthy| held.spec.changes_service(&healthy.spec, name))
-    }
-
     /// Returns the share of a service's canary while its rollout is held there.
     pub(crate) fn canary_share(&self, deployment: &Deployment, name: &ServiceName) -> Option<u8> {
         let share = self.canaries.get(name).copied();
@@ -253,10 +225,6 @@ impl UpdateRecord {
         deployment: &Deployment,
         name: &ServiceName,
     ) -> Option<OpenStage> {
-        if self.holds_back(deployment, name) {
-            return Some(OpenStage::Awaited("a new apply".to_owned()));
-        }
-
         let data = self.data.as_ref().filter(|data| data.held.contains(name));
         let image = |name| Some(&deployment.spec().services.get(name)?.container.image);
         let steps = self.hooks.iter().filter(|run| {
@@ -292,7 +260,7 @@ impl UpdateRecord {
             .iter()
             .filter(|run| run.kind == HookKind::PreStart);
 
-        !self.is_unreadable() && self.open_data_stage().is_none() && steps.all(HookRun::has_passed)
+        self.open_data_stage().is_none() && steps.all(HookRun::has_passed)
     }
 
     /// Returns true if the data stage and all hooks have passed.
@@ -303,14 +271,19 @@ impl UpdateRecord {
 
 impl Deployment {
     /// Returns the stages of the current revision.
-    pub(crate) fn update(&self) -> UpdateRecord {
-        self.revision().update()
+    pub(crate) fn update(&self) -> &UpdateRecord {
+        &self.revision().update
+    }
+
+    /// Changes the stages of a revision.
+    pub(crate) fn change_update(&mut self, number: u64, change: impl FnOnce(&mut UpdateRecord)) {
+        self.change_revision(number, |revision| change(&mut revision.update));
     }
 
     /// Returns the restore that has failed after it replaced a volume, until an operator repeats or
     /// aborts it. No version is known to work with such data.
     pub(crate) fn partial_restore(&self) -> Option<DataStage> {
-        let data = self.update().data?;
+        let data = self.update().data.clone()?;
 
         (data.failure.is_some() && !data.overwritten.is_empty()).then_some(data)
     }
@@ -346,7 +319,7 @@ impl Deployment {
         let current = self.spec().services.get(&hook.service.base());
         let mut versions = current.into_iter().chain(self.service_of(hook));
 
-        Some(hook.placed_at + versions.find_map(|service| service.extras().hook_timeout)?)
+        Some(hook.placed_at + versions.find_map(|service| service.hook_timeout)?)
     }
 
     /// Returns the ports of a service's unchanged containers to which a route or a published port
@@ -455,7 +428,7 @@ impl Deployment {
         let judged = self.rollouts.iter().filter(|(name, rollout)| {
             let is_wanted = |service: &ServiceSpec| {
                 service.update.failure_action != FailureAction::Continue
-                    && !service.extras().rollout.ignores_responses
+                    && !service.rollout.ignores_responses
             };
 
             rollout.is_moving()

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::restore_options::RestoreOptions;
+
 /// An operator's decision about an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -12,19 +14,9 @@ pub enum UpdateAction {
     /// Stops the hooks, and returns to the last healthy revision. Accepts half-restored data.
     Abort,
     /// Restores this revision, and the data that was saved when it was replaced.
-    RollBackData(u64, RollbackRisks),
+    RollBackData(u64, RestoreOptions),
     /// Promotes only if this revision is the current one.
     PromoteRevision(u64),
     /// Returns to the release of revision `to`, if `from` is still current. Keeps scales and stops.
     RollBackRelease { from: u64, to: u64 },
-}
-
-/// The safeguards that a rollback with data does without.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct RollbackRisks {
-    /// If true, the data of the newer version is not saved.
-    pub skips_save: bool,
-    /// If true, that data is deleted before the snapshots are unpacked.
-    pub overwrites: bool,
 }

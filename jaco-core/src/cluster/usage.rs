@@ -9,10 +9,6 @@ use crate::id::{DeploymentName, ReplicaId};
 use crate::manifest::spec::Resources;
 use crate::time::Timestamp;
 
-/// A record that exists, without a name, while the nodes keep a history of usage.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct HistorySetting;
-
 /// The time constant of the moving average.
 const WINDOW: Duration = Duration::from_secs(300);
 

@@ -1,14 +1,14 @@
 //! The variables of a deployment (`jaco env`).
 //!
-//! They are one JSON blob, recorded among the cluster's files under a key that no secret can have.
-//! A write names the blob that it replaces, so concurrent changes never undo each other: if two
+//! They are one JSON blob. A write names the blob that it replaces, so concurrent changes never undo each other: if two
 //! callers both start from `{A}`, `{A, B}` is committed, `{A, C}` is rejected, and its daemon tries
 //! again with `{A, B, C}`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::files::{ClusterFiles, FileVersion};
-use crate::codec::file_keys::FileKey;
+use serde::{Deserialize, Serialize};
+
+use super::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, PREVIEW_ENVIRONMENT};
 use crate::manifest::variable_sources::MAX_VARIABLES;
@@ -21,22 +21,23 @@ const MAX_MISTAKES: usize = 20;
 
 /// The blob of a deployment without variables. Writing it removes the record.
 pub(super) const EMPTY: &[u8] = b"{}";
-/// The `field` of the error for a write whose basis is outdated.
-pub(crate) const CONFLICT: &str = "variables_version";
 
 /// The variables that a write replaces.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct VariablesBasis {
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VariablesBasis {
     pub(crate) deployment: DeploymentName,
     /// The hash of their blob, or `None` if the deployment has no variables.
     pub(crate) hash: Option<String>,
 }
 
 impl VariablesBasis {
-    pub(crate) fn current(files: &ClusterFiles, deployment: &DeploymentName) -> Self {
+    pub(crate) fn current(state: &ClusterState, deployment: &DeploymentName) -> Self {
         Self {
             deployment: deployment.clone(),
-            hash: stored(files, deployment).map(|version| version.hash.clone()),
+            hash: state
+                .variables
+                .get(deployment)
+                .map(|version| version.hash.clone()),
         }
     }
 }
@@ -119,18 +120,4 @@ pub fn is_deployment_name(name: &str) -> bool {
         Some((parent, PREVIEW_ENVIRONMENT)) => DeploymentName::new(parent).is_ordinary(),
         _ => DeploymentName::new(name).is_ordinary(),
     }
-}
-
-/// Returns true for the name of a `FileSet` that writes variables, and for the key of their record.
-pub fn is_reserved(name: &str) -> bool {
-    matches!(FileKey::of(name), FileKey::Variables(_))
-}
-
-pub(super) fn key(deployment: &DeploymentName) -> String {
-    FileKey::Variables(deployment.as_str()).to_string()
-}
-
-/// Returns the current blob of a deployment's variables.
-pub fn stored<'a>(files: &'a ClusterFiles, deployment: &DeploymentName) -> Option<&'a FileVersion> {
-    files.get(&key(deployment))?.newest()
 }

@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::backup::destination::Destination;
 use super::backup::schedule::BackupFailure;
+use super::copy_findings::CopyFinding;
+use super::restore_options::RestoreOptions;
+use super::rows::rows;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName};
 use crate::manifest::spec::VolumeSpec;
@@ -32,6 +35,11 @@ pub struct VolumeCopies {
     /// The transfers in progress, by the log index at which they began.
     pub transfers: OrdMap<u64, Transfer>,
 }
+
+rows!(VolumeCopies {
+    values: [store],
+    tables: [records, transfers]
+});
 
 /// The place where backups of volumes are kept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -140,6 +148,11 @@ pub struct Transfer {
     pub stage: TransferStage,
     /// The snapshots that `to` loads.
     pub snapshots: SnapshotIds,
+    /// For each volume whose snapshot is from another one, the Docker name of that.
+    #[serde(default)]
+    pub sources: BTreeMap<String, String>,
+    #[serde(default)]
+    pub options: RestoreOptions,
     /// The time of the oldest of these snapshots, unless the data is current.
     pub data_at: Option<Timestamp>,
     /// The latest failure of the current stage.
@@ -231,6 +244,11 @@ pub enum CopyEvent {
         transfer: u64,
         stage: TransferStage,
         outcome: Result<SnapshotIds, String>,
+    },
+    /// The node has found out a fact about a volume.
+    Found {
+        volume: String,
+        finding: CopyFinding,
     },
     /// The node removed a volume that had moved.
     MovedRemoved { volume: String },

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::event_kind::EventKind;
+use super::audit::EventType;
 use super::state::ClusterState;
 use super::volumes::{VolumeAccess, VolumeId};
 
@@ -17,17 +17,17 @@ pub fn is_granted(state: &ClusterState, id: &VolumeId, access: VolumeAccess) -> 
 
 /// Returns true if an operator has just chosen to continue with the data that a node has.
 pub(crate) fn is_just_adopted(state: &ClusterState, id: &VolumeId) -> bool {
-    has_recent_event(state, id, EventKind::VolumeAdopt)
+    has_recent_event(state, id, EventType::VolumeAdopt)
 }
 
-fn has_recent_event(state: &ClusterState, id: &VolumeId, kind: EventKind) -> bool {
+fn has_recent_event(state: &ClusterState, id: &VolumeId, kind: EventType) -> bool {
     let events = state.audit.iter().rev();
     let mut recent = events.take_while(|event| state.clock.since(event.at) < GRANT_TTL);
 
     recent.any(|event| {
         let has = |key: &str, value: &str| event.payload.get(key).is_some_and(|own| own == value);
 
-        event.exact_kind() == kind
+        event.kind == kind
             && has("deployment", id.deployment.as_str())
             && has("volume", &id.volume)
             && has("node", id.node.as_str())

@@ -13,11 +13,7 @@ pub fn volume_users<'a>(state: &'a ClusterState, id: &'a VolumeId) -> Vec<&'a Re
         return Vec::new();
     };
 
-    // An older member takes the number for a part of the path, and all must agree.
-    let (volume, origin) = match split_sibling(&id.volume) {
-        (_, Some(_)) if !state.supports_format_3() => return Vec::new(),
-        parts => parts,
-    };
+    let (volume, origin) = split_sibling(&id.volume);
 
     let here = deployment.replicas.values().filter(|replica| {
         replica.node == id.node

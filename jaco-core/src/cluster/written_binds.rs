@@ -65,8 +65,10 @@ pub(crate) fn lasting(
     }
 
     bundle
-        .lasting_binds()
-        .remove(&name.base())
+        .facts
+        .lasting_binds
+        .get(&name.base())
+        .cloned()
         .unwrap_or_default()
 }
 
@@ -105,7 +107,7 @@ impl<'a> WrittenBind<'a> {
             && (service.replicas <= 1
                 || has_one_history
                 || self.is_shared
-                || service.extras().shares_volumes);
+                || service.shares_volumes);
 
         let holders = self.holders.iter();
         let (node, _) = if self.was_data {
@@ -143,8 +145,9 @@ pub(crate) fn of_service<'a>(
         let (volume, holders) = former.or(written)?;
 
         let users = bundle
-            .lasting_binds()
-            .into_values()
+            .facts
+            .lasting_binds
+            .values()
             .filter(|binds| binds.values().any(|other| other == path));
 
         Some(WrittenBind {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crate::cluster::dns_zones::{DnsReport, ManagedZone, ZoneStatus};
-use crate::cluster::operation::Operation;
 use crate::cluster::{ClusterState, Command};
 use crate::hash::sha256_hex;
 use crate::id::{Domain, NodeName};
@@ -109,6 +108,6 @@ impl ZoneGoal {
             revision: self.revision,
             status,
         };
-        Operation::ReportDns(report).into_command()
+        Command::ReportDns(report)
     }
 }

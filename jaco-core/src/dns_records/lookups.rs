@@ -6,10 +6,8 @@ use std::time::Duration;
 
 use crate::certs::dns::DEFAULT_WAIT;
 use crate::cluster::dns_zones::{
-    DnsReport, DomainTargets, ManagedZone, ResolvedDomains, awaits_records, served_domains,
+    DnsReport, DomainTargets, ManagedZone, awaits_records, served_domains,
 };
-use crate::cluster::epoch::OF_CLUSTER;
-use crate::cluster::operation::Operation;
 use crate::cluster::{ClusterState, Command};
 use crate::id::{Domain, NodeName, is_address};
 use crate::time::Timestamp;
@@ -34,14 +32,13 @@ impl DomainSurvey {
 
     /// Returns the lookups to make now.
     pub fn due(&mut self, state: &ClusterState, now: Timestamp) -> Vec<DomainLookup> {
-        // A routine report must not end the time in which an upgrade can be undone.
-        if state.is_drill() || !state.has_format_3() {
+        if state.is_drill() {
             return Vec::new();
         }
 
         self.0
             .retain(|_, at| (*at..*at + LOOKUP_INTERVAL).contains(&now));
-        let ResolvedDomains(mut known) = state.record(OF_CLUSTER).unwrap_or_default();
+        let mut known = state.resolved_domains.clone();
         let zones = ManagedZone::all(state);
 
         let mut due = Vec::new();
@@ -60,7 +57,7 @@ impl DomainSurvey {
 
     /// Returns the command that records the lookups, unless the state has their results.
     pub fn report(state: &ClusterState, lookups: Vec<DomainLookup>) -> Option<Command> {
-        let ResolvedDomains(known) = state.record(OF_CLUSTER).unwrap_or_default();
+        let known = &state.resolved_domains;
         let served = served_domains(state);
 
         let mut domains = known.clone();
@@ -73,9 +70,7 @@ impl DomainSurvey {
             served.contains(domain) && *targets != DomainTargets::default()
         });
 
-        (domains != known).then(|| {
-            Operation::ReportDns(DnsReport::Resolved(ResolvedDomains(domains))).into_command()
-        })
+        (domains != *known).then(|| Command::ReportDns(DnsReport::Resolved(domains)))
     }
 }
 

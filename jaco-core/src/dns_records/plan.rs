@@ -8,7 +8,6 @@ use super::goal::ZoneGoal;
 use super::record_set::{RecordSet, RecordSetChange, RecordSetKind};
 use crate::certs::dns::RECORD_TTL;
 use crate::cluster::dns_zones::{DnsNameState, NameChoice, NameStatus, ZoneAddresses, ZoneStatus};
-use crate::cluster::epoch::EpochRecord;
 use crate::cluster::floating::floating_addresses;
 use crate::cluster::{ClusterState, Command, public_addresses};
 use crate::hash::sha256_hex;
@@ -198,7 +197,7 @@ struct RecordOwner {
 
 impl RecordOwner {
     fn of(state: &ClusterState, status: &ZoneStatus) -> Self {
-        let ancestors = EpochRecord::of(state).ancestors.into_keys();
+        let ancestors = state.epoch.clone().ancestors.into_keys();
         let mut addresses = &status.claimed | &floating_addresses(state);
         addresses.extend(
             state

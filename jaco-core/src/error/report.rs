@@ -6,13 +6,16 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::ErrorCode;
+use super::{ErrorCode, ErrorKind};
 
-/// A rejected request or a failure, serialized as `{code, message, details}`.
+/// A rejected request or a failure, serialized as `{code, kind, message, details}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error, JsonSchema)]
 #[error("{code}: {message}")]
 pub struct Error {
     pub code: ErrorCode,
+    /// The conflict with the state of the cluster, if that is the reason.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<ErrorKind>,
     /// A single sentence that never repeats its source error and never contains a secret.
     pub message: String,
     /// Machine-readable details.
@@ -41,8 +44,18 @@ impl Error {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             code,
+            kind: None,
             message: message.into(),
             details: BTreeMap::new(),
+        }
+    }
+
+    /// Names the conflict that has caused the error.
+    #[must_use]
+    pub fn of_kind(self, kind: ErrorKind) -> Self {
+        Self {
+            kind: Some(kind),
+            ..self
         }
     }
 
@@ -55,10 +68,15 @@ impl Error {
 
     /// Returns the error as JSON, including the hint for its code.
     pub fn document(&self) -> serde_json::Value {
-        serde_json::json!({
+        let mut document = serde_json::json!({
             "code": self.code, "message": self.message,
             "details": self.details, "hint": self.code.hint(),
-        })
+        });
+
+        if let Some(kind) = self.kind {
+            document["kind"] = serde_json::json!(kind);
+        }
+        document
     }
 
     /// Creates the error for a violated invariant, which indicates a bug.

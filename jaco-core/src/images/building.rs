@@ -8,9 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::push::built_name;
 use super::reference::built_for;
 use crate::access::{Caller, Role};
+use crate::cluster::ClusterState;
 use crate::cluster::builds::BuildLimits;
-use crate::cluster::sources::SourceRecord;
-use crate::cluster::{ClusterState, version_skew};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName, ServiceName};
 use crate::manifest::resolve::{BuildExtras, is_secret_id};
@@ -290,12 +289,8 @@ impl NodeBuild {
         }
 
         state.node(&self.node)?;
-        version_skew::check_format_2(state, "`--on`")?;
 
         let mut mistakes = self.options.mistakes_on_node();
-        if self.options.extras != BuildExtras::default() && !state.may_enter_format_3() {
-            mistakes.push("these keys of build need version 0.3 on all nodes".to_owned());
-        }
         if built_for(&self.temporary_name()).as_ref() != Some(&self.deployment) {
             mistakes.push("the deployment and the service give no valid image name".to_owned());
         }
@@ -312,8 +307,9 @@ impl NodeBuild {
     fn is_of_source(&self, state: &ClusterState, caller: &Caller) -> bool {
         caller.identity == Identity::of_source(&self.deployment)
             && state
-                .record::<SourceRecord>(self.deployment.as_str())
-                .and_then(|record| record.source.builder)
+                .sources
+                .get(self.deployment.as_str())
+                .and_then(|record| record.source.builder.clone())
                 .is_some_and(|builder| builder.node == self.node)
     }
 }

@@ -116,8 +116,8 @@ pub fn pin(
 pub(crate) fn step_images(spec: &DeploymentSpec) -> BTreeSet<String> {
     spec.services
         .values()
-        .flat_map(|service| service.extras().pre_start)
-        .filter_map(|step| step.image)
+        .flat_map(|service| &service.pre_start)
+        .filter_map(|step| step.image.clone())
         .filter(|image| !image.contains('@') && spec.service_with_image(image).is_none())
         .collect()
 }
@@ -127,9 +127,10 @@ fn step_digest(old: Option<&Deployment>, image: &str) -> Option<Digest> {
     let services = old?.spec().services.values();
 
     services
-        .flat_map(|service| service.extras().pre_start)
+        .flat_map(|service| &service.pre_start)
         .find(|step| step.image.as_deref() == Some(image))?
         .digest
+        .clone()
 }
 
 /// Pins the [`step_images`]. A new digest changes the service's hash, so that the step runs again.
@@ -141,8 +142,8 @@ fn pin_steps(
     let images = step_images(new);
 
     for service in new.services.values_mut() {
-        let mut extras = service.extras();
-        for step in &mut extras.pre_start {
+        let mut steps = service.pre_start.clone();
+        for step in &mut steps {
             let Some(image) = step.image.as_ref().filter(|image| images.contains(*image)) else {
                 continue;
             };
@@ -156,7 +157,7 @@ fn pin_steps(
                 service.hash_digest(digest);
             }
         }
-        service.set_extras(&extras);
+        service.pre_start = steps;
     }
 }
 
@@ -166,7 +167,7 @@ fn pin_steps(
 ///
 /// `validation_failed` for an unknown service or a malformed digest.
 pub fn pin_promoted(bundle: &Bundle, spec: &mut DeploymentSpec) -> Result<(), Error> {
-    for (name, digest) in bundle.promoted_images()? {
+    for (name, digest) in bundle.facts.promoted_images.clone() {
         let hash = digest.as_str().strip_prefix("sha256:").and_then(unhex);
         let is_valid = hash.is_some_and(|bytes| bytes.len() == 32);
 
@@ -343,8 +344,8 @@ fn unknown_image(
     let mut unpinned = step_images(new);
     unpinned.retain(|image| step_digest(old, image).is_none());
     let of_steps = new.services.iter().flat_map(|(name, service)| {
-        let steps = service.extras().pre_start.into_iter();
-        steps.filter_map(move |step| Some((name, step.image?)))
+        let steps = service.pre_start.iter();
+        steps.filter_map(move |step| Some((name, step.image.clone()?)))
     });
 
     own.chain(of_steps.filter(|(_, image)| unpinned.contains(image)))

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::contents::{ImageContents, invalid_image, is_digest};
 use super::reference::{Reference, built_for};
 use crate::access::{Caller, Role};
-use crate::cluster::{ClusterState, version_skew};
+use crate::cluster::ClusterState;
 use crate::error::Error;
 use crate::id::{DeploymentName, NodeName};
 
@@ -102,7 +102,6 @@ impl PushScope {
 
         let deployment = built_for(name).ok_or(denied)?;
         caller.require(state, Role::Deploy, Some(&deployment))?;
-        version_skew::check_format_2(state, "a push without the role `admin`")?;
         Ok(Self::Deployment(deployment))
     }
 

@@ -112,8 +112,7 @@ impl Record {
 /// Returns the images to keep on a node: all images in kept revisions of deployments that run
 /// there, its spare copies, and those of other deployments that cannot be pulled again.
 pub fn wanted(state: &ClusterState, node: &NodeName) -> BTreeSet<String> {
-    let deletions = state.records::<DeletionRecord>().into_iter();
-    let mut wanted = BTreeSet::from_iter(deletions.flat_map(|(_, record)| record.images));
+    let mut wanted = BTreeSet::from_iter(state.deleted.values().flat_map(DeletionRecord::images));
     wanted.extend(
         copies::kept_by(state, node)
             .into_iter()
@@ -131,8 +130,8 @@ pub fn wanted(state: &ClusterState, node: &NodeName) -> BTreeSet<String> {
                 wanted.insert(service.container.reference());
             }
 
-            for step in service.extras().pre_start {
-                let pinned = step.digest.zip(step.image);
+            for step in &service.pre_start {
+                let pinned = step.digest.clone().zip(step.image.clone());
                 wanted.extend(pinned.map(|(digest, image)| digest.reference(&image)));
             }
         }

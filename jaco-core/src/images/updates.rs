@@ -18,7 +18,6 @@ use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::files::bind;
 use crate::cluster::holds::AutomaticChange;
 use crate::cluster::image_updates::{TagCommand, TagRecord, TagRecords, TagStep, UsedTag};
-use crate::cluster::operation::Operation;
 use crate::cluster::rollout::Rollout;
 use crate::cluster::state::ClusterState;
 use crate::id::DeploymentName;
@@ -71,7 +70,7 @@ impl TagCheck {
             revision: self.revision,
             step: TagStep::Checked(results),
         };
-        Operation::FollowTags(&self.deployment, command).into_command()
+        Command::FollowTags(self.deployment.clone(), command)
     }
 }
 
@@ -81,7 +80,7 @@ pub fn is_used(state: &ClusterState) -> bool {
         .deployments
         .values()
         .flat_map(|deployment| deployment.spec().services.values())
-        .any(|service| service.extras().image_update.is_some())
+        .any(|service| service.image_update.is_some())
 }
 
 /// Returns an update that can begin, or else the check that has waited longest.
@@ -93,12 +92,7 @@ pub fn next_work(state: &ClusterState, now: Timestamp) -> Option<TagWork> {
     let mut checks = BTreeMap::new();
 
     for deployment in state.deployments.values().filter(|found| !found.deleting) {
-        // Without its record, an image that was rolled back would be deployed again.
-        if deployment.revision().check_records().is_err() {
-            continue;
-        }
-
-        let records = deployment.tag_records();
+        let records = deployment.revision().tags.clone();
         let mut confirmed = BTreeMap::new();
         let mut unchecked = BTreeMap::new();
 
@@ -235,7 +229,7 @@ fn awaits_turn(state: &ClusterState, now: Timestamp) -> bool {
     state.deployments.values().any(|deployment| {
         let revision = deployment.revision();
 
-        revision.cause() == RevisionCause::ImageUpdate
+        revision.cause == RevisionCause::ImageUpdate
             && now.since(revision.at) < TURN
             && deployment.update().canaries.is_empty()
             && deployment.rollouts.values().any(Rollout::is_moving)
@@ -265,5 +259,5 @@ fn roll(deployment: &Deployment, latest: &BTreeMap<&str, &str>) -> Command {
         revision: deployment.current,
         step: TagStep::Roll(pins.collect()),
     };
-    Operation::FollowTags(&deployment.name, command).into_command()
+    Command::FollowTags(deployment.name.clone(), command)
 }

@@ -7,6 +7,7 @@ use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
 use crate::error::Error;
 use crate::id::{NetworkName, ServiceName};
+use crate::manifest::annotations::SourceCommit;
 use crate::manifest::spec::{DeploymentSpec, PublishedPort, RouteSpec};
 use crate::manifest::{Bundle, PortRange};
 
@@ -124,9 +125,13 @@ fn access<'a>(
 /// Returns the files of a forgotten `--compose`, and an override file that a checkout lacks.
 fn omitted_files(old: &Bundle, new: &Bundle) -> Vec<Loss> {
     // A git source reads only committed files, so a commit has removed its override.
-    let is_from_source = old.commit().is_some_and(|commit| commit.subject.is_some());
+    let is_from_source = old
+        .facts
+        .commit
+        .as_ref()
+        .is_some_and(SourceCommit::is_from_source);
 
-    (&old.compose_variants() - &new.compose_variants())
+    (&old.facts.compose_variants - &new.facts.compose_variants)
         .into_iter()
         .filter(|name| name.contains('.') && !(is_from_source && name.contains(".override.")))
         .map(|name| Loss::ComposeFile { name })

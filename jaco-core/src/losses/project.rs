@@ -125,8 +125,8 @@ pub(super) fn find(running: &Deployment, bundle: &Bundle, spec: &DeploymentSpec)
 }
 
 fn other_repository(running: &Deployment, bundle: &Bundle) -> Option<ForeignSign> {
-    let old = running.revision().bundle.commit()?;
-    let new = bundle.commit()?;
+    let old = running.revision().bundle.facts.commit.clone()?;
+    let new = bundle.facts.commit.clone()?;
 
     let differs = is_same_repository(&old, &new) == Some(false) && !new.has_same_id(&old);
     old.repository

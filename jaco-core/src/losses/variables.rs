@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use super::loss::Loss;
+use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
-use crate::cluster::{ClusterState, variables};
 use crate::hash::sha256_hex;
 use crate::manifest::interpolate::env_file_entry;
 use crate::manifest::spec::DeploymentSpec;
@@ -18,13 +18,13 @@ pub(super) fn find(
     spec: &DeploymentSpec,
 ) -> BTreeSet<Loss> {
     // `.env` contradicts these. That file is usually a developer's own, or older than a rotation.
-    let mut stored = bundle.hidden_variables();
+    let mut stored = bundle.facts.hidden_variables.clone();
     let (mut unset, mut unread) = (BTreeSet::new(), BTreeSet::new());
     let mut losses = BTreeSet::new();
 
     if let Some(running) = running {
         let old = &running.revision().bundle;
-        if !bundle.has_placeholders() && !bundle.has_same_files(old) {
+        if !bundle.facts.has_placeholders && !bundle.has_same_files(old) {
             stored.extend(displaced(old, bundle));
             unread = without_stand_in(running, bundle, spec);
         }
@@ -47,8 +47,8 @@ pub(super) fn ignored_store(
     bundle: &Bundle,
     spec: &DeploymentSpec,
 ) -> Option<Loss> {
-    variables::stored(&state.files, &spec.name)?;
-    let uses_variables = !bundle.defaults().is_empty() || bundle.mounted_variables().count() > 0;
+    state.variables.get(&spec.name)?;
+    let uses_variables = !bundle.facts.defaults.is_empty() || bundle.variables.iter().count() > 0;
 
     (uses_variables && !bundle.lists_variable_sources()).then(|| Loss::IgnoredStore {
         deployment: spec.name.clone(),
@@ -58,9 +58,12 @@ pub(super) fn ignored_store(
 /// Returns the variables that had a value from a file, a command or the shell, and now have none.
 fn without_value(running: &Deployment, new: &Bundle, spec: &DeploymentSpec) -> BTreeSet<String> {
     let old = &running.revision().bundle;
-    let (before, after) = (old.defaults(), new.defaults());
-    let (absent_before, absent) = (old.absent_env_files(), new.absent_env_files());
-    let stored = old.variable_uses().unwrap_or_default();
+    let (before, after) = (old.facts.defaults.clone(), new.facts.defaults.clone());
+    let (absent_before, absent) = (
+        old.facts.absent_env_files.clone(),
+        new.facts.absent_env_files.clone(),
+    );
+    let stored = old.facts.variable_uses.clone().unwrap_or_default();
 
     // An entry of a service's env file has the name of that service in front.
     let reverted = new.reverted_variables(old);
@@ -97,7 +100,8 @@ fn emptied_secrets(old: &Bundle, new: &Bundle) -> Vec<Loss> {
     let empty = sha256_hex(b"");
     let had_value = |name: &String| old.variables.get(name).is_some_and(|hash| *hash != empty);
 
-    new.mounted_variables()
+    new.variables
+        .iter()
         .filter(|(name, hash)| **hash == empty && had_value(name))
         .map(|(name, _)| Loss::EmptySecret { name: name.clone() })
         .collect()
@@ -123,10 +127,10 @@ fn emptied_secret_files(old: &Bundle, new: &Bundle) -> Vec<Loss> {
 
 /// Returns the stored variables that the services have, and would now get from elsewhere.
 fn displaced(old: &Bundle, new: &Bundle) -> BTreeSet<String> {
-    let before = old.variable_uses().unwrap_or_default();
-    let after = new.variable_uses().unwrap_or_default();
-    let mut referenced: BTreeSet<String> = new.defaults().into_keys().collect();
-    referenced.extend(new.mounted_variables().map(|(name, _)| name.clone()));
+    let before = old.facts.variable_uses.clone().unwrap_or_default();
+    let after = new.facts.variable_uses.clone().unwrap_or_default();
+    let mut referenced: BTreeSet<String> = new.facts.defaults.keys().cloned().collect();
+    referenced.extend(new.variables.iter().map(|(name, _)| name.clone()));
 
     before
         .read
@@ -140,13 +144,13 @@ fn displaced(old: &Bundle, new: &Bundle) -> BTreeSet<String> {
 /// Returns the stored variables that stood in for an env file of a service that still names one.
 fn without_stand_in(running: &Deployment, new: &Bundle, spec: &DeploymentSpec) -> BTreeSet<String> {
     let old = &running.revision().bundle;
-    let before = old.variable_uses().unwrap_or_default();
-    let after = new.variable_uses().unwrap_or_default();
+    let before = old.facts.variable_uses.clone().unwrap_or_default();
+    let after = new.facts.variable_uses.clone().unwrap_or_default();
 
     let mut names = BTreeSet::new();
-    for service in new.absent_env_files().into_keys() {
+    for service in new.facts.absent_env_files.keys() {
         let was_replaced =
-            before.stand_ins.contains_key(&service) && !after.stand_ins.contains_key(&service);
+            before.stand_ins.contains_key(service) && !after.stand_ins.contains_key(service);
         let versions = running.spec().services.get(service.as_str());
         let versions = versions.zip(spec.services.get(service.as_str()));
 

@@ -1,11 +1,46 @@
 //! Facts about an apply that travel in its bundle, next to the manifests.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::id::short_id;
+use super::bind_facts::{ComposeOrigin, LastingBinds, OwnersByBind};
+use super::interpolate::OverriddenDefaults;
+use super::variable_uses::{AbsentEnvFiles, VariableUses};
+use crate::id::{ServiceName, short_id};
+use crate::images::reference::Digest;
+
+/// The facts about an apply. They never cause a new revision, because only specs are compared.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct BundleFacts {
+    /// The revision at which the deployment must be. 0 means that it does not exist.
+    pub expected_revision: Option<u64>,
+    /// The commit for `jaco history`.
+    pub commit: Option<SourceCommit>,
+    /// True if the apply may create a preview that was closed recently.
+    pub reopens: bool,
+    pub(crate) edit: Option<ReleaseEdit>,
+    /// The exact images that another deployment or cluster has run.
+    pub(crate) promoted_images: BTreeMap<ServiceName, Digest>,
+    /// The values to redact even if no service has them in its `environment`.
+    pub(crate) secret_values: BTreeSet<String>,
+    /// True if the client could not read the deployment's variables.
+    pub(crate) has_placeholders: bool,
+    pub(crate) variable_uses: Option<VariableUses>,
+    pub(crate) absent_env_files: AbsentEnvFiles,
+    /// The names of the compose files, apart from a usual one such as `compose.yaml`.
+    pub(crate) compose_variants: BTreeSet<String>,
+    /// The stored variables for which a service gets another value from `.env`.
+    pub(crate) hidden_variables: BTreeSet<String>,
+    pub(crate) defaults: OverriddenDefaults,
+    pub(crate) bind_owners: OwnersByBind,
+    pub(crate) lasting_binds: LastingBinds,
+    /// What a new deployment takes over from docker compose.
+    pub(crate) compose_origin: Option<ComposeOrigin>,
+}
 
 /// The input that an apply changes, if it keeps the scales and stops of the running release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +80,11 @@ impl SourceCommit {
             subject: None,
             author: None,
         }
+    }
+
+    /// Returns true if a git source has applied it. A client sends no subject.
+    pub(crate) fn is_from_source(&self) -> bool {
+        self.subject.is_some()
     }
 
     /// Compares the IDs, either of which may be abbreviated.

@@ -8,7 +8,6 @@ use super::blob_source::ContentSource;
 use super::compose::{
     self, Compose, ComposeService, DeploySection, default_rollback, platform_architecture,
 };
-use super::extras::ServiceExtras;
 use super::findings::Findings;
 use super::image_update_key;
 use super::jaco::{self, Jaco, Located, Override, PlacementValue};
@@ -227,6 +226,7 @@ fn deployment(
         volumes: BTreeMap::new(),
         policies: BTreeMap::new(),
         contents: contents.taken(),
+        previews: None,
     };
     let routed: BTreeSet<String> = deployment
         .routes
@@ -447,7 +447,14 @@ fn service(
             .then(|| (name.to_string(), interface))
     });
     composed.container.tuning.interface_names = interfaces.collect();
-    let extras = extras(&composed, entry.as_ref());
+    let keys = entry.as_ref();
+    let triggers = composed.job.as_ref().map(|job| job.triggers);
+    let restarts_with = composed
+        .depends_on
+        .iter()
+        .filter(|dependency| dependency.value.restart)
+        .map(|dependency| ServiceName::new(&dependency.name))
+        .collect();
     let own_replicas = entry.as_ref().and_then(|entry| entry.replicas.as_ref());
     let composed_replicas = composed.deploy.replicas.map(|(replicas, _)| replicas);
     let deploy = composed.deploy;
@@ -487,7 +494,7 @@ fn service(
                 .unwrap_or(1)
         },
         schedule,
-        placement: placement(&deploy, entry),
+        placement: placement(&deploy, keys),
         constraints,
         spread_over: deploy.spread_over,
         max_replicas_per_node: match composed.network_mode {
@@ -521,51 +528,40 @@ fn service(
         spec_hash: crate::id::SpecHash::new(""),
         manifest_hash: None,
         disposable,
+        group: keys.and_then(|keys| keys.group.clone()),
+        shares_volumes: keys
+            .and_then(|keys| keys.shares_volumes.as_ref())
+            .is_some_and(|sharing| sharing.value),
+        restarts_with,
+        backup_timeouts: BTreeMap::new(),
+        pre_start: composed.pre_start,
+        verify: keys
+            .and_then(|keys| Some(keys.verify.clone()?.value))
+            .unwrap_or_default(),
+        hook_timeout: keys.and_then(|keys| keys.hook_timeout),
+        rollout: keys
+            .and_then(|keys| Some(keys.rollout.as_ref()?.value))
+            .unwrap_or_default(),
+        backup_on_update: false,
+        image_update: keys.and_then(|keys| Some(keys.update.clone()?.value)),
+        triggers,
+        host_ports: composed.host_ports,
+        links: composed.links,
+        stopped_global: false,
+        stopped_schedule: false,
     };
     service.spec_hash = hash(&service, declared);
-    if !has_clients && !role.has_dependents && extras.rollout.canary.is_none() {
+    if !has_clients && !role.has_dependents && service.rollout.canary.is_none() {
         run_one_at_a_time(&mut service);
     }
 
-    // These do not affect the container, so they are added after the hash.
-    service.set_extras(&extras);
+    // This does not affect the container, so it is added after the hash.
     let alias = composed.container_name;
     let alias = alias.filter(|alias| alias != composed.name.as_str());
     for attachment in service.networks.values_mut() {
         attachment.aliases.extend(alias.clone());
     }
     service
-}
-
-fn extras(service: &ComposeService, entry: Option<&Override>) -> ServiceExtras {
-    let sharing = entry.and_then(|entry| entry.shares_volumes.as_ref());
-    let dependencies = service.depends_on.iter();
-
-    ServiceExtras {
-        backup_timeouts: BTreeMap::new(),
-        backup_on_update: false,
-        previews: None,
-        links: service.links.clone(),
-        stopped_global: false,
-        stopped_schedule: false,
-        host_ports: service.host_ports.clone(),
-        triggers: service.job.as_ref().map(|job| job.triggers),
-        image_update: entry.and_then(|entry| Some(entry.update.clone()?.value)),
-        pre_start: service.pre_start.clone(),
-        verify: entry
-            .and_then(|entry| Some(entry.verify.clone()?.value))
-            .unwrap_or_default(),
-        hook_timeout: entry.and_then(|entry| entry.hook_timeout),
-        rollout: entry
-            .and_then(|entry| Some(entry.rollout.as_ref()?.value))
-            .unwrap_or_default(),
-        group: entry.and_then(|entry| entry.group.clone()),
-        shares_volumes: sharing.is_some_and(|sharing| sharing.value),
-        restarts_with: dependencies
-            .filter(|dependency| dependency.value.restart)
-            .map(|dependency| ServiceName::new(&dependency.name))
-            .collect(),
-    }
 }
 
 /// Returns the policy of a service that sets none. As with docker compose, a job runs once, and so
@@ -601,19 +597,14 @@ fn hash(service: &ServiceSpec, declared: &ClusterResources) -> crate::id::SpecHa
     let networks = service.networks.iter();
     let networks =
         networks.map(|(name, attached)| (name.clone(), (attached, declared.network(name))));
-    spec_hash(
-        &service.container,
-        &service.network_mode,
-        &networks.collect(),
-        &declared.used(service),
-    )
+    spec_hash(service, &networks.collect(), &declared.used(service))
 }
 
-fn placement(deploy: &DeploySection, entry: Option<Override>) -> Placement {
+fn placement(deploy: &DeploySection, entry: Option<&Override>) -> Placement {
     let (word, hosts) = match entry {
         Some(entry) => (
-            entry.placement.map(|p| p.value),
-            entry.hosts.map(|h| h.value),
+            entry.placement.as_ref().map(|p| p.value),
+            entry.hosts.clone().map(|h| h.value),
         ),
         None => (None, None),
     };

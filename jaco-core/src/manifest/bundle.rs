@@ -9,6 +9,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::annotations::BundleFacts;
 use super::assemble::assemble;
 use super::blob_source::{BindKind, CarriedFile, ContentError, ContentSource};
 use super::bounds::MAX_MANIFEST;
@@ -34,17 +35,51 @@ pub struct Bundle {
     /// The kind of each relative bind, by path.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub binds: BTreeMap<String, BoundAs>,
-    /// Content hashes of `environment:` sources, by variable. Keys that contain `=` are reserved
-    /// for facts about the apply, which may include secrets: use the methods of this type.
+    /// Content hashes of `environment:` sources, by variable.
     #[serde(default)]
     pub variables: BTreeMap<String, String>,
     /// The blobs, by hex SHA-256. Their bytes are removed before the bundle is sent.
     #[serde(default)]
     pub contents: BTreeMap<String, Content>,
+    /// The facts about the apply, apart from its manifests.
+    #[serde(default)]
+    pub facts: BundleFacts,
     /// The losses that this apply may cause. They are never stored, and the API has them in
     /// the request.
     #[serde(skip)]
     pub accepted: AcceptedLosses,
+}
+
+impl Bundle {
+    /// Returns true if the bundle has a condition that must be checked against the latest state.
+    pub fn has_conditions(&self) -> bool {
+        self.facts.expected_revision.is_some() || !self.facts.promoted_images.is_empty()
+    }
+
+    /// Returns true if the bundles differ only in their facts.
+    pub(crate) fn has_same_files(&self, other: &Self) -> bool {
+        (&self.jaco, &self.compose) == (&other.jaco, &other.compose)
+            && (&self.files, &self.variables) == (&other.files, &other.variables)
+    }
+
+    /// Reduces a stored bundle to what a client could send, so that it can be applied again.
+    pub(crate) fn prepare_reuse(&mut self) {
+        self.facts.edit = None;
+
+        // These files have already run with their values, so a restore must not fail over them.
+        self.facts
+            .defaults
+            .retain(|_, is_overridden| *is_overridden);
+        self.facts.hidden_variables.clear();
+    }
+
+    /// Replaces a stored bundle by one with the same spec.
+    pub(crate) fn take_files_of(&mut self, other: &Self) {
+        let edit = self.facts.edit;
+
+        *self = other.clone();
+        self.facts.edit = edit;
+    }
 }
 
 /// The losses that the author of a change has accepted. See `docs/errors/loss_not_accepted.md`.

@@ -7,7 +7,7 @@ use crate::notice::Notice;
 impl ServiceSpec {
     /// Returns true if a port has `mode: host`, so clients depend on the nodes of the replicas.
     pub(crate) fn has_host_ports(&self) -> bool {
-        !self.ports.is_empty() && !self.extras().host_ports.is_empty()
+        !self.ports.is_empty() && !self.host_ports.is_empty()
     }
 }
 
@@ -36,7 +36,7 @@ impl DeploymentSpec {
             .iter()
             .filter(|(_, service)| !service.ports.is_empty())
         {
-            let host_ports = service.extras().host_ports;
+            let host_ports = &service.host_ports;
             let (own, shared): (Vec<_>, Vec<_>) = service
                 .ports
                 .iter()

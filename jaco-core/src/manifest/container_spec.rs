@@ -7,9 +7,11 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::extras::PreStartStep;
 use super::host_access::{
     Allowed, Class, HostAccessDemand, RESERVED_PATHS, of_container, of_volume,
 };
+use super::labels::without_reserved;
 use super::spec::VolumeSpec;
 use super::tuning::Tuning;
 use crate::images::reference::{Digest, PinnedImage};
@@ -97,7 +99,15 @@ impl ContainerSpec {
     }
 
     /// Returns the compose key with which this container requests privileges, if any.
-    pub fn privileged_key(&self, volumes: &BTreeMap<String, VolumeSpec>) -> Option<String> {
+    pub fn privileged_key(
+        &self,
+        steps: &[PreStartStep],
+        volumes: &BTreeMap<String, VolumeSpec>,
+    ) -> Option<String> {
+        if steps.iter().any(|step| step.process.privileged) {
+            return Some("pre_start".to_owned());
+        }
+
         let mut demands = of_container(self, &Allowed::default(), &RESERVED_PATHS);
         for mount in &self.mounts {
             if let MountSource::Volume { key, .. } = &mount.source
@@ -306,5 +316,12 @@ impl fmt::Debug for Hook {
         f.debug_struct("Hook")
             .field("privileged", &self.privileged)
             .finish_non_exhaustive()
+    }
+}
+
+impl ContainerSpec {
+    /// Returns the labels from the compose file that may reach an engine.
+    pub fn declared_labels(&self) -> BTreeMap<String, String> {
+        without_reserved(&self.labels)
     }
 }

@@ -209,7 +209,7 @@ impl Bundle {
         &mut self,
         values: &StoredValues,
     ) -> Result<Vec<String>, Error> {
-        let Some(mut uses) = self.variable_uses() else {
+        let Some(mut uses) = self.facts.variable_uses.clone() else {
             let message = "this release has no record of its variables; list `cluster` under \
                            `environment` in jaco.yaml, and deploy the files once";
             return Err(Error::invalid("variables", message));
@@ -233,7 +233,7 @@ impl Bundle {
         }
 
         uses.set_values(values);
-        self.set_variable_uses(Some(&uses));
+        self.facts.variable_uses = Some(uses);
         Ok(blobs)
     }
 
@@ -242,7 +242,10 @@ impl Bundle {
     ///
     /// A variable that is part of the code in both releases keeps its old value.
     pub(crate) fn keep_variables_of(&mut self, running: &Self) -> Result<BTreeSet<String>, Error> {
-        let (Some(mut uses), Some(newer)) = (self.variable_uses(), running.variable_uses()) else {
+        let (Some(mut uses), Some(newer)) = (
+            self.facts.variable_uses.clone(),
+            running.facts.variable_uses.clone(),
+        ) else {
             return Ok(BTreeSet::new());
         };
         let old = uses.hashes();
@@ -263,12 +266,15 @@ impl Bundle {
         }
 
         // Each bundle lists the stored values that occur in its document, for their redaction.
-        let known: BTreeMap<String, String> = [self.secret_values(), running.secret_values()]
-            .into_iter()
-            .flatten()
-            .chain([String::new()])
-            .map(|value| (sha256_hex(value.as_bytes()), value))
-            .collect();
+        let known: BTreeMap<String, String> = [
+            self.facts.secret_values.clone(),
+            running.facts.secret_values.clone(),
+        ]
+        .into_iter()
+        .flatten()
+        .chain([String::new()])
+        .map(|value| (sha256_hex(value.as_bytes()), value))
+        .collect();
         let hashes = uses.hashes();
         let values: StoredValues = hashes
             .iter()
@@ -310,7 +316,7 @@ impl Bundle {
         {
             uses.basis = newer.basis;
         }
-        self.set_variable_uses(Some(&uses));
+        self.facts.variable_uses = Some(uses);
         Ok(kept)
     }
 
@@ -358,9 +364,9 @@ impl Bundle {
         }
         self.set_document(&document);
 
-        let known = self.secret_values();
+        let known = &self.facts.secret_values;
         let added = pending.iter().filter_map(|name| values.get(name));
-        self.set_secret_values(&known.iter().chain(added).map(String::as_str).collect());
+        self.facts.secret_values = known.iter().chain(added).cloned().collect();
 
         Ok(())
     }
@@ -378,12 +384,13 @@ impl Bundle {
 
     /// Returns the variables that a file, a command or the shell set in `old`, and that are unset.
     pub(crate) fn reverted_variables(&self, old: &Self) -> Vec<String> {
-        let before = old.defaults();
+        let before = &old.facts.defaults;
 
-        self.defaults()
-            .into_iter()
-            .filter(|(name, is_set)| !is_set && before.get(name) == Some(&true))
-            .map(|(name, _)| name)
+        self.facts
+            .defaults
+            .iter()
+            .filter(|(name, is_set)| !**is_set && before.get(*name) == Some(&true))
+            .map(|(name, _)| name.clone())
             .filter(|_| self.compose != old.compose)
             .collect()
     }

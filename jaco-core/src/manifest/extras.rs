@@ -1,71 +1,15 @@
-//! The settings of a service that [`ServiceSpec::extras`] returns.
+//! The settings of jobs, previews, hooks, rollouts and image updates.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::route_rules::BasicAuth;
 use super::schedule::Schedule;
-use super::spec::{DeploymentSpec, Hook, Protocol, ServiceSpec};
+use super::spec::{DeploymentSpec, Hook, ServiceSpec};
 use crate::id::ServiceName;
 use crate::images::reference::Digest;
-
-/// The settings that were added to services after version 0.1.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct ServiceExtras {
-    /// The services of one group are replaced one at a time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub group: Option<String>,
-    /// True if all replicas use the same volumes, on one node.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub shares_volumes: bool,
-    /// The dependencies after whose replacement this service is restarted.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub restarts_with: BTreeSet<ServiceName>,
-    /// The `backup.timeout` of the volumes that this service mounts, by key.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub backup_timeouts: BTreeMap<String, Duration>,
-    /// The steps that run before the first container of each version. Unlike the other settings,
-    /// they are part of the spec hash.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub pre_start: Vec<PreStartStep>,
-    /// The command that must succeed before a rollout completes, or empty for none.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub verify: Vec<String>,
-    /// The time after which each step of `pre_start`, and `verify`, is stopped and has failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub hook_timeout: Option<Duration>,
-    /// The canary of rollouts, and whether their responses are judged.
-    #[serde(skip_serializing_if = "RolloutSettings::is_default")]
-    pub rollout: RolloutSettings,
-    /// True if the volumes of this service are backed up before an update that may change them.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub backup_on_update: bool,
-    /// The reaction to a new image under the service's tag.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub image_update: Option<ImageUpdatePolicy>,
-    /// The `previews` key of the deployment. Only its first service has it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub previews: Option<PreviewPolicy>,
-    /// Set for an entry of the compose file's `jobs`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub triggers: Option<JobTriggers>,
-    /// The published ports with `mode: host`, which open only on the nodes with a replica.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub host_ports: BTreeSet<(u16, Protocol)>,
-    /// The service that each alias in `links` stands for. Both are in lower case.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) links: BTreeMap<String, String>,
-    /// True while a global service is stopped. It is then a spread service without replicas.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) stopped_global: bool,
-    /// True while a scheduled service is stopped. Its runs are then skipped.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) stopped_schedule: bool,
-}
 
 /// The `triggers` of a job, apart from its schedule.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,7 +73,7 @@ impl ServiceSpec {
     /// Returns the number that a scale sets: the replicas, or 1 for a schedule that is not stopped.
     pub(crate) fn size(&self) -> u32 {
         if self.schedule.is_some() {
-            u32::from(!self.extras().stopped_schedule)
+            u32::from(!self.stopped_schedule)
         } else {
             self.replicas
         }
@@ -137,14 +81,7 @@ impl ServiceSpec {
 
     /// Returns true if the service has a container for each run, and no replicas.
     pub(crate) fn is_triggered(&self) -> bool {
-        self.schedule.is_some() || self.extras().triggers.is_some()
-    }
-}
-
-impl DeploymentSpec {
-    /// Returns the rules for previews, if the deployment allows any.
-    pub fn preview_policy(&self) -> Option<PreviewPolicy> {
-        self.services.values().next()?.extras().previews
+        self.schedule.is_some() || self.triggers.is_some()
     }
 }
 

@@ -91,7 +91,7 @@ impl DeploymentSpec {
         };
         let mut mounts = service.container.mounts.iter();
 
-        !service.extras().pre_start.is_empty()
+        !service.pre_start.is_empty()
             && service.update.order != Some(UpdateOrder::StartFirst)
             && !(service.replicas > 1 && self.shares_volumes(service))
             && mounts.any(|mount| !mount.read_only && is_exclusive(mount))
@@ -137,7 +137,7 @@ impl ServiceSpec {
     /// Returns this spec with `verify` as its process, if it has that key. The replicas are
     /// running, so it cannot write to their data.
     pub(crate) fn with_verify(&self) -> Option<Self> {
-        let command = Some(self.extras().verify).filter(|command| !command.is_empty())?;
+        let command = Some(self.verify.clone()).filter(|command| !command.is_empty())?;
 
         let mut spec = self.clone();
         let version = format!("{} {}", self.spec_hash, command.join("\0"));

@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::extras::ServiceExtras;
 use super::spec::{
     ContainerSpec, DeploymentSpec, Hook, MountSource, NetworkMode, ServiceSpec, VolumeSpec,
 };
@@ -241,6 +240,13 @@ pub(crate) fn replicated_demands(
     allowed: &Allowed,
 ) -> Vec<HostAccessDemand> {
     let mut demands = of_container(&service.container, allowed, &RESERVED_PATHS);
+    if service.pre_start.iter().any(|step| step.process.privileged) {
+        demands.push(HostAccessDemand {
+            class: Class::Privileged,
+            key: "pre_start".to_owned(),
+            value: "privileged".to_owned(),
+        });
+    }
     if service.network_mode == NetworkMode::Host {
         demands.push(host_network());
     }
@@ -296,10 +302,6 @@ pub fn of_container(
         if hooks.iter().any(|hook: &Hook| hook.privileged) {
             demand(Class::Privileged, key, "privileged");
         }
-    }
-    let steps = ServiceExtras::of(spec).pre_start;
-    if steps.iter().any(|step| step.process.privileged) {
-        demand(Class::Privileged, "pre_start", "privileged");
     }
     for mount in &spec.mounts {
         if let MountSource::Bind(bind) = &mount.source {

@@ -78,17 +78,16 @@ pub(super) fn check(
 }
 
 fn unattended_risk(name: &str, service: &ServiceSpec) -> Option<Notice> {
-    let extras = service.extras();
     let is_checked = matches!(
         service.container.healthcheck,
         Some(Healthcheck::Test { .. })
     );
 
-    if extras.rollout.canary.is_some() && extras.rollout.promote_after.is_none() {
+    if service.rollout.canary.is_some() && service.rollout.promote_after.is_none() {
         Some(Notice::UpdatesHoldAtCanary {
             name: name.to_owned(),
         })
-    } else if service.kind == ServiceKind::Service && !is_checked && extras.verify.is_empty() {
+    } else if service.kind == ServiceKind::Service && !is_checked && service.verify.is_empty() {
         Some(Notice::UpdatesUnchecked {
             name: name.to_owned(),
         })
@@ -125,7 +124,7 @@ fn mistakes(spec: &DeploymentSpec, image: &str, policy: &ImageUpdatePolicy) -> V
 fn unsaved_path<'a>(spec: &DeploymentSpec, service: &'a ServiceSpec) -> Option<&'a str> {
     let is_saved = |key: &str| {
         let policy = spec.policies.get(key);
-        service.extras().backup_on_update && policy.is_some_and(|policy| policy.backup.is_some())
+        service.backup_on_update && policy.is_some_and(|policy| policy.backup.is_some())
     };
 
     service

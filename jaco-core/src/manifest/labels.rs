@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::codec::names::{EXTRAS_LABEL, OPTIONS_LABEL};
-
 /// The label with the id of the cluster that owns the object.
 pub const CLUSTER_LABEL: &str = "jaco.cluster_id";
 /// The label with the name of the deployment that a volume or container belongs to.
@@ -57,8 +55,6 @@ pub const RESERVED_LABELS: &[&str] = &[
     TRANSFER_LABEL,
     FILLED_LABEL,
     BIND_LABEL,
-    OPTIONS_LABEL,
-    EXTRAS_LABEL,
 ];
 
 /// Returns the labels of a spec that may reach Docker. Earlier versions accepted reserved ones.

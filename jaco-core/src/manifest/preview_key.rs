@@ -111,11 +111,7 @@ impl PreviewKey {
             self.policy.data.insert(key, entry.value);
         }
 
-        if let Some(service) = spec.services.values_mut().next() {
-            let mut extras = service.extras();
-            extras.previews = Some(self.policy);
-            service.set_extras(&extras);
-        }
+        spec.previews = Some(self.policy);
     }
 }
 

@@ -245,18 +245,6 @@ impl RouteRules {
             || limit(self) < limit(other)
     }
 
-    /// Returns the first key that JACO 0.1 lacks.
-    pub(crate) fn newer_key(&self) -> Option<&'static str> {
-        let keys = [
-            (self.cors.is_some(), "`cors`"),
-            (self.upstream_tls, "`upstream_tls`"),
-            (self.prefix_redirects, "`prefix_redirects`"),
-            (!self.maintenance_allow.is_empty(), "`maintenance_allow`"),
-        ];
-        keys.into_iter()
-            .find_map(|(is_set, key)| is_set.then_some(key))
-    }
-
     /// Returns the domain of the login server, unless that is a service of the same deployment.
     pub(crate) fn auth_domain(&self) -> Option<&str> {
         let auth = self.forward_auth.as_ref()?;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::extras::{ImageUpdatePolicy, JobTriggers, PreStartStep, PreviewPolicy, RolloutSettings};
 use super::paths::as_name;
 use super::route_rules::RouteRules;
 use super::schedule::Schedule;
@@ -35,6 +36,9 @@ pub struct DeploymentSpec {
     /// The backups and standby copies of volumes, by compose key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub policies: BTreeMap<String, super::volume_policy::VolumePolicy>,
+    /// The rules for previews, if the deployment allows any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previews: Option<PreviewPolicy>,
 }
 
 impl DeploymentSpec {
@@ -49,7 +53,11 @@ impl DeploymentSpec {
     /// Returns the services that require a token with `allow_privileged`, sorted by name.
     pub fn privileged_services(&self) -> Vec<ServiceName> {
         let services = self.services.iter();
-        let privileged = |service: &ServiceSpec| service.container.privileged_key(&self.volumes);
+        let privileged = |service: &ServiceSpec| {
+            service
+                .container
+                .privileged_key(&service.pre_start, &self.volumes)
+        };
         let privileged = services.filter(|(_, service)| privileged(service).is_some());
         privileged.map(|(name, _)| name.clone()).collect()
     }
@@ -68,7 +76,7 @@ impl DeploymentSpec {
 
         keys.peek().is_some()
             && !service.spans_nodes()
-            && (service.extras().shares_volumes || keys.any(has_several_users))
+            && (service.shares_volumes || keys.any(has_several_users))
     }
 
     /// Returns true if a service may run on several nodes, each with its own volumes.
@@ -133,7 +141,7 @@ impl RouteSpec {
 }
 
 /// The spec of a service: its container, replica count and placement.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceSpec {
     pub kind: ServiceKind,
     /// The desired replica count. Ignored for [`Placement::Global`].
@@ -167,6 +175,52 @@ pub struct ServiceSpec {
     /// Mount paths of anonymous volumes that do not need to outlive a container.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub disposable: BTreeSet<String>,
+    /// The services of one group are replaced one at a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    /// True if all replicas use the same volumes, on one node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shares_volumes: bool,
+    /// The dependencies after whose replacement this service is restarted.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub restarts_with: BTreeSet<ServiceName>,
+    /// The `backup.timeout` of the volumes that this service mounts, by key.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub backup_timeouts: BTreeMap<String, Duration>,
+    /// The steps that run before the first container of each version. They are part of the spec
+    /// hash.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pre_start: Vec<PreStartStep>,
+    /// The command that must succeed before a rollout completes, or empty for none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub verify: Vec<String>,
+    /// The time after which each step of `pre_start`, and `verify`, is stopped and has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hook_timeout: Option<Duration>,
+    /// The canary of rollouts, and whether their responses are judged.
+    #[serde(default, skip_serializing_if = "RolloutSettings::is_default")]
+    pub rollout: RolloutSettings,
+    /// True if the volumes of this service are backed up before an update that may change them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub backup_on_update: bool,
+    /// The reaction to a new image under the service's tag.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_update: Option<ImageUpdatePolicy>,
+    /// Set for an entry of the compose file's `jobs`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub triggers: Option<JobTriggers>,
+    /// The published ports with `mode: host`, which open only on the nodes with a replica.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub host_ports: BTreeSet<(u16, Protocol)>,
+    /// The service that each alias in `links` stands for. Both are in lower case.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub links: BTreeMap<String, String>,
+    /// True while a global service is stopped. It is then a spread service without replicas.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stopped_global: bool,
+    /// True while a scheduled service is stopped. Its runs are then skipped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stopped_schedule: bool,
 }
 
 impl ServiceSpec {
@@ -274,17 +328,19 @@ impl ServiceSpec {
 }
 
 /// The kind of a service: long-running, or a job that runs to completion.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ServiceKind {
+    #[default]
     Service,
     Job,
 }
 
 /// The placement strategy of a service. See `docs/concepts/placement.md`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Placement {
+    #[default]
     Spread,
     Pack,
     Hosts(Vec<NodeName>),
@@ -338,10 +394,11 @@ pub struct Resources {
 }
 
 /// The network mode of a service's containers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NetworkMode {
     /// The networks of the service.
+    #[default]
     Networks,
     /// No network at all.
     None,

@@ -1,10 +1,11 @@
 //! The spec hash, which determines whether a container must be replaced.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::spec::{ContainerSpec, NetworkAttachment, NetworkMode, NetworkSpec, VolumeSpec};
+use super::spec::{NetworkAttachment, NetworkSpec, ServiceSpec, VolumeSpec};
 use crate::hash::sha256_hex;
 use crate::id::{NetworkName, SpecHash};
 
@@ -14,12 +15,22 @@ use crate::id::{NetworkName, SpecHash};
 /// The replica count, placement, routes, published ports, dependencies and update settings are not
 /// included.
 pub fn spec_hash(
-    container: &ContainerSpec,
-    network_mode: &NetworkMode,
+    service: &ServiceSpec,
     networks: &BTreeMap<NetworkName, (&NetworkAttachment, NetworkSpec)>,
     volumes: &BTreeMap<&str, &VolumeSpec>,
 ) -> SpecHash {
-    let hashed = serde_json::to_value((container, network_mode, networks, volumes));
+    // Running containers carry their hash, so the steps must enter it in exactly this form.
+    let mut container = Cow::Borrowed(&service.container);
+    if !service.pre_start.is_empty() {
+        let steps = serde_json::to_string(&service.pre_start).expect("steps are plain data");
+        let labels = &mut container.to_mut().labels;
+        labels.insert(
+            "jaco.extras".to_owned(),
+            format!("{{\"pre_start\":{steps}}}"),
+        );
+    }
+
+    let hashed = serde_json::to_value((container, &service.network_mode, networks, volumes));
     let mut text = Vec::with_capacity(2048);
     // Serializing plain data with string keys cannot fail.
     write_canonical(&hashed.unwrap_or_default(), &mut text);

@@ -122,7 +122,7 @@ impl DeploymentSpec {
             && self
                 .host_data(service)
                 .iter()
-                .any(|path| users(path) > 1 || service.extras().shares_volumes)
+                .any(|path| users(path) > 1 || service.shares_volumes)
     }
 
     /// Returns the host data of a service, and of all services that it must share a node with.

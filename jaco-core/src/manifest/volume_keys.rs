@@ -72,9 +72,7 @@ impl VolumeSettings {
             for service in spec.services.values_mut() {
                 let key = service.volume_keys().find(|key| is_same_path(key, name));
                 if let Some(key) = key.map(str::to_owned) {
-                    let mut extras = service.extras();
-                    extras.backup_timeouts.insert(key, *timeout);
-                    service.set_extras(&extras);
+                    service.backup_timeouts.insert(key, *timeout);
                 }
             }
         }
@@ -90,9 +88,7 @@ impl VolumeSettings {
 
         for service in spec.services.values_mut() {
             if self.on_update && service.volume_keys().any(has_backup) {
-                let mut extras = service.extras();
-                extras.backup_on_update = true;
-                service.set_extras(&extras);
+                service.backup_on_update = true;
             }
         }
     }

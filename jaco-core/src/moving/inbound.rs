@@ -44,12 +44,12 @@ pub struct MoveIn {
 impl MoveIn {
     /// Adds what the services take over from their old containers.
     pub fn annotate(&self, bundle: &mut Bundle) {
-        bundle.set_compose_origin(&self.origin);
+        bundle.facts.compose_origin = Some(self.origin.clone());
 
         let mut images = self.images.clone();
-        images.extend(bundle.promoted_images().unwrap_or_default());
+        images.extend(bundle.facts.promoted_images.clone());
         if !images.is_empty() {
-            bundle.set_promoted_images(&images);
+            bundle.facts.promoted_images = images;
         }
     }
 
@@ -314,7 +314,13 @@ pub fn are_imports_unused(events: &[AuditRow], deployment: &str, began_at: u64) 
             .any(|event| event.is_a(kind) && event.index > began_at && concerns(event, deployment))
     };
 
-    has(EventType::VolumeRestore) && !has(EventType::Apply) && !has(EventType::Delete)
+    let has_run = [
+        EventType::Apply,
+        EventType::Scale,
+        EventType::Restart,
+        EventType::Delete,
+    ];
+    has(EventType::VolumeRestore) && !has_run.into_iter().any(has)
 }
 
 /// Returns true if the audit log has an import for a deployment, and no later deletion of it.
@@ -372,7 +378,7 @@ fn sources(
     stack: &ComposeStack,
     obstacles: &mut Vec<String>,
 ) -> BTreeMap<String, Option<String>> {
-    let folders = bundle.bind_owners();
+    let folders = &bundle.facts.bind_owners;
     let mut sources = BTreeMap::new();
 
     for key in spec.volumes.keys() {

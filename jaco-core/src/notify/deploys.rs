@@ -1,14 +1,13 @@
 //! Finds the successful deploys that a receiver has asked to hear of.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
 
 use crate::cluster::command::Command;
-use crate::cluster::deploy_news::NotifiedReleases;
 use crate::cluster::deployment::Deployment;
-use crate::cluster::operation::Operation;
 use crate::cluster::releases::ReleaseEntry;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, Identity, ReceiverName};
@@ -30,14 +29,14 @@ pub(super) struct FinishedDeploy {
 
 /// Returns the command that lets a receiver hear of successful deploys.
 pub fn subscribe_to_deploys(receiver: ReceiverName) -> Command {
-    Operation::SubscribeToDeploys(receiver).into_command()
+    Command::SubscribeToDeploys(receiver)
 }
 
 /// Returns the deploy of a release that is not among the `known`, once a wait for it would succeed.
 pub(super) fn finished(
     state: &ClusterState,
     deployment: &Deployment,
-    known: &NotifiedReleases,
+    known: &BTreeMap<DeploymentName, u64>,
     now: Timestamp,
 ) -> Option<FinishedDeploy> {
     let record = deployment.release();
@@ -59,7 +58,7 @@ pub(super) fn finished(
         revision: deployment.current,
         by: deployment.revision().identity.clone(),
         is_rollback: record.entry == ReleaseEntry::RolledBack,
-        commit: deployment.revision().bundle.commit(),
+        commit: deployment.revision().bundle.facts.commit.clone(),
     })
 }
 

@@ -4,8 +4,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::deploys::FinishedDeploy;
-use crate::cluster::incident_kind::IncidentKind;
-use crate::cluster::incidents::{Incident, NotifiedState, ReceiverKind};
+use crate::cluster::incidents::{Incident, NotifiedState, ProblemKind, ReceiverKind, Topic};
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
 use crate::text::without_controls;
@@ -30,7 +29,7 @@ struct Message<'a> {
 struct Row<'a> {
     id: u64,
     state: NotifiedState,
-    kind: IncidentKind,
+    kind: ProblemKind,
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<&'a NodeName>,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -71,7 +70,7 @@ pub(super) fn incident_report(
         .map(|(_, incident, _)| line(incident))
         .collect();
     let rows = changes.iter().map(|(number, incident, told)| {
-        let (kind, subject) = incident.topic.exact();
+        let Topic { kind, subject, .. } = incident.topic.clone();
 
         Row {
             id: *number,

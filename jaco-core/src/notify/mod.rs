@@ -22,10 +22,8 @@ mod watch;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::command::Command;
-use crate::cluster::deploy_news::DeploySubscribers;
-use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::ProblemKind;
 use crate::cluster::incidents::{NotifiedState, Receiver};
-use crate::cluster::operation::Operation;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, ReceiverName};
 use crate::time::Timestamp;
@@ -99,7 +97,7 @@ pub fn due(state: &ClusterState, busy: &BTreeSet<ReceiverName>, now: Timestamp) 
 
 fn of_deploys(state: &ClusterState, name: &ReceiverName, now: Timestamp) -> Option<Delivery> {
     let receiver = state.notifications.receivers.get(name)?;
-    let known = DeploySubscribers::of(state).0.remove(name)?;
+    let known = state.notifications.receivers.get(name)?.deploys.as_ref()?;
     let finished = state
         .deployments
         .values()
@@ -137,19 +135,18 @@ fn first_message<T>(items: impl Iterator<Item = T>, line: impl Fn(&T) -> String)
 fn has_new_outage(state: &ClusterState, receiver: &ReceiverName) -> bool {
     let mut owed = state.notifications.undelivered(receiver);
 
-    state.supports_format_3()
-        && owed.any(|(_, incident, update)| {
-            let (kind, _) = incident.topic.exact();
-            update == NotifiedState::Begun
-                && matches!(kind, IncidentKind::RouteFailing | IncidentKind::ServiceDown)
-        })
+    owed.any(|(_, incident, update)| {
+        let kind = incident.topic.kind;
+        update == NotifiedState::Begun
+            && matches!(kind, ProblemKind::RouteFailing | ProblemKind::ServiceDown)
+    })
 }
 
 impl Delivery {
     /// Returns the command that records the result of this delivery.
     pub fn outcome(self, sent: Result<(), String>) -> Command {
         if sent.is_ok() && !self.releases.is_empty() {
-            return Operation::DeploysNotified(self.receiver, self.releases).into_command();
+            return Command::DeploysNotified(self.receiver, self.releases);
         }
 
         Command::Notified {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::cluster::command::{Command, OpenedIncident};
 use crate::cluster::consensus::ConsensusStatus;
-use crate::cluster::incident_kind::IncidentKind;
-use crate::cluster::incidents::{ProblemKind, Topic};
+use crate::cluster::incidents::ProblemKind;
+use crate::cluster::incidents::Topic;
 use crate::cluster::node::NodeStatus;
 use crate::cluster::state::ClusterState;
 use crate::id::DeploymentName;
@@ -98,21 +98,21 @@ fn since<'a>(
 fn is_visible(state: &ClusterState, topic: &Topic) -> bool {
     use ProblemKind::{DockerDown, NodeLost, ReplicaGivenUp, RolloutFailed};
 
-    match topic.exact() {
-        (IncidentKind::ServiceDown, target) => return !is_down(state, &target),
+    match (topic.kind, &topic.subject) {
+        (ProblemKind::ServiceDown, target) => return !is_down(state, target),
         // Another finding may have taken over, such as that of a lost node.
-        (IncidentKind::ChangeStuck, name) => {
-            return judge(state, &name).is_none_or(|verdict| {
+        (ProblemKind::ChangeStuck, name) => {
+            return judge(state, name).is_none_or(|verdict| {
                 !matches!(verdict.change, ChangeState::Blocked | ChangeState::Stalled)
             });
         }
         // Another change has replaced the failed rollout, but the branch is still broken.
-        (IncidentKind::Basic(RolloutFailed), name)
+        (RolloutFailed, name)
             if source_problems::rolled_back_head(state, &name.as_str().into()).is_some() =>
         {
             return false;
         }
-        (IncidentKind::SourceFailing, name)
+        (ProblemKind::SourceFailing, name)
             if source_commits::is_in_progress(state, &name.as_str().into()) =>
         {
             return false;
@@ -125,7 +125,7 @@ fn is_visible(state: &ClusterState, topic: &Topic) -> bool {
         (Some(NodeStatus::Unreachable), kind) => kind == NodeLost,
         (Some(NodeStatus::DockerUnreachable), kind) => matches!(kind, NodeLost | DockerDown),
         // Wait for the rollout in progress, which may fail like the previous one.
-        (None, RolloutFailed | ReplicaGivenUp) => {
+        (None, RolloutFailed | ReplicaGivenUp | ProblemKind::VolumeLost) => {
             let name = topic.subject.split('/').next().unwrap_or_default();
             let deployment = state.deployments.get(&DeploymentName::new(name));
             let mut rollouts = deployment.iter().flat_map(|it| it.rollouts.values());

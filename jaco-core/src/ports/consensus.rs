@@ -11,9 +11,7 @@ use crate::cluster::fork::ClusterFork;
 use crate::cluster::{Applied, ClusterState, Command};
 use crate::id::{MemberId, NodeName};
 
-pub use crate::cluster::consensus::{
-    ConsensusError, ConsensusStatus, Follower, MAX_ENTRY, MemberProbe,
-};
+pub use crate::cluster::consensus::{ConsensusError, ConsensusStatus, Follower, MemberProbe};
 
 /// One member's access to the replicated state.
 ///
@@ -90,9 +88,6 @@ pub trait MemberLog: Consensus {
 
     /// Returns true if this member is the leader or has recently heard from it.
     fn hears_leader(&self) -> bool;
-
-    /// Returns true if some reachable member would be unable to decode this command.
-    async fn is_too_new(&self, command: &Command) -> bool;
 
     /// Returns true if the member at this address rejects this one as removed.
     async fn is_revoked_by(&self, address: &str) -> bool;

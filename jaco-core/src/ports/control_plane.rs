@@ -19,7 +19,7 @@ use crate::access::Caller;
 use crate::cluster::backup::schedule::BackupPlan;
 use crate::cluster::fork::ClusterFork;
 use crate::cluster::incidents::ReceiverKind;
-use crate::cluster::sources::GitSource;
+use crate::cluster::sources::{GitSource, SourceApply};
 use crate::cluster::{ClusterState, Command, Outcome};
 use crate::error::Error;
 use crate::id::{DeploymentName, NodeName, ReceiverName, ReplicaId, ServiceName};
@@ -195,6 +195,9 @@ pub trait DeploymentCalls: Send + Sync + 'static {
 
     /// Stores an uploaded blob for later applies by the same caller.
     async fn send(&self, caller: &Caller, bytes: Vec<u8>) -> Result<(), Error>;
+
+    /// Stores a blob on a majority of the members, and returns its hash.
+    async fn store_blob(&self, caller: &Caller, bytes: Vec<u8>) -> Result<String, Error>;
 
     /// Sets a cluster secret or config.
     async fn set_file(
@@ -373,7 +376,7 @@ pub trait Parts: Send + 'static {
 }
 
 /// Options for applying a deployment.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct DeployOptions {
     /// If true, nothing is committed.
     pub dry_run: bool,
@@ -381,6 +384,8 @@ pub struct DeployOptions {
     pub pull: bool,
     /// True if the files come from a revision or a backup, and not from the caller.
     pub is_stored: bool,
+    /// The poll of the git source that has found the files.
+    pub poll: Option<SourceApply>,
 }
 
 /// A newly created cluster. Its token is shown only once.

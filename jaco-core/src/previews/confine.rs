@@ -9,7 +9,7 @@ use crate::cluster::files;
 use crate::hash::sha256_hex;
 use crate::id::{NetworkName, ServiceName, SpecHash};
 use crate::images::reference::image_owner;
-use crate::manifest::extras::{PreviewPolicy, ServiceExtras};
+use crate::manifest::extras::{PreviewPolicy, RolloutSettings};
 use crate::manifest::host_access::{Allowed, HostAccessDemand, demands};
 use crate::manifest::spec::{
     DeploymentSpec, Mount, MountSource, NetworkMode, Placement, Resources, ServiceSpec,
@@ -98,10 +98,9 @@ pub(super) fn mistakes(
         }
 
         let of_steps = service
-            .extras()
             .pre_start
-            .into_iter()
-            .filter_map(|step| step.image);
+            .iter()
+            .filter_map(|step| step.image.clone());
         for image in of_steps.chain([service.container.image.clone()]) {
             let owner = image_owner(&image);
             if !is_rehearsal && owner.is_some_and(|owner| !rights.covers(&owner)) {
@@ -170,17 +169,17 @@ pub(super) fn services(spec: &mut DeploymentSpec, policy: Option<&PreviewPolicy>
         service.placement = Placement::Spread;
         limit_resources(service, policy.map(|policy| policy.memory));
 
-        let own = service.extras();
-        service.set_extras(&ServiceExtras {
-            pre_start: own.pre_start,
-            verify: own.verify,
-            triggers: own.triggers,
-            restarts_with: own.restarts_with,
-            links: own.links,
-            hook_timeout: own.hook_timeout,
-            ..ServiceExtras::default()
-        });
+        service.group = None;
+        service.shares_volumes = false;
+        service.backup_timeouts.clear();
+        service.backup_on_update = false;
+        service.rollout = RolloutSettings::default();
+        service.image_update = None;
+        service.host_ports.clear();
+        service.stopped_global = false;
+        service.stopped_schedule = false;
     }
+    spec.previews = None;
 }
 
 /// Replaces a shared network with one of the preview's own.

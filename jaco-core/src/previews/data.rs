@@ -10,7 +10,6 @@ use crate::id::DeploymentKind;
 use crate::manifest::extras::PreviewPolicy;
 use crate::manifest::spec::{DeploymentSpec, MountSource, VolumeSpec};
 use crate::notice::Notice;
-use crate::volumes::restores::RestoreOptions;
 use crate::volumes::tasks::check_in;
 use crate::volumes::transfers::plan_restore;
 
@@ -77,18 +76,14 @@ pub(super) fn transfers(
     let CopyStep::Begin { mut transfers, .. } = plan_restore(state, spec, &snapshots, None)? else {
         return Ok(Vec::new());
     };
-    for (key, volume) in transfers
-        .iter_mut()
-        .flat_map(|transfer| &mut transfer.volumes)
-    {
-        let options = RestoreOptions {
-            source: parent
-                .volumes
-                .get(key)
-                .map(|source| source.engine_name.clone()),
-            ..RestoreOptions::default()
-        };
-        options.store(volume);
+    for transfer in &mut transfers {
+        let sources = transfer.volumes.iter().filter_map(|(key, volume)| {
+            Some((
+                volume.engine_name.clone(),
+                parent.volumes.get(key)?.engine_name.clone(),
+            ))
+        });
+        transfer.sources = sources.collect();
     }
     Ok(transfers)
 }
@@ -153,7 +148,7 @@ pub fn scrubs(
 
     let withdrawn = || Error::invalid("data", "`previews.data` no longer lists the volume");
     let parent = previews::parent(state, name).ok_or_else(withdrawn)?.spec();
-    let policy = parent.preview_policy().ok_or_else(withdrawn)?;
+    let policy = parent.previews.as_ref().ok_or_else(withdrawn)?;
 
     let mut scrubs = Vec::new();
     for (key, volume) in &transfer.volumes {
@@ -180,7 +175,7 @@ pub fn scrub_sources(state: &ClusterState, transfer: &Transfer) -> BTreeMap<Stri
     let name = &transfer.deployment;
     let Some(policy) = previews::parent(state, name)
         .filter(|_| name.kind() == DeploymentKind::Preview)
-        .and_then(|parent| parent.spec().preview_policy())
+        .and_then(|parent| parent.spec().previews.as_ref())
     else {
         return BTreeMap::new();
     };

@@ -23,7 +23,7 @@ mod routes;
 use std::time::Duration;
 
 use crate::access::Rights;
-use crate::cluster::operation::Operation;
+use crate::cluster::command::ApplyOrigin;
 use crate::cluster::previews::{self, PreviewOpening, PreviewRecord};
 use crate::cluster::{ClusterState, Command, files};
 use crate::error::Error;
@@ -38,7 +38,8 @@ pub use data::{is_orphan, scrub_sources, scrubs};
 /// The interval at which previews are checked for their end.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Turns a spec that has the name of a preview or rehearsal into one, and returns notices.
+/// Turns a spec that has the name of a preview or rehearsal into one, and returns the
+/// origin of its apply with notices.
 ///
 /// # Errors
 ///
@@ -48,7 +49,7 @@ pub fn prepare(
     rights: &Rights,
     bundle: &mut Bundle,
     spec: &mut DeploymentSpec,
-) -> Result<Vec<Notice>, Error> {
+) -> Result<(ApplyOrigin, Vec<Notice>), Error> {
     let name = spec.name.clone();
     let parent = state.deployment(&name.check_preview()?)?.spec();
     let policy = previews::policy(state, &name);
@@ -98,24 +99,23 @@ pub fn prepare(
     }
 
     // A rehearsal can have the stored bundle of its parent.
-    bundle.remove_records();
-    bundle.set_preview_opening(&opening);
-    Ok(notices)
+    bundle.prepare_reuse();
+    Ok((ApplyOrigin::Preview(opening), notices))
 }
 
 /// Returns the notices about previews for a new revision of their parent.
 pub fn parent_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Notice> {
-    let policy = spec.preview_policy();
+    let policy = spec.previews.as_ref();
     let new_terms = previews::terms(spec);
     let mut notices = Vec::new();
 
-    for (name, record) in state.records::<PreviewRecord>() {
+    for (name, record) in &state.previews {
         if let PreviewRecord::Open {
             terms: terms @ Some(_),
             ..
         } = record
-            && terms != new_terms
-            && DeploymentName::new(&name).parent().as_ref() == Some(&spec.name)
+            && *terms != new_terms
+            && name.parent().as_ref() == Some(&spec.name)
         {
             notices.push(Notice::PreviewEnds {
                 name: name.to_string(),
@@ -128,7 +128,7 @@ pub fn parent_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Notice
         .iter()
         .filter_map(|route| route.domain.as_str().split_once('.'));
     if let Some(policy) = policy.filter(|policy| zones.any(|(_, zone)| zone == policy.zone)) {
-        let zone = policy.zone;
+        let zone = &policy.zone;
         notices.push(Notice::PreviewZoneShared {
             zone: zone.to_string(),
         });
@@ -140,7 +140,7 @@ pub fn parent_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Notice
 
 /// Returns a notice if the secret of `previews.basic_auth` is not set. Production runs without it.
 fn missing_login(state: &ClusterState, spec: &DeploymentSpec) -> Option<Notice> {
-    let name = spec.preview_policy()?.basic_auth?.secret;
+    let name = spec.previews.clone()?.basic_auth?.secret;
     let key = files::key(FileKind::Secret, &name);
 
     (!state.files.contains_key(&key)).then(|| Notice::PreviewLoginUnset {
@@ -168,15 +168,14 @@ pub fn check_rehearsal(name: &DeploymentName, spec: &DeploymentSpec) -> Result<(
 
 /// Returns true if the cluster has a preview or rehearsal, or has just had one.
 pub fn is_used(state: &ClusterState) -> bool {
-    state.deployments.keys().any(DeploymentName::is_preview)
-        || !state.records::<PreviewRecord>().is_empty()
+    state.deployments.keys().any(DeploymentName::is_preview) || !state.previews.is_empty()
 }
 
 /// Returns the leader's command, if a preview has reached its end.
 pub fn expiry(state: &ClusterState, now: Timestamp) -> Option<Command> {
     state
-        .records::<PreviewRecord>()
+        .previews
         .iter()
-        .any(|(name, record)| record.ends_at(state, &DeploymentName::new(name)) <= now)
-        .then(|| Operation::ExpirePreviews.into_command())
+        .any(|(name, record)| record.ends_at(state, name) <= now)
+        .then_some(Command::ExpirePreviews)
 }

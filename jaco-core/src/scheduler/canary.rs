@@ -15,9 +15,6 @@ pub(super) fn end(
     now: Timestamp,
 ) -> Option<Step> {
     deployment.canary_share(name)?;
-    if deployment.update().is_unreadable() {
-        return None;
-    }
 
     let has_container = deployment
         .replicas_of(name)
@@ -48,7 +45,6 @@ pub(crate) fn promoted_at(deployment: &Deployment, name: &ServiceName) -> Option
         .spec()
         .services
         .get(name)?
-        .extras()
         .rollout
         .promote_after?;
     deployment

@@ -59,6 +59,7 @@ pub fn pending(
             code: None,
             message,
             details: BTreeMap::new(),
+            kind: None,
         });
     }
     if let NetworkMode::Service(with) = &service.network_mode
@@ -143,6 +144,7 @@ fn rejected_everywhere(
         code,
         message,
         details: BTreeMap::new(),
+        kind: None,
     })
 }
 
@@ -195,5 +197,6 @@ fn unsatisfied_hosts(
         code: None,
         message,
         details,
+        kind: None,
     })
 }

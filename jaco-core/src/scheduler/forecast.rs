@@ -9,17 +9,16 @@ use serde::{Deserialize, Serialize};
 
 use super::order::stage_notices;
 use super::{Planner, decide, explain};
-use crate::cluster::command::{Applied, Entry, Observed, Outcome, Proposal};
+use crate::cluster::command::{Applied, Observed, Outcome, Proposal};
 use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, ReplicaState};
 use crate::cluster::expected_revision;
 use crate::cluster::node::NodeCondition;
-use crate::cluster::precheck::check_entry_size;
 use crate::cluster::stranded::is_stranded;
 use crate::cluster::update::UpdateRecord;
 use crate::cluster::{ClusterState, Command, apply};
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
+use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::bounds;
 use crate::manifest::spec::DeploymentSpec;
 use crate::node::containers::replacement;
@@ -38,7 +37,7 @@ const MAX_REPLICAS: u64 = 20_000;
 #[derive(Clone, Debug, Default)]
 pub struct Scenario {
     /// A [`Command::Apply`] and the identity that applies it.
-    pub change: Option<(Identity, Command)>,
+    pub change: Option<Command>,
     /// The node that is assumed to fail.
     pub loss: Option<NodeName>,
 }
@@ -141,8 +140,7 @@ pub fn predict(
     if let Some(node) = &scenario.loss {
         state.node(node)?;
     }
-    if let Some((_, command @ Command::Apply { spec, .. })) = &scenario.change {
-        check_entry_size(command)?;
+    if let Some(Command::Apply { spec, .. }) = &scenario.change {
         check_size(state, spec)?;
     }
     let mut dry_run = DryRun {
@@ -156,12 +154,12 @@ pub fn predict(
         node: scenario.loss.clone(),
         ..Forecast::default()
     };
-    if let Some((identity, command)) = &scenario.change {
+    if let Some(command) = &scenario.change {
         if let Command::Apply { spec, .. } = command {
             forecast.notices = stage_notices(state, spec);
             forecast.compare(state, spec);
         }
-        let outcome = dry_run.commit(identity, command.clone())?;
+        let outcome = dry_run.commit(command.clone())?;
         if let Outcome::Revision {
             deployment,
             revision,
@@ -314,20 +312,14 @@ struct DryRun {
 }
 
 impl DryRun {
-    fn commit(&mut self, identity: &Identity, command: Command) -> Applied {
-        let proposal = Proposal {
-            at: self.now,
-            identity: identity.clone(),
-            author: None,
-            command,
-        };
-        let index = self.state.index + 1;
-        apply(&mut self.state, &Entry { index, proposal })
+    fn commit(&mut self, command: Command) -> Applied {
+        let proposal = Proposal::trusted(&self.state, self.now, command);
+        apply::decide(&mut self.state, &proposal)
     }
 
     fn apply_command(&mut self, command: Command) {
         // Ignore rejections, which change nothing in the real cluster either.
-        drop(self.commit(&Identity::new("system"), command));
+        drop(self.commit(command));
     }
 
     /// Disables scheduled runs, hooks, snapshots and canaries, which would keep the simulation from

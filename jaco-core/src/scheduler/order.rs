@@ -43,7 +43,7 @@ pub(super) fn exclusive_copy(
         .iter()
         .filter(|mount| !mount.read_only && written_binds::is_copy(mount))
         .find_map(|mount| copies.remove(&mount.target))
-        .filter(|_| spec.extras().rollout.canary.is_none())
+        .filter(|_| spec.rollout.canary.is_none())
 }
 
 /// Returns a notice for each running service that `spec` replaces with a gap, or with two
@@ -105,7 +105,7 @@ pub(super) fn stage_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<
         let may_be_skipped = deployment.release().overtaken.contains(*name)
             && old.is_some_and(|old| old.container.image == service.container.image);
 
-        !service.extras().pre_start.is_empty()
+        !service.pre_start.is_empty()
             && !may_be_skipped
             && deployment.replicas_of(name).any(|old| old.is_serving())
             && spec.changes_service(deployment.spec(), name)

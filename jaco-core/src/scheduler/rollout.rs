@@ -72,7 +72,6 @@ impl<'a> Update<'a> {
         let declared = Dependencies::of(deployment, spec);
         let is_in_the_way = || {
             record.open_data_stage().is_none()
-                && !record.is_unreadable()
                 && deployment.spec().stops_for_pre_start(spec)
                 && moving_dependency(deployment, name).is_none()
                 && deployment.running_steps().next().is_none()
@@ -383,10 +382,11 @@ impl<'a> Update<'a> {
             code: None,
             message: format!("its state is {}", replica.state().as_str()),
             details: std::collections::BTreeMap::new(),
+            kind: None,
         });
         let words = if late { " did not start in time" } else { "" };
         cause.message = format!("{}{words}: {}", replica.id, cause.message);
-        Some(cause)
+        Some(cause.blaming(&replica.service))
     }
 
     /// Returns the reason why the rollout has failed: too many failed replicas, or a failed
@@ -425,7 +425,12 @@ impl<'a> Update<'a> {
     ) -> Option<Step> {
         let rollout = self.moving()?;
         if let Some(OpenStage::Failed(reason)) = &self.open_stage {
-            return self.fail(deployment, Cause::plain(reason));
+            let mut hooks = deployment.update().hooks.iter();
+            let cause = match hooks.find(|run| run.open_stage(deployment) == self.open_stage) {
+                Some(run) => Cause::plain(reason).blaming(&run.service),
+                None => Cause::plain(reason),
+            };
+            return self.fail(deployment, cause);
         }
         if let Some(cause) = self
             .failure_cause(current, stale)

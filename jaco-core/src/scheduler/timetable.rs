@@ -53,12 +53,7 @@ impl Timetable {
                 None => spec.services.get(service)?.schedule.as_ref()?.next(*begun),
             };
 
-            let triggers = spec
-                .services
-                .get(service)?
-                .extras()
-                .triggers
-                .unwrap_or_default();
+            let triggers = spec.services.get(service)?.triggers.unwrap_or_default();
             let is_blocked = triggers.queues && has_open_run(state, deployment, service);
             let run = ScheduledRun {
                 begun: *begun,

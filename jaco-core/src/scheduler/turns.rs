@@ -32,10 +32,10 @@ pub(crate) fn awaited_service<'a>(
         return dependency;
     }
 
-    let group = service.extras().group?;
+    let group = service.group.clone()?;
     let mut others = services
         .iter()
-        .filter(|(other, spec)| *other != name && spec.extras().group.as_ref() == Some(&group))
+        .filter(|(other, spec)| *other != name && spec.group.as_ref() == Some(&group))
         .filter(|(other, spec)| awaited_volumes(deployment, other, spec).is_none());
     let (awaited, _) = others.find(|(other, spec)| {
         // A member that waits for a dependency yields its turn, as that may be a later member.
@@ -54,13 +54,12 @@ fn awaited_volumes<'a>(
     service: &ServiceSpec,
 ) -> Option<&'a ServiceName> {
     let spec = deployment.spec();
-    let extras = service.extras();
-    if extras.group.is_none() || extras.pre_start.is_empty() && !spec.is_migration_job(name) {
+    if service.group.is_none() || service.pre_start.is_empty() && !spec.is_migration_job(name) {
         return None;
     }
 
     spec.used_by_migration(name).into_iter().find(|other| {
-        spec.services[*other].extras().group == extras.group && deployment.is_on_old_volumes(other)
+        spec.services[*other].group == service.group && deployment.is_on_old_volumes(other)
     })
 }
 
@@ -71,7 +70,7 @@ fn awaited_dependency<'a>(
     name: &ServiceName,
     service: &ServiceSpec,
 ) -> Option<&'a ServiceName> {
-    let restarts_with = service.extras().restarts_with;
+    let restarts_with = &service.restarts_with;
     let restarts = deployment
         .rollouts
         .get(name)

@@ -65,7 +65,7 @@ pub(super) fn moving_dependency<'a>(
     name: &ServiceName,
 ) -> Option<&'a ServiceName> {
     let spec = deployment.spec();
-    let group = |name: &ServiceName| spec.services.get(name)?.extras().group;
+    let group = |name: &ServiceName| spec.services.get(name)?.group.clone();
 
     // A member of the same group may be waiting for its turn after this service.
     let moving = spec.used_by_migration(name).into_iter().find(|&other| {
@@ -91,6 +91,7 @@ fn failed_job(deployment: &Deployment, name: &ServiceName) -> Option<Cause> {
         code: None,
         message: "it failed".to_owned(),
         details: Default::default(),
+        kind: None,
     });
     cause.message = format!("job \"{name}\" failed: {}: {}", replica.id, cause.message);
     Some(cause)

@@ -110,7 +110,7 @@ fn require_versioned_images(bundle: &Bundle, spec: &DeploymentSpec) -> Result<()
                 && reference.tag.as_deref() == Some("latest")
                 && spec
                     .services_with_image(image)
-                    .all(|(_, user)| user.extras().image_update.is_none())
+                    .all(|(_, user)| user.image_update.is_none())
         })
     });
 
@@ -463,7 +463,7 @@ mod tests {
 
         // Version 0.2 hashed the entire bundle, which had no record of its variables.
         let mut released = literal.bundle;
-        released.set_variable_uses(None);
+        released.facts.variable_uses = None;
 
         let Bundle {
             jaco,
@@ -473,7 +473,7 @@ mod tests {
             ..
         } = released;
         let stored = serde_json::json!([jaco, compose, files, variables]).to_string();
-        assert_eq!(interpolated.bundle.secret_values().len(), 2);
+        assert_eq!(interpolated.bundle.facts.secret_values.len(), 2);
         assert_eq!(interpolated.fingerprint, sha256_hex(stored.as_bytes()));
     }
 }

@@ -7,8 +7,8 @@ use crate::manifest::spec::DeploymentSpec;
 /// Describes what a new source would undo, because it has neither the `--compose` of the last
 /// deploy, nor an override file that git ignores.
 pub(crate) fn of_new_source(running: &Deployment, bundle: &Bundle) -> Option<String> {
-    let before = running.revision().bundle.compose_variants();
-    let files = Vec::from_iter(&before ^ &bundle.compose_variants()).join(", ");
+    let before = &running.revision().bundle.facts.compose_variants;
+    let files = Vec::from_iter(before ^ &bundle.facts.compose_variants).join(", ");
 
     (!files.is_empty()).then(|| {
         format!(
@@ -27,7 +27,7 @@ pub(crate) fn of_earlier_commit(
     let has_successor = running
         .revisions
         .values()
-        .filter_map(|revision| revision.bundle.commit())
+        .filter_map(|revision| revision.bundle.facts.commit.clone())
         .skip_while(|applied| applied.id != commit)
         .last()
         .is_some_and(|latest| latest.id != commit);
@@ -35,9 +35,7 @@ pub(crate) fn of_earlier_commit(
     spec.services
         .iter()
         .filter(|(name, _)| has_successor && spec.changes_service(running.spec(), name))
-        .filter(|(name, service)| {
-            spec.is_migration_job(name) || !service.extras().pre_start.is_empty()
-        })
+        .filter(|(name, service)| spec.is_migration_job(name) || !service.pre_start.is_empty())
         .map(|(name, _)| {
             format!(
                 "the branch went back, so an older migration of {name} would run on newer data; \

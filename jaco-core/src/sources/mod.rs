@@ -14,9 +14,8 @@ use std::time::Duration;
 
 use crate::access::Caller;
 use crate::cluster::commit_log::{CommitLog, CommitNews, CommitReport, CommitStage, LoggedCommit};
-use crate::cluster::operation::Operation;
 use crate::cluster::sources::{GitSource, SourceApply, SourceFailure, SourceRecord};
-use crate::cluster::{ClusterState, Command, variables};
+use crate::cluster::{ClusterState, Command};
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity};
 use crate::images::registries::{RegistryCredentials, RegistryFault};
@@ -83,23 +82,22 @@ impl PollTimes {
         now: Timestamp,
         is_busy: impl Fn(&DeploymentName) -> bool,
     ) -> Option<SourcePoll> {
-        let records = BTreeMap::from_iter(state.records::<SourceRecord>());
+        let records = &state.sources;
         self.began
-            .retain(|name, start| records.contains_key(name.as_str()) && start.at <= now);
+            .retain(|name, start| records.contains_key(name) && start.at <= now);
 
         let (deployment, record) = records
-            .into_iter()
-            .map(|(name, record)| (DeploymentName::new(name), record))
+            .iter()
             .filter(|(name, record)| !is_busy(name) && self.is_due(state, name, record, now))
-            .min_by_key(|(name, _)| self.began.get(name).map(|start| start.at))?;
-        let mut poll = SourcePoll::new(state, deployment, record);
+            .min_by_key(|(name, _)| self.began.get(*name).map(|start| start.at))?;
+        let mut poll = SourcePoll::new(state, deployment.clone(), record.clone());
         let name = &poll.deployment;
 
         let mut start = PollStart {
             at: now,
             step: poll.record.step,
             retried_at: now,
-            variables: variables::stored(&state.files, name).map(|blob| blob.hash.clone()),
+            variables: state.variables.get(name).map(|blob| blob.hash.clone()),
             registries: state.registries.clone(),
             is_on_hold: poll.is_on_hold,
         };
@@ -141,7 +139,7 @@ impl PollTimes {
 /// Returns true if another poll may begin next to those of the `busy` sources.
 pub fn has_room(state: &ClusterState, busy: &BTreeSet<DeploymentName>) -> bool {
     let builds = |name: &DeploymentName| {
-        let record = state.record::<SourceRecord>(name.as_str());
+        let record = state.sources.get(name);
         record.is_some_and(|record| CommitLog::of(state, name).is_building(record.step))
     };
 
@@ -223,7 +221,7 @@ impl SourcePoll {
             news,
         };
 
-        Operation::ReportCommit(&self.deployment, report).into_command()
+        Command::ReportCommit(self.deployment.clone(), report)
     }
 
     /// Returns the deployment of the source.
@@ -278,7 +276,7 @@ impl SourcePoll {
         state: &ClusterState,
         resolved: &ResolvedCommit,
         commit: &dyn CommitFiles,
-    ) -> Option<Bundle> {
+    ) -> Option<(Bundle, SourceApply)> {
         let applied = self.record.applied.as_ref();
         if !self.record.is_forced
             && applied.is_some_and(|(known, revision)| {
@@ -295,13 +293,12 @@ impl SourcePoll {
             notices: resolved.notices.iter().map(Notice::to_string).collect(),
         };
         let mut bundle = resolved.bundle.clone();
-        bundle.set_source_apply(&apply);
 
         let mut origin = SourceCommit::new(commit.id().to_owned(), false, Some(&self.source().url));
         origin.subject = Some(commit.subject()).filter(|subject| !subject.is_empty());
         origin.author = Some(commit.author()).filter(|author| !author.is_empty());
-        bundle.set_commit(&origin);
-        Some(bundle)
+        bundle.facts.commit = Some(origin.clone());
+        Some((bundle, apply))
     }
 
     /// Returns true if an operator has replaced the files of revision `applied`, and `bundle` has
@@ -345,11 +342,10 @@ impl SourcePoll {
 
     /// Returns the command that records an outcome.
     pub(crate) fn conclude(&self, outcome: Result<String, SourceFailure>) -> Command {
-        let polled = Operation::SourcePolled {
-            deployment: &self.deployment,
+        Command::SourcePolled {
+            deployment: self.deployment.clone(),
             step: self.record.step,
             outcome,
-        };
-        polled.into_command()
+        }
     }
 }

@@ -4,7 +4,6 @@ use crate::access::{Author, Caller, Role};
 use crate::cluster::Command;
 use crate::cluster::console_logins::{ConsoleLogin, ConsoleSession, LoginProof};
 use crate::cluster::exposure::{ApiExposure, SingleSignOn};
-use crate::cluster::operation::Operation;
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
 use crate::ports::ControlPlane;
@@ -14,7 +13,7 @@ use crate::view::exposure::ConsoleLink;
 
 /// Returns the command that exposes the API, or hides it again.
 pub fn expose(exposure: Option<ApiExposure>) -> Command {
-    Operation::Expose(exposure).into_command()
+    Command::Expose(exposure)
 }
 
 /// Issues a single-use link with the caller's rights, up to `role`.
@@ -31,16 +30,16 @@ pub async fn issue_link(
 ) -> Result<ConsoleLink, Error> {
     let secret = link_secret(caller, ids);
     let hash = sha256_hex(secret.as_bytes());
-    let operation = Operation::IssueLink {
+    let operation = Command::IssueLink {
         hash: hash.clone(),
         person,
         role,
     };
-    plane.write(caller, operation.into_command()).await?;
+    plane.write(caller, operation).await?;
 
     let state = plane.state(true).await?;
-    let domain = ApiExposure::of(&state).unwrap_or_default().domain;
-    let link = state.record::<ConsoleLogin>(&hash);
+    let domain = state.exposure.clone().unwrap_or_default().domain;
+    let link = state.logins.get(&hash);
     Ok(ConsoleLink {
         // Browsers send no fragment, so neither a log nor a chat's preview gets the secret.
         url: format!("https://{domain}/#/login/{secret}"),
@@ -112,7 +111,7 @@ async fn log_in(
 ) -> Result<String, Error> {
     let cookie = ids.secret();
     let salt = ids.secret();
-    let operation = Operation::LogIn {
+    let operation = Command::LogIn {
         proof,
         cookie_hash: sha256_hex(cookie.as_bytes()),
         session: ConsoleSession {
@@ -122,7 +121,7 @@ async fn log_in(
     };
 
     plane
-        .write(&Caller::member(plane.node()), operation.into_command())
+        .write(&Caller::member(plane.node()), operation)
         .await?;
     Ok(cookie)
 }
@@ -153,7 +152,7 @@ pub async fn session_token(
 /// Fails if the cluster has no leader.
 pub async fn log_out(plane: &dyn ControlPlane, cookie: &str) -> Result<(), Error> {
     let cookie_hash = sha256_hex(cookie.as_bytes());
-    let command = Operation::LogOut { cookie_hash }.into_command();
+    let command = Command::LogOut { cookie_hash };
 
     plane
         .write(&Caller::member(plane.node()), command)
@@ -177,8 +176,8 @@ async fn find(
 
     for consistent in [false, true] {
         let state = plane.state(consistent).await?;
-        if let Some(login) = state.record::<ConsoleLogin>(&sha256_hex(secret.as_bytes())) {
-            return Ok(login.is_valid(&state, now).then_some(login));
+        if let Some(login) = state.logins.get(&sha256_hex(secret.as_bytes())) {
+            return Ok(login.is_valid(&state, now).then(|| login.clone()));
         }
     }
     Ok(None)

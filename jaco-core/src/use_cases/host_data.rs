@@ -1,7 +1,7 @@
 //! The steps of `jaco volume forget`.
 
 use crate::access::Caller;
-use crate::cluster::operation::Operation;
+use crate::cluster::command::Command;
 use crate::error::Error;
 use crate::id::DeploymentName;
 use crate::ports::ControlPlane;
@@ -26,7 +26,7 @@ pub async fn forget(
         ));
     }
 
-    let command = Operation::ForgetHostData(&deployment, volume.clone()).into_command();
+    let command = Command::ForgetHostData(deployment.clone(), volume.clone());
     plane.write(caller, command).await?;
     Ok(HostDataForgotten { deployment, volume })
 }

@@ -21,7 +21,6 @@ use async_trait::async_trait;
 use crate::access::{Caller, Role};
 use crate::cluster::apply::admits;
 use crate::cluster::deployment::Maintenance;
-use crate::cluster::operation::Operation;
 use crate::cluster::update_action::UpdateAction;
 use crate::cluster::{ClusterState, Command, Outcome, precheck};
 use crate::error::{Error, ErrorCode};
@@ -49,8 +48,8 @@ pub use offload::{Offload, SameThread};
 /// The input of `jaco plan`.
 #[derive(Clone, Default)]
 pub struct PlanQuery {
-    /// The JSON of a [`Bundle`] to apply. Decoding it is part of the offloaded work.
-    pub bundle: Option<Vec<u8>>,
+    /// The files to apply.
+    pub bundle: Option<Bundle>,
     /// A node to treat as lost.
     pub lose: Option<NodeName>,
     /// If true, image tags are resolved to digests again.
@@ -76,14 +75,14 @@ pub trait UseCases: StateCalls + DeploymentCalls {
             loss: query.lose,
         };
         let mut notices = Vec::new();
-        if let Some(json) = query.bundle {
+        if let Some(bundle) = query.bundle {
             let reader = caller.clone();
             let checked = Arc::clone(&complete);
             let (mut bundle, mut spec) = executor
-                .offload(move || check_bundle(&checked, &reader, &json))
+                .offload(move || check_bundle(&checked, &reader, bundle))
                 .await?;
 
-            if bundle.has_placeholders() {
+            if bundle.facts.has_placeholders {
                 let values = variables::read(self, &*self.state(true).await?, &spec.name).await?;
                 (bundle, spec) = executor
                     .offload(move || with_values(bundle, &values))
@@ -101,12 +100,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
             let losses = losses::check(&state, &mut bundle, &spec)?;
             notices.extend(losses.iter().map(Notice::from));
 
-            let apply = Command::Apply {
-                bundle: Arc::new(bundle),
-                spec: Arc::new(spec),
-                privileged: caller.rights.allow_privileged,
-            };
-            scenario.change = Some((caller.identity.clone(), apply));
+            scenario.change = Some(Command::apply(bundle, spec));
         }
         let mut forecast = executor
             .offload(move || forecast::predict(&state, &scenario, state.clock))
@@ -166,7 +160,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
                 service: service.clone(),
                 replicas: *replicas,
             },
-            _ => Operation::ScaleTogether(deployment, sizes).into_command(),
+            _ => Command::ScaleTogether(deployment.clone(), sizes),
         };
         commit_revision(self, caller, deployment, command).await
     }
@@ -179,8 +173,13 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         action: UpdateAction,
     ) -> Result<AppliedRevision, Error> {
         let before = self.state(false).await?;
-        let mut applied =
-            commit_revision(self, caller, deployment, action.command(deployment)).await?;
+        let mut applied = commit_revision(
+            self,
+            caller,
+            deployment,
+            Command::SteerUpdate(deployment.clone(), action),
+        )
+        .await?;
 
         if let Some(deployment) = before.deployments.get(deployment) {
             applied.notices = view::rollout::unstoppable_steps(&before, deployment);
@@ -205,7 +204,10 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         deployment: &DeploymentName,
         service: Option<ServiceName>,
     ) -> Result<AppliedRevision, Error> {
-        let command = Command::restart(deployment, service)?;
+        let command = Command::Restart {
+            deployment: deployment.clone(),
+            service,
+        };
         commit_revision(self, caller, deployment, command).await
     }
 
@@ -216,7 +218,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         deployment: &DeploymentName,
         service: Option<ServiceName>,
     ) -> Result<AppliedRevision, Error> {
-        let command = Operation::RestartInPlace(deployment, service).into_command();
+        let command = Command::RestartInPlace(deployment.clone(), service);
         commit_revision(self, caller, deployment, command).await
     }
 
@@ -323,27 +325,12 @@ async fn allow_secrets(
 
 impl<T: StateCalls + DeploymentCalls + ?Sized> UseCases for T {}
 
-/// Decodes the bundle of a request, without the entries that only the cluster may write.
-///
-/// # Errors
-/// `validation_failed` for malformed JSON, or an entry that this version does not support.
-pub fn decode_bundle(bytes: &[u8]) -> Result<Bundle, Error> {
-    let mut bundle: Bundle = serde_json::from_slice(bytes).map_err(|error| {
-        let message = format!("the bundle is malformed: {error}");
-        Error::new(ErrorCode::ValidationFailed, message).with("field", "bundle")
-    })?;
-
-    bundle.admit()?;
-    Ok(bundle)
-}
-
 /// Parses a bundle, and checks that the caller can read the deployment and could apply it.
 fn check_bundle(
     state: &Arc<ClusterState>,
     caller: &Caller,
-    bytes: &[u8],
+    mut bundle: Bundle,
 ) -> Result<(Bundle, DeploymentSpec), Error> {
-    let mut bundle = decode_bundle(bytes)?;
     let mut spec = parse(&bundle)?;
     let visible = state.visible_to(&caller.rights);
     caller.require(&visible, Role::Read, Some(&spec.name))?;

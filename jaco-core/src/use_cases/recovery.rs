@@ -8,14 +8,11 @@ use std::collections::BTreeMap;
 use crate::access::{Author, Caller, Role};
 use crate::cluster::apply::{detach, make_drill, pause_sources, require_unused};
 use crate::cluster::backup::catalog::{SavedState, restorable};
-use crate::cluster::epoch::{EpochRecord, OF_CLUSTER};
-use crate::cluster::operation::Operation;
-use crate::cluster::store_record::StoreStep;
+use crate::cluster::epoch::EpochRecord;
 use crate::cluster::volume_copies::SnapshotStore;
 use crate::cluster::{ClusterState, Command};
 use crate::error::{Error, ErrorCode};
-use crate::hash::sha256_hex;
-use crate::id::{ClusterId, DeploymentName, Identity, NodeName};
+use crate::id::{DeploymentName, Identity, NodeName};
 use crate::images::copies;
 use crate::notice::Notice;
 use crate::ports::ControlPlane;
@@ -26,9 +23,6 @@ use crate::view::volume::VolumeRow;
 use crate::volumes::cluster_restore::{self, RestoreOrder};
 use crate::volumes::{self, Wanted};
 
-/// Maximum size of a part of the state. Escaping can make it four times as large in the log.
-const PART_BYTES: usize = 128 << 10;
-
 /// Returns true if a caller may read this node's copy of the data, although the cluster cannot
 /// record that. Only the host's own socket may, since a token could have been revoked.
 pub fn may_export_alone(caller: &Caller, failure: &Error) -> bool {
@@ -37,13 +31,7 @@ pub fn may_export_alone(caller: &Caller, failure: &Error) -> bool {
 
 /// Returns the command that makes the store read-only or writable, unless it is already.
 pub fn limit_store(state: &ClusterState, is_read_only: bool) -> Option<Command> {
-    (state.has_read_only_store() != is_read_only && state.may_enter_format_3())
-        .then(|| Operation::UseStore(StoreStep::SetReadOnly(is_read_only)).into_command())
-}
-
-/// Returns true once the members of a new cluster have reported versions that can import a state.
-pub fn can_import(state: &ClusterState) -> bool {
-    state.may_enter_format_3()
+    (state.has_read_only_store() != is_read_only).then_some(Command::LimitStore { is_read_only })
 }
 
 /// Returns true if an earlier attempt has imported one of these states.
@@ -56,7 +44,7 @@ pub fn is_imported(
     all: &[SavedState],
     order: &RestoreOrder,
 ) -> Result<bool, Error> {
-    let earlier = EpochRecord::of(state);
+    let earlier = state.epoch.clone();
     let Some((epoch, _)) = earlier
         .restored_from
         .filter(|(epoch, _)| all.iter().any(|saved| saved.epoch == *epoch))
@@ -83,19 +71,19 @@ pub fn is_imported(
     Error::unless_all_hold("cluster", &rules).map(|()| true)
 }
 
-/// Returns the commands that import a saved state, and their notices. Its secrets must already be
+/// Returns the command that imports a saved state, and its notices. Its secrets must already be
 /// encrypted with this cluster's key.
 ///
 /// # Errors
 ///
 /// `internal` if the state is inconsistent.
-pub fn import_commands(
+pub fn import_command(
     saved: &SavedState,
     mut state: ClusterState,
     store: SnapshotStore,
     order: &RestoreOrder,
     now: Timestamp,
-) -> Result<(Vec<Command>, Vec<Notice>), Error> {
+) -> Result<(Command, Vec<Notice>), Error> {
     let mut notices = Vec::new();
     for (image, reason) in &saved.missing_images {
         notices.push(Notice::ImageNotStored {
@@ -109,7 +97,7 @@ pub fn import_commands(
     epoch.returned_to = order.at;
     // A token may have been revoked since the state was saved, or may be during a drill.
     epoch.has_dropped_tokens = !order.keeps_tokens || order.is_drill || order.at.is_some();
-    state.store_record(OF_CLUSTER, &epoch);
+    state.epoch = epoch;
 
     if order.is_drill {
         for name in make_drill(&mut state)? {
@@ -122,7 +110,7 @@ pub fn import_commands(
         notices.push(Notice::SourcesPaused);
     }
 
-    if epoch.has_dropped_tokens {
+    if state.epoch.has_dropped_tokens {
         let of_sources = Vec::from_iter(restorable(&state).map(Identity::of_source));
         let tokens = std::mem::take(&mut state.tokens).into_iter();
         state.tokens = tokens
@@ -132,25 +120,9 @@ pub fn import_commands(
 
     detach(&mut state)?;
     state.volume_copies.store = Some(store);
-    let json = serde_json::to_string(&state).map_err(Error::internal)?;
     let id = (!order.is_drill).then(|| saved.meta.cluster_id.clone());
-    Ok((in_parts(&json, id), notices))
-}
-
-fn in_parts(json: &str, id: Option<ClusterId>) -> Vec<Command> {
-    let mut steps = Vec::new();
-    let mut rest = json;
-    while !rest.is_empty() {
-        let (part, after) = rest.split_at(rest.floor_char_boundary(PART_BYTES));
-        steps.push(StoreStep::AddPart(steps.len(), part.to_owned()));
-        rest = after;
-    }
-
-    steps.push(StoreStep::Import(sha256_hex(json.as_bytes()), id));
-    steps
-        .into_iter()
-        .map(|step| Operation::UseStore(step).into_command())
-        .collect()
+    let saved = Box::new(state);
+    Ok((Command::Import { saved, id }, notices))
 }
 
 /// Begins to restore the lost volumes of all deployments. One that fails does not hold up others.
@@ -164,7 +136,7 @@ pub async fn restore_data(
     order: &RestoreOrder,
 ) -> Result<ClusterRestore, Error> {
     let state = plane.state(true).await?;
-    let (epoch, saved_at) = EpochRecord::of(&state).restored_from.unwrap_or_default();
+    let (epoch, saved_at) = state.epoch.clone().restored_from.unwrap_or_default();
     let mut restore = ClusterRestore {
         epoch,
         saved_at,
@@ -221,8 +193,7 @@ pub async fn adopt_volume(
     caller.require(&state, Role::Deploy, Some(&wanted.deployment))?;
 
     let row = volumes::find(&state, &plane.volumes().await?, wanted)?.clone();
-    let operation = Operation::AdoptVolume(&row.deployment, row.id().volume, row.node.clone());
-    plane.write(caller, operation.into_command()).await?;
+    plane.write(caller, Command::AdoptVolume(row.id())).await?;
     Ok(row)
 }
 

@@ -7,12 +7,12 @@ use super::revisions::{commit_revision, release_rollback, renewed_rollback};
 use super::variables;
 use crate::access::{Caller, Role};
 use crate::cluster::apply::{previous_release, service_not_found};
-use crate::cluster::deleted::{DeletionRecord, unnamed_volumes};
+use crate::cluster::deleted::unnamed_volumes;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::kept_variables::RollbackTarget;
-use crate::cluster::operation::Operation;
 use crate::cluster::resizing::RollbackScope;
-use crate::cluster::update_action::{RollbackRisks, UpdateAction};
+use crate::cluster::restore_options::RestoreOptions;
+use crate::cluster::update_action::UpdateAction;
 use crate::cluster::variables::VariableChange;
 use crate::cluster::volumes::of_service;
 use crate::cluster::{ClusterState, Command};
@@ -40,7 +40,7 @@ pub struct RollbackOrder {
     /// The revision that must be current, for [`RollbackScope::Release`].
     pub if_revision: Option<u64>,
     /// The safeguards to do without, for [`RollbackScope::Data`].
-    pub risks: RollbackRisks,
+    pub risks: RestoreOptions,
 }
 
 impl RollbackOrder {
@@ -51,7 +51,7 @@ impl RollbackOrder {
             to,
             scope,
             if_revision: None,
-            risks: RollbackRisks::default(),
+            risks: RestoreOptions::default(),
         }
     }
 
@@ -60,7 +60,7 @@ impl RollbackOrder {
             let message = "`if_revision` applies only to a rollback with `release`";
             return Err(Error::invalid("if_revision", message));
         }
-        if self.risks != RollbackRisks::default() && self.scope != RollbackScope::Data {
+        if self.risks != RestoreOptions::default() && self.scope != RollbackScope::Data {
             let message = "`no_save` and `overwrite` apply only to a rollback with `data`";
             return Err(Error::invalid("data", message));
         }
@@ -87,12 +87,13 @@ pub async fn roll_back(
 
     let running = state.deployment(name)?;
     let from = order.if_revision.unwrap_or(running.current);
-    let renewed = |target| renewed_rollback(&state, caller, name, from, target);
+    let renewed = |target| renewed_rollback(&state, name, from, target);
     let command = match (order.scope, order.to) {
         (RollbackScope::Data, to) => {
             let to = to.map_or_else(|| undo::target(running, None).map(|point| point.base), Ok)?;
-            renewed(RollbackTarget::Data(to, order.risks))?
-                .unwrap_or_else(|| UpdateAction::RollBackData(to, order.risks).command(name))
+            renewed(RollbackTarget::Data(to, order.risks))?.unwrap_or_else(|| {
+                Command::SteerUpdate(name.clone(), UpdateAction::RollBackData(to, order.risks))
+            })
         }
         (RollbackScope::Revision, Some(to)) => renewed(RollbackTarget::Revision(to))?
             .unwrap_or_else(|| Command::Rollback {
@@ -101,7 +102,7 @@ pub async fn roll_back(
             }),
         (_, to) => {
             let to = to.map_or_else(|| previous_release(&state, name), Ok)?;
-            release_rollback(&state, caller, name, from, to)?
+            release_rollback(&state, name, from, to)?
         }
     };
 
@@ -139,13 +140,7 @@ pub async fn undelete(
     name: &DeploymentName,
 ) -> Result<AppliedRevision, Error> {
     let before = plane.state(true).await?;
-    let mut applied = commit_revision(
-        plane,
-        caller,
-        name,
-        Operation::Undelete(name).into_command(),
-    )
-    .await?;
+    let mut applied = commit_revision(plane, caller, name, Command::Undelete(name.clone())).await?;
 
     if let Ok(deleted) = before.deleted(name) {
         let restored = deleted.revision_to_undelete();
@@ -163,9 +158,10 @@ pub async fn undelete(
             .collect();
         lost.extend(
             before
-                .record::<DeletionRecord>(name.as_str())
+                .deleted
+                .get(name)
                 .into_iter()
-                .flat_map(|record| record.unnamed_volumes),
+                .flat_map(|record| record.unnamed_volumes.clone()),
         );
         lost.extend(unnamed_volumes(&before, &deleted));
 
@@ -283,7 +279,9 @@ fn check_reach(
     let uses = running
         .revision()
         .bundle
-        .variable_uses()
+        .facts
+        .variable_uses
+        .clone()
         .unwrap_or_default();
     if let Some(name) = uses.shadowed(values) {
         let message = format!(
@@ -432,22 +430,16 @@ impl EditedRelease {
     ) -> Result<Self, Error> {
         caller.require(state, Role::Deploy, Some(name))?;
         let running = Arc::clone(state.deployment(name)?);
-        let rules = [
-            (
-                name.is_ordinary(),
-                "a preview changes only with `jaco preview up`",
-            ),
-            (
-                state.supports_format_3(),
-                "all nodes must run version 0.3 or later; see `jaco node list`",
-            ),
-        ];
+        let rules = [(
+            name.is_ordinary(),
+            "a preview changes only with `jaco preview up`",
+        )];
         Error::unless_all_hold("deployment", &rules)?;
 
         let mut bundle = Bundle::clone(&running.revision().bundle);
-        bundle.remove_records();
-        bundle.set_edit(edit);
-        bundle.expect_revision(running.current);
+        bundle.prepare_reuse();
+        bundle.facts.edit = Some(edit);
+        bundle.facts.expected_revision = Some(running.current);
 
         let services = running.spec().services.iter();
         let digests = services
@@ -467,7 +459,7 @@ impl EditedRelease {
         let mut planned = self.deploy(plane, caller, true).await?;
 
         // The dry run has compared the sizes of the files, but the scales would stay.
-        let scaled = self.running.release().sizes;
+        let scaled = &self.running.release().sizes;
         planned.changes.retain_mut(|change| {
             if change
                 .replicas
@@ -518,18 +510,19 @@ impl EditedRelease {
             }
 
             // The others with its image would start without its migration.
-            if self.running.is_stopped(service) && !new.extras().pre_start.is_empty() {
+            if self.running.is_stopped(service) && !new.pre_start.is_empty() {
                 let message =
                     format!("{service} is stopped; run `jaco start {name}/{service}` first");
                 return Err(Error::invalid("service", message));
             }
         }
-        self.bundle.set_promoted_images(&self.digests);
+        self.bundle.facts.promoted_images = self.digests.clone();
 
         let options = DeployOptions {
             dry_run,
             pull: false,
             is_stored: true,
+            poll: None,
         };
         plane.deploy(caller, self.bundle.clone(), options).await
     }

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use crate::access::Caller;
 use crate::cluster::apply::earlier_revision;
+use crate::cluster::command::ApplyOrigin;
 use crate::cluster::kept_variables::{RollbackTarget, renew};
 use crate::cluster::update_action::UpdateAction;
-use crate::cluster::{ClusterState, Command, expected_revision};
+use crate::cluster::{ClusterState, Command};
 use crate::error::Error;
 use crate::id::DeploymentName;
 use crate::notice::Notice;
@@ -52,30 +53,19 @@ fn placement_notices(state: &ClusterState, name: &DeploymentName) -> Vec<Notice>
 /// Returns the command for a rollback from revision `from` to the release of revision `to`.
 pub(super) fn release_rollback(
     state: &ClusterState,
-    caller: &Caller,
     name: &DeploymentName,
     from: u64,
     to: u64,
 ) -> Result<Command, Error> {
-    if state.supports_format_3() {
-        let renewed = renewed_rollback(state, caller, name, from, RollbackTarget::Release(to))?;
-        return Ok(
-            renewed.unwrap_or_else(|| UpdateAction::RollBackRelease { from, to }.command(name))
-        );
-    }
-
-    // In the middle of an upgrade, the revision returns with the sizes that it had.
-    expected_revision::compare(name, state.deployment(name)?.current, from)?;
-    Ok(Command::Rollback {
-        deployment: name.clone(),
-        to: Some(to),
-    })
+    let renewed = renewed_rollback(state, name, from, RollbackTarget::Release(to))?;
+    Ok(renewed.unwrap_or_else(|| {
+        Command::SteerUpdate(name.clone(), UpdateAction::RollBackRelease { from, to })
+    }))
 }
 
 /// Returns the command for a rollback from revision `from`, if its target has outdated variables.
 pub(super) fn renewed_rollback(
     state: &ClusterState,
-    caller: &Caller,
     name: &DeploymentName,
     from: u64,
     target: RollbackTarget,
@@ -85,16 +75,14 @@ pub(super) fn renewed_rollback(
     let Ok(earlier) = earlier_revision(deployment, target.revision()) else {
         return Ok(None);
     };
-    let Some((mut files, _)) = renew(state, deployment, earlier, target.scope())? else {
+    let Some((mut files, _)) = renew(deployment, earlier, target.scope())? else {
         return Ok(None);
     };
 
-    let bundle = Arc::make_mut(&mut files.bundle);
-    bundle.expect_revision(from);
-    bundle.set_rollback_target(target);
+    Arc::make_mut(&mut files.bundle).facts.expected_revision = Some(from);
     Ok(Some(Command::Apply {
         bundle: files.bundle,
         spec: files.spec,
-        privileged: caller.rights.allow_privileged,
+        origin: ApplyOrigin::Rollback(target),
     }))
 }

@@ -6,9 +6,8 @@ use super::recovery::may_export_alone;
 use crate::access::{Caller, Role};
 use crate::cluster::variables::{self, VariableChange, VariablesBasis};
 use crate::cluster::{ClusterState, Command};
-use crate::error::{Error, ErrorCode};
+use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::DeploymentName;
-use crate::manifest::spec::FileKind;
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
 use crate::view::variables::VariableList;
 
@@ -59,16 +58,9 @@ pub async fn change(
     deployment: &DeploymentName,
     change: &VariableChange,
 ) -> Result<VariableList, Error> {
-    let is_conflict = |error: &Error| {
-        error
-            .details
-            .get("field")
-            .is_some_and(|field| field == variables::CONFLICT)
-    };
-
     for _ in 1..MAX_ATTEMPTS {
         match try_change(plane, caller, deployment, change).await {
-            Err(error) if is_conflict(&error) => {}
+            Err(error) if error.kind == Some(ErrorKind::VariablesChanged) => {}
             result => return result,
         }
     }
@@ -114,17 +106,21 @@ async fn try_change(
     // The retry of a committed removal would otherwise fail, since its variable is gone.
     if !is_committed(&state, caller) {
         let blob = change.apply_to(&mut values)?;
-        let name = VariablesBasis::current(&state.files, deployment).file_name();
-        plane.set_file(caller, FileKind::Secret, name, blob).await?;
+        let size = blob.len() as u64;
+        let hash = plane.store_blob(caller, blob).await?;
+        let basis = VariablesBasis::current(&state, deployment);
+        plane
+            .write(caller, Command::SetVariables { basis, hash, size })
+            .await?;
     }
 
     Ok(VariableList::new(&state, deployment, values, false))
 }
 
 pub(super) fn is_committed(state: &ClusterState, caller: &Caller) -> bool {
-    let write = caller.once(Command::version_probe());
-
-    matches!(write, Command::Once { id, .. } if state.written.contains_key(&id))
+    caller
+        .write_key()
+        .is_some_and(|key| state.written.contains_key(&key))
 }
 
 /// Returns the values that `state` refers to. It checks no rights.
@@ -137,7 +133,7 @@ pub(super) async fn read(
         let message = format!("\"{deployment:.80}\" is not a valid name for a deployment");
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "deployment"));
     }
-    let Some(stored) = variables::stored(&state.files, deployment) else {
+    let Some(stored) = state.variables.get(deployment) else {
         return Ok(BTreeMap::new());
     };
 

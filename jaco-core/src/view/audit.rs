@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::ClusterState;
 use crate::cluster::audit::{Event, EventType};
-use crate::cluster::event_kind::EventKind;
 use crate::error::Error;
 use crate::id::Identity;
 use crate::time::Timestamp;
@@ -31,9 +30,8 @@ pub struct AuditRow {
 }
 
 impl AuditRow {
-    /// Returns true for an event of this type or of a special case of it, as `scale` is of `apply`.
-    pub(crate) fn is_a(&self, general: EventType) -> bool {
-        EventKind::parse(&self.kind).is_some_and(|kind| kind.store(&mut BTreeMap::new()) == general)
+    pub(crate) fn is_a(&self, kind: EventType) -> bool {
+        self.kind == kind.as_str()
     }
 }
 
@@ -42,9 +40,9 @@ impl From<&Event> for AuditRow {
         Self {
             index: event.index,
             at: event.at,
-            kind: event.exact_kind().as_str().to_owned(),
+            kind: event.kind.as_str().to_owned(),
             identity: event.identity.clone(),
-            payload: event.details(),
+            payload: event.payload.clone(),
         }
     }
 }
@@ -53,7 +51,7 @@ impl From<&Event> for AuditRow {
 #[derive(Clone, Debug)]
 pub struct AuditFilter {
     since: Option<Timestamp>,
-    kinds: Vec<EventKind>,
+    kinds: Vec<EventType>,
 }
 
 impl AuditFilter {
@@ -65,7 +63,7 @@ impl AuditFilter {
     pub fn new(since: Option<Timestamp>, types: &[String]) -> Result<Self, Error> {
         let kinds = types
             .iter()
-            .map(|name| EventKind::parse(name).ok_or_else(|| unknown_type(name)))
+            .map(|name| EventType::parse(name).ok_or_else(|| unknown_type(name)))
             .collect::<Result<_, _>>()?;
 
         Ok(Self { since, kinds })
@@ -76,7 +74,7 @@ impl AuditFilter {
         let matches = |event: &&Event| {
             event.index > after
                 && self.since.is_none_or(|since| event.at >= since)
-                && (self.kinds.is_empty() || self.kinds.contains(&event.exact_kind()))
+                && (self.kinds.is_empty() || self.kinds.contains(&event.kind))
         };
 
         state
@@ -89,7 +87,7 @@ impl AuditFilter {
 }
 
 fn unknown_type(name: &str) -> Error {
-    let known: Vec<&str> = EventKind::all().map(EventKind::as_str).collect();
+    let known: Vec<&str> = EventType::ALL.iter().map(|kind| kind.as_str()).collect();
     let known = known.join(", ");
 
     Error::invalid(

@@ -120,7 +120,6 @@ fn named_services(services: &BTreeMap<crate::id::ServiceName, ServiceSpec>) -> I
     let flat = |service: &ServiceSpec| {
         let mut flat = fields(service);
         flat.extend(fields(&service.container));
-        flat.extend(fields(&service.extras()));
 
         // A stop changes the stored placement of a global service, but not the declared one.
         if flat.remove("stopped_global").is_some() {
@@ -137,7 +136,6 @@ fn named_services(services: &BTreeMap<crate::id::ServiceName, ServiceSpec>) -> I
         flat.remove("spec_hash");
         flat.remove("manifest_hash");
         flat.remove("ports");
-        flat.remove("previews");
         flat
     };
     services
@@ -148,7 +146,8 @@ fn named_services(services: &BTreeMap<crate::id::ServiceName, ServiceSpec>) -> I
 
 fn settings(spec: &DeploymentSpec) -> ItemsByName {
     let previews = spec
-        .preview_policy()
+        .previews
+        .as_ref()
         .map(|policy| ("previews".to_owned(), fields(&policy)));
 
     previews.into_iter().collect()

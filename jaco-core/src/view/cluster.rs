@@ -342,9 +342,9 @@ pub fn tokens(state: &ClusterState) -> TokenList {
         .collect();
 
     tokens.extend(state.open_links().map(|link| TokenRow {
-        name: link.identity,
+        name: link.identity.clone(),
         domains: link.rights.domains().map(str::to_owned).collect(),
-        rights: link.rights.without_domains(),
+        rights: link.rights.clone().without_domains(),
         issued_at: Timestamp(link.expires_at.0.saturating_sub(LINK_TTL.as_secs() * 1_000)),
         revoked_at: None,
         expires_at: Some(link.expires_at),

@@ -12,7 +12,7 @@ use crate::cluster::dns_zones::{
 };
 use crate::cluster::entrances::should_get_clients;
 use crate::cluster::floating::held_by;
-use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::ProblemKind;
 use crate::cluster::incidents::Topic;
 use crate::cluster::node::Node;
 use crate::cluster::port_reach::PortReach;
@@ -152,7 +152,7 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
             };
             let problem = format!("the records in {name} do not follow the nodes: {reason}");
             problems.push((
-                IncidentKind::DnsFailing.topic(name.as_str()),
+                Topic::of(ProblemKind::DnsFailing, name.as_str()),
                 problem,
                 advice,
             ));
@@ -163,7 +163,7 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
                 && let Some(reason) = obstacle(status.state)
             {
                 problems.push((
-                    IncidentKind::DnsConflict.topic(name.as_str()),
+                    Topic::of(ProblemKind::DnsConflict, name.as_str()),
                     format!("the records of {name} do not follow the nodes: {reason}"),
                     format!(
                         "leave them with {release}, or point them at this cluster with {adopt}",
@@ -175,7 +175,7 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
                 && let Some(reason) = obstacle(status.state)
             {
                 problems.push((
-                    IncidentKind::DnsConflict.topic(name.as_str()),
+                    Topic::of(ProblemKind::DnsConflict, name.as_str()),
                     format!("{name} gets no records: {reason}"),
                     format!(
                         "copy the MX records to the name at the provider, or run {adopt} if it \
@@ -185,7 +185,7 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
                 ));
             } else if let Some(reason) = closed_port(state, &zone, name) {
                 problems.push((
-                    IncidentKind::DnsConflict.topic(name.as_str()),
+                    Topic::of(ProblemKind::DnsConflict, name.as_str()),
                     format!("clients of {name} may be refused: {reason}"),
                     format!(
                         "name the port that they use with {adopt}, and check its service with \

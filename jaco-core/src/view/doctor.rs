@@ -13,17 +13,14 @@ use super::{cert, node_loss};
 use crate::cluster::backup::{catalog, conflicts};
 use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::deployment::Deployment;
-use crate::cluster::exposure::ApiExposure;
 use crate::cluster::floating::floating_addresses;
 use crate::cluster::fork::ClusterFork;
-use crate::cluster::images::ImageGaps;
-use crate::cluster::incident_kind::IncidentKind;
 use crate::cluster::incidents::{ProblemKind, Topic};
-use crate::cluster::node::{Isolation, MeshBackend, Node, NodeStatus};
+use crate::cluster::invariants;
+use crate::cluster::node::{HostProblem, Isolation, MeshBackend, Node, NodeStatus};
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::has_slow_engine;
 use crate::cluster::voter_label::may_vote;
-use crate::codec::messages::host_problem;
 use crate::id::{DeploymentKind, DeploymentName, Domain, NodeName};
 use crate::node::health::host;
 use crate::node::network::round_trip;
@@ -139,7 +136,10 @@ pub fn diagnose(
 /// Returns the groups of single sign-on that have no active token. They open no incident, since an
 /// admin may have revoked the token on purpose.
 fn locked_out_groups(state: &ClusterState) -> impl Iterator<Item = Finding> {
-    let sign_on = ApiExposure::of(state).and_then(|exposure| exposure.sign_on);
+    let sign_on = state
+        .exposure
+        .as_ref()
+        .and_then(|exposure| exposure.sign_on.clone());
 
     sign_on
         .into_iter()
@@ -249,13 +249,13 @@ pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Proble
 
 /// Returns the deployment of a problem that is not part of its verdict.
 fn owner(state: &ClusterState, topic: &Topic) -> Option<DeploymentName> {
-    let (kind, subject) = topic.exact();
+    let subject = &topic.subject;
 
-    match kind {
-        IncidentKind::SourceFailing
-        | IncidentKind::SourceDrift
-        | IncidentKind::ImageUnprotected => Some(DeploymentName::new(subject)),
-        IncidentKind::Basic(ProblemKind::CertificateFailing) => {
+    match topic.kind {
+        ProblemKind::SourceFailing | ProblemKind::SourceDrift | ProblemKind::ImageUnprotected => {
+            Some(DeploymentName::new(subject))
+        }
+        ProblemKind::CertificateFailing => {
             Some(state.certs.get(&Domain::new(subject))?.deployment.clone())
         }
         _ => None,
@@ -265,16 +265,17 @@ fn owner(state: &ClusterState, topic: &Topic) -> Option<DeploymentName> {
 /// Returns the severity of a problem of the cluster or of a node.
 fn severity(state: &ClusterState, topic: &Topic) -> Severity {
     use ProblemKind::{
-        BackupOld, DockerDown, HostLimit, MixedVersions, NoSpareVote, NodeLost, SlowMesh,
-        StandbyOld,
+        BackupOld, DockerDown, DomainAtOneNode, FloatingUnprotected, HostLimit, ImageUnprotected,
+        MixedVersions, NoSpareVote, NodeLost, SlowMesh, StandbyOld,
     };
 
     match (topic.kind, &topic.node) {
-        _ if topic.exact().0 == IncidentKind::FloatingDown => Severity::Outage,
+        (ProblemKind::FloatingDown, _) => Severity::Outage,
         (NodeLost | DockerDown, Some(node)) if node_loss::services_down(state, node).is_some() => {
             Severity::Outage
         }
-        (NoSpareVote | MixedVersions | BackupOld | HostLimit | StandbyOld, _) => Severity::Warning,
+        (NoSpareVote | MixedVersions | BackupOld | HostLimit | DomainAtOneNode, _)
+        | (StandbyOld | FloatingUnprotected | ImageUnprotected, _) => Severity::Warning,
         (SlowMesh, _) => Severity::Note,
         _ => Severity::Failure,
     }
@@ -304,14 +305,14 @@ fn of_cluster(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Problem>
     problems.extend(unsaved_state(state));
     problems.extend(store_conflict(state));
     problems.extend(unprotected_images(state));
+    problems.extend(broken_invariants(state));
     problems.extend(certificates(state));
     problems.extend(receivers(state));
     let of_records = super::source_problems::problems(state)
         .into_iter()
         .chain(super::floating::problems(state))
         .chain(super::dns_records::problems(state))
-        .chain(super::domain_reach::problems(state))
-        .chain(super::unreadable::problems(state));
+        .chain(super::domain_reach::problems(state));
     for (topic, problem, advice) in of_records {
         problems.push(Problem::new(topic, problem, advice));
     }
@@ -458,29 +459,34 @@ fn store_conflict(state: &ClusterState) -> Option<Problem> {
     let (problem, advice) = conflicts::recorded(state)?.describe();
 
     Some(Problem::new(
-        IncidentKind::StoreConflict.topic(""),
+        Topic::of(ProblemKind::StoreConflict, ""),
         problem,
         advice,
     ))
 }
 
+fn broken_invariants(state: &ClusterState) -> Option<Problem> {
+    let violation = invariants::check(state).into_iter().next()?;
+
+    Some(Problem::new(
+        Topic::of(ProblemKind::StateInconsistent, ""),
+        format!("the state of the cluster is inconsistent: {violation}"),
+        "this is a fault of JACO; save the state with `jaco backup export-state`, and report it",
+    ))
+}
+
 /// Reports the deployments with an image that a node cannot get, although it should keep a copy.
 fn unprotected_images(state: &ClusterState) -> impl Iterator<Item = Problem> {
-    state
-        .records::<ImageGaps>()
-        .into_iter()
-        .filter_map(|(name, gaps)| {
-            let (node, images) = gaps.0.iter().find(|(node, _)| !state.is_lost(node))?;
-            let (image, reason) = images.first_key_value()?;
+    state.image_gaps.iter().filter_map(|(name, gaps)| {
+        let (node, images) = gaps.0.iter().find(|(node, _)| !state.is_lost(node))?;
+        let (image, reason) = images.first_key_value()?;
 
-            Some(Problem::new(
-                IncidentKind::ImageUnprotected.topic(&name),
-                format!(
-                    "{name} may not survive the loss of a node: {node} lacks {image}: {reason}"
-                ),
-                "fix the cause, or deploy the image again; JACO retries automatically",
-            ))
-        })
+        Some(Problem::new(
+            Topic::of(ProblemKind::ImageUnprotected, name.as_str()),
+            format!("{name} may not survive the loss of a node: {node} lacks {image}: {reason}"),
+            "fix the cause, or deploy the image again; JACO retries automatically",
+        ))
+    })
 }
 
 /// Reports a node whose scheduled backups fail. Lost nodes are reported separately.
@@ -595,8 +601,7 @@ fn of_node(state: &ClusterState, node: &Node) -> Vec<Problem> {
         let advice = "stop the program that uses the port";
         report_problem(ProblemKind::PortClosed, address, &problem, advice);
     }
-    for (limit, text) in &report.host {
-        let (problem, advice) = host_problem(text);
+    for (limit, HostProblem { problem, advice }) in &report.host {
         let kind = if host::is_disk(limit) {
             ProblemKind::DiskFull
         } else {

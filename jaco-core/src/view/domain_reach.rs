@@ -8,12 +8,11 @@ use std::time::Duration;
 use crate::certs::dns::RECORD_TTL;
 use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::dns_zones::{
-    DnsNameState, DomainTargets, ManagedZone, ResolvedDomains, adopted_names, served_domains,
+    DnsNameState, DomainTargets, ManagedZone, adopted_names, served_domains,
 };
 use crate::cluster::entrances::should_get_clients;
-use crate::cluster::epoch::OF_CLUSTER;
 use crate::cluster::floating::{held_by, possible_holders};
-use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::ProblemKind;
 use crate::cluster::incidents::Topic;
 use crate::cluster::node::NodeCondition;
 use crate::cluster::port_reach::PortReach;
@@ -59,7 +58,7 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
         };
 
         (
-            IncidentKind::DomainAtLostNode.topic(node.as_str()),
+            Topic::of(ProblemKind::DomainAtLostNode, node.as_str()),
             format!("clients of {} are sent to {target}", listed(&domains)),
             "point the records at the other nodes; to let JACO do that, see `jaco dns --help`"
                 .to_owned(),
@@ -67,7 +66,7 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
     });
     let single = at_one.into_iter().map(|(node, domains)| {
         (
-            IncidentKind::DomainAtOneNode.topic(node.as_str()),
+            Topic::of(ProblemKind::DomainAtOneNode, node.as_str()),
             format!(
                 "clients of {} are sent only to {node}, and would fail with it",
                 listed(&domains)
@@ -220,7 +219,7 @@ impl DomainReach {
 }
 
 fn reaches(state: &ClusterState) -> Vec<DomainReach> {
-    let ResolvedDomains(mut resolved) = state.record(OF_CLUSTER).unwrap_or_default();
+    let mut resolved = state.resolved_domains.clone();
     let zones = ManagedZone::all(state);
 
     let reach = |domain: Domain| {

@@ -26,6 +26,6 @@ pub struct ConsoleLink {
 /// Returns the settings of the exposed API.
 pub fn status(state: &ClusterState) -> ExposureStatus {
     ExposureStatus {
-        exposure: ApiExposure::of(state),
+        exposure: state.exposure.clone(),
     }
 }

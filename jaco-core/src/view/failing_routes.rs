@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::cluster::deployment::{Deployment, RevisionCause};
-use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::ProblemKind;
 use crate::cluster::incidents::Topic;
 use crate::cluster::state::ClusterState;
 use crate::cluster::traffic::Responses;
@@ -41,7 +41,7 @@ impl FailingRoute<'_> {
     }
 
     pub(super) fn topic(&self) -> Topic {
-        IncidentKind::RouteFailing.topic(&name(self.route))
+        Topic::of(ProblemKind::RouteFailing, &name(self.route))
     }
 }
 
@@ -116,7 +116,7 @@ pub(super) fn unconfirmed<'a>(
     deployment: &'a Deployment,
 ) -> Vec<&'a RouteSpec> {
     let is_unconfirmed = |route: &&RouteSpec| {
-        let topic = IncidentKind::RouteFailing.topic(&name(route));
+        let topic = Topic::of(ProblemKind::RouteFailing, &name(route));
         let mut incidents = state.notifications.incidents.values();
         let Some(incident) =
             incidents.find(|incident| incident.over_at.is_none() && incident.topic == topic)
@@ -127,7 +127,7 @@ pub(super) fn unconfirmed<'a>(
         let responses = responses(state, route);
         let is_replaced = deployment.revisions.values().any(|revision| {
             revision.at > incident.began_at
-                && !matches!(revision.cause(), RevisionCause::Scale { .. })
+                && !matches!(revision.cause, RevisionCause::Scale { .. })
         });
         is_mostly_errors(&responses) || responses.count() == 0 && !is_replaced
     };

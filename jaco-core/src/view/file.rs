@@ -8,7 +8,6 @@ use crate::cluster::deployment::RevisionCause;
 use crate::cluster::file_users::users;
 use crate::cluster::files::FileVersion;
 use crate::cluster::state::ClusterState;
-use crate::cluster::variables;
 use crate::id::{DeploymentName, Identity};
 use crate::manifest::spec::FileKind;
 use crate::time::Timestamp;
@@ -47,10 +46,7 @@ pub fn list(state: &ClusterState, kind: FileKind) -> FileList {
         at: version.at,
         by: version.by.clone(),
     };
-    let files = state
-        .files
-        .values()
-        .filter(|file| file.kind == kind && !variables::is_reserved(&file.name));
+    let files = state.files.values().filter(|file| file.kind == kind);
     let files = files.map(|file| FileRow {
         name: file.name.clone(),
         deployments: users(state, kind, &file.name),
@@ -65,14 +61,10 @@ pub fn list(state: &ClusterState, kind: FileKind) -> FileList {
 pub fn renewed_in(history: &History, kind: FileKind, file: &FileRow) -> Option<u64> {
     let renewal = RevisionCause::NewFile {
         kind,
-        name: &file.name,
+        name: file.name.clone(),
         version: file.versions.last()?.version,
     };
 
     let mut revisions = history.revisions.iter();
-    Some(
-        revisions
-            .find(|row| RevisionCause::of(&row.cause) == renewal)?
-            .revision,
-    )
+    Some(revisions.find(|row| row.cause == renewal)?.revision)
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::entrances::{absent_host_services, has_ingress};
 use crate::cluster::floating::{FloatingOffer, FloatingRecord, possible_holders};
-use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::ProblemKind;
 use crate::cluster::incidents::Topic;
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
@@ -82,27 +82,27 @@ fn problem(
 
     let (kind, problem, advice) = match serving(state, record) {
         None if failures.is_empty() => (
-            IncidentKind::FloatingDown,
+            ProblemKind::FloatingDown,
             "is on no node".to_owned(),
             "bring back a node that has it in jacod.yaml, with ports 80 and 443 free",
         ),
         None => (
-            IncidentKind::FloatingDown,
+            ProblemKind::FloatingDown,
             format!("is on no node: {failures}"),
             "fix the cause; JACO retries automatically",
         ),
         Some(node) if absent_host_services(state, &state.nodes[node]) > 0 => (
-            IncidentKind::FloatingUnprotected,
+            ProblemKind::FloatingUnprotected,
             format!("is on {node}, where a port with `mode: host` is closed"),
             "run the services with such ports on the same nodes, or use `placement: global`",
         ),
         Some(_) if !failures.is_empty() => (
-            IncidentKind::FloatingUnprotected,
+            ProblemKind::FloatingUnprotected,
             format!("cannot move to {failures}"),
             "fix the cause, then restart jacod on that node",
         ),
         Some(node) if record.offers.len() == 1 && state.nodes.len() > 1 => (
-            IncidentKind::FloatingUnprotected,
+            ProblemKind::FloatingUnprotected,
             format!("would be lost with {node}"),
             "add it to `floating_addresses` in the jacod.yaml of another node, and restart jacod",
         ),
@@ -110,5 +110,9 @@ fn problem(
     };
 
     let problem = format!("the floating address {address} {problem}");
-    Some((kind.topic(&address.to_string()), problem, advice.to_owned()))
+    Some((
+        Topic::of(kind, &address.to_string()),
+        problem,
+        advice.to_owned(),
+    ))
 }

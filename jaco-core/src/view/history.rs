@@ -48,10 +48,9 @@ pub struct History {
     /// The revision that `jaco rollback` returns to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<u64>,
-    /// The number of replicas that each stopped service had. Absent until all nodes can stop and
-    /// start services together.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stopped: Option<BTreeMap<ServiceName, u32>>,
+    /// The number of replicas that each stopped service had.
+    #[serde(default)]
+    pub stopped: BTreeMap<ServiceName, u32>,
 }
 
 impl History {
@@ -65,8 +64,8 @@ impl History {
             let [old, new] = [row.revision - 1, row.revision].map(|of| self.releases.get(&of));
             new.is_some_and(|new| *new < row.revision) && old != new
         });
-        let were_stopped = earlier.stopped.clone().unwrap_or_default();
-        let mut stopped = self.stopped.iter().flat_map(BTreeMap::keys);
+        let were_stopped = &earlier.stopped;
+        let mut stopped = self.stopped.keys();
 
         let decision = if let Some(row) = rollback {
             format!("{} has rolled {} back", row.identity, self.deployment)
@@ -138,7 +137,7 @@ pub struct RevisionRow {
     pub current: bool,
     pub at: Timestamp,
     pub identity: Identity,
-    pub cause: String,
+    pub cause: RevisionCause,
     /// The image of each service.
     #[serde(default)]
     pub images: BTreeMap<ServiceName, PinnedImage>,
@@ -175,7 +174,7 @@ pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<History, E
     })?;
 
     let services = &deployment.spec().services;
-    let mut sizes = deployment.release().sizes;
+    let mut sizes = deployment.release().sizes.clone();
     sizes.retain(|name, _| {
         services
             .get(name)
@@ -203,16 +202,14 @@ pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<History, E
             .collect(),
         served: deployment.served_releases().into_keys().collect(),
         previous: previous_release(state, name).ok(),
-        stopped: state.supports_format_3().then(|| {
-            sizes
-                .into_iter()
-                .map(|(name, size)| (name, size.before))
-                .collect()
-        }),
+        stopped: sizes
+            .into_iter()
+            .map(|(name, size)| (name, size.before))
+            .collect(),
     };
 
     for (&number, revision) in &deployment.revisions {
-        let commit = revision.bundle.commit();
+        let commit = revision.bundle.facts.commit.clone();
         answer.commits.extend(commit.map(|commit| (number, commit)));
         if !host_access(&revision.spec).is_empty() {
             answer.with_host_access.insert(number);
@@ -220,7 +217,7 @@ pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<History, E
 
         let input = match revision
             .edit()
-            .filter(|_| revision.cause() == RevisionCause::Apply)
+            .filter(|_| revision.cause == RevisionCause::Apply)
         {
             Some(ReleaseEdit::Variables) => Some("variables"),
             Some(ReleaseEdit::Image) => Some("image"),
@@ -248,8 +245,9 @@ fn row(deployment: &Deployment, revision: &Revision) -> RevisionRow {
         current: revision.number == deployment.current,
         at: revision.at,
         identity: revision
-            .update()
+            .update
             .aborted_by
+            .clone()
             .unwrap_or_else(|| revision.identity.clone()),
         cause: revision.cause.clone(),
         images: services
@@ -264,9 +262,9 @@ fn hooks(deployment: &Deployment) -> Vec<HookRow> {
     let mut runs: BTreeMap<u64, (u64, HookRun)> = BTreeMap::new();
 
     for revision in deployment.revisions.values() {
-        for run in revision.update().hooks {
+        for run in &revision.update.hooks {
             let first = runs.get(&run.number).map(|(first, _)| *first);
-            runs.insert(run.number, (first.unwrap_or(revision.number), run));
+            runs.insert(run.number, (first.unwrap_or(revision.number), run.clone()));
         }
     }
 

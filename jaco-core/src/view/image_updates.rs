@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::deployment::Deployment;
 use crate::cluster::image_updates::{TagRecords, UsedTag};
-use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::ProblemKind;
 use crate::cluster::incidents::Topic;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, ServiceName};
@@ -64,7 +64,7 @@ pub(crate) fn rows(
     results: &BTreeMap<String, Result<String, String>>,
 ) -> Vec<TagRow> {
     let spec = deployment.spec();
-    let mut records = deployment.tag_records();
+    let mut records = deployment.revision().tags.clone();
 
     spec.used_tags()
         .filter(|tag| tag.running.is_some() || tag.policy.is_some())
@@ -127,17 +127,17 @@ pub(super) fn problems(
     deployment: &Deployment,
 ) -> Vec<(Topic, String, String)> {
     let name = &deployment.name;
-    let records = deployment.tag_records();
+    let records = deployment.revision().tags.clone();
     let mut problems = Vec::new();
 
     for tag in deployment.spec().watched_tags() {
         let image = tag.image;
-        let topic = |kind: IncidentKind| kind.topic(name.as_str());
+        let topic = |kind: ProblemKind| Topic::of(kind, name.as_str());
 
         if let Some((reason, advice)) = unchecked(state, &tag, &records) {
             let problem = format!("{image} of {name} is not checked for updates: {reason}");
             problems.push((
-                topic(IncidentKind::ImageUnchecked),
+                topic(ProblemKind::ImageUnchecked),
                 problem,
                 advice.to_owned(),
             ));
@@ -148,7 +148,7 @@ pub(super) fn problems(
                 "see `jaco image outdated {name}`; `jaco image update {name}/<service>` deploys \
                  one image"
             );
-            problems.push((topic(IncidentKind::ImageOutdated), problem, advice));
+            problems.push((topic(ProblemKind::ImageOutdated), problem, advice));
         }
     }
 

@@ -7,7 +7,6 @@ use crate::certs::import;
 use crate::cluster::ClusterState;
 use crate::cluster::keys::{waits_for_ca, waits_for_state_key};
 use crate::cluster::node::Node;
-use crate::codec::file_keys::FileKey;
 use crate::id::{DeploymentName, Domain, NodeName, ReceiverName, ServiceName};
 use crate::images::registries::RegistryName;
 
@@ -136,14 +135,5 @@ pub fn exposed(state: &ClusterState) -> ExposedSecrets {
 /// Returns the cluster's secrets and configs, such as `secret/api-key`. Every member can read them,
 /// even if no deployment uses them.
 pub fn exposed_files(state: &ClusterState) -> Vec<String> {
-    let with_blobs = state
-        .files
-        .iter()
-        .filter(|(_, file)| file.newest().is_some());
-    with_blobs
-        .map(|(key, _)| match FileKey::of(key) {
-            FileKey::Record { kind, name } => format!("{kind}/{name}"),
-            FileKey::Shared(_) | FileKey::Variables(_) => key.clone(),
-        })
-        .collect()
+    state.own_blobs().map(|(name, _)| name).collect()
 }

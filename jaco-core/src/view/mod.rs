@@ -69,7 +69,6 @@ pub(crate) mod status_rows;
 #[doc(hidden)]
 pub mod stopping;
 pub mod top;
-mod unreadable;
 pub mod usage_history;
 pub mod variables;
 pub mod verdict;

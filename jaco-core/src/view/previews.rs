@@ -57,10 +57,7 @@ pub enum PreviewState {
 
 /// Lists what `rights` cover. `state` must be complete, since the parents have the lifetimes.
 pub fn list(state: &ClusterState, rights: &Rights, parent: Option<&DeploymentName>) -> PreviewList {
-    let recorded = state
-        .records::<PreviewRecord>()
-        .into_iter()
-        .map(|(name, _)| DeploymentName::new(name));
+    let recorded = state.previews.iter().map(|(name, _)| name.clone());
     let names: BTreeSet<DeploymentName> =
         recorded.chain(state.deployments.keys().cloned()).collect();
 
@@ -77,7 +74,7 @@ pub fn list(state: &ClusterState, rights: &Rights, parent: Option<&DeploymentNam
 
 fn url_pattern(state: &ClusterState, rights: &Rights, parent: &DeploymentName) -> Option<String> {
     let spec = state.deployments.get(parent)?.spec();
-    let zone = spec.preview_policy()?.zone;
+    let zone = &spec.previews.as_ref()?.zone;
     let scheme = if previews::uses_tls(spec) {
         "https"
     } else {
@@ -91,7 +88,7 @@ fn url_pattern(state: &ClusterState, rights: &Rights, parent: &DeploymentName) -
 
 fn row(state: &ClusterState, name: DeploymentName) -> Option<PreviewRow> {
     let deployment = state.deployments.get(&name);
-    let record = state.record::<PreviewRecord>(name.as_str());
+    let record = state.previews.get(&name);
     let failure = match &record {
         Some(PreviewRecord::Failed { reason, .. }) => Some(reason.clone()),
         _ => previews::data_failure(state, &name),
@@ -122,7 +119,8 @@ fn row(state: &ClusterState, name: DeploymentName) -> Option<PreviewRow> {
         problem: problem.map(|condition| condition.sentence()),
         state: stage,
         urls: open.map(|open| urls(open)).unwrap_or_default(),
-        commit: open.and_then(|open| Some(open.revision().bundle.commit()?.to_string())),
+        commit: open
+            .and_then(|open| Some(open.revision().bundle.facts.commit.clone()?.to_string())),
         applied_by: open.map(|open| open.revision().identity.clone()),
         expires_at: open.and(record).map(|record| record.ends_at(state, &name)),
         failure,

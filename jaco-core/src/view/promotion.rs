@@ -62,7 +62,7 @@ pub fn running_images(state: &ClusterState, name: &DeploymentName) -> Result<Run
     Ok(RunningImages {
         deployment: name.clone(),
         revision,
-        commit: deployment.revision().bundle.commit(),
+        commit: deployment.revision().bundle.facts.commit.clone(),
         images: images.collect(),
     })
 }
@@ -159,7 +159,7 @@ impl RunningImages {
                 image: image.to_string(),
             });
         }
-        if let Some((theirs, ours)) = self.commit.as_ref().zip(bundle.commit())
+        if let Some((theirs, ours)) = self.commit.as_ref().zip(bundle.facts.commit.clone())
             && (!theirs.has_same_id(&ours) || theirs.dirty)
         {
             notices.push(Notice::PromotedFromOtherCommit {
@@ -168,7 +168,7 @@ impl RunningImages {
                 ours: ours.to_string(),
             });
         }
-        bundle.set_promoted_images(&digests);
+        bundle.facts.promoted_images = digests;
         Ok(notices)
     }
 }

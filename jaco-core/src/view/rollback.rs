@@ -82,7 +82,7 @@ pub fn plan(
 
     let mut restored = Arc::clone(earlier_revision(deployment, to)?);
     let mut notices = Vec::from_iter(choice_notice(deployment, &restored, scope));
-    if let Some((files, kept)) = renew(state, deployment, &restored, scope)? {
+    if let Some((files, kept)) = renew(deployment, &restored, scope)? {
         files.put_into(Arc::make_mut(&mut restored));
         let names = Vec::from_iter(kept).join(", ");
         notices.push(Notice::VariablesKept {
@@ -91,7 +91,7 @@ pub fn plan(
     }
 
     let target = &restored;
-    let spec = scope.resize(state, deployment, target).spec;
+    let spec = scope.resize(deployment, target).spec;
     let spec = bind(&state.files, &spec).unwrap_or(spec);
 
     let to_release = deployment.release_of(to).release;
@@ -103,7 +103,7 @@ pub fn plan(
         from_release: deployment.release().release,
         to_release,
         applied_at: deployment.revisions.get(&to_release).unwrap_or(target).at,
-        commit: target.bundle.commit(),
+        commit: target.bundle.facts.commit.clone(),
         changes: changes(Some(deployment.spec()), &spec),
         images: Vec::new(),
         weakened_route: weakened.map(|route| Opening::Route(route).to_string()),

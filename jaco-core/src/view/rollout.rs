@@ -206,17 +206,18 @@ fn steps(deployment: &Deployment) -> Vec<StepRow> {
     let first = deployment.current - u64::from(deployment.is_rolled_back());
     let runs = (first..=deployment.current)
         .filter_map(|number| deployment.revisions.get(&number))
-        .flat_map(|revision| revision.update().hooks);
+        .flat_map(|revision| &revision.update.hooks);
 
     let rows = runs.filter_map(|run| {
         // A step that an earlier revision has made unnecessary has no container.
         let is_own = run.number > 0;
         let outcome = run
             .outcome
+            .clone()
             .filter(|_| is_own && run.kind == HookKind::PreStart)?;
 
         Some(StepRow {
-            service: run.service,
+            service: run.service.clone(),
             number: run.step + 1,
             passed: outcome.is_ok(),
             millis: run.millis,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::changes::Change;
 use super::verdict::{ChangeState, DeploymentCondition, Severity, verdict};
 use crate::cluster::ClusterState;
-use crate::cluster::commit_log::{BuildOutputs, CommitApply, CommitLog, CommitStage, LoggedCommit};
+use crate::cluster::commit_log::{CommitApply, CommitLog, CommitStage, LoggedCommit};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::rollout::Rollout;
 use crate::cluster::sources::{GitSource, SourceFailure, SourceRecord};
@@ -91,7 +91,7 @@ type StateWithReason = (CommitState, Option<String>);
 
 /// Lists the commits of a deployment's source, if it has one.
 pub fn list(state: &ClusterState, name: &DeploymentName) -> CommitList {
-    let Some(record) = state.record::<SourceRecord>(name.as_str()) else {
+    let Some(record) = state.sources.get(name) else {
         return CommitList::default();
     };
     let log = CommitLog::of(state, name);
@@ -146,7 +146,7 @@ pub fn output(state: &ClusterState, name: &DeploymentName, id: &str) -> Result<B
         )
     })?;
 
-    let mut outputs: BuildOutputs = state.record(name.as_str()).unwrap_or_default();
+    let mut outputs = state.build_outputs.get(name).cloned().unwrap_or_default();
     Ok(BuildOutput {
         lines: outputs.0.remove(&commit).unwrap_or_default(),
         commit,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::cluster::ClusterState;
 use crate::cluster::commit_log::{CommitLog, CommitStage};
-use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::ProblemKind;
 use crate::cluster::incidents::Topic;
 use crate::cluster::sources::{SourceDrift, SourceFailure, SourceRecord};
 use crate::id::{DeploymentName, Identity};
@@ -121,35 +121,35 @@ fn drift(SourceDrift { cause, by, at }: &SourceDrift) -> String {
 pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
     let mut problems = Vec::new();
 
-    for (name, record) in state.records::<SourceRecord>() {
-        let deployment = DeploymentName::new(&name);
+    for (deployment, record) in &state.sources {
+        let name = deployment.as_str();
         let token = Identity::of_source(&deployment);
         if state.active_token(&token).is_none() && !record.is_paused {
             problems.push((
-                IncidentKind::SourceFailing.topic(&name),
+                Topic::of(ProblemKind::SourceFailing, name),
                 format!("{name} is not updated from git: the token {token} was revoked"),
                 "run `jaco source add` again, or `jaco source remove`".to_owned(),
             ));
         } else if let Some((failure, since)) = &record.failure
             && !record.is_paused
         {
-            let (tolerance, advice) = treatment(failure, &CommitLog::of(state, &deployment), &name);
+            let (tolerance, advice) = treatment(failure, &CommitLog::of(state, deployment), name);
             if state.clock.since(*since) >= tolerance {
                 let problem = format!("{name} is not updated from git: {failure}");
-                problems.push((IncidentKind::SourceFailing.topic(&name), problem, advice));
+                problems.push((Topic::of(ProblemKind::SourceFailing, name), problem, advice));
             }
-        } else if let Some(failure) = rolled_back_head(state, &deployment)
+        } else if let Some(failure) = rolled_back_head(state, deployment)
             && !record.is_paused
-            && !shows_rollback(state, &deployment)
+            && !shows_rollback(state, deployment)
         {
             problems.push((
-                IncidentKind::SourceFailing.topic(&name),
+                Topic::of(ProblemKind::SourceFailing, name),
                 format!("{name} is not updated from git: {failure}"),
                 format!("push a fix, or correct the cause and run `jaco source sync {name}`"),
             ));
         }
 
-        if let Some(change) = record.drift
+        if let Some(change) = record.drift.clone()
             && state.clock.since(change.at) >= DRIFT_TOLERANCE
         {
             let advice = if record.is_paused {
@@ -158,7 +158,7 @@ pub(super) fn problems(state: &ClusterState) -> Vec<(Topic, String, String)> {
                 "commit what runs now, since the next change in git replaces it"
             };
             problems.push((
-                IncidentKind::SourceDrift.topic(&name),
+                Topic::of(ProblemKind::SourceDrift, name),
                 format!("{name} {}", drift(&change)),
                 advice.to_owned(),
             ));

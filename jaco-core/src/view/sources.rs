@@ -71,10 +71,10 @@ pub enum SourceState {
 /// Lists the sources, or that of one deployment.
 pub fn list(state: &ClusterState, only: Option<&DeploymentName>) -> SourceList {
     let rows = state
-        .records::<SourceRecord>()
-        .into_iter()
-        .filter(|(name, _)| only.is_none_or(|only| only.as_str() == name))
-        .map(|(name, record)| row(state, DeploymentName::new(name), record));
+        .sources
+        .iter()
+        .filter(|(name, _)| only.is_none_or(|only| only == *name))
+        .map(|(name, record)| row(state, name.clone(), record.clone()));
 
     SourceList {
         sources: rows.collect(),

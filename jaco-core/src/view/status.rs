@@ -207,9 +207,9 @@ fn row(deployment: &Deployment, verdict: &Verdict) -> DeploymentRow {
 
 /// Reduces a verdict to the states that the row has.
 fn summary(deployment: &Deployment, verdict: &Verdict) -> DeploymentStatus {
-    use ConditionKind::{NoNode, NodeLost, RecordUnreadable, StageFailed, VolumeLost};
+    use ConditionKind::{NoNode, NodeLost, StageFailed, VolumeLost};
 
-    let is_pending = [NoNode, NodeLost, RecordUnreadable, StageFailed, VolumeLost]
+    let is_pending = [NoNode, NodeLost, StageFailed, VolumeLost]
         .into_iter()
         .any(|kind| verdict.condition(kind).is_some());
 

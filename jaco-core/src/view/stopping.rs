@@ -8,11 +8,9 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::deployment::DeploymentDetail;
-use super::history::History;
-use super::revision_diff::RevisionDiff;
 use super::rollout::RolloutReport;
 use super::status::{ServiceProgress, Status};
-use crate::cluster::deployment::{ReplicaState, RevisionCause};
+use crate::cluster::deployment::ReplicaState;
 use crate::error::Error;
 use crate::id::ServiceName;
 
@@ -113,32 +111,6 @@ pub fn has_completed(status: &Status, service: &ServiceName) -> bool {
         .peekable();
 
     replicas.peek().is_some() && replicas.all(|row| row.state == ReplicaState::Completed)
-}
-
-/// Returns the revision that scaled the service to zero, unless files were applied since.
-pub fn stopped_in(history: &History, service: &ServiceName) -> Option<u64> {
-    let stop = RevisionCause::Scale {
-        service: service.as_str(),
-        replicas: 0,
-    };
-
-    history
-        .revisions
-        .iter()
-        .take_while(|row| RevisionCause::of(&row.cause) != RevisionCause::Apply)
-        .find(|row| RevisionCause::of(&row.cause) == stop)
-        .map(|row| row.revision)
-}
-
-/// Returns the service's number of replicas in the older revision, if the newer one changed it.
-pub fn replicas_before(diff: &RevisionDiff, service: &ServiceName) -> Option<u32> {
-    let change = diff
-        .changes
-        .iter()
-        .find(|change| change.kind == "service" && change.name == service.as_str())?;
-    let [before, _] = change.replicas?;
-
-    u32::try_from(before).ok()
 }
 
 /// Returns the number of replicas that `jaco.yaml` or the compose file sets.

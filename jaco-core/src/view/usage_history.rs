@@ -14,8 +14,6 @@ use serde::{Deserialize, Serialize};
 use super::cluster::Usage;
 use super::top::Top;
 use crate::access::Rights;
-use crate::cluster::operation::Operation;
-use crate::cluster::usage::HistorySetting;
 use crate::cluster::{ClusterState, Command};
 use crate::engine::Disk;
 use crate::id::{DeploymentName, NodeName, ReplicaId};
@@ -241,10 +239,10 @@ pub fn hours(range: Duration, now: Timestamp) -> RangeInclusive<u64> {
 
 /// Returns true if the nodes keep samples.
 pub fn is_recorded(state: &ClusterState) -> bool {
-    state.record::<HistorySetting>("").is_some()
+    state.keeps_usage
 }
 
 /// Returns the command that makes the nodes keep samples, or remove them.
 pub fn set_recorded(is_on: bool) -> Command {
-    Operation::KeepHistory(is_on).into_command()
+    Command::KeepHistory(is_on)
 }

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::{Deployment, Revision};
-use crate::cluster::variables::stored;
 use crate::id::DeploymentName;
 use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::placeholders::placeholder;
@@ -53,7 +52,8 @@ impl VariableList {
         show_secrets: bool,
     ) -> Self {
         let running = state.deployments.get(deployment);
-        let uses = running.and_then(|running| running.revision().bundle.variable_uses());
+        let uses =
+            running.and_then(|running| running.revision().bundle.facts.variable_uses.clone());
         let pending = uses.map(|uses| uses.pending(&values)).unwrap_or_default();
 
         let rows = values.into_iter().map(|(name, value)| VariableRow {
@@ -85,12 +85,17 @@ impl VariableList {
 
 /// Returns true if the stored variables are not those that a revision was applied with.
 fn differ_from(state: &ClusterState, revision: &Revision) -> bool {
-    let hash = stored(&state.files, &revision.spec.name).map(|blob| &blob.hash);
+    let hash = state
+        .variables
+        .get(&revision.spec.name)
+        .map(|blob| &blob.hash);
 
     revision.spec.name.is_ordinary()
         && revision
             .bundle
-            .variable_uses()
+            .facts
+            .variable_uses
+            .clone()
             .is_some_and(|uses| uses.basis.as_ref() != hash)
 }
 

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::generations::was_outdated;
-use crate::cluster::incident_kind::IncidentKind;
-use crate::cluster::incidents::{ProblemKind, Topic};
+use crate::cluster::incidents::ProblemKind;
+use crate::cluster::incidents::Topic;
 use crate::cluster::lost_volumes;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{
@@ -408,7 +408,7 @@ pub(super) fn problems(
     for row in rows(state, deployment) {
         let name = row.name();
         if let Some((problem, advice)) = newer_backup(&row) {
-            let topic = IncidentKind::BackupNewer.topic(&name);
+            let topic = Topic::of(ProblemKind::BackupNewer, &name);
             problems.push((topic, problem, advice));
         }
 

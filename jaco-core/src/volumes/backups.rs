@@ -193,9 +193,9 @@ pub fn command_timeout(state: &ClusterState, task: &CopyTask) -> Duration {
         .into_iter()
         .flat_map(|deployment| deployment.spec().services.values());
 
-    let timeouts = services.flat_map(|service| service.extras().backup_timeouts);
-    let own = timeouts.filter(|(key, _)| task.volumes.contains_key(key));
-    own.map(|(_, timeout)| timeout)
+    let timeouts = services.flat_map(|service| &service.backup_timeouts);
+    let own = timeouts.filter(|(key, _)| task.volumes.contains_key(*key));
+    own.map(|(_, timeout)| *timeout)
         .max()
         .unwrap_or(COMMAND_TIMEOUT)
 }

@@ -47,7 +47,7 @@ pub fn arrange(
     continuity::check_overlaps(state, bundle, spec, &mounts)?;
 
     compose_origin::keep_hosts(state, bundle, spec);
-    bundle.set_lasting_binds(&lasting(state, bundle, spec, &mounts));
+    bundle.facts.lasting_binds = lasting(state, bundle, spec, &mounts);
     Ok([
         notices(state, bundle, spec),
         common_copy::notices(state, bundle, spec),
@@ -66,9 +66,11 @@ fn unsettled_copies(
 ) -> Option<Notice> {
     let paths = |bundle: &Bundle| -> BTreeSet<String> {
         bundle
-            .lasting_binds()
-            .into_values()
-            .flat_map(BTreeMap::into_values)
+            .facts
+            .lasting_binds
+            .values()
+            .flat_map(BTreeMap::values)
+            .cloned()
             .collect()
     };
     let known = state
@@ -215,7 +217,7 @@ fn lasting(
     mounts: &[BindMount],
 ) -> LastingBinds {
     let written = written_paths(mounts);
-    let owners = bundle.bind_owners();
+    let owners = &bundle.facts.bind_owners;
     let mut lasting = LastingBinds::new();
 
     for copy in mounts.iter().filter(|mount| !mount.is_data()) {
@@ -266,8 +268,9 @@ fn needs_owners(
 
 fn notices(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec<Notice> {
     bundle
-        .bind_owners()
-        .into_iter()
+        .facts
+        .bind_owners
+        .iter()
         .filter(|(_, owners)| owners.has_files)
         .filter_map(|(path, _)| empty_start(state, spec, &path))
         .collect()
@@ -298,18 +301,19 @@ fn ignored_edits(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -
     let Some(deployment) = state.deployments.get(&spec.name) else {
         return Vec::new();
     };
-    let before = deployment.revision().bundle.bind_owners();
+    let before = &deployment.revision().bundle.facts.bind_owners;
 
     bundle
-        .bind_owners()
-        .into_iter()
+        .facts
+        .bind_owners
+        .iter()
         .filter(|(path, _)| {
-            spec.volumes.contains_key(path) && deployment.spec().volumes.contains_key(path)
+            spec.volumes.contains_key(*path) && deployment.spec().volumes.contains_key(*path)
         })
-        .filter_map(|(path, mut now)| {
-            let newest = before.get(&path)?.times.values().max().copied();
-            now.times.retain(|_, time| Some(*time) > newest);
-            let files = Vec::from_iter(now.times.into_keys()).join(", ");
+        .filter_map(|(path, now)| {
+            let newest = before.get(path)?.times.values().max().copied();
+            let newer = now.times.iter().filter(|(_, time)| Some(**time) > newest);
+            let files = Vec::from_iter(newer.map(|(path, _)| path.as_str())).join(", ");
 
             (!files.is_empty()).then(|| Notice::EditsNotCopied {
                 path: path.to_string(),

@@ -11,7 +11,6 @@ use crate::cluster::deployment::Deployment;
 use crate::cluster::generations::GenerationRecord;
 use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::lost_volumes::{self, display_key, is_missing, is_mounted};
-use crate::cluster::operation::Operation;
 use crate::cluster::volumes::VolumeId;
 use crate::cluster::{ClusterState, Command};
 use crate::error::Error;
@@ -100,7 +99,7 @@ pub(crate) fn plan(
         commands.push(Command::VolumeHeld { id, is_held: false });
     }
     for path in &paths {
-        commands.push(Operation::ForgetHostData(name, path.clone()).into_command());
+        commands.push(Command::ForgetHostData(name.clone(), path.clone()));
     }
     if !chosen.snapshots.is_empty() {
         let step = plan_restore(state, spec, &chosen.snapshots, None).map_err(|error| {

@@ -17,11 +17,11 @@ pub(super) fn restore(
     spec: &mut DeploymentSpec,
 ) -> Result<(), Error> {
     let mut origin = LineageRecord::of(state, &spec.name).compose;
-    origin.extend(bundle.compose_origin().unwrap_or_default());
+    origin.extend(bundle.facts.compose_origin.clone().unwrap_or_default());
     if origin == ComposeOrigin::default() {
         return Ok(());
     }
-    bundle.set_compose_origin(&origin);
+    bundle.facts.compose_origin = Some(origin.clone());
 
     let copied: Vec<&String> = spec
         .volumes
@@ -46,7 +46,13 @@ pub(super) fn restore(
 
 /// Adds a constraint to each service that needs its old host, while that is a node.
 pub(super) fn keep_hosts(state: &ClusterState, bundle: &Bundle, spec: &mut DeploymentSpec) {
-    for (name, node) in bundle.compose_origin().unwrap_or_default().hosts {
+    for (name, node) in bundle
+        .facts
+        .compose_origin
+        .clone()
+        .unwrap_or_default()
+        .hosts
+    {
         let stays = state.nodes.contains_key(&node)
             && spec
                 .services

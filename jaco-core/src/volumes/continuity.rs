@@ -30,7 +30,7 @@ pub(super) fn check(
             check_successors(state, &deleted, bundle, spec, mounts)
         });
     };
-    let origin = bundle.compose_origin().unwrap_or_default();
+    let origin = bundle.facts.compose_origin.clone().unwrap_or_default();
     check_originals(state, running, spec, &origin.originals)?;
 
     // docker compose leaves the services of other profiles running.
@@ -60,7 +60,8 @@ fn check_successors(
     mounts: &[BindMount],
 ) -> Result<(), Error> {
     let before = &earlier.revision().bundle;
-    let origins = [before, bundle].map(|bundle| bundle.compose_origin().unwrap_or_default());
+    let origins =
+        [before, bundle].map(|bundle| bundle.facts.compose_origin.clone().unwrap_or_default());
 
     for old in &bind_mounts::list(before, earlier.spec()) {
         if bundle.binds.contains_key(&old.path) || !has_data(state, earlier.spec(), &old.path) {
@@ -146,7 +147,7 @@ pub(super) fn check_links(
         *writable.entry(mount.path.as_str()).or_default() |= !mount.read_only;
     }
 
-    for (path, owners) in bundle.bind_owners() {
+    for (path, owners) in &bundle.facts.bind_owners {
         for other in &owners.leads_into {
             let pair = [path.as_str(), other.as_str()];
             let is_written = matches!(

@@ -100,7 +100,6 @@ impl GroupOutage {
         group.promote_after().is_some_and(|after| lasted >= after)
             && group.has_recent_standby(state, self.since)
             && !self.has_transfer
-            && state.supports_format_2()
     }
 }
 

@@ -16,7 +16,6 @@ use super::OwnedVolume;
 use super::places::{PlaceHistory, VolumePlace};
 use crate::cluster::ClusterState;
 use crate::cluster::copy_findings::CopyFinding;
-use crate::cluster::epoch::EpochRecord;
 use crate::cluster::lost_volumes::{is_missing, is_needed_on, is_only_copy};
 use crate::cluster::volume_copies::{TransferKind, TransferStage, VolumeSnapshot};
 use crate::cluster::volume_grants::is_just_adopted;
@@ -153,7 +152,7 @@ impl VolumeLedger {
             let is_newer = match &record.arrival {
                 Some(arrival) => arrival.kind != TransferKind::Move,
                 // It is from the other side of a fork.
-                None => EpochRecord::of(state).began_at.is_some(),
+                None => state.epoch.clone().began_at.is_some(),
             };
             return (is_settled && is_newer && presence == Presence::Labelled)
                 .then_some(CopyFinding::VolumeReturned);
@@ -187,7 +186,7 @@ impl VolumeLedger {
             let volumes = self.seen.entry(deployment.clone()).or_default();
             volumes.insert(volume.clone(), presence);
 
-            if holders.len() == 1 && state.has_generations() {
+            if holders.len() == 1 {
                 let newest = generations::newest(state, deployment, volume);
                 self.generations.entry(volume.clone()).or_insert(newest);
             }
@@ -210,8 +209,7 @@ impl VolumeLedger {
         }
 
         // A scale-down leaves volumes that may be pruned, so only a replica makes this a loss.
-        (is_needed_on(owner, volume, node) && state.supports_format_3())
-            .then_some(CopyFinding::PerNodeVolumeMissing)
+        (is_needed_on(owner, volume, node)).then_some(CopyFinding::PerNodeVolumeMissing)
     }
 
     /// Returns the generation of a volume that turns out to have no mark. If it had one, its disk
@@ -312,7 +310,6 @@ impl VolumeLedger {
                     && !generations::was_outdated(state, deployment, volume)
                     && (record.standby.is_none() && record.backup.is_none()
                         || self.generations.contains_key(volume))
-                    && state.supports_format_3()
             })
     }
 
@@ -389,7 +386,6 @@ pub fn is_comparable(
     generations::newest(state, deployment, volume) > Timestamp::default()
         && state.holders(deployment, volume).eq([node])
         && is_source
-        && state.has_generations()
 }
 
 /// Returns the time at which a copy found data in a volume of `node`, if one did.

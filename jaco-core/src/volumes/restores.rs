@@ -269,13 +269,6 @@ pub fn plan(
     chosen: ChosenSnapshots,
     request: &RestoreRequest,
 ) -> Result<RestorePlan, Error> {
-    let has_options = request.options != RestoreOptions::default() || !chosen.sources.is_empty();
-    if has_options && !state.supports_format_2() {
-        return Err(refused(
-            "this restore needs JACO 0.2.0 on every node; run `jaco cluster upgrade` first",
-        ));
-    }
-
     let mut step = plan_restore(state, spec, &chosen.snapshots, request.wanted.node.as_ref())?;
     let mut notices = chosen.notices;
 
@@ -289,17 +282,14 @@ pub fn plan(
             }
             notices.extend(omissions(state, spec, transfer, request));
 
-            // An older node would unpack over the live data in this stage.
-            if transfer.is_in_place() && state.supports_format_2() {
+            if transfer.is_in_place() {
                 transfer.stage = TransferStage::Loading;
             }
-            for volume in transfer.volumes.values_mut() {
-                let options = RestoreOptions {
-                    source: chosen.sources.get(&volume.engine_name).cloned(),
-                    ..request.options.clone()
-                };
-                options.store(volume);
-            }
+            transfer.options = request.options;
+            transfer.sources = transfer
+                .names()
+                .filter_map(|name| Some((name.to_owned(), chosen.sources.get(name)?.clone())))
+                .collect();
         }
     }
 

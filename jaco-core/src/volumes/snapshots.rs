@@ -150,6 +150,7 @@ pub fn revision_of_data(deployment: &Deployment) -> &Revision {
     let base = deployment
         .update()
         .data
+        .clone()
         .filter(|data| !data.is_restore && data.open_stage().is_some())
         .and_then(|data| deployment.revisions.get(&data.base));
 
@@ -218,7 +219,7 @@ impl SavedDeployment {
     /// Returns the bundle with the bytes of its files.
     pub fn bundle(&self) -> Bundle {
         let mut bundle = self.bundle.clone();
-        bundle.remove_records();
+        bundle.prepare_reuse();
 
         for (hash, content) in &mut bundle.contents {
             if let Some(bytes) = self.blob(hash) {

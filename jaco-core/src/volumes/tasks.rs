@@ -15,7 +15,6 @@ use crate::cluster::volume_copies::{
     CopyEvent, CopyKind, CopyRecord, FormerCopy, Transfer, TransferStage, VolumeSnapshot,
 };
 use crate::cluster::volume_users::mounts_volume;
-use crate::codec::commands::escape_reason;
 use crate::engine::VolumeCheck;
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec, VolumeSpec};
@@ -200,7 +199,7 @@ impl CopyTask {
             }
             CopyWork::RemoveMoved | CopyWork::Report(_) => return None,
         };
-        Some(failed(self.names(), kind, escape_reason(reason)))
+        Some(failed(self.names(), kind, reason))
     }
 }
 
@@ -266,8 +265,10 @@ fn stages<'a>(
 fn have_stopped(state: &ClusterState, transfer: &Transfer, node: &NodeName) -> bool {
     let is_stopping = |deployment: &Deployment| {
         // The release that `jaco rollback --data` undoes may write through the network.
-        let data = deployment.update().data;
-        let is_undo = data.is_some_and(|data| data.is_restore && data.is_running());
+        let data = &deployment.update().data;
+        let is_undo = data
+            .as_ref()
+            .is_some_and(|data| data.is_restore && data.is_running());
         let may_write = |replica: &Replica| {
             is_undo && !deployment.is_up_to_date(replica) && !state.is_lost(&replica.node)
                 || transfer
@@ -305,11 +306,7 @@ fn clean_ups(state: &ClusterState, node: &NodeName) -> Vec<CopyTask> {
             };
             let may_end_standby = record.standby.as_ref().is_some_and(|copy| {
                 // Only the volume's node can see that the copy is not the last one.
-                let decides = if state.has_format_3() {
-                    is_held
-                } else {
-                    copy.node == *node
-                };
+                let decides = is_held;
                 decides && is_repairable(state, &copy.node, &(deployment.clone(), volume.clone()))
             });
 
@@ -405,7 +402,7 @@ fn standby(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Opt
 fn is_standby_damaged(state: &ClusterState, group: &VolumeGroup<'_>) -> bool {
     let records = group.records(state).flatten();
     let mut failures = records.filter_map(|record| record.failures.get(&CopyKind::Standby));
-    failures.any(BackupFailure::is_damaged_standby)
+    failures.any(|failure| failure.is_damage)
 }
 
 /// Returns the time of a volume's next scheduled backup.
@@ -432,7 +429,7 @@ fn deployed_at(deployment: &Deployment) -> Timestamp {
     deployment
         .revisions
         .values()
-        .rfind(|revision| !matches!(revision.cause(), Scale { .. } | Restart(_) | NewFile { .. }))
+        .rfind(|revision| !matches!(revision.cause, Scale { .. } | Restart(_) | NewFile { .. }))
         .unwrap_or(deployment.revision())
         .at
 }
@@ -567,6 +564,7 @@ fn hook_replica(
         && deployment
             .update()
             .data
+            .as_ref()
             .is_some_and(|data| data.is_running())
     {
         return Ok(None);

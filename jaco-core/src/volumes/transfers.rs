@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::group::VolumeGroup;
 use super::{Wanted, declared};
 use crate::cluster::node::NodeCondition;
+use crate::cluster::restore_options::RestoreOptions;
 use crate::cluster::volume_copies::{
     CopyRecord, CopyStep, Transfer, TransferKind, TransferStage, VolumeSnapshot,
 };
@@ -46,7 +47,7 @@ pub fn find<'a>(
 pub(super) fn is_down(state: &ClusterState, node: &NodeName) -> bool {
     let member = state.nodes.get(node);
     member.is_none_or(|member| member.condition == NodeCondition::Unreachable)
-        || state.is_lost(node) && state.supports_format_2()
+        || state.is_lost(node)
 }
 
 /// Fails with the ways to recover if a volume of the group is missing on its node.
@@ -124,6 +125,8 @@ fn transfer(group: &VolumeGroup<'_>, kind: TransferKind, to: NodeName) -> Transf
         snapshots: BTreeMap::new(),
         data_at: None,
         failure: None,
+        options: RestoreOptions::default(),
+        sources: BTreeMap::new(),
     }
 }
 
@@ -178,7 +181,7 @@ pub(crate) fn promotion(state: &ClusterState, group: &VolumeGroup<'_>) -> Result
     };
     let is_source = match holder {
         Some(holder) => *holder == first.from,
-        None => state.has_format_2() && group.records(state).all(was_removed),
+        None => group.records(state).all(was_removed),
     };
     if !is_source {
         return Err(none());
@@ -268,12 +271,7 @@ pub fn plan_restore(
                 restore
             }
             None => {
-                // Older members would keep the services waiting for what is left behind.
-                let obstacle = if state.supports_format_2() {
-                    group.spread(state)
-                } else {
-                    group.immovable(state)
-                };
+                let obstacle = group.spread(state);
                 if let Some(reason) = obstacle {
                     return Err(refused(reason));
                 }

@@ -9,7 +9,6 @@ use crate::cluster::deployment::Deployment;
 use crate::cluster::retention::UndoPoint;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::DataStage;
-use crate::cluster::update_action::RollbackRisks;
 use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSnapshot};
 use crate::error::{Error, ErrorCode};
 
@@ -58,7 +57,7 @@ pub(crate) fn target(deployment: &Deployment, wanted: Option<u64>) -> Result<Dat
 /// Returns true if the update after a snapshot has never served, or one of its hooks has failed.
 pub(crate) fn precedes_failure(deployment: &Deployment, point: &UndoPoint) -> bool {
     let release = deployment.release_of(point.stored_in).release;
-    let hooks = deployment.revisions[&point.stored_in].update().hooks;
+    let hooks = &deployment.revisions[&point.stored_in].update.hooks;
 
     !deployment.served_releases().contains_key(&release)
         || hooks.iter().any(|run| matches!(run.outcome, Some(Err(_))))
@@ -67,9 +66,9 @@ pub(crate) fn precedes_failure(deployment: &Deployment, point: &UndoPoint) -> bo
 fn precedes_migration(deployment: &Deployment, point: &UndoPoint) -> bool {
     let spec = &deployment.revisions[&point.stored_in].spec;
 
-    spec.services.iter().any(|(name, service)| {
-        spec.is_migration_job(name) || !service.extras().pre_start.is_empty()
-    })
+    spec.services
+        .iter()
+        .any(|(name, service)| spec.is_migration_job(name) || !service.pre_start.is_empty())
 }
 
 /// Returns the snapshots from before the latest update and before the attempts that led up to it,
@@ -123,7 +122,7 @@ pub(crate) fn plan(
     state: &ClusterState,
     deployment: &Deployment,
     to: u64,
-    risks: RollbackRisks,
+    risks: RestoreOptions,
 ) -> Result<Vec<Transfer>, Error> {
     let name = &deployment.name;
     let saved = target(deployment, Some(to))?;
@@ -149,17 +148,10 @@ pub(crate) fn plan(
         )));
     }
 
-    let options = RestoreOptions {
-        skips_save: risks.skips_save,
-        overwrites: risks.overwrites,
-        source: None,
-    };
     for transfer in &mut transfers {
         // In this stage, a snapshot is unpacked and verified before any container stops.
         transfer.stage = TransferStage::Loading;
-        for volume in transfer.volumes.values_mut() {
-            options.store(volume);
-        }
+        transfer.options = risks;
     }
     Ok(transfers)
 }
@@ -178,11 +170,6 @@ pub fn expired(
     };
 
     let record = deployment.update();
-    // Without the record, any snapshot may be needed to undo this update.
-    if record.is_unreadable() {
-        return Vec::new();
-    }
-
     let is_of_update = |snapshot: &VolumeSnapshot| {
         record
             .snapshot_ids
@@ -203,7 +190,7 @@ pub fn expired(
     for data in deployment
         .undo_points()
         .map(|point| point.data)
-        .chain(record.data)
+        .chain(record.data.clone())
     {
         expired.retain(|id| data.snapshots.values().all(|snapshot| snapshot.id != *id));
     }

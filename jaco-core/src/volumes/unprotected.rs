@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::store_record::StoreRecord;
 use crate::cluster::volumes::unnamed;
 use crate::cluster::{ClusterState, written_binds};
 use crate::id::ServiceName;
@@ -161,7 +160,7 @@ fn store_obstacle(state: &ClusterState) -> Option<(&'static str, &'static str)> 
         return Some(("there is no store", "set one with `jaco backup store`"));
     }
 
-    StoreRecord::of(state).is_read_only.then_some((
+    state.store.is_read_only.clone().then_some((
         "the store is read-only",
         "after your restores, set a writable one with `jaco backup store`",
     ))

@@ -7,9 +7,10 @@ use std::time::Duration;
 use jaco_core::access::rpc::{self, RPCS};
 use jaco_core::access::{Author, Caller, Rights, Role, entry, logins};
 use jaco_core::cluster::audit::EventType;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::state::CertificateStatus;
 use jaco_core::cluster::token::OperatorToken;
-use jaco_core::cluster::{Applied, ClusterState, Command, Entry, Outcome, Proposal, apply};
+use jaco_core::cluster::{Applied, ClusterState, Command, Outcome, Proposal, apply};
 use jaco_core::error::ErrorCode;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, Domain, Identity, NodeName, ServiceName};
@@ -36,12 +37,10 @@ fn two() -> Cluster {
 fn write(cluster: &mut Cluster, author: Author, command: Command) -> Applied {
     let proposal = Proposal {
         at: cluster.now,
-        identity: author.identity(&cluster.state),
-        author: Some(author),
+        author,
         command,
     };
-    let index = cluster.state.index + 1;
-    apply(&mut cluster.state, &Entry { index, proposal })
+    jaco_core::cluster::decide(&mut cluster.state, &proposal)
 }
 
 fn root() -> Author {
@@ -67,7 +66,7 @@ fn issue(secret: &str, rights: Rights) -> Command {
 
 fn bound_to(name: &str) -> Rights {
     Rights {
-        deployments: Some(BTreeSet::from([DeploymentName::new(name)])),
+        deployments: Some(BTreeSet::from([name.into()])),
         ..Rights::of(Role::Deploy)
     }
 }
@@ -81,7 +80,7 @@ fn applied(spec: DeploymentSpec) -> Command {
     Command::Apply {
         bundle: Arc::new(bundle()),
         spec: Arc::new(spec),
-        privileged: true,
+        origin: ApplyOrigin::Files,
     }
 }
 

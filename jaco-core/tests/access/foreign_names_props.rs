@@ -88,7 +88,7 @@ fn listen(cluster: &mut Cluster, ports: &[u16]) -> bool {
         return false;
     };
 
-    cluster.must(finding.command(&cluster.state, &"n1".into()).unwrap());
+    cluster.must(Command::ReportOfNode("n1".into(), finding));
     true
 }
 
@@ -99,7 +99,6 @@ proptest! {
     ) {
         let shop = |port| spec("shop", "web", port, "b.test");
         let mut cluster = Cluster::of(1);
-        cluster.report_version("n1", "0.3.0");
         cluster.deploy(shop(9000)).unwrap();
         prop_assert!(!listen(&mut cluster, &[9000]));
 

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use jaco_core::access::{Caller, Rights};
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::{Command, precheck};
 use jaco_core::error::ErrorCode;
 use jaco_core::images::Digest;
 use jaco_core::images::digests::pin_promoted;
 use jaco_core::manifest::{Bundle, parse};
 use jaco_core::view::promotion::RunningImages;
-use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::{Cluster, try_command};
 use serde_json::json;
 
 const OF_SHOP: &str = "jaco/shop/web:1";
@@ -35,7 +36,7 @@ fn apply(bundle: Bundle, digest: Option<Digest>) -> Command {
     Command::Apply {
         bundle: Arc::new(bundle),
         spec: Arc::new(spec),
-        privileged: false,
+        origin: ApplyOrigin::Files,
     }
 }
 
@@ -59,7 +60,7 @@ fn allows(cluster: &Cluster, entries: &str, command: &Command) -> bool {
         ..Rights::default()
     };
 
-    precheck::check(&cluster.state, &caller, command)
+    try_command(&cluster.state, &caller.author, command)
         .inspect_err(|error| assert_eq!(error.code, ErrorCode::PermissionDenied, "{error}"))
         .is_ok()
 }

@@ -3,25 +3,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_core::access::{Author, Caller, Rights, refusals, rpc};
+use jaco_core::access::{Author, Caller, Rights, Role, refusals, rpc};
 use jaco_core::cluster::exposure::ApiExposure;
-use jaco_core::cluster::{Applied, Command, Entry, Proposal, apply, precheck};
+use jaco_core::cluster::{Applied, Command, Proposal};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
 use jaco_core::use_cases::exposure::expose;
 use jaco_core::view::audit::{AuditFilter, AuditRow};
 use jaco_core::view::cluster::tokens;
-use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::{Cluster, try_command};
 use serde_json::json;
 
 use crate::support::shop;
 
 const TOKEN_TTL: Duration = Duration::from_secs(60);
 
-/// Returns a cluster with a shared console and two tokens, whose last node runs `version`.
-fn shared(version: &str) -> Cluster {
+/// Returns a cluster with a shared console and two tokens.
+fn shared() -> Cluster {
     let mut cluster = Cluster::of(3);
-    cluster.report_version("n3", version);
 
     let mut exposure = ApiExposure::default();
     exposure.domain = "ops.test".to_owned();
@@ -42,23 +41,21 @@ fn shared(version: &str) -> Cluster {
     cluster
 }
 
-/// Commits a command without the checks of a proposal, as a leader of version 0.2 would.
 fn commit(cluster: &mut Cluster, author: Author, command: Command) -> Applied {
     let proposal = Proposal {
         at: cluster.now,
-        identity: author.identity(&cluster.state),
-        author: Some(author),
+        author,
         command,
     };
-    let index = cluster.state.index + 1;
-
-    apply(&mut cluster.state, &Entry { index, proposal })
+    cluster.propose(&proposal)
 }
 
 fn link(person: &str) -> Command {
-    let link = json!({"hash": sha256_hex(person.as_bytes()), "person": person, "role": "deploy"});
-
-    shop::restart(&format!("@extension:{}", json!({"issue_link": link})))
+    Command::IssueLink {
+        hash: sha256_hex(person.as_bytes()),
+        person: Some(person.to_owned()),
+        role: Role::Deploy,
+    }
 }
 
 /// Opens a session whose token has the person's name as its hash.
@@ -70,7 +67,7 @@ fn sign_in(cluster: &mut Cluster, issuer: &str, person: &str) {
         "cookie_hash": format!("cookie of {person}"),
         "session": {"salt": "", "token_hash": person},
     }});
-    let command = shop::restart(&format!("@extension:{login}"));
+    let command = serde_json::from_value(login).unwrap();
     commit(cluster, Author::Member("n1".into()), command).unwrap();
 }
 
@@ -88,59 +85,33 @@ fn events(cluster: &Cluster, rights: &Rights, kind: &str) -> Vec<AuditRow> {
 
 #[test]
 fn session_issues_no_links() {
-    let mut cluster = shared("0.3.0");
+    let mut cluster = shared();
     sign_in(&mut cluster, "blog", "first");
     let session = caller(&cluster, "first").unwrap();
 
-    for checked in [
-        precheck::check(&cluster.state, &session, &link("second")),
-        precheck::check_on_leader(&cluster.state, &session.author, &link("second")),
-    ] {
-        assert_eq!(checked.unwrap_err().code, ErrorCode::PermissionDenied);
-    }
-}
-
-#[test]
-fn stored_session_of_a_session_has_no_rights() {
-    let mut cluster = shared("0.2.0");
-    sign_in(&mut cluster, "blog", "first");
-    sign_in(&mut cluster, "first", "second");
-
-    assert!(caller(&cluster, "first").is_ok());
-    assert!(caller(&cluster, "second").is_err());
-
-    let author = Author::Token("second".to_owned());
-    let command = Command::Delete {
-        deployment: "blog".into(),
-    };
-    assert!(precheck::check_on_leader(&cluster.state, &author, &command).is_err());
+    let checked = try_command(&cluster.state, &session.author, &link("second"));
+    assert_eq!(checked.unwrap_err().code, ErrorCode::PermissionDenied);
 }
 
 #[test]
 fn session_expires_with_its_token() {
-    for (version, format) in [("0.2.0", 2), ("0.3.0", 3)] {
-        let mut cluster = shared(version);
-        sign_in(&mut cluster, "blog", "person");
-        assert!(caller(&cluster, "person").is_ok());
+    let mut cluster = shared();
+    sign_in(&mut cluster, "blog", "person");
+    assert!(caller(&cluster, "person").is_ok());
 
-        cluster.now = cluster.now + TOKEN_TTL;
-        assert_eq!(
-            caller(&cluster, "person").unwrap_err().code,
-            ErrorCode::TokenRevoked
-        );
+    cluster.now = cluster.now + TOKEN_TTL;
+    assert_eq!(
+        caller(&cluster, "person").unwrap_err().code,
+        ErrorCode::TokenRevoked
+    );
 
-        let tokens = &cluster.state.tokens;
-        assert_eq!(cluster.state.format, format);
-        assert_eq!(
-            tokens["person"].expires_at == tokens["blog"].expires_at,
-            format == 3
-        );
-    }
+    let tokens = &cluster.state.tokens;
+    assert_eq!(tokens["person"].expires_at, tokens["blog"].expires_at);
 }
 
 #[test]
 fn links_are_audited_and_push_out_no_other_event() {
-    let mut cluster = shared("0.3.0");
+    let mut cluster = shared();
     cluster.state.audit_retention = 100;
     sign_in(&mut cluster, "shop", "reviewer");
     let before = cluster.state.audit.clone();
@@ -152,7 +123,7 @@ fn links_are_audited_and_push_out_no_other_event() {
     assert!(
         before
             .iter()
-            .all(|event| cluster.state.audit.contains(event))
+            .all(|event| cluster.state.audit.iter().any(|kept| kept == event))
     );
     let links = events(&cluster, &Rights::every(), "console_link_issue");
     assert_eq!(links[0].payload["name"], "reviewer (via shop)");
@@ -168,7 +139,7 @@ fn links_are_audited_and_push_out_no_other_event() {
 
 #[test]
 fn token_sees_the_pushes_of_its_images() {
-    let mut cluster = shared("0.3.0");
+    let mut cluster = shared();
     let push = Command::ImagePush {
         image: "jaco/blog/web:1".to_owned(),
         id: "id".to_owned(),
@@ -188,7 +159,7 @@ fn token_sees_the_pushes_of_its_images() {
 
 #[test]
 fn event_has_one_type() {
-    let cluster = shared("0.3.0");
+    let cluster = shared();
     let exposed = events(&cluster, &Rights::every(), "api_expose");
 
     assert_eq!(json!(exposed[0])["type"], "api_expose");
@@ -197,7 +168,7 @@ fn event_has_one_type() {
 
 #[test]
 fn refusal_hides_the_tokens_of_other_teams() {
-    let mut cluster = shared("0.3.0");
+    let mut cluster = shared();
     let refused = commit(
         &mut cluster,
         Author::Token("blog".to_owned()),
@@ -209,7 +180,7 @@ fn refusal_hides_the_tokens_of_other_teams() {
 
 #[test]
 fn token_revokes_its_own_sessions_and_links() {
-    let mut cluster = shared("0.3.0");
+    let mut cluster = shared();
     sign_in(&mut cluster, "blog", "person");
     commit(
         &mut cluster,
@@ -244,9 +215,11 @@ fn token_revokes_its_own_sessions_and_links() {
 
 #[test]
 fn logout_and_expiry_are_audited() {
-    let mut cluster = shared("0.3.0");
+    let mut cluster = shared();
     sign_in(&mut cluster, "blog", "person");
-    let logout = shop::restart(r#"@extension:{"log_out":{"cookie_hash":"cookie of person"}}"#);
+    let logout = Command::LogOut {
+        cookie_hash: "cookie of person".to_owned(),
+    };
     commit(&mut cluster, Author::Member("n1".into()), logout).unwrap();
 
     assert_eq!(
@@ -262,7 +235,7 @@ fn logout_and_expiry_are_audited() {
 
 #[test]
 fn repeated_refusal_is_audited_once() {
-    let mut cluster = shared("0.3.0");
+    let mut cluster = shared();
     let call = rpc::of_path("/jaco.v1.Token/Issue").unwrap();
     let refuse = |cluster: &Cluster, token: &str| {
         refusals::audit(
@@ -285,5 +258,4 @@ fn repeated_refusal_is_audited_once() {
     );
     assert!(refuse(&cluster, "blog").is_none());
     assert!(refuse(&cluster, "shop").is_some());
-    assert!(refuse(&shared("0.2.0"), "shop").is_none());
 }

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::access::{Author, Rights};
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::sources::{GitSource, SourceAction};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
-use jaco_core::cluster::{Command, Entry, Proposal, apply, precheck};
+use jaco_core::cluster::{Command, Proposal, precheck};
 use jaco_core::error::Error;
 use jaco_core::hash::sha256_hex;
 use jaco_core::manifest::host_access::Granted;
@@ -15,7 +16,7 @@ use jaco_core::manifest::spec::FileKind;
 use jaco_core::manifest::{Bundle, parse};
 use jaco_core::use_cases::sources;
 use jaco_core::volumes::ownership::check_options;
-use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::{Cluster, try_command};
 
 use crate::support::Project;
 
@@ -26,7 +27,7 @@ const PRIVILEGED: &str = "privileged: true, labels: {jaco.io/allow-privileged: '
 struct Team {
     cluster: Cluster,
     /// The hash of the current variables.
-    basis: String,
+    basis: Option<String>,
 }
 
 impl Team {
@@ -58,37 +59,30 @@ impl Team {
         }
         Self {
             cluster,
-            basis: String::new(),
+            basis: None,
         }
     }
 
     fn write(&mut self, token: &str, command: Command) -> Result<(), Error> {
-        let state = &mut self.cluster.state;
-        let author = Author::Token(token.to_owned());
-        precheck::check_on_leader(state, &author, &command)?;
-
         let proposal = Proposal {
             at: self.cluster.now,
-            identity: token.into(),
-            author: Some(author),
+            author: Author::Token(token.to_owned()),
             command,
         };
-        let index = state.index + 1;
-        apply(state, &Entry { index, proposal }).unwrap();
-        Ok(())
+        self.cluster.propose(&proposal).map(drop)
     }
 
     fn set(&mut self, token: &str, blob: &str) -> Result<(), Error> {
         let hash = sha256_hex(blob.as_bytes());
-        let command = Command::FileSet {
-            kind: FileKind::Secret,
-            name: format!("variables/shop@{}", self.basis),
+        let basis = serde_json::json!({"deployment": "shop", "hash": self.basis});
+        let command = Command::SetVariables {
+            basis: serde_json::from_value(basis).unwrap(),
             hash: hash.clone(),
             size: 2,
         };
 
         self.write(token, command)?;
-        self.basis = if blob == "{}" { String::new() } else { hash };
+        self.basis = (blob != "{}").then_some(hash);
         Ok(())
     }
 }
@@ -103,7 +97,7 @@ fn files(source: &str, keys: &str) -> Command {
     Command::Apply {
         spec: Arc::new(parse(&bundle).unwrap()),
         bundle: Arc::new(bundle),
-        privileged: true,
+        origin: ApplyOrigin::Files,
     }
 }
 
@@ -162,7 +156,7 @@ fn lost_audit_events_block_only_new_host_access() {
     team.set("admin", "one variable").unwrap();
     team.set("admin", "and another").unwrap();
     team.write("admin", files("cluster", BIND)).unwrap();
-    team.cluster.state.audit.clear();
+    team.cluster.state.audit = Default::default();
 
     team.write("admin", source(true)).unwrap();
     team.write("admin", files("cluster", PRIVILEGED))
@@ -184,14 +178,14 @@ fn interpolated(compose: &str, value: &str) -> Command {
     let bundle = Bundle {
         jaco: "deployment: shop\nenvironment: [cluster]".to_owned(),
         compose: compose.to_owned(),
-        variables: [("jaco=secret-values".to_owned(), format!("[{value:?}]"))].into(),
+        facts: serde_json::from_value(serde_json::json!({"secret_values": [value]})).unwrap(),
         ..Bundle::default()
     };
 
     Command::Apply {
         spec: Arc::new(parse(&bundle).unwrap()),
         bundle: Arc::new(bundle),
-        privileged: false,
+        origin: ApplyOrigin::Files,
     }
 }
 
@@ -211,11 +205,7 @@ fn variable_of_a_limited_token_selects_nothing_foreign() {
             team.set(author, "values").unwrap();
 
             let admin = Author::Token("admin".to_owned());
-            let checked = precheck::check_on_leader(
-                &team.cluster.state,
-                &admin,
-                &interpolated(compose, value),
-            );
+            let checked = try_command(&team.cluster.state, &admin, &interpolated(compose, value));
             assert_eq!(checked.is_ok(), is_accepted, "{author}: {compose}");
         }
     }
@@ -334,9 +324,8 @@ fn host_access_covers_the_other_services_and_volumes() {
         },
         files(".env", "command: attack"),
     ] {
-        let check = |token: &str| {
-            precheck::check_on_leader(&team.cluster.state, &Author::Token(token.into()), &command)
-        };
+        let check =
+            |token: &str| try_command(&team.cluster.state, &Author::Token(token.into()), &command);
         assert_eq!(check("plain").unwrap_err().details["right"], "host");
         check("host").unwrap();
     }
@@ -367,7 +356,7 @@ fn abort_returns_a_secret_only_to_the_token_that_removed_it() {
         team.cluster.settle();
         team.write(remover, files(".env", "init: true")).unwrap();
 
-        let abort = UpdateAction::Abort.command(&"shop".into());
+        let abort = Command::SteerUpdate("shop".into(), UpdateAction::Abort);
         assert_eq!(team.write("limited", abort).is_ok(), is_allowed);
     }
 }

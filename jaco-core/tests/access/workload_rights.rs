@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use jaco_core::access::workloads::{ExtraRight, WORKLOAD_RULES};
 use jaco_core::access::{Author, Rights, Role};
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::one_off::OneOffRequest;
-use jaco_core::cluster::precheck::check_on_leader;
-use jaco_core::cluster::{Command, Entry, Proposal, apply};
+use jaco_core::cluster::{Command, Proposal};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, Identity, NodeName, ServiceName};
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::manifest::{Bundle, parse};
 use jaco_core::time::Timestamp;
-use jaco_testkit::builders::{Cluster, capacity, node_report, seen};
+use jaco_testkit::builders::{Cluster, capacity, node_report, seen, try_command};
 
 use crate::support::Project;
 use crate::support::shop::only;
@@ -53,7 +53,7 @@ fn cluster(allow_binds: &[&str]) -> Cluster {
     issue("plain", |it| it.allow_host = false);
     issue("unprivileged", |it| it.allow_privileged = false);
     issue("bound", |it| {
-        it.deployments = Some([DeploymentName::new("shop")].into());
+        it.deployments = Some(["shop".into()].into());
     });
     cluster
 }
@@ -80,7 +80,7 @@ fn compose(text: &str) -> Command {
     Command::Apply {
         bundle: Arc::new(bundle),
         spec: Arc::new(spec),
-        privileged: true,
+        origin: ApplyOrigin::Files,
     }
 }
 
@@ -88,16 +88,14 @@ fn compose(text: &str) -> Command {
 fn replay(cluster: &mut Cluster, token: &str, command: Command) -> Result<(), Error> {
     let proposal = Proposal {
         at: cluster.now,
-        identity: Identity::new(token),
-        author: Some(Author::Token(token.to_owned())),
+        author: Author::Token(token.to_owned()),
         command,
     };
-    let index = cluster.state.index + 1;
-    apply(&mut cluster.state, &Entry { index, proposal }).map(drop)
+    jaco_core::cluster::decide(&mut cluster.state, &proposal).map(drop)
 }
 
 fn write(cluster: &mut Cluster, token: &str, command: Command) -> Result<(), Error> {
-    check_on_leader(&cluster.state, &Author::Token(token.to_owned()), &command)?;
+    try_command(&cluster.state, &Author::Token(token.to_owned()), &command)?;
     replay(cluster, token, command)
 }
 

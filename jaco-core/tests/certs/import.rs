@@ -10,7 +10,7 @@ use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::certs::{CertState, ImportedCertificate};
 use jaco_core::cluster::{Command, keys};
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::id::{DeploymentName, Domain, NodeName};
+use jaco_core::id::{Domain, NodeName};
 use jaco_core::node::ingress;
 use jaco_core::time::Timestamp;
 use jaco_core::view::keys::NodeExposure;
@@ -187,7 +187,7 @@ fn scoped_token_sees_only_names_of_its_routes() {
     let mut cluster = shop();
     import(&mut cluster, "1", &["shop.test", "other.test"]);
     let rights = Rights {
-        deployments: Some([DeploymentName::new("shop")].into()),
+        deployments: Some(["shop".into()].into()),
         ..Rights::of(Role::Read)
     };
     let rows = cert::list(&Arc::new(cluster.state).visible_to(&rights)).certs;

@@ -182,7 +182,7 @@ fn limited_token_cannot_take_over_a_customers_host() {
     demand(&mut cluster, "www.a.test");
     let may_route = |entries: &[DeploymentName], domain| {
         let rights = Rights {
-            deployments: Some(entries.iter().cloned().collect()),
+            deployments: Some(entries.iter().map(|entry| entry.as_str().into()).collect()),
             ..Rights::of(Role::Deploy)
         };
         check_revision(&cluster.state, &spec("shop", &[domain]), &rights).is_ok()
@@ -192,7 +192,7 @@ fn limited_token_cannot_take_over_a_customers_host() {
     let plain = [DeploymentName::new("shop")];
     assert_eq!(domains.map(|domain| may_route(&plain, domain)), [false; 3]);
 
-    let listed = ["shop".into(), Rights::domain_entry("a.test").into()];
+    let listed = ["shop".into(), format!("domain:{}", "a.test").into()];
     assert_eq!(
         domains.map(|domain| may_route(&listed, domain)),
         [false, false, true]

@@ -1,18 +1,19 @@
 //! Properties of `apply`: determinism, side-effect-free rejections, addresses and snapshots.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
+use jaco_core::access::{Author, Rights};
 use jaco_core::cluster::addresses::{ADDRESS_COOLDOWN, Pool};
 use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::mesh_pool::MeshPool;
 use jaco_core::cluster::node::NodeCondition;
-use jaco_core::cluster::{ClusterState, Command, apply};
+use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, Identity, NodeName, ServiceName};
+use jaco_core::log::{LogFollower, entries};
 use jaco_core::manifest::spec::{Placement, Protocol, PublishedPort};
-use jaco_testkit::builders::{Cluster, bundle, deployment, service};
+use jaco_testkit::builders::{Cluster, bundle, deployment, service, try_command};
 use proptest::prelude::*;
 
 /// A random operation on the cluster.
@@ -159,42 +160,19 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn equal_logs_produce_byte_identical_states(acts in acts()) {
+    fn state_survives_a_snapshot_and_a_log_of_all_rows(acts in acts()) {
         let mut cluster = Cluster::of(4);
         for act in &acts {
             perform(&mut cluster, act);
         }
-        let mut replayed = ClusterState::default();
-        for (i, entry) in cluster.log.iter().enumerate() {
-            if i == cluster.log.len() / 2 {
-                // Restoring from a snapshot midway makes no difference.
-                let bytes = serde_json::to_vec(&replayed).unwrap();
-                replayed = serde_json::from_slice(&bytes).unwrap();
-            }
-            let _ = apply(&mut replayed, entry);
-        }
-        let bytes = |state: &ClusterState| serde_json::to_string(state).unwrap();
-        prop_assert_eq!(bytes(&replayed), bytes(&cluster.state));
-    }
+        let snapshot = serde_json::to_vec(&cluster.state).unwrap();
+        prop_assert!(serde_json::from_slice::<ClusterState>(&snapshot).unwrap() == cluster.state);
 
-    #[test]
-    fn rejected_command_changes_nothing(acts in acts()) {
-        let mut cluster = Cluster::of(4);
-        for act in &acts {
-            let before = cluster.state.clone();
-            let entries = cluster.log.len();
-            perform(&mut cluster, act);
-            if cluster.log.len() != entries + 1 {
-                continue;
-            }
-            let mut again = before.clone();
-            if apply(&mut again, &cluster.log[entries]).is_err() {
-                let mut expected = before;
-                expected.index = cluster.state.index;
-                expected.clock = cluster.state.clock;
-                prop_assert_eq!(&cluster.state, &expected);
-            }
+        let mut follower = LogFollower::default();
+        for entry in entries(&ClusterState::default(), &cluster.state, cluster.now) {
+            follower.apply(entry).unwrap();
         }
+        prop_assert!(**follower.state() == cluster.state);
     }
 
     #[test]
@@ -376,24 +354,24 @@ fn regression_privileges_require_a_matching_token() {
     let mut asking = service(1, "a");
     asking.container.privileged = true;
     let spec = deployment("web", [("plain", service(1, "p")), ("web", asking)]);
-    let apply = |privileged| Command::Apply {
-        bundle: Arc::new(bundle()),
-        spec: Arc::new(spec.clone()),
-        privileged,
-    };
-    let error = cluster.apply(apply(false)).unwrap_err();
+    let apply = Command::apply(bundle(), spec);
+    cluster.must(Command::TokenIssue {
+        hash: "ci".to_owned(),
+        name: "ci".into(),
+        rights: Rights::default(),
+        ttl: None,
+    });
+
+    let error = try_command(&cluster.state, &Author::Token("ci".to_owned()), &apply).unwrap_err();
     assert_eq!(error.code, ErrorCode::PermissionDenied);
     assert_eq!(error.details["service"], "web");
-    cluster.must(apply(true));
+    cluster.must(apply);
 }
 
 #[test]
 fn regression_second_init_is_rejected() {
     let mut cluster = Cluster::of(1);
-    let Command::ClusterInit(init) = cluster.log[0].proposal.command.clone() else {
-        panic!("the first entry creates the cluster")
-    };
-    let error = cluster.apply(Command::ClusterInit(init)).unwrap_err();
+    let error = cluster.apply(jaco_testkit::builders::init()).unwrap_err();
     assert_eq!(error.code, ErrorCode::ClusterAlreadyInitialized);
     assert!(error.code.hint().contains("backups need its state key"));
 }

@@ -21,10 +21,8 @@ fn issue(number: u32) -> Command {
     }
 }
 
-fn after_many_writes(format: u32) -> Cluster {
+fn after_many_writes() -> Cluster {
     let mut cluster = Cluster::of(1);
-    cluster.report_version("n1", &format!("0.{format}.0"));
-    cluster.state.format = format;
 
     for number in 0..100 {
         cluster.must(issue(number));
@@ -34,16 +32,11 @@ fn after_many_writes(format: u32) -> Cluster {
 
 #[test]
 fn outcome_outlasts_other_writes_for_ten_minutes() {
-    let mut cluster = after_many_writes(3);
+    let mut cluster = after_many_writes();
     assert!(cluster.apply(issue(0)).is_ok());
 
     cluster.now.0 += 601_000;
     cluster.must(issue(100));
     assert_eq!(cluster.state.written.len(), 64);
     assert!(cluster.apply(issue(99)).is_ok());
-}
-
-#[test]
-fn format_2_keeps_a_fixed_number_of_outcomes() {
-    assert_eq!(after_many_writes(2).state.written.len(), 64);
 }

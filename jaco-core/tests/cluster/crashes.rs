@@ -7,7 +7,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::{Event, EventType};
 use jaco_core::cluster::command::Observed;
 use jaco_core::cluster::deployment::{Cause, Replica, ReplicaState};
-use jaco_core::cluster::incidents::{ProblemKind, Topic};
+use jaco_core::cluster::incidents::ProblemKind;
 use jaco_core::error::ErrorCode;
 use jaco_core::manifest::schedule::{Concurrency, Schedule};
 use jaco_core::ports::consensus::ConsensusStatus;
@@ -35,6 +35,7 @@ fn exited(replica: &Replica, now: Timestamp, ran: Duration) -> Observed {
         code: Some(ErrorCode::ContainerExited),
         message: "exited with code 3".to_owned(),
         details: BTreeMap::from([("exit_code".to_owned(), "3".to_owned())]),
+        kind: None,
     });
     exited
 }
@@ -87,16 +88,6 @@ fn latest_crashes_outlive_their_containers() {
 }
 
 #[test]
-fn report_of_an_older_version_records_no_crash() {
-    let mut cluster = shop(1);
-    let replica = cluster.state.replicas().next().unwrap();
-    let mut report = json!(exited(replica, cluster.now, Duration::ZERO));
-    report.as_object_mut().unwrap().remove("is_crash").unwrap();
-    observe(&mut cluster, vec![serde_json::from_value(report).unwrap()]);
-    assert!(!json!(cluster.state).to_string().contains("crash"));
-}
-
-#[test]
 fn crashes_do_not_displace_other_audit_events() {
     let mut cluster = shop(8);
     cluster.state.audit_retention = 100;
@@ -107,7 +98,10 @@ fn crashes_do_not_displace_other_audit_events() {
     }
     assert_eq!(events(&cluster).len(), 10);
     assert_eq!(events(&cluster)[9].at, cluster.now);
-    assert_eq!(cluster.state.audit[0].kind, EventType::ClusterInit);
+    assert_eq!(
+        cluster.state.audit.iter().next().unwrap().kind,
+        EventType::ClusterInit
+    );
 }
 
 #[test]
@@ -168,16 +162,4 @@ fn job_is_a_problem_until_a_run_succeeds() {
         let found = problems(&cluster, ProblemKind::JobFailing);
         assert_eq!(found, Vec::from_iter(expected));
     }
-}
-
-#[test]
-fn new_problem_is_stored_as_a_kind_of_older_versions() {
-    for kind in [ProblemKind::CrashLoop, ProblemKind::JobFailing] {
-        let topic = Topic::of(kind, "shop/web");
-        let stored = json!(topic);
-        assert_eq!(stored["kind"], "replica_given_up");
-        assert_eq!(serde_json::from_value::<Topic>(stored).unwrap(), topic);
-    }
-    let old = Topic::on(&"n1".into(), ProblemKind::NodeLost, "");
-    assert_eq!(json!(old), json!({"kind": "node_lost", "node": "n1"}));
 }

@@ -24,6 +24,7 @@ fn fail(cluster: &mut Cluster, text: &str) {
             at: None,
             stderr: true,
             text: text.to_owned(),
+            is_check: false,
         }];
         let (node, observations) = (replica.node.clone(), vec![failed]);
         cluster.must(Command::Observe { node, observations });
@@ -138,6 +139,7 @@ fn why_shows_the_output_of_a_failing_check() {
             "health check: {} correct-horse-battery curl: not found",
             "é".repeat(1000)
         ),
+        is_check: false,
     }];
     cluster.must(Command::Observe {
         node: replica.node.clone(),
@@ -165,6 +167,7 @@ fn failed_revision_shows_the_check_of_a_live_container() {
         at: None,
         stderr: true,
         text: text.to_owned(),
+        is_check: false,
     }));
     cluster.must(Command::Observe {
         node: replica.node.clone(),

@@ -106,7 +106,10 @@ fn new_version_changes_only_its_users() {
 
     set(&mut cluster, FileKind::Secret, "api-key", "two");
     assert_eq!(shop(&cluster).current, revision + 1);
-    assert_eq!(shop(&cluster).revision().cause, "secret api-key version 2");
+    assert_eq!(
+        shop(&cluster).revision().cause.to_string(),
+        "secret api-key version 2"
+    );
     assert_eq!(secret(&cluster), sha256_hex(b"two"));
     let [new_web, same_aside] = hashes(&cluster);
     assert_ne!(new_web, web);
@@ -208,7 +211,7 @@ fn automatic_rollback_keeps_a_new_secret_file() {
 fn scoped_token_cannot_add_a_cluster_secret() {
     let mut cluster = with_files();
     let scoped = Rights {
-        deployments: Some(BTreeSet::from([DeploymentName::new("shop")])),
+        deployments: Some(BTreeSet::from(["shop".into()])),
         ..Rights::of(Role::Deploy)
     };
     let refused = admits(&cluster.state, &spec(), &scoped).unwrap_err();

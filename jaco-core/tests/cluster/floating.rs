@@ -25,9 +25,6 @@ fn offered(nodes: usize) -> Cluster {
     let mut cluster = Cluster::of(nodes);
     let names = Vec::from_iter((1..=nodes).map(|number| format!("n{number}")));
     for name in &names {
-        cluster.report_version(name, "0.3.0");
-    }
-    for name in &names {
         offer(&mut cluster, name, FloatingOffer::Ready);
     }
     cluster
@@ -42,8 +39,10 @@ fn settled(nodes: usize) -> Cluster {
 }
 
 fn report(cluster: &mut Cluster, node: &str, step: FloatingStep) {
-    let command = NodeFinding::Floating(ADDRESS, step).command(&cluster.state, &node.into());
-    cluster.must(command.unwrap());
+    cluster.must(Command::ReportOfNode(
+        node.into(),
+        NodeFinding::Floating(ADDRESS, step),
+    ));
 }
 
 fn offer(cluster: &mut Cluster, node: &str, offer: FloatingOffer) {
@@ -147,6 +146,7 @@ fn silence(cluster: &mut Cluster, ports: &str) {
         code: Some(ErrorCode::PortNotListening),
         message: format!("nothing listens on port {ports}"),
         details: [("ports".to_owned(), ports.to_owned())].into(),
+        kind: None,
     });
     cluster.must(Command::Observe {
         node,

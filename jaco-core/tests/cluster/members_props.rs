@@ -7,11 +7,11 @@ use std::time::Duration;
 use jaco_core::access::Caller;
 use jaco_core::cluster::members::{CaughtUp, MembershipAction, plan, successor_before};
 use jaco_core::cluster::node::NodeCondition;
-use jaco_core::cluster::{ClusterState, Command, precheck};
+use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::{MemberId, NodeName};
 use jaco_core::ports::consensus::{ConsensusStatus, Follower};
 use jaco_core::time::Timestamp;
-use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::{Cluster, try_command};
 use proptest::prelude::*;
 
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
@@ -39,6 +39,7 @@ impl Group {
             voters: voters.iter().copied().collect(),
             learners: learners.iter().copied().collect(),
             followers: others.map(|id| (*id, follower)).collect(),
+            awaits_upgrade: false,
         };
         let mut group = Self {
             status,
@@ -272,20 +273,14 @@ fn voter_label_is_checked_before_it_is_written() {
     let mut cluster = Cluster::of(2);
     let caller = Caller::local("n1".into(), 0, "root".to_owned());
     let refusal = |cluster: &Cluster, name: &str, value: &str| {
-        let checked = precheck::check(&cluster.state, &caller, &set_voter(name, value));
+        let checked = try_command(&cluster.state, &caller.author, &set_voter(name, value));
         checked.err().map(|error| error.message).unwrap_or_default()
     };
-    for name in ["n1", "n2"] {
-        cluster.report_version(name, "0.2.0");
-    }
     assert!(refusal(&cluster, "n2", "no").contains("must be true or false"));
     assert_eq!(refusal(&cluster, "n2", "false"), "");
 
     cluster.must(set_voter("n2", "false"));
     assert!(refusal(&cluster, "n1", "false").contains("last node that may vote"));
-
-    cluster.report_version("n1", "0.1.0");
-    assert!(refusal(&cluster, "n2", "false").contains("n1 runs 0.1.0"));
 }
 
 #[test]

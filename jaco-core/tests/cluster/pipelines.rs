@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use jaco_core::access::Caller;
-use jaco_core::cluster::{Command, precheck};
+use jaco_core::cluster::Command;
 use jaco_core::error::Error;
 use jaco_core::images::{Digest, digests};
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
@@ -20,7 +19,7 @@ fn compose(image: &str) -> String {
 fn expecting(revision: u64, image: &str) -> Command {
     let mut command = command("", &compose(image));
     if let Command::Apply { bundle, .. } = &mut command {
-        Arc::make_mut(bundle).expect_revision(revision);
+        Arc::make_mut(bundle).facts.expected_revision = Some(revision);
     }
     command
 }
@@ -60,22 +59,7 @@ fn only_the_first_of_two_applies_is_accepted() {
         );
     }
     let stored = &cluster.state.deployments["shop"].revision().bundle;
-    assert_eq!(stored.expected_revision(), Ok(None));
-}
-
-#[test]
-fn older_or_unknown_member_blocks_conditions_and_variables() {
-    let caller = Caller::local("n1".into(), 0, "root".to_owned());
-
-    for version in ["0.1.0", ""] {
-        let mut cluster = Cluster::of(3);
-        cluster.report_version("n3", version);
-
-        for command in [expecting(0, "a"), replace_variables("", "a")] {
-            let error = precheck::check(&cluster.state, &caller, &command).unwrap_err();
-            assert_eq!(error.details["field"], "version");
-        }
-    }
+    assert_eq!(stored.facts.expected_revision, None);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests recovery and restore, which leave a single member with the full cluster state.
 
 use jaco_core::cluster::audit::EventType;
-use jaco_core::cluster::backup::{BackupMeta, restored};
+use jaco_core::cluster::backup::restored;
 use jaco_core::cluster::recover::Recovery;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::ErrorCode;
@@ -97,20 +97,6 @@ proptest! {
         cluster.settle();
         prop_assert_eq!(cluster.state.replicas().count() as u32, counts.iter().sum::<u32>());
     }
-}
-
-#[test]
-fn backups_from_newer_versions_are_rejected() {
-    let state = Cluster::of(1).state;
-    let mut meta = BackupMeta::of(&state, 1, "9.0.0").unwrap();
-    meta.check_format().unwrap();
-    meta.format = jaco_core::cluster::format::NEWEST_FORMAT + 1;
-    assert_eq!(
-        meta.check_format().unwrap_err().code,
-        ErrorCode::BackupInvalid
-    );
-    let none = BackupMeta::of(&ClusterState::default(), 1, "9.0.0").unwrap_err();
-    assert_eq!(none.code, ErrorCode::ClusterUninitialized);
 }
 
 #[test]

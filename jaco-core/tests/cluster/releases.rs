@@ -4,21 +4,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::access::Caller;
+use jaco_core::cluster::Command;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::one_off::OneOffRequest;
 use jaco_core::cluster::update_action::UpdateAction;
-use jaco_core::cluster::{Command, precheck};
 use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::notice::Notice;
 use jaco_core::view::history::history;
 use jaco_core::view::promotion::running_images;
 use jaco_core::view::rollback::{RollbackPlan, RollbackScope, plan};
 use jaco_core::view::verdict::verdict;
-use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::{Cluster, try_command};
 
-use crate::support::updates::WaitOutcome;
 use crate::support::updates::{
-    act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
+    WaitOutcome, act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
 };
 use crate::support::{JACO, Project, shop};
 
@@ -43,7 +43,10 @@ fn planned(cluster: &Cluster, scope: RollbackScope) -> Option<RollbackPlan> {
 fn begin_going_back(cluster: &mut Cluster) {
     let RollbackPlan { from, to, .. } = planned(cluster, RollbackScope::Release).unwrap();
 
-    cluster.must(UpdateAction::RollBackRelease { from, to }.command(&"shop".into()));
+    cluster.must(Command::SteerUpdate(
+        "shop".into(),
+        UpdateAction::RollBackRelease { from, to },
+    ));
 }
 
 fn go_back(cluster: &mut Cluster) {
@@ -247,7 +250,7 @@ fn rollout_pauses_if_only_a_secret_file_is_new() {
         Command::Apply {
             bundle: Arc::new(resolved.bundle.unwrap()),
             spec: Arc::new(resolved.spec.unwrap()),
-            privileged: false,
+            origin: ApplyOrigin::Files,
         }
     };
     let mut cluster = Cluster::of(3);
@@ -270,10 +273,10 @@ fn running_step_holds_its_database() {
         deployment: "shop".into(),
     };
     for command in [shop::scale("db", 0), shop::restart("db"), delete] {
-        let error = precheck::check(&cluster.state, &root, &command).unwrap_err();
+        let error = try_command(&cluster.state, &root.author, &command).unwrap_err();
         assert!(error.message.contains("jaco rollout abort shop"));
     }
-    precheck::check(&cluster.state, &root, &shop::scale("side", 0)).unwrap();
+    try_command(&cluster.state, &root.author, &shop::scale("side", 0)).unwrap();
 
     go_back(&mut cluster);
     assert_eq!(serving(&cluster, "db"), ["db:2"]);
@@ -363,10 +366,10 @@ fn stop_is_refused_before_the_job_has_a_node() {
 
     let admin = Caller::local("n1".into(), 0, "root".to_owned());
     let stop = shop::scale("db", 0);
-    precheck::check(&cluster.state, &admin, &stop).unwrap();
+    try_command(&cluster.state, &admin.author, &stop).unwrap();
 
     shop::apply(&mut cluster, "", &compose.replace("TAG", "2")).unwrap();
-    let refusal = precheck::check(&cluster.state, &admin, &stop).unwrap_err();
+    let refusal = try_command(&cluster.state, &admin.author, &stop).unwrap_err();
     assert!(
         refusal
             .message

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::backup::catalog::{SavedState, choose, fingerprint, retain};
 use jaco_core::cluster::backup::{BackupMeta, conflicts};
 use jaco_core::cluster::node_findings::{NodeFinding, StoreConflict};
+use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::time::Timestamp;
 
 use crate::support::copies::{COMPOSE, wait, with_store};
@@ -85,11 +85,10 @@ fn cluster_that_went_backwards_saves_into_a_new_epoch() {
     let conflict = conflicts::find(&cluster.state, &newest, cluster.now);
     assert!(matches!(conflict, Some(StoreConflict::Ahead { .. })));
 
-    cluster.must(
-        NodeFinding::ComparedStore(conflict.clone())
-            .command(&cluster.state, &node)
-            .unwrap(),
-    );
+    cluster.must(Command::ReportOfNode(
+        node.clone(),
+        NodeFinding::ComparedStore(conflict.clone()),
+    ));
     assert_ne!(cluster.state.epoch(), newest[0].epoch);
     assert_eq!(
         conflicts::find(&cluster.state, &newest, cluster.now),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use jaco_core::access::{Rights, Role};
 use jaco_core::cluster::Command;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::{Replica, ReplicaState};
 use jaco_core::cluster::precheck::check_revision;
 use jaco_core::error::ErrorCode;
@@ -24,7 +25,7 @@ fn deploy(cluster: &mut Cluster, name: &str, services: &str) -> Result<(), Error
     let applied = cluster.apply(Command::Apply {
         bundle: Arc::new(resolved.bundle.unwrap()),
         spec: Arc::new(resolved.spec.unwrap()),
-        privileged: false,
+        origin: ApplyOrigin::Files,
     });
     applied.map(drop).map_err(|error| error.code)
 }

@@ -95,10 +95,6 @@ fn token_pushes_only_under_its_deployments_names() {
         let error = PushScope::of(&cluster.state, &caller, name).unwrap_err();
         assert_eq!(error.code, ErrorCode::PermissionDenied, "{name}");
     }
-
-    cluster.report_version("n2", "0.1.0");
-    let error = PushScope::of(&cluster.state, &caller, "jaco/shop/web:1").unwrap_err();
-    assert!(error.message.contains("n2 runs 0.1.0"), "{error}");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use jaco_core::cluster::Command;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::Phase;
 use jaco_core::id::NodeName;
 use jaco_core::manifest::spec::{MountSource, ServiceSpec};
@@ -143,7 +144,7 @@ fn apply(cluster: &mut Cluster, here: u8, choice: u8) -> Option<String> {
     let applied = cluster.apply(Command::Apply {
         bundle: Arc::new(bundle),
         spec: Arc::new(spec),
-        privileged: false,
+        origin: ApplyOrigin::Files,
     });
     applied.ok().map(|_| kind)
 }

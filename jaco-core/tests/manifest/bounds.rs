@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use jaco_core::cluster::command::Step;
-use jaco_core::cluster::{Command, Entry, Proposal, apply};
+use jaco_core::cluster::command::{ApplyOrigin, Step};
+use jaco_core::cluster::{Command, Proposal};
 use jaco_core::error::{ErrorCode, Report};
 use jaco_core::id::{DeploymentName, ServiceName};
 use jaco_core::manifest::bounds::{self, MAX_CLUSTER_REPLICAS, MAX_REPLICAS};
@@ -63,10 +63,10 @@ fn plan_rejects_too_many_replicas_or_bytes() {
         let apply = Command::Apply {
             spec: Arc::new(parse(&bundle).unwrap()),
             bundle: Arc::new(bundle),
-            privileged: false,
+            origin: ApplyOrigin::Files,
         };
         let scenario = Scenario {
-            change: Some(("reader".into(), apply)),
+            change: Some(apply),
             loss: None,
         };
         let error = predict(&cluster.state, &scenario, cluster.now).unwrap_err();
@@ -175,21 +175,19 @@ fn replica_limit_is_checked_by_every_command() {
     let mut write = |command: Command| {
         let proposal = Proposal {
             at: cluster.now,
-            identity: "local".into(),
-            author: Some(jaco_core::access::Author::Local {
+            author: jaco_core::access::Author::Local {
                 node: "n1".into(),
                 uid: 0,
                 user: "root".to_owned(),
-            }),
+            },
             command,
         };
-        let index = cluster.state.index + 1;
-        apply(&mut cluster.state, &Entry { index, proposal })
+        jaco_core::cluster::decide(&mut cluster.state, &proposal)
     };
     let applied = |spec| Command::Apply {
         bundle: Arc::new(bundle()),
         spec: Arc::new(spec),
-        privileged: true,
+        origin: ApplyOrigin::Files,
     };
     let refused = write(applied(quiet("a", MAX_REPLICAS + 1))).unwrap_err();
     assert_eq!(refused.code, ErrorCode::ValidationFailed);
@@ -213,27 +211,6 @@ fn replica_limit_is_checked_by_every_command() {
         write(applied(large)).unwrap_err().code,
         ErrorCode::ValidationFailed
     );
-}
-
-#[test]
-fn leader_survives_huge_replica_count_in_old_log() {
-    let mut cluster = Cluster::of(3);
-    let mut absurd = service(u32::MAX, "a");
-    absurd.network_mode = NetworkMode::None;
-    absurd.networks.clear();
-    // Entries without an author come from versions that had no limit.
-    cluster
-        .deploy(deployment("absurd", [("web", absurd)]))
-        .unwrap();
-    cluster
-        .deploy(deployment("good", [("web", service(2, "a"))]))
-        .unwrap();
-    cluster.settle();
-    let of = |name: &str| {
-        let deployment = &cluster.state.deployments[&DeploymentName::new(name)];
-        deployment.replicas.len()
-    };
-    assert_eq!((of("absurd"), of("good")), (0, 2));
 }
 
 #[test]

@@ -3,10 +3,11 @@
 //! Manifests, env files and templates are covered by `manifest_props.rs`, `jacod.yaml` by
 //! `jaco-bin/tests/config.rs`, and raft frames and HTTP heads by the tests of `jaco-adapters`.
 
+use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::addresses::Pool;
 use jaco_core::cluster::token::JoinCredential;
-use jaco_core::cluster::{ClusterState, Entry};
 use jaco_core::error::ErrorCode;
+use jaco_core::log::{Entry, LogFollower, entries};
 use jaco_core::manifest::{Bundle, parse, settings};
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, deployment, service as small};
@@ -120,13 +121,13 @@ proptest! {
 
     #[test]
     fn mutated_log_records_and_snapshots_never_panic(
-        entry in mutated(serde_json::to_vec(&driven().log).unwrap()),
+        entry in mutated(serde_json::to_vec(&entries(&ClusterState::default(), &driven().state, driven().now)).unwrap()),
         state in mutated(serde_json::to_vec(&driven().state).unwrap()),
     ) {
         if let Ok(entries) = serde_json::from_slice::<Vec<Entry>>(&entry) {
-            let mut state = ClusterState::default();
-            for entry in &entries {
-                let _ = jaco_core::cluster::apply(&mut state, entry);
+            let mut follower = LogFollower::default();
+            for entry in entries {
+                let _ = follower.apply(entry);
             }
         }
         let _ = serde_json::from_slice::<ClusterState>(&state);

@@ -44,6 +44,7 @@ fn rehearsal_names_what_it_cannot_reproduce() {
 
         let mut bundle = resolved.bundle.unwrap();
         prepare(&cluster.state, &limited_to("shop"), &mut bundle, &mut spec)
+            .map(|(_, notices)| notices)
     };
 
     for compose in [

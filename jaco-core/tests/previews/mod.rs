@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use jaco_core::access::Rights;
 use jaco_core::cluster::backup::restored;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::precheck::check_revision;
 use jaco_core::cluster::sources::GitSource;
 use jaco_core::cluster::{Applied, Command};
@@ -23,13 +24,13 @@ use jaco_core::ports::volume_store::LocalVolume;
 use jaco_core::previews::{
     check_rehearsal, expiry, is_orphan, parent_notices, prepare, scrub_sources, scrubs,
 };
+use jaco_core::use_cases;
+use jaco_core::view;
 use jaco_core::view::rollback::{self, RollbackScope};
-use jaco_core::{use_cases, view};
 use jaco_testkit::builders::{Cluster, new_node};
 
 use crate::support::copies::{COMPOSE, back_up, complete, transfer, with_store};
-use crate::support::texts;
-use crate::support::{JACO, Project, lines, shop};
+use crate::support::{JACO, Project, lines, shop, texts};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const POLICY: &str = "previews: {domain: '{name}.preview.test', ttl: 2h, max: 2}\n";
@@ -67,7 +68,7 @@ fn command(cluster: &Cluster, name: &str, settings: &str, compose: &str) -> Resu
     Ok(Command::Apply {
         bundle: Arc::new(bundle),
         spec: Arc::new(spec),
-        privileged: false,
+        origin: ApplyOrigin::Files,
     })
 }
 
@@ -331,7 +332,7 @@ fn expired_preview_leaves_no_record() {
     assert!(!is_orphan(&cluster.state, &volume));
 
     wait(&mut cluster, 24 * HOUR);
-    cluster.state.audit.clear();
+    cluster.state.audit = Default::default();
     assert!(
         !serde_json::to_string(&cluster.state)
             .unwrap()
@@ -387,7 +388,7 @@ fn preview_ends_when_the_rules_of_its_revisions_change() {
         cluster.must(Command::Apply {
             bundle: Arc::default(),
             spec: Arc::new(spec),
-            privileged: false,
+            origin: ApplyOrigin::Files,
         });
         assert_eq!(up(&mut cluster, "pr-1").is_err(), ends, "{rule}");
         assert_eq!(

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jaco_core::cluster::Command;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::error::ErrorCode;
-use jaco_core::id::{Identity, NodeName};
+use jaco_core::id::NodeName;
 use jaco_core::manifest::spec::{Placement, Protocol, PublishedPort, Resources};
 use jaco_core::scheduler::forecast::{self, Scenario};
 use jaco_testkit::builders::{Cluster, bundle, data_mount, deployment, service};
@@ -81,8 +82,8 @@ proptest! {
         large.reservations.cpu_millis = 1_100;
         let web = service(now_wanted[1], if changed { "new" } else { "web" });
         let spec = Arc::new(deployment("b", [("large", large), ("web", web)]));
-        let command = Command::Apply { bundle: Arc::new(bundle()), spec, privileged: false };
-        let change = Some((Identity::new("tester"), command.clone()));
+        let command = Command::Apply { bundle: Arc::new(bundle()), spec, origin: ApplyOrigin::Files };
+        let change = Some(command.clone());
         let scenario = Scenario { change, loss: None };
         cluster.now.0 += 1;
         let reported = forecast::predict(&cluster.state, &scenario, cluster.now).unwrap();
@@ -123,10 +124,10 @@ fn forecast_rejects_an_invalid_apply() {
     let command = Command::Apply {
         bundle: Arc::new(bundle()),
         spec: Arc::new(port("b")),
-        privileged: false,
+        origin: ApplyOrigin::Files,
     };
     let scenario = Scenario {
-        change: Some((Identity::new("tester"), command)),
+        change: Some(command),
         loss: None,
     };
     let error = forecast::predict(&cluster.state, &scenario, cluster.now);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use jaco_core::access::{Author, Rights, Role};
 use jaco_core::cluster::deployment::{Deployment, Replica, ReplicaState};
 use jaco_core::cluster::one_off::OneOffRequest;
-use jaco_core::cluster::{Command, Entry, Outcome, Proposal, apply};
+use jaco_core::cluster::{Command, Outcome, Proposal};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
 use jaco_core::manifest::spec::{DeploymentSpec, Placement, ServiceKind, VolumeSpec};
@@ -187,12 +187,10 @@ fn attempt(cluster: &mut Cluster, rights: Rights, command: Command) -> Result<Ou
     });
     let proposal = Proposal {
         at: cluster.now,
-        identity: Identity::new(&hash),
-        author: Some(Author::Token(hash)),
+        author: Author::Token(hash),
         command,
     };
-    let index = cluster.state.index + 1;
-    apply(&mut cluster.state, &Entry { index, proposal })
+    jaco_core::cluster::decide(&mut cluster.state, &proposal)
 }
 
 #[test]

@@ -68,6 +68,7 @@ fn report_images(cluster: &mut Cluster, failure: Option<&str>) {
                 code: None,
                 message: message.to_owned(),
                 details: Default::default(),
+                kind: None,
             }),
         });
         report(cluster, observed);

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use jaco_core::cluster::Command;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::copy_findings::CopyFinding;
-use jaco_core::cluster::volume_copies::CopyStep;
+use jaco_core::cluster::volume_copies::{CopyEvent, CopyStep};
 use jaco_core::error::Error;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::NodeName;
@@ -41,7 +42,7 @@ pub fn deploy_with(
         Command::Apply {
             bundle: Arc::new(bundle),
             spec: Arc::new(spec),
-            privileged: false,
+            origin: ApplyOrigin::Files,
         },
     );
     Ok(super::texts(&notices))
@@ -57,19 +58,20 @@ pub fn write(cluster: &mut Cluster, node: &NodeName) {
 }
 
 pub fn write_to(cluster: &mut Cluster, node: &NodeName, path: &str) {
-    let report = write_report(cluster, node, path);
+    let report = write_report(node, path);
     run(cluster, report);
 }
 
-pub fn write_report(cluster: &Cluster, node: &NodeName, path: &str) -> Command {
+pub fn write_report(node: &NodeName, path: &str) -> Command {
     let name = path[2..].replace('/', "_");
     let volume = format!("jaco_shop_{name}-{:.8}", sha256_hex(path.as_bytes()));
     let report = CopyStep::Report {
         node: node.clone(),
         deployment: "shop".into(),
-        event: CopyFinding::BindWritten
-            .event(&cluster.state, &volume)
-            .unwrap(),
+        event: CopyEvent::Found {
+            volume,
+            finding: CopyFinding::BindWritten,
+        },
     };
 
     Command::VolumeCopies(report)

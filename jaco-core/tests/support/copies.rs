@@ -9,6 +9,7 @@ use jaco_core::cluster::node::NodeReport;
 use jaco_core::cluster::volume_copies::{
     CopyEvent, CopyStep, SnapshotStore, StandbyCopy, Transfer, VolumeSnapshot,
 };
+use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::cluster::{Applied, Command};
 use jaco_core::id::NodeName;
 use jaco_core::view::volume_copies::status;
@@ -16,7 +17,7 @@ use jaco_core::volumes::tasks::{CopyWork, due};
 use jaco_core::volumes::{OwnedVolume, Wanted};
 use jaco_testkit::builders::{Cluster, capacity, node_report};
 
-use super::shop::{only, restart, running};
+use super::shop::{only, running};
 
 pub const VOLUME: &str = "jaco_shop_db";
 pub const COMPOSE: &str = "services: {db: {image: db, volumes: ['db:/db']}}\nvolumes: {db: {}}\n";
@@ -91,7 +92,10 @@ pub fn report(cluster: &mut Cluster, node: &NodeName, event: CopyEvent) -> Appli
 }
 
 pub fn find(cluster: &mut Cluster, node: &NodeName, finding: &CopyFinding) {
-    let event = finding.event(&cluster.state, VOLUME).unwrap();
+    let event = CopyEvent::Found {
+        volume: VOLUME.to_owned(),
+        finding: finding.clone(),
+    };
     report(cluster, node, event).unwrap();
 }
 
@@ -140,9 +144,11 @@ pub fn adopt_elsewhere(cluster: &mut Cluster, node: &NodeName) -> NodeName {
 }
 
 pub fn adopt(key: &str, node: &NodeName) -> Command {
-    restart(&format!(
-        r#"@extension:{{"adopt_volume":["jaco_shop_{key}","{node}"]}}"#
-    ))
+    Command::AdoptVolume(VolumeId {
+        deployment: "shop".into(),
+        volume: format!("jaco_shop_{key}"),
+        node: node.clone(),
+    })
 }
 
 pub fn stop_docker(cluster: &mut Cluster, node: &NodeName) {

@@ -36,14 +36,9 @@ pub fn deployment(spec: &DeploymentSpec) -> Map<String, Value> {
 
 /// Describes the non-default settings of a service and its container.
 fn described(service: &ServiceSpec) -> Value {
-    let extras = value(&service.extras());
-    let mut service = service.clone();
-    service.set_extras(&Default::default());
-
-    let Value::Object(mut got) = beyond(value(&service), &plain_service()) else {
+    let Value::Object(mut got) = beyond(value(service), &plain_service()) else {
         return Value::Null;
     };
-    got.extend(extras.as_object().cloned().unwrap_or_default());
     if let Some(Value::Object(container)) = got.remove("container") {
         got.extend(container);
     }

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::access::Caller;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::{Phase, Replica, ReplicaState};
 use jaco_core::cluster::node::NodeCondition;
-use jaco_core::cluster::{Applied, Command, precheck};
+use jaco_core::cluster::{Applied, Command};
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::NodeName;
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::view::rollback::{self, RollbackScope};
-use jaco_testkit::builders::{Cluster, seen};
+use jaco_testkit::builders::{Cluster, seen, try_command};
 
 use super::{JACO, Project, lines};
 
@@ -24,7 +25,7 @@ pub fn command(settings: &str, compose: &str) -> Command {
     Command::Apply {
         bundle: Arc::new(resolved.bundle.unwrap()),
         spec: Arc::new(resolved.spec.unwrap()),
-        privileged: false,
+        origin: ApplyOrigin::Files,
     }
 }
 
@@ -36,7 +37,7 @@ pub fn apply(cluster: &mut Cluster, settings: &str, compose: &str) -> Applied {
 pub fn refusal(cluster: &Cluster, command: &Command) -> String {
     let admin = Caller::local("n1".into(), 0, "root".to_owned());
 
-    precheck::check(&cluster.state, &admin, command)
+    try_command(&cluster.state, &admin.author, command)
         .err()
         .map(|error| error.message)
         .unwrap_or_default()

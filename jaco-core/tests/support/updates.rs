@@ -118,7 +118,7 @@ pub fn details(cluster: &Cluster) -> String {
 }
 
 pub fn act(cluster: &mut Cluster, action: UpdateAction) -> Applied {
-    let applied = cluster.apply(action.command(&"shop".into()));
+    let applied = cluster.apply(Command::SteerUpdate("shop".into(), action));
     run(cluster);
 
     applied

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_core::cluster::node::{MeshBackend, Node, NodeCondition};
+use jaco_core::cluster::node::{HostProblem, MeshBackend, Node, NodeCondition};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::NodeName;
 use jaco_core::ports::consensus::ConsensusStatus;
@@ -105,7 +105,10 @@ fn node_problems_are_reported_with_advice() {
         let report = node.report.as_mut().unwrap();
         "0.9.0".clone_into(&mut report.version);
         report.closed = BTreeMap::from([("0.0.0.0:80".to_owned(), "in use".to_owned())]);
-        report.host = BTreeMap::from([("data_disk".to_owned(), "it is full; free it".to_owned())]);
+        report.host = BTreeMap::from([(
+            "data_disk".to_owned(),
+            HostProblem::new("it is full", "free it"),
+        )]);
     });
     let expected = [
         "n2: the ingress cannot listen on 0.0.0.0:80: in use",

@@ -6,13 +6,13 @@ use jaco_core::access::{Author, Caller};
 use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::backup::{active_tokens, restored, without_tokens};
 use jaco_core::cluster::vouching::{UnknownKey, unknown_key, vouches};
-use jaco_core::cluster::{ClusterState, Command, Entry, Proposal, apply, precheck};
+use jaco_core::cluster::{ClusterState, Command, Proposal};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{Identity, NodeName};
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::view::backup::cleartext_warning;
 use jaco_core::view::keys::exposed_files;
-use jaco_testkit::builders::{Cluster, new_node};
+use jaco_testkit::builders::{Cluster, new_node, try_command};
 
 #[test]
 fn unknown_key_needs_a_voucher_after_a_removal() {
@@ -38,7 +38,7 @@ fn unknown_key_needs_a_voucher_after_a_removal() {
 fn failed_logins_do_not_evict_other_audit_events() {
     let mut state = Cluster::of(1).state;
     state.audit_retention = 100;
-    let before = state.audit.len();
+    let before = state.audit.iter().len();
     let fail = |state: &mut ClusterState| {
         let node = NodeName::new("n1");
         let caller = Caller {
@@ -50,20 +50,18 @@ fn failed_logins_do_not_evict_other_audit_events() {
             address: None,
             count: 1,
         };
-        precheck::check(state, &caller, &command)?;
+        try_command(state, &caller.author, &command)?;
         let proposal = Proposal {
             at: state.clock,
-            identity: caller.identity,
-            author: Some(caller.author),
+            author: caller.author,
             command,
         };
-        let index = state.index + 1;
-        apply(state, &Entry { index, proposal })
+        jaco_core::cluster::decide(state, &proposal)
     };
     assert_eq!((0..200).filter(|_| fail(&mut state).is_ok()).count(), 10);
     state.clock = state.clock + Duration::from_secs(86_400);
     assert_eq!((0..200).filter(|_| fail(&mut state).is_ok()).count(), 1);
-    assert_eq!(state.audit.len(), before + 11);
+    assert_eq!(state.audit.iter().len(), before + 11);
 }
 
 #[test]

@@ -28,6 +28,7 @@ fn fail(cluster: &mut Cluster) {
                     code: None,
                     message: format!("{} is broken", replica.spec_hash),
                     details: BTreeMap::new(),
+                    kind: None,
                 });
                 observed
             });
@@ -52,6 +53,7 @@ fn stale_pull_failure_does_not_end_the_wait() {
         code: Some(ErrorCode::ImagePullFailed),
         message: "manifest unknown".to_owned(),
         details: BTreeMap::from(details),
+        kind: None,
     });
     let (node, observations) = (replica.node.clone(), vec![failed]);
     cluster.must(Command::Observe { node, observations });

@@ -11,11 +11,12 @@ use std::{env, fs};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::addresses::Scope;
 use jaco_core::cluster::certs::{AccountKey, CertStep, Environment, Stage};
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::{Cause, ReplicaState};
 use jaco_core::cluster::incidents::ReceiverKind;
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::id::{DeploymentName, Domain, Identity, NodeName, ReceiverName};
+use jaco_core::id::{DeploymentName, Domain, NodeName, ReceiverName};
 use jaco_core::manifest::output::ValidateOutput;
 use jaco_core::manifest::spec::NetworkMode;
 use jaco_core::node::network::checks::{self, Check, CheckOutcome};
@@ -58,6 +59,7 @@ fn shop() -> Cluster {
         code: Some(ErrorCode::ContainerExited),
         message: "exited with status 3".to_owned(),
         details: BTreeMap::from([("exit_code".to_owned(), "3".to_owned())]),
+        kind: None,
     });
     cluster.must(Command::Observe {
         node: failed.node.clone(),
@@ -137,6 +139,7 @@ fn raft(cluster: &Cluster, me: &str) -> ConsensusStatus {
         voters: BTreeSet::from([member("n1")]),
         learners: BTreeSet::from([member("n2")]),
         followers: BTreeMap::new(),
+        awaits_upgrade: false,
     }
 }
 
@@ -265,10 +268,10 @@ fn plan_keeps_its_shape() {
     let command = Command::Apply {
         bundle: Arc::new(bundle()),
         spec: Arc::new(spec),
-        privileged: false,
+        origin: ApplyOrigin::Files,
     };
     let scenario = Scenario {
-        change: Some((Identity::new("local"), command)),
+        change: Some(command),
         loss: Some(NodeName::new("n2")),
     };
     let shape = forecast::predict(&cluster.state, &scenario, cluster.now).unwrap();

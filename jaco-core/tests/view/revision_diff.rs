@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jaco_core::cluster::Command;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::view::revision_diff::{RevisionDiff, RevisionRange, diff};
@@ -35,7 +36,7 @@ impl Shop {
             cluster.must(Command::Apply {
                 bundle: Arc::new(bundle),
                 spec: Arc::new(resolved.spec.unwrap()),
-                privileged: true,
+                origin: ApplyOrigin::Files,
             });
         }
         Self { cluster, blobs }

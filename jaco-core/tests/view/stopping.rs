@@ -4,15 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jaco_core::cluster::Command;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::node::containers::gates::gates;
 use jaco_core::view::changes::changes;
 use jaco_core::view::deployment::detail;
 use jaco_core::view::history::history;
-use jaco_core::view::revision_diff::{RevisionRange, diff};
 use jaco_core::view::status::status;
-use jaco_core::view::stopping::{
-    declared_replicas, replicas_before, services_to_start, start_order, stopped_in,
-};
+use jaco_core::view::stopping::{declared_replicas, services_to_start, start_order};
 use jaco_testkit::builders::Cluster;
 use serde_json::json;
 
@@ -25,7 +23,7 @@ fn apply(cluster: &mut Cluster) {
     cluster.must(Command::Apply {
         bundle: Arc::new(resolved.bundle.unwrap()),
         spec: Arc::new(resolved.spec.unwrap()),
-        privileged: false,
+        origin: ApplyOrigin::Files,
     });
 }
 
@@ -71,23 +69,11 @@ fn start_returns_to_the_count_before_the_stop() {
             replicas,
         });
     }
-    let stop = |cluster: &Cluster| {
-        stopped_in(
-            &history(&cluster.state, &"shop".into()).unwrap(),
-            &"app".into(),
-        )
-    };
-
-    let range = RevisionRange {
-        from: None,
-        to: stop(&cluster),
-    };
-    let revisions = range.resolve(&cluster.state.deployments["shop"]).unwrap();
-    let changes = diff(revisions, false, &BTreeMap::new());
-    assert_eq!(replicas_before(&changes, &"app".into()), Some(3));
+    let stopped = |cluster: &Cluster| history(&cluster.state, &"shop".into()).unwrap().stopped;
+    assert_eq!(stopped(&cluster)["app"], 3);
 
     apply(&mut cluster);
-    assert_eq!(stop(&cluster), None);
+    assert_eq!(stopped(&cluster).get("app"), None);
 }
 
 #[test]

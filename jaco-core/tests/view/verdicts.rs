@@ -80,6 +80,7 @@ fn close_port(cluster: &mut Cluster, port: u16) {
         code: Some(ErrorCode::PortNotListening),
         message: format!("nothing listens on port {port}"),
         details: [("ports".to_owned(), port.to_string())].into(),
+        kind: None,
     });
 
     cluster.must(Command::Observe {
@@ -383,7 +384,7 @@ fn restored_cluster_waits_for_a_volume_without_backup() {
         cluster.state = restored(&cluster.state, &new_node(node), cluster.now)
             .unwrap()
             .0;
-        cluster.report_version(node, env!("CARGO_PKG_VERSION"));
+        cluster.report(node, jaco_testkit::builders::capacity());
         cluster.obey();
         run(&mut cluster);
         assert_eq!(

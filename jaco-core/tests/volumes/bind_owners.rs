@@ -1,7 +1,7 @@
 //! The owners that containers set in the copy of a bind last, and tie no service to its node.
 
 use jaco_core::cluster::Command;
-use jaco_core::cluster::volume_copies::CopyStep;
+use jaco_core::cluster::volume_copies::{CopyEvent, CopyStep};
 use jaco_core::manifest::bind_facts::{FileAccess, FileOwners};
 use jaco_core::moving::outbound;
 use jaco_core::node::containers::bind_copies::{BindCopies, BindCopy, BindPhase};
@@ -75,7 +75,10 @@ fn new_owner_reaches_the_copies_of_other_nodes() {
     for ((deployment, bind), finding) in here.owners.findings(&cluster.state) {
         cluster.must(Command::VolumeCopies(CopyStep::Report {
             node: "n1".into(),
-            event: finding.event(&cluster.state, &bind).unwrap(),
+            event: CopyEvent::Found {
+                volume: bind.clone(),
+                finding,
+            },
             deployment,
         }));
     }

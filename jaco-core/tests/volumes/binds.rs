@@ -1,12 +1,12 @@
 //! Relative binds that are nested, or that become data at their first write.
 
 use jaco_core::access::Caller;
+use jaco_core::cluster::Command;
 use jaco_core::cluster::apply::volume_users;
 use jaco_core::cluster::volumes::VolumeId;
-use jaco_core::cluster::{Command, precheck};
 use jaco_core::node::ingress::table;
 use jaco_core::view::verdict::verdict;
-use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::{Cluster, try_command};
 
 use crate::support::JACO;
 use crate::support::binds::{
@@ -118,7 +118,7 @@ fn further_replicas_join_a_written_bind() {
     write(&mut cluster, &home);
 
     let admin = Caller::local("n1".into(), 0, "root".to_owned());
-    let error = precheck::check(&cluster.state, &admin, &shop::scale("a", 3)).unwrap_err();
+    let error = try_command(&cluster.state, &admin.author, &shop::scale("a", 3)).unwrap_err();
     assert!(error.message.contains("volumes: shared"), "{error}");
 
     deploy(
@@ -137,7 +137,7 @@ fn replicas_meet_at_the_first_of_several_writes() {
 
     let writers = nodes(&cluster, &["a"]);
     for node in &writers {
-        cluster.must(write_report(&cluster, node, "./config/users"));
+        cluster.must(write_report(node, "./config/users"));
     }
     converge(&mut cluster, |_| {});
 
@@ -160,7 +160,7 @@ fn requests_go_only_to_the_node_of_the_first_write() {
     };
     assert_eq!(upstreams(&cluster), 3);
 
-    cluster.must(write_report(&cluster, &"n2".into(), "./config/users"));
+    cluster.must(write_report(&"n2".into(), "./config/users"));
     assert_eq!(upstreams(&cluster), 1);
 
     converge(&mut cluster, |_| {});

@@ -20,7 +20,6 @@ const YEARLY: &str = "backup: '0 0 1 1 *'\n";
 fn backed_up() -> (Cluster, NodeName) {
     let (mut cluster, node) = with_store(YEARLY, COMPOSE);
     back_up(&mut cluster, &node);
-    assert!(cluster.state.has_generations());
 
     (cluster, node)
 }

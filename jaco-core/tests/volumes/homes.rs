@@ -33,7 +33,7 @@ fn drain(node: &NodeName, drain: bool) -> Command {
 }
 
 fn forget(path: &str) -> Command {
-    shop::restart(&format!(r#"@extension:{{"forget_host_data":"{path}"}}"#))
+    Command::ForgetHostData("shop".into(), path.to_owned())
 }
 
 #[test]

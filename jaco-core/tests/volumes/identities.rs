@@ -96,8 +96,9 @@ fn replicas_with_their_own_data_have_one_address_each() {
 #[test]
 fn restart_in_place_keeps_the_replicas() {
     let mut cluster = running(TWO, QUEUE);
-    cluster.must(shop::restart(
-        r#"@extension:{"restart_in_place":"my_queue"}"#,
+    cluster.must(Command::RestartInPlace(
+        "shop".into(),
+        Some("my_queue".into()),
     ));
     converge(&mut cluster, |_| {});
 

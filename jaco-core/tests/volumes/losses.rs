@@ -339,21 +339,6 @@ fn failure_of_a_former_holder_is_not_recorded() {
 }
 
 #[test]
-fn text_of_a_failure_is_never_taken_for_a_finding() {
-    let (mut cluster, node, _) = with_standby();
-    wait(&mut cluster, 61);
-    let task = due(&cluster.state, &node, cluster.now).remove(0);
-
-    let event = CopyFinding::VolumeMissing.event(&cluster.state, VOLUME);
-    let Some(CopyEvent::Failed { reason, .. }) = event else {
-        panic!("{event:?}");
-    };
-    report(&mut cluster, &node, task.failure(reason).unwrap()).unwrap();
-
-    assert_eq!(notices(&cluster), "");
-}
-
-#[test]
 fn larger_standby_copies_are_checked_less_often_but_daily() {
     let seconds = |sizes: &[u64]| scrub_delay(sizes).as_secs();
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use jaco_core::cluster::Command;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::volumes::{VolumeId, split_sibling};
 use jaco_core::error::Error;
 use jaco_core::losses::Loss;
@@ -21,8 +22,7 @@ use jaco_core::volumes::bind_layout::arrange;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop::{self, converge, nodes};
-use crate::support::texts;
-use crate::support::{JACO, Project};
+use crate::support::{JACO, Project, texts};
 
 const NAMED: &str = "services: {app: {image: app, volumes: ['db:/d']}}
 volumes: {db: {name: my-db}}";
@@ -82,7 +82,7 @@ fn deploy(cluster: &mut Cluster, compose: &str, plan: &MoveIn) -> Arc<Deployment
     cluster.must(Command::Apply {
         bundle: Arc::new(bundle),
         spec: Arc::clone(&spec),
-        privileged: false,
+        origin: ApplyOrigin::Files,
     });
     converge(cluster, |_| {});
     spec

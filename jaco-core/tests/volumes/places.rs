@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use jaco_core::access::Caller;
+use jaco_core::cluster::Command;
 use jaco_core::cluster::copy_findings::CopyFinding;
-use jaco_core::cluster::{Command, precheck};
 use jaco_core::id::NodeName;
 use jaco_core::view::replica::why_target;
 use jaco_core::volumes::places::VolumePlace;
 use jaco_core::volumes::presence::{Presence, VolumeLedger};
-use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::{Cluster, try_command};
 
 use crate::support::copies::{COMPOSE, VOLUME, find, volume, with_standby, with_store};
 use crate::support::shop::{converge, only};
@@ -143,7 +143,7 @@ fn node_with_the_last_copy_is_removed_only_by_force() {
         is_compromised: false,
     };
     let caller = Caller::local(node.clone(), 0, "root".to_owned());
-    let check = |cluster: &Cluster| precheck::check(&cluster.state, &caller, &remove);
+    let check = |cluster: &Cluster| try_command(&cluster.state, &caller.author, &remove);
     check(&cluster).unwrap();
 
     find(&mut cluster, &node, &CopyFinding::VolumeMissing);

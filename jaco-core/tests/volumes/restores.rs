@@ -11,7 +11,7 @@ use jaco_core::use_cases::recovery::limit_store;
 use jaco_core::view::doctor::diagnose;
 use jaco_core::view::volume_copies::status;
 use jaco_core::volumes::backups::{ExpectedRepository, command_timeout, expired};
-use jaco_core::volumes::restores::{RestoreOptions, RestoreRequest, check_import, choose, plan};
+use jaco_core::volumes::restores::{RestoreRequest, check_import, choose, plan};
 use jaco_core::volumes::snapshots::{Retention, SnapshotChoice};
 use jaco_core::volumes::store::{
     SnapshotHistory, StoreContents, StoreRequest, StoreSettings, TestResult,
@@ -118,9 +118,8 @@ fn renamed_volume_gets_a_snapshot_of_its_old_name() {
     restore(&mut cluster, &history, &request).unwrap();
 
     let (_, transfer) = transfer(&cluster).unwrap();
-    let options = RestoreOptions::of(&transfer, &transfer.volumes["db"]);
-    assert_eq!(options.source.as_deref(), Some("jaco_shop_old"));
-    assert!(options.skips_save && !options.overwrites);
+    assert!(transfer.sources.values().eq(["jaco_shop_old"]));
+    assert!(transfer.options.skips_save && !transfer.options.overwrites);
 }
 
 #[test]

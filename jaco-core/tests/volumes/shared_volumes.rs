@@ -1,10 +1,10 @@
 //! Services with volumes: where their replicas run, and how they are replaced.
 
 use jaco_core::access::Caller;
+use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::volume_copies::CopyEvent;
 use jaco_core::cluster::volumes::VolumeId;
-use jaco_core::cluster::{Command, precheck};
 use jaco_core::id::NodeName;
 use jaco_core::manifest::{Builds, ResolveRequest, Source, starter};
 use jaco_core::node::ingress::table;
@@ -13,14 +13,13 @@ use jaco_core::scheduler::update_notices;
 use jaco_core::view::doctor::diagnose;
 use jaco_core::view::status::status;
 use jaco_core::volumes::transfers::plan_move;
-use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::{Cluster, try_command};
 
 use crate::support::shop::{
     self, apply, converge, lose, nodes, observe, only, replicas, running, scale,
 };
-use crate::support::texts;
 use crate::support::updates::{WaitOutcome, outcome};
-use crate::support::{JACO, Project, copies};
+use crate::support::{JACO, Project, copies, texts};
 
 const SHARED: &str = "services: [{name: web, volumes: shared}]\n";
 const START_FIRST: &str = "deploy: {update_config: {order: start-first}}";
@@ -93,7 +92,7 @@ fn scale_that_would_end_a_standby_copy_is_refused() {
 
     for (settings, is_allowed) in [("", false), (SHARED, true)] {
         let cluster = running(&format!("{standby}{settings}"), &compose(1, "", ""));
-        let checked = precheck::check(&cluster.state, &caller, &scale("web", 2));
+        let checked = try_command(&cluster.state, &caller.author, &scale("web", 2));
         assert_eq!(checked.is_ok(), is_allowed, "{checked:?}");
     }
 }
@@ -338,7 +337,7 @@ services:
 
     let both = format!("{compose}  backup: {{image: c, volumes: ['a:/a:ro', 'b:/b:ro']}}");
     let root = Caller::local("n1".into(), 0, "root".to_owned());
-    let error = precheck::check(&cluster.state, &root, &shop::command("", &both)).unwrap_err();
+    let error = try_command(&cluster.state, &root.author, &shop::command("", &both)).unwrap_err();
     assert!(
         error.message.contains("`jaco volume move shop/a --to n"),
         "{error}"

@@ -1,6 +1,7 @@
 //! A change is refused if replicas would not see the data that their files promise.
 
 use jaco_core::cluster::Command;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::binds::{compose, deploy, run, write};
@@ -68,7 +69,7 @@ fn shared_copy_becomes_data_only_as_a_shared_volume() {
         Command::Apply {
             bundle: resolved.bundle.unwrap().into(),
             spec: resolved.spec.unwrap().into(),
-            privileged: false,
+            origin: ApplyOrigin::Files,
         }
     };
 

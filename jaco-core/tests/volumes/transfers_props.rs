@@ -153,7 +153,7 @@ impl Model {
                 let mut snapshots = BTreeMap::from([(VOLUME.to_owned(), own)]);
                 if *node == transfer.to {
                     snapshots.clone_from(&transfer.snapshots);
-                } else if state.has_generations() && self.has_standby() {
+                } else if self.has_standby() {
                     assert!(is_comparable(&state, node, &(shop(), VOLUME.to_owned())));
                 }
                 if transfer.stage == TransferStage::Finishing {

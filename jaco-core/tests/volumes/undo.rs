@@ -1,11 +1,12 @@
 //! The snapshot before an update, and the rollback that restores it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
-use jaco_core::cluster::update_action::{RollbackRisks, UpdateAction};
+use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::volume_copies::{
     CopyEvent, CopyKind, CopyStep, Transfer, TransferKind, TransferStage,
 };
@@ -22,12 +23,10 @@ use jaco_core::volumes::undo::expired;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::copies::{VOLUME, complete, report, set_store, snapshot, transfer};
-use crate::support::shop;
-use crate::support::texts;
-use crate::support::updates::WaitOutcome;
 use crate::support::updates::{
-    act, deployed, details, end_hook, hooks, outcome, run, serving, update,
+    WaitOutcome, act, deployed, details, end_hook, hooks, outcome, run, serving, update,
 };
+use crate::support::{shop, texts};
 
 const SETTINGS: &str = "backup: {schedule: '0 0 1 1 *', on_update: true}";
 const COMPOSE: &str = "
@@ -65,7 +64,7 @@ fn end_stage(cluster: &mut Cluster, error: Option<&str>) {
 }
 
 fn undo(to: u64) -> UpdateAction {
-    UpdateAction::RollBackData(to, RollbackRisks::default())
+    UpdateAction::RollBackData(to, RestoreOptions::default())
 }
 
 fn migrated() -> Cluster {
@@ -364,15 +363,15 @@ fn half_restored_data_blocks_revisions_until_an_abort() {
 #[test]
 fn rollback_can_do_without_a_writable_store() {
     let mut cluster = migrated();
-    let risks = RollbackRisks {
+    let risks = RestoreOptions {
         skips_save: true,
-        ..RollbackRisks::default()
+        ..RestoreOptions::default()
     };
 
     act(&mut cluster, UpdateAction::RollBackData(1, risks)).unwrap();
 
     let (_, transfer) = transfer(&cluster).unwrap();
-    let options = RestoreOptions::of(&transfer, transfer.volumes.values().next().unwrap());
+    let options = transfer.options;
     assert!(options.skips_save && !options.overwrites);
 }
 
@@ -429,6 +428,8 @@ fn restore_data_of(cluster: &mut Cluster, at: Timestamp) {
         snapshots: [(VOLUME.to_owned(), "nightly".to_owned())].into(),
         data_at: Some(at),
         failure: None,
+        options: RestoreOptions::default(),
+        sources: BTreeMap::new(),
     };
 
     cluster.must(Command::VolumeCopies(CopyStep::Begin {

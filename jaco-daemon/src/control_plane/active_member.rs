@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::access::Caller;
-use jaco_core::cluster::{Applied, Command, Outcome, precheck};
+use jaco_core::cluster::{Applied, Command, Outcome};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::NodeName;
 use jaco_core::ports::node_api::Dial;
@@ -93,23 +93,6 @@ impl ActiveMember {
     pub(super) async fn write(&self, caller: &Caller, command: Command) -> Result<Outcome, Error> {
         self.require_unforked()?;
         let command = caller.once(command);
-        precheck::check(&self.consensus.snapshot(), caller, &command)?;
-
-        if command.is_optional_record() && self.consensus.is_too_new(&command).await {
-            tracing::warn!(
-                subsystem = "audit",
-                identity = %caller.identity,
-                ?command,
-                "skipped an audit event that an older member cannot decode"
-            );
-            return Ok(Outcome::Done);
-        }
-
-        if command.needs_upgraded_members()
-            && self.consensus.is_too_new(&Command::version_probe()).await
-        {
-            return Err(jaco_core::access::entry::newer_than_member());
-        }
 
         let id = match &command {
             Command::Once { id, .. } => Some(id.clone()),

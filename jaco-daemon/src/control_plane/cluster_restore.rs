@@ -30,9 +30,6 @@ use crate::services::store_files::StoreFiles;
 
 /// A former member that accepts a connection within this time is not lost.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum time to wait for the first reports of nodes that have just joined.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
-
 impl LocalControlPlane {
     pub(super) async fn restore_everything(
         &self,
@@ -54,11 +51,6 @@ impl LocalControlPlane {
             path: path.to_string(),
         }));
 
-        let _ = timeout(
-            REPORT_TIMEOUT,
-            membership.member.until(recovery::can_import),
-        )
-        .await;
         let own = self.state(true).await?;
         if !recovery::is_imported(&own, &all, order)? {
             let saved = catalog::choose(&all, &order.epoch, order.at)?;
@@ -75,11 +67,9 @@ impl LocalControlPlane {
                 destination,
                 password_sealed: hex(&membership.sealer.seal(STORE_PASSWORD, password.as_bytes())),
             };
-            let (commands, of_import) =
-                recovery::import_commands(saved, state, setting, order, self.ports.clock.now())?;
-            for command in commands {
-                membership.write(&caller, command).await?;
-            }
+            let (command, of_import) =
+                recovery::import_command(saved, state, setting, order, self.ports.clock.now())?;
+            membership.write(&caller, command).await?;
             notices.extend(of_import);
         }
 
@@ -188,7 +178,7 @@ impl ActiveMember {
         store: &StateStore,
         saved: &SavedState,
     ) -> Result<ClusterState, CopyError> {
-        saved.meta.check_format()?;
+        jaco_upgrade::check_archive(&saved.meta)?;
 
         let mut json = Vec::new();
         for hash in &saved.state {
@@ -199,7 +189,8 @@ impl ActiveMember {
             self.blobs.store.put(bytes).await?;
         }
 
-        let mut state = serde_json::from_slice(&json)?;
+        let mut state = jaco_upgrade::read_state(&json)
+            .map_err(|error| Error::new(ErrorCode::BackupInvalid, error.to_string()))?;
         reseal_all(&mut state, |name, sealed| {
             store
                 .sealer

@@ -2,21 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::{Caller, Role};
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::files::bind;
 use jaco_core::cluster::sources::GitSource;
-use jaco_core::cluster::version_skew::has_first_reports;
-use jaco_core::cluster::{ClusterState, Command, Entry, Outcome, Proposal, apply, precheck};
+use jaco_core::cluster::{ClusterState, Command, Outcome, Proposal, decide, precheck};
 use jaco_core::error::Error;
 use jaco_core::id::{DeploymentName, ServiceName};
 use jaco_core::images::building::NodeBuild;
 use jaco_core::images::digests;
 use jaco_core::images::layers::{ImageOffer, LayerPush};
 use jaco_core::images::push::PushedImage;
-use jaco_core::losses;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
 use jaco_core::manifest::{Bundle, parse};
@@ -26,23 +24,18 @@ use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_runtime::{Archive, ImageEvents};
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
 use jaco_core::ports::git::GitClient;
-use jaco_core::previews;
 use jaco_core::scheduler::update_notices;
 use jaco_core::secret::Secret;
 use jaco_core::time::Timestamp;
 use jaco_core::use_cases::{Offload, sources};
-use jaco_core::view;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::image::ImagePush;
 use jaco_core::view::image_transfer::PushPlan;
 use jaco_core::view::source_commits::CommitPlan;
 use jaco_core::volumes::bind_layout;
-use tokio::time::timeout;
+use jaco_core::{losses, previews, view};
 
 use super::LocalControlPlane;
-
-/// Maximum time for which a deploy waits for the version of a node that has just joined.
-const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[async_trait]
 impl DeploymentCalls for LocalControlPlane {
@@ -78,6 +71,15 @@ impl DeploymentCalls for LocalControlPlane {
         contents.send(&caller.identity, bytes).await.map(drop)
     }
 
+    async fn store_blob(&self, caller: &Caller, bytes: Vec<u8>) -> Result<String, Error> {
+        let state = self.state(false).await?;
+        let blobs = &self.require_member()?.blobs;
+
+        blobs
+            .store_one(&state, &caller.identity.origin(), bytes)
+            .await
+    }
+
     async fn set_file(
         &self,
         caller: &Caller,
@@ -92,10 +94,7 @@ impl DeploymentCalls for LocalControlPlane {
         }
 
         let size = bytes.len() as u64;
-        let contents = &membership.blobs;
-        let hash = contents
-            .store_one(&state, &caller.identity.origin(), bytes)
-            .await?;
+        let hash = self.store_blob(caller, bytes).await?;
 
         let command = Command::FileSet {
             kind,
@@ -115,9 +114,6 @@ impl DeploymentCalls for LocalControlPlane {
         let membership = self.require_member()?;
         let (mut bundle, mut spec) = self.parse(bundle).await?;
 
-        let reported = membership.member.until(has_first_reports);
-        let _ = timeout(FIRST_REPORT_TIMEOUT, reported).await;
-
         // Digests carry over from the previous revision, so this node must have applied it.
         let state = self
             .state(!options.dry_run || bundle.has_conditions())
@@ -125,9 +121,10 @@ impl DeploymentCalls for LocalControlPlane {
         caller.require(&state, Role::Deploy, Some(&spec.name))?;
 
         let seen = Arc::clone(&state);
+        let is_stored = options.is_stored;
         let arrange = move || {
             let notices = bind_layout::arrange(&seen, &mut bundle, &mut spec)?;
-            if options.is_stored {
+            if is_stored {
                 precheck::keep_open_routes(&seen, &bundle, &mut spec);
             }
             Ok((bundle, spec, notices))
@@ -139,6 +136,10 @@ impl DeploymentCalls for LocalControlPlane {
             .is_preview()
             .then(|| previews::prepare(&state, &caller.rights, &mut bundle, &mut spec))
             .transpose()?;
+        let (origin, of_preview) = match (of_preview, options.poll) {
+            (Some((origin, notices)), _) => (origin, Some(notices)),
+            (None, poll) => (poll.map_or(ApplyOrigin::Files, ApplyOrigin::Source), None),
+        };
         precheck::check_revision(&state, &spec, &caller.rights)?;
 
         digests::pin_promoted(&bundle, &mut spec)?;
@@ -181,21 +182,17 @@ impl DeploymentCalls for LocalControlPlane {
         let users = membership.blobs.read(htpasswd::blobs(&spec)).await;
         notices.extend(htpasswd::notices_of(&spec, &users));
 
-        let privileged = caller.rights.allow_privileged;
         let command = Command::Apply {
             bundle: Arc::new(bundle),
             spec,
-            privileged,
+            origin,
         };
         let outcome = if options.dry_run {
             let caller = caller.clone();
             let now = self.ports.clock.now();
             self.ports
                 .compute
-                .run(move || {
-                    precheck::check_entry_size(&command)?;
-                    dry_run(&state, &caller, command, now)
-                })
+                .run(move || dry_run(&state, &caller, command, now))
                 .await?
         } else {
             membership.write(caller, command).await?
@@ -341,26 +338,17 @@ impl LocalControlPlane {
 }
 
 /// Applies a command to a copy of the state and returns its outcome.
-fn dry_run(
+pub(super) fn dry_run(
     state: &ClusterState,
     caller: &Caller,
     command: Command,
     now: Timestamp,
 ) -> Result<Outcome, Error> {
-    let mut copy = state.clone();
-    let identity = caller.identity.clone();
     let proposal = Proposal {
         at: now,
-        identity,
-        author: Some(caller.author.clone()),
+        author: caller.author.clone(),
         command,
     };
 
-    apply(
-        &mut copy,
-        &Entry {
-            index: state.index + 1,
-            proposal,
-        },
-    )
+    decide(&mut state.clone(), &proposal)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::{join, join_all};
 use jaco_core::access::Caller;
-use jaco_core::cluster::{Command, precheck};
+use jaco_core::cluster::Command;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::NodeName;
 use jaco_core::images::building::NodeBuild;
@@ -35,7 +35,7 @@ impl ActiveMember {
             image: offer.name.clone(),
             id: offer.image.id.clone(),
         };
-        precheck::check(&state, caller, &record)?;
+        super::deployments::dry_run(&state, caller, record.clone(), state.clock)?;
 
         let prefix = &scope.prefix();
         let requests = offer.targets(&state)?.into_iter().map(|node| async move {

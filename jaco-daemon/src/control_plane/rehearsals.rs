@@ -55,7 +55,7 @@ impl LocalControlPlane {
         };
 
         spec.name = name;
-        let notices = previews::prepare(&state, &caller.rights, &mut bundle, &mut spec)?;
+        let (origin, notices) = previews::prepare(&state, &caller.rights, &mut bundle, &mut spec)?;
         precheck::check_inputs(&state, &bundle, &spec, &caller.rights)?;
 
         let old = state.deployments.get(&spec.name);
@@ -64,7 +64,7 @@ impl LocalControlPlane {
         let command = Command::Apply {
             bundle: Arc::new(bundle),
             spec: Arc::new(spec),
-            privileged: false,
+            origin,
         };
         AppliedRevision::new(membership.write(caller, command).await?, changes, notices)
     }

@@ -271,7 +271,7 @@ impl LocalControlPlane {
         };
         let dry_run = DeployOptions {
             dry_run: true,
-            ..options
+            ..options.clone()
         };
         self.deploy(&other, bundle.clone(), dry_run).await?;
 

@@ -23,6 +23,7 @@ pub(super) struct BackupLoop {
 impl Reconciler for BackupLoop {
     const SPEC: LoopSpec = LoopSpec {
         wake: Wake::Timer,
+        waits_for_upgrade: true,
         ..LoopSpec::new("backups", "cluster")
     };
     type Error = Infallible;

@@ -40,6 +40,7 @@ impl Reconciler for BindWatchLoop {
     const SPEC: LoopSpec = LoopSpec {
         reads: Reads::CurrentState,
         min_interval: WATCH_INTERVAL,
+        waits_for_upgrade: true,
         ..LoopSpec::new("bind_watch", "runtime")
     };
     type Error = RuntimeError;

@@ -28,6 +28,7 @@ impl Reconciler for BlobLoop {
     const SPEC: LoopSpec = LoopSpec {
         retry_after: CONTENTS_RETRY_AFTER,
         deadline: TASK_DEADLINE,
+        waits_for_upgrade: true,
         ..LoopSpec::new("blobs", "cluster")
     };
     type Error = BlobError;

@@ -35,6 +35,7 @@ pub(super) struct CertRequester {
 impl Reconciler for CertDemandLoop {
     const SPEC: LoopSpec = LoopSpec {
         wake: Wake::Timer,
+        waits_for_upgrade: true,
         ..LoopSpec::new("cert_demand", "acme")
     };
     type Error = Infallible;

@@ -38,7 +38,10 @@ pub(super) struct CertLoop {
 
 #[async_trait]
 impl Reconciler for CertLoop {
-    const SPEC: LoopSpec = LoopSpec::new("certs", "acme");
+    const SPEC: LoopSpec = LoopSpec {
+        waits_for_upgrade: true,
+        ..LoopSpec::new("certs", "acme")
+    };
     type Error = Infallible;
 
     async fn woken(&mut self) {

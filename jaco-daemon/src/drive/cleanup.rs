@@ -27,6 +27,7 @@ impl Reconciler for ImageLoop {
         reads: Reads::CurrentState,
         deadline: TASK_DEADLINE,
         retry_after: RESYNC_INTERVAL,
+        waits_for_upgrade: true,
         ..LoopSpec::new("images", "runtime")
     };
     type Error = RuntimeError;
@@ -48,6 +49,7 @@ impl Reconciler for VolumeLoop {
         wake: Wake::Timer,
         reads: Reads::CurrentState,
         deadline: TASK_DEADLINE,
+        waits_for_upgrade: true,
         ..LoopSpec::new("volumes", "runtime")
     };
     type Error = RuntimeError;

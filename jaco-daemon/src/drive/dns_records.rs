@@ -26,6 +26,7 @@ pub(super) struct DnsRecordLoop {
 impl Reconciler for DnsRecordLoop {
     const SPEC: LoopSpec = LoopSpec {
         min_interval: ZoneFollower::INTERVAL,
+        waits_for_upgrade: true,
         ..LoopSpec::new("dns_records", "dns")
     };
     type Error = DnsProviderError;

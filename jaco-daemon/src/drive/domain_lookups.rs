@@ -27,6 +27,7 @@ pub(super) struct DomainLookupLoop {
 impl Reconciler for DomainLookupLoop {
     const SPEC: LoopSpec = LoopSpec {
         wake: Wake::Timer,
+        waits_for_upgrade: true,
         ..LoopSpec::new("domain_lookups", "dns")
     };
     type Error = Infallible;

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::{BoxFuture, join_all};
-use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::failure_detection::LEADER_PROBE_TIMEOUT;
 use jaco_core::cluster::floating::{self, FloatingOffer, FloatingStep};
 use jaco_core::cluster::node_findings::NodeFinding;
+use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::NodeName;
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
 use jaco_core::node::health::supervision::COMPUTE_DEADLINE;
@@ -63,9 +63,9 @@ impl Reconciler for FloatingAssignLoop {
         self.planned = floating::plan(state, &status);
         for (address, step) in self.planned.iter().filter(|step| earlier.contains(step)) {
             let finding = NodeFinding::Floating(*address, step.clone());
-            if let Some(command) = finding.command(state, &self.member.name) {
-                self.member.write_as_leader(command).await;
-            }
+            self.member
+                .write_as_leader(Command::ReportOfNode(self.member.name.clone(), finding))
+                .await;
         }
         Ok(POLL_INTERVAL)
     }
@@ -119,16 +119,8 @@ impl FloatingLoop {
         }
 
         let member = self.member.clone();
-        let state = member.state();
-        let Some(command) = NodeFinding::Floating(address, step).command(&state, &member.name)
-        else {
-            // The version of a node that is joining is unknown until its first report.
-            if state.nodes.values().any(|node| node.report.is_none()) {
-                return Ok(());
-            }
-            return Err("floating addresses need version 0.3 on every node");
-        };
-
+        let command =
+            Command::ReportOfNode(member.name.clone(), NodeFinding::Floating(address, step));
         self.reports
             .spawn(address, async move { member.write(command).await });
         Ok(())

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use jaco_core::cluster::node::NodeReport;
+use jaco_core::cluster::node::{HostProblem, NodeReport};
 use jaco_core::cluster::{ClusterState, Command, occupied_ports};
 use jaco_core::node::health::engine_watch::EngineWatch;
 use jaco_core::node::health::host::{self, HostLimits};
@@ -121,7 +121,7 @@ impl Reconciler for HeartbeatLoop {
 #[derive(Default)]
 pub(super) struct HostSurvey {
     addresses: BTreeSet<IpAddr>,
-    problems: BTreeMap<String, String>,
+    problems: BTreeMap<String, HostProblem>,
     checked_at: Option<Instant>,
     ports_listed_at: Option<Instant>,
 }

@@ -29,6 +29,7 @@ impl Reconciler for ImageCopyLoop {
     const SPEC: LoopSpec = LoopSpec {
         wake: Wake::Timer,
         reads: Reads::CurrentState,
+        waits_for_upgrade: true,
         ..LoopSpec::new("image_copies", "runtime")
     };
     type Error = Infallible;

@@ -23,6 +23,7 @@ impl Reconciler for ImageUpdateLoop {
     const SPEC: LoopSpec = LoopSpec {
         wake: Wake::Timer,
         min_interval: Duration::from_secs(1),
+        waits_for_upgrade: true,
         ..LoopSpec::new("image_updates", "scheduler")
     };
     type Error = Infallible;

@@ -21,6 +21,7 @@ impl Reconciler for KeyLoop {
         retry_after: KEYS_RETRY_AFTER,
         // A rotation re-encrypts everything on disk.
         deadline: TASK_DEADLINE,
+        waits_for_upgrade: true,
         ..LoopSpec::new("keys", "cluster")
     };
     type Error = KeyError;

@@ -28,6 +28,7 @@ impl Reconciler for NotifyLoop {
     const SPEC: LoopSpec = LoopSpec {
         wake: Wake::Timer,
         min_interval: NOTIFY_INTERVAL,
+        waits_for_upgrade: true,
         ..LoopSpec::new("notify", "cluster")
     };
     type Error = Infallible;

@@ -31,6 +31,7 @@ impl Reconciler for PreviewLoop {
         wake: Wake::Timer,
         reads: Reads::CurrentState,
         deadline: TASK_DEADLINE,
+        waits_for_upgrade: true,
         ..LoopSpec::new("previews", "runtime")
     };
     type Error = Infallible;

@@ -42,6 +42,7 @@ pub(super) struct ResponseLoop {
 impl Reconciler for ResponseLoop {
     const SPEC: LoopSpec = LoopSpec {
         min_interval: SAMPLE_INTERVAL,
+        waits_for_upgrade: true,
         ..LoopSpec::new("responses", "scheduler")
     };
 

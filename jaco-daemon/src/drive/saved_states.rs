@@ -30,6 +30,7 @@ impl Reconciler for SavedStateLoop {
     const SPEC: LoopSpec = LoopSpec {
         wake: Wake::Timer,
         reads: Reads::CurrentState,
+        waits_for_upgrade: true,
         ..LoopSpec::new("saved_states", "cluster")
     };
     type Error = Infallible;

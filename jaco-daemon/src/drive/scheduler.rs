@@ -34,6 +34,7 @@ impl Reconciler for SchedulerLoop {
         // A leader that restarts within its term may not yet have applied its own commits.
         reads: Reads::CurrentState,
         debounce: PLAN_DEBOUNCE,
+        waits_for_upgrade: true,
         ..LoopSpec::new("scheduler", "scheduler")
     };
     type Error = Infallible;

@@ -58,6 +58,7 @@ impl Reconciler for SourceLoop {
     const SPEC: LoopSpec = LoopSpec {
         // `jaco source sync` changes the state, and waits for the poll.
         debounce: Duration::from_millis(100),
+        waits_for_upgrade: true,
         ..LoopSpec::new("sources", "scheduler")
     };
     type Error = Infallible;

@@ -358,6 +358,6 @@ impl StoreService {
         let _permit = self.readers.acquire().await;
         let mut worker = self.helpers.worker(&WorkerMounts::default()).await?;
         let reply = store.run(&mut *worker, volume, step).await?;
-        Ok(serde_json::from_str(&reply.deployment)?)
+        Ok(jaco_upgrade::read_saved_deployment(&reply.deployment)?)
     }
 }

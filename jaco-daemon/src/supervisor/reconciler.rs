@@ -13,6 +13,8 @@ use tokio::time::{Instant, sleep};
 use super::monitor::Supervisor;
 use crate::member::LocalMember;
 
+const UPGRADE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// A loop that brings one part of the host or the cluster in line with the replicated state.
 #[async_trait]
 pub(crate) trait Reconciler: Send + 'static {
@@ -49,6 +51,8 @@ pub(crate) struct LoopSpec {
     pub(crate) retry_after: Duration,
     /// The maximum time that a pass may run without progress.
     pub(crate) deadline: Duration,
+    /// True if the loop waits for the end of an upgrade, during which its commands are refused.
+    pub(crate) waits_for_upgrade: bool,
     /// False if the loop must run until a removed node restarts.
     pub(crate) is_halted_at_removal: bool,
 }
@@ -82,6 +86,7 @@ impl LoopSpec {
             min_interval: Duration::ZERO,
             retry_after: Duration::from_secs(1),
             deadline: IO_DEADLINE,
+            waits_for_upgrade: false,
             is_halted_at_removal: true,
         }
     }
@@ -113,6 +118,13 @@ impl Supervisor {
         loop {
             let began = Instant::now();
             let state = member.state();
+            if spec.waits_for_upgrade && member.consensus.status().awaits_upgrade {
+                member
+                    .changed_after(state.index, UPGRADE_CHECK_INTERVAL)
+                    .await;
+                continue;
+            }
+
             let pass = reconciler.reconcile(&state);
             let result = self
                 .with_deadline(name, String::new(), deadline, pass)

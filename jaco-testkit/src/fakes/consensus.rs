@@ -6,11 +6,13 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::channel::oneshot;
 use jaco_core::access::Author;
-use jaco_core::cluster::{Applied, ClusterState, Command, Entry, Proposal, apply};
+use jaco_core::cluster::{Applied, ClusterState, Command, Proposal};
 use jaco_core::id::{MemberId, NodeName};
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::ports::{Clock, Consensus, ConsensusError, MemberLog};
 use parking_lot::{Mutex, MutexGuard};
+
+use crate::builders::commit;
 
 /// The real state machine without a log. Tests can make reads and writes fail.
 pub struct FakeConsensus {
@@ -67,22 +69,17 @@ impl Consensus for FakeConsensus {
     async fn write(&self, author: &Author, command: Command) -> Result<Applied, ConsensusError> {
         let at = self.clock.now();
         let mut shared = self.working()?;
-        let entry = Entry {
-            index: shared.state.index + 1,
-            proposal: Proposal {
-                at,
-                identity: author.identity(&shared.state),
-                author: Some(author.clone()),
-                command,
-            },
+        let proposal = Proposal {
+            at,
+            author: author.clone(),
+            command,
         };
-        let mut state = ClusterState::clone(&shared.state);
-        let applied = apply(&mut state, &entry);
-        shared.status.applied = entry.index;
-        shared.state = Arc::new(state);
+        let applied = commit(&mut shared.state, &proposal);
+        let applied_index = shared.state.index;
+        shared.status.applied = applied_index;
         let (woken, waiting) = std::mem::take(&mut shared.waiting)
             .into_iter()
-            .partition(|(index, _)| entry.index > *index);
+            .partition(|(index, _)| applied_index > *index);
         shared.waiting = waiting;
         drop::<Vec<_>>(woken);
         Ok(applied)
@@ -166,10 +163,6 @@ impl MemberLog for FakeConsensus {
 
     fn hears_leader(&self) -> bool {
         self.status().leader.is_some()
-    }
-
-    async fn is_too_new(&self, _: &Command) -> bool {
-        false
     }
 
     async fn is_revoked_by(&self, _: &str) -> bool {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use jaco_core::cluster::failure_detection::LEADER_LEASE;
 use jaco_core::cluster::recover::Recovery;
-use jaco_core::cluster::{Applied, ClusterState, Entry, Outcome, Proposal, apply};
+use jaco_core::cluster::{Applied, ClusterState, Outcome, Proposal};
 use jaco_core::id::{MemberId, NodeName};
 use jaco_core::ports::consensus::{ConsensusStatus, Follower};
 use tokio::sync::{oneshot, watch};
@@ -24,6 +24,7 @@ use super::world::dice::Dice;
 use super::world::host::{DurableStep, RECOVERY_TIME, SimHost};
 use super::world::network::SimNetwork;
 use super::world::process::SimProcess;
+use crate::builders;
 
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(100);
 /// The silence after which a follower has no leader, and a leader has no majority.
@@ -159,12 +160,7 @@ impl ConsensusGroup {
 
         let recovery = Recovery::of(&self.committed.state, id);
         for command in recovery.iter().flat_map(Recovery::commands) {
-            let proposal = Proposal {
-                at: host.clock.truth(),
-                identity: "local".into(),
-                author: None,
-                command,
-            };
+            let proposal = Proposal::trusted(&self.committed.state, host.clock.truth(), command);
             self.commit(LogPayload::Command(Box::new(proposal)))
                 .expect("a forced removal is accepted");
         }
@@ -256,6 +252,7 @@ impl ConsensusGroup {
             voters: roles.voters.clone(),
             learners: roles.learners.clone(),
             followers: followers.collect(),
+            awaits_upgrade: false,
         }
     }
 
@@ -342,24 +339,20 @@ impl ConsensusGroup {
 
     fn commit(&mut self, payload: LogPayload) -> Applied {
         let before = Arc::clone(&self.committed.state);
-        let state = Arc::make_mut(&mut self.committed.state);
+        let state = &mut self.committed.state;
         match payload {
             LogPayload::Roles(roles) => {
                 tracing::debug!(?roles, "committed");
-                state.index += 1;
+                Arc::make_mut(state).index += 1;
                 self.checks.writes.lock().had_single_voter |=
                     roles.voters.len() == 1 && self.committed.roles.voters.len() > 1;
                 self.committed.roles = Arc::new(roles);
                 Ok(Outcome::Done)
             }
             LogPayload::Command(proposal) => {
-                let entry = Entry {
-                    index: state.index + 1,
-                    proposal: *proposal,
-                };
-                let applied = apply(state, &entry);
+                let applied = builders::commit(state, &proposal);
                 self.checks.after_commit(&Commit {
-                    proposal: &entry.proposal,
+                    proposal: &proposal,
                     applied: &applied,
                     before: &before,
                     after: state,

@@ -178,7 +178,9 @@ impl Scenario {
             .into_iter()
             .chain([DnsAction::Adopt(ADOPTED_NAME.into(), None)])
         {
-            let written = self.operator.write(self.operator.admin(), action.command());
+            let written = self
+                .operator
+                .write(self.operator.admin(), Command::SteerDns(action));
             written.await.map_err(|error| error.to_string())?;
         }
         Ok(())

@@ -15,13 +15,11 @@ use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, Domain, NodeName, ServiceName};
 use jaco_core::images::push::PushedImage;
-use jaco_core::losses;
 use jaco_core::manifest::bundle::AcceptedLosses;
 use jaco_core::ports::ControlPlane;
 use jaco_core::ports::control_plane::DeployOptions;
 use jaco_core::scheduler::forecast::Forecast;
-use jaco_core::use_cases::{PlanQuery, UseCases, decode_bundle, releases};
-use jaco_core::view;
+use jaco_core::use_cases::{PlanQuery, UseCases, releases};
 use jaco_core::view::cert::CertList;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::deployment::DeploymentDetail;
@@ -38,6 +36,8 @@ use jaco_core::view::revision_diff::{RevisionDiff, RevisionRange};
 use jaco_core::view::rollout::RolloutReport;
 use jaco_core::view::route::DomainDetail;
 use jaco_core::view::status::{DeploymentList, ReplicaList, RouteList};
+use jaco_core::{losses, view};
+use jaco_upgrade::read_bundle;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Streaming, async_trait};
@@ -58,10 +58,10 @@ impl Deploy for Api {
         let options = DeployOptions {
             dry_run: request.dry_run,
             pull: request.pull,
-            is_stored: false,
+            ..DeployOptions::default()
         };
         let mut bundle = MANIFEST_PERMITS
-            .run(move || decode_bundle(&request.bundle))
+            .run(move || read_bundle(&request.bundle))
             .await
             .map_err(refuse)?;
         bundle.accepted = AcceptedLosses {
@@ -197,8 +197,13 @@ impl Deploy for Api {
     async fn plan(&self, request: Request<proto::PlanRequest>) -> JsonReply<Forecast> {
         let _active = backlog::activate(request.extensions()).await?;
         let (caller, request) = self.authenticated(request)?;
+        let json = Some(request.bundle).filter(|json| !json.is_empty());
+        let bundle = MANIFEST_PERMITS
+            .run(move || json.as_deref().map(read_bundle).transpose())
+            .await
+            .map_err(refuse)?;
         let query = PlanQuery {
-            bundle: Some(request.bundle).filter(|json| !json.is_empty()),
+            bundle,
             lose: non_empty(request.lose),
             pull: request.pull,
             accept_loss: request.accept_loss.into_iter().collect(),

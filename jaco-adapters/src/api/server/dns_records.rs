@@ -2,6 +2,7 @@
 
 use jaco_client::transport::convert::{JsonReply, answer};
 use jaco_core::access::Caller;
+use jaco_core::cluster::Command;
 use jaco_core::dns_records::DnsAction;
 use jaco_core::error::Error;
 use jaco_core::id::Domain;
@@ -61,7 +62,7 @@ impl DnsRecords for Api {
 
 impl Api {
     async fn steer_dns(&self, caller: &Caller, action: DnsAction) -> JsonReply<DnsZoneList> {
-        self.write(caller, action.command()).await?;
+        self.write(caller, Command::SteerDns(action)).await?;
         answer(&list(&*self.state_after_write().await?))
     }
 }

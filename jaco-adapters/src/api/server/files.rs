@@ -3,7 +3,7 @@
 use jaco_client::transport::convert::{JsonReply, answer, invalid};
 use jaco_core::access::limits;
 use jaco_core::cluster::Command;
-use jaco_core::cluster::variables::{VariableChange, is_reserved};
+use jaco_core::cluster::variables::VariableChange;
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::use_cases::variables;
@@ -46,12 +46,6 @@ impl File for Api {
             name,
             data,
         } = request;
-        if is_reserved(&name) {
-            return Err(invalid(
-                "name",
-                format!("the name {name:?} is reserved for `jaco env`"),
-            ));
-        }
         limits::check_file_size(data.len()).map_err(refuse)?;
         let set = self
             .control_plane

@@ -1,9 +1,9 @@
 //! The `Preview` service. `Deploy.Apply` creates a preview, and `Deploy.Delete` closes it.
 
 use jaco_client::transport::convert::{JsonReply, answer};
-use jaco_core::use_cases::decode_bundle;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::previews::{self, PreviewList};
+use jaco_upgrade::read_bundle;
 use tonic::{Request, async_trait};
 
 use super::permits::MANIFEST_PERMITS;
@@ -36,7 +36,7 @@ impl Preview for Api {
         let (caller, request) = self.authenticated(request)?;
         let json = Some(request.bundle).filter(|json| !json.is_empty());
         let bundle = MANIFEST_PERMITS
-            .run(move || json.as_deref().map(decode_bundle).transpose())
+            .run(move || json.as_deref().map(read_bundle).transpose())
             .await
             .map_err(refuse)?;
 

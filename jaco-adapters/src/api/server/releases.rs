@@ -1,7 +1,6 @@
 //! The `Releases` service, which changes a deployment without its files.
 
 use jaco_client::transport::convert::{JsonReply, answer};
-use jaco_core::cluster::update_action::RollbackRisks;
 use jaco_core::cluster::variables::VariableChange;
 use jaco_core::id::DeploymentName;
 use jaco_core::notify::subscribe_to_deploys;
@@ -9,6 +8,7 @@ use jaco_core::use_cases::releases::{self, RollbackOrder};
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::receiver::{self, ReceiverList};
 use jaco_core::view::rollback::{self, RollbackPlan, RollbackScope};
+use jaco_core::volumes::restores::RestoreOptions;
 use tonic::{Request, async_trait};
 
 use super::{Api, refuse};
@@ -106,7 +106,7 @@ pub(super) fn rollback_order(request: &proto::RollbackRequest) -> RollbackOrder 
         to: request.to,
         scope,
         if_revision: request.if_revision,
-        risks: RollbackRisks {
+        risks: RestoreOptions {
             skips_save: request.no_save,
             overwrites: request.overwrite,
         },

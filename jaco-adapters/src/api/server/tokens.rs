@@ -5,7 +5,7 @@ use jaco_core::access::{Role, limits};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::token_request::{RequestedScope, TokenRequest};
 use jaco_core::hash::sha256_hex;
-use jaco_core::id::{DeploymentName, Identity};
+use jaco_core::id::Identity;
 use jaco_core::view;
 use jaco_core::view::cluster::{OwnRights, TokenList};
 use jaco_core::view::receipt::TokenRevoked;
@@ -31,7 +31,10 @@ fn token_request(request: &proto::IssueTokenRequest) -> Result<TokenRequest, Sta
     let scope = if request.deployments.is_empty() {
         request.all_deployments.then_some(RequestedScope::All)
     } else {
-        let names = request.deployments.iter().map(DeploymentName::new);
+        let names = request
+            .deployments
+            .iter()
+            .map(|entry| entry.as_str().into());
         Some(RequestedScope::Limited(names.collect()))
     };
     let ttl = request.ttl_seconds.map(limits::token_ttl);

@@ -12,7 +12,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use jaco_client::Client;
 use jaco_client::system::SystemIds;
 use jaco_core::cluster::console_logins::SESSION_TTL;
-use jaco_core::cluster::exposure::{ApiExposure, SIGN_ON_PATH, SingleSignOn};
+use jaco_core::cluster::exposure::{SIGN_ON_PATH, SingleSignOn};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::ports::ControlPlane;
 use jaco_core::use_cases::exposure::{log_out, open_link, session_token, sign_on};
@@ -63,7 +63,12 @@ impl SharedConsole {
         route: &str,
     ) -> Result<Response<PageBody>, Failure> {
         let plane = &*self.control_plane;
-        let exposure = ApiExposure::of(&*plane.state(false).await?).unwrap_or_default();
+        let exposure = plane
+            .state(false)
+            .await?
+            .exposure
+            .clone()
+            .unwrap_or_default();
         if !exposure.console {
             return Ok(page::text(StatusCode::NOT_FOUND, "not found"));
         }

@@ -77,7 +77,7 @@ impl WriteAccess {
         }
 
         let too_old = || invalid("the cluster is too old; run `jaco cluster upgrade` first");
-        bundle.expect_revision(revision.ok_or_else(too_old)?);
+        bundle.facts.expected_revision = Some(revision.ok_or_else(too_old)?);
 
         let id = format!("{:.12}", SystemIds.secret());
         self.latest_plan.replace(Some(PlannedBundle {

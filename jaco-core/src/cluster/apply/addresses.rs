@@ -57,6 +57,7 @@ pub(super) fn ensure_subnet(state: &mut ClusterState, scope: &Scope) -> Result<b
         Subnet {
             base,
             used: BTreeMap::new(),
+            kept: BTreeMap::new(),
             resting,
         },
     );
@@ -105,7 +106,7 @@ fn exhausted(scope: &Scope, subnet: &Subnet) -> Error {
     let message = format!("no free address is left in network {scope} ({subnet})");
     Error::new(ErrorCode::SubnetPoolExhausted, message)
         .with("pool", subnet)
-        .with("allocated", subnet.used.len())
+        .with("allocated", subnet.used.len() + subnet.kept.len())
 }
 
 /// Releases all addresses of a replica and starts their cooldown.
@@ -118,7 +119,7 @@ pub(super) fn release(state: &mut ClusterState, replica: &Replica) {
     };
 
     for network in replica.addresses.keys() {
-        let is_kept = state.has_format_2() && is_on_network(state, &keeper, network);
+        let is_kept = is_on_network(state, &keeper, network);
         let scope = Scope::new(&replica.deployment, network);
         if let Some(subnet) = state.subnets.get_mut(&scope) {
             subnet.release(&replica.id, is_kept.then_some(&keeper), now);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::copy_records::{change, holds};
 use super::events::record;
 use super::{lost_volumes, replaced_data, volumes};
+use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::event_kind::EventKind;
 use crate::cluster::generations::{self, GenerationRecord};
 use crate::cluster::per_node_losses;
 use crate::cluster::state::ClusterState;
@@ -35,7 +35,7 @@ pub(super) fn adopt(state: &mut ClusterState, by: &Identity, id: &VolumeId) -> A
     record(
         state,
         by,
-        EventKind::VolumeAdopt,
+        EventType::VolumeAdopt,
         &[
             ("deployment", &id.deployment),
             ("volume", &id.volume),
@@ -59,7 +59,7 @@ pub(super) fn take_back(state: &mut ClusterState, id: &VolumeId) -> Result<(), E
         .record(deployment, volume)
         .filter(|_| copies.transfer(deployment, volume).is_none())
         .and_then(|record| record.lost_with.clone());
-    let Some(lost_with) = lost_with.filter(|_| state.enter_format_3()) else {
+    let Some(lost_with) = lost_with else {
         let message =
             format!("volume {volume} is not lost, or is being replaced; see `jaco volume status`");
         return Err(Error::invalid("volume", message));
@@ -117,7 +117,7 @@ pub(super) fn after_hold(state: &mut ClusterState, id: &VolumeId) {
 
 /// Forgets the marks of replaced data. The snapshots of a restore outrank all backups up to now.
 pub(super) fn after_transfer(state: &mut ClusterState, transfer: &Transfer) {
-    if !transfer.deployment.is_ordinary() || !state.has_generations() {
+    if !transfer.deployment.is_ordinary() {
         return;
     }
 
@@ -146,8 +146,8 @@ fn change_generations(
     change(&mut generations);
 
     if generations == GenerationRecord::default() {
-        state.remove_record::<GenerationRecord>(name.as_str());
+        state.generations.remove(name);
     } else {
-        state.store_record(name.as_str(), &generations);
+        state.generations.insert(name.clone(), generations);
     }
 }

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::cluster::commit_log::{
-    BuildOutputs, CommitApply, CommitLog, CommitNews, CommitStage, KEPT_COMMITS, LoggedCommit,
-    keep_end,
+    CommitApply, CommitLog, CommitNews, CommitStage, KEPT_COMMITS, LoggedCommit, keep_end,
 };
 use crate::cluster::deployment::Deployment;
 use crate::cluster::sources::{SourceFailure, SourceRecord};
@@ -13,11 +12,8 @@ use crate::id::DeploymentName;
 use crate::time::Timestamp;
 
 pub(super) fn record(state: &mut ClusterState, name: &DeploymentName, id: &str, news: CommitNews) {
-    if !state.enter_format_3() {
-        return;
-    }
     let mut log = CommitLog::of(state, name);
-    let mut outputs: BuildOutputs = state.record(name.as_str()).unwrap_or_default();
+    let mut outputs = state.build_outputs.get(name).cloned().unwrap_or_default();
 
     match news {
         CommitNews::Seen {
@@ -47,13 +43,13 @@ pub(super) fn record(state: &mut ClusterState, name: &DeploymentName, id: &str, 
     }
 
     outputs.0.retain(|id, _| log.find(id).is_some());
-    state.store_record(name.as_str(), &outputs);
-    state.store_record(name.as_str(), &log);
+    state.build_outputs.insert(name.clone(), outputs);
+    state.commits.insert(name.clone(), log);
 }
 
 /// Records the outcome of a poll that has applied nothing.
 pub(super) fn after_poll(state: &mut ClusterState, name: &DeploymentName, record: &SourceRecord) {
-    let Some(mut log) = state.record::<CommitLog>(name.as_str()) else {
+    let Some(mut log) = state.commits.get(name).cloned() else {
         return;
     };
     let deployment = state.deployments.get(name);
@@ -81,11 +77,11 @@ pub(super) fn after_poll(state: &mut ClusterState, name: &DeploymentName, record
     };
 
     move_to(&mut log, id, 0, state.clock).stage = stage;
-    state.store_record(name.as_str(), &log);
+    state.commits.insert(name.clone(), log);
 }
 
 pub(super) fn after_apply(state: &mut ClusterState, name: &DeploymentName, id: Option<&String>) {
-    let Some(mut log) = state.record::<CommitLog>(name.as_str()) else {
+    let Some(mut log) = state.commits.get(name).cloned() else {
         return;
     };
     let deployment = &state.deployments[name];
@@ -97,13 +93,13 @@ pub(super) fn after_apply(state: &mut ClusterState, name: &DeploymentName, id: O
     log.applied = Some(applied);
     log.images
         .retain(|service, _| deployment.spec().services.contains_key(service.as_str()));
-    state.store_record(name.as_str(), &log);
+    state.commits.insert(name.clone(), log);
 }
 
 /// Marks the commits whose files an automatic rollback has taken back.
 pub(super) fn after_revert(state: &mut ClusterState, failed: &Deployment, reason: &str) {
     let name = &failed.name;
-    let Some(mut log) = state.record::<CommitLog>(name.as_str()) else {
+    let Some(mut log) = state.commits.get(name).cloned() else {
         return;
     };
     let files = failed.release().files;
@@ -124,12 +120,12 @@ pub(super) fn after_revert(state: &mut ClusterState, failed: &Deployment, reason
     {
         applied.failure = Some(format!("{reason:.1000}"));
     }
-    state.store_record(name.as_str(), &log);
+    state.commits.insert(name.clone(), log);
 }
 
 pub(super) fn remove(state: &mut ClusterState, name: &DeploymentName) {
-    state.remove_record::<CommitLog>(name.as_str());
-    state.remove_record::<BuildOutputs>(name.as_str());
+    state.commits.remove(name);
+    state.build_outputs.remove(name);
 }
 
 fn applied_as(deployment: &Deployment, revision: u64) -> CommitApply {

@@ -17,6 +17,7 @@ pub(super) fn store(state: &mut ClusterState, by: &Identity, id: &str, outcome: 
     let written = CompletedWrite {
         by: by.clone(),
         index: state.index,
+        at: state.clock,
         outcome: outcome.clone(),
     };
     state.written.insert(id.to_owned(), written);
@@ -27,34 +28,21 @@ pub(super) fn store(state: &mut ClusterState, by: &Identity, id: &str, outcome: 
 }
 
 fn evictable(state: &ClusterState, by: &Identity) -> Vec<String> {
-    let mut own: Vec<(u64, &String)> = state
+    let own = state
         .written
         .iter()
-        .filter(|(_, written)| written.by == *by)
-        .map(|(id, written)| (written.index, id))
-        .collect();
+        .filter(|(_, written)| written.by == *by);
+    let mut own = Vec::from_iter(own);
     if own.len() <= MIN_KEPT {
         return Vec::new();
     }
 
-    let last = last_expired_index(state);
-    let expired = own.iter().filter(|(index, _)| *index <= last).count();
-    let surplus = own.len() - (own.len() - expired).clamp(MIN_KEPT, MAX_KEPT);
+    let recent = own
+        .iter()
+        .filter(|(_, written)| state.clock < written.at + RETRY_WINDOW)
+        .count();
+    let surplus = own.len() - recent.clamp(MIN_KEPT, MAX_KEPT);
 
-    own.select_nth_unstable(surplus);
-    own.truncate(surplus);
-    own.into_iter().map(|(_, id)| id.clone()).collect()
-}
-
-/// Returns a log index up to which all writes have expired. An outcome has no time of its own, so
-/// the audit log dates it. Before format 3, age protects no outcome.
-fn last_expired_index(state: &ClusterState) -> u64 {
-    if !state.has_format_3() {
-        return state.index;
-    }
-
-    let mut newest_first = state.audit.iter().rev();
-    newest_first
-        .find(|event| event.at + RETRY_WINDOW <= state.clock)
-        .map_or(0, |event| event.index)
+    own.select_nth_unstable_by_key(surplus, |(_, written)| written.index);
+    own[..surplus].iter().map(|(id, _)| (*id).clone()).collect()
 }

@@ -18,8 +18,7 @@ pub(super) fn record(
     spec: &DeploymentSpec,
     before: Option<&DeploymentSpec>,
 ) {
-    let name = spec.name.as_str();
-    let Some(origin) = bundle.compose_origin().filter(|_| state.enter_format_3()) else {
+    let Some(origin) = bundle.facts.compose_origin.clone() else {
         return;
     };
 
@@ -68,7 +67,7 @@ pub(super) fn record(
             lineage.compose.siblings.insert(service, names);
         }
     }
-    state.store_record(name, &lineage);
+    state.lineage.insert(spec.name.clone(), lineage);
 
     let Some(node) = origin.node.filter(|node| state.nodes.contains_key(node)) else {
         return;
@@ -84,7 +83,7 @@ pub(super) fn record(
         host_data.add(paths, &node, state.index);
         record_placement(state, &spec.name, &spec.device_volumes(service), &node);
     }
-    state.store_record(name, &host_data);
+    state.host_data.insert(spec.name.clone(), host_data);
 }
 
 /// Sends all replicas of a service to the node that has received their anonymous volumes.

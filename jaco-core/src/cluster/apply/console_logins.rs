@@ -6,17 +6,15 @@ use std::time::Duration;
 use super::events::record_limited;
 use crate::access::entry::EntryCaller;
 use crate::access::{Rights, Role};
+use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::console_logins::{
     ConsoleLogin, ConsoleSession, LINK_TTL, LoginProof, SESSION_TTL,
 };
-use crate::cluster::event_kind::EventKind;
-use crate::cluster::exposure::ApiExposure;
 use crate::cluster::state::ClusterState;
 use crate::cluster::token::OperatorToken;
-use crate::codec::records::RecordKind;
 use crate::error::{Error, ErrorCode};
-use crate::id::Identity;
+use crate::id::{Identity, IdentityKind};
 use crate::time::Timestamp;
 
 /// Maximum number of links and sessions with the rights of one token.
@@ -33,7 +31,11 @@ pub(super) fn issue_link(
     person: Option<&str>,
     role: Role,
 ) -> Applied {
-    if hash.len() != HASH_LENGTH || state.record::<ConsoleLogin>(hash).is_some() {
+    if caller.identity.kind() != IdentityKind::Direct {
+        let message = "a session cannot issue links; run `jaco console --link` with a token";
+        return Err(Error::new(ErrorCode::PermissionDenied, message));
+    }
+    if hash.len() != HASH_LENGTH || state.logins.contains_key(hash) {
         return Err(Error::invalid("link", "the link is malformed"));
     }
 
@@ -44,12 +46,8 @@ pub(super) fn issue_link(
         person.unwrap_or("console"),
     )?;
     link.rights.role = link.rights.role.min(role);
-    state.store_record(hash, &link);
-
-    if state.enter_format_3() {
-        state.remove_unreadable_records(RecordKind::Login);
-        audit(state, &caller.identity, EventKind::ConsoleLinkIssue, &link);
-    }
+    audit(state, &caller.identity, EventType::ConsoleLinkIssue, &link);
+    state.logins.insert(hash.to_owned(), link);
     Ok(Outcome::Done)
 }
 
@@ -62,12 +60,14 @@ fn derive(
 ) -> Result<ConsoleLogin, Error> {
     end_invalid(state);
     let hash = state.active_token(issuer).map(|(hash, _)| hash.clone());
-    let logins = state.records::<ConsoleLogin>();
-    let own = logins.iter().filter(|(_, login)| login.issuer == hash);
+    let own = state.logins.values().filter(|login| login.issuer == hash);
 
     let rules = [
         (
-            ApiExposure::of(state).is_some_and(|exposure| exposure.console),
+            state
+                .exposure
+                .as_ref()
+                .is_some_and(|exposure| exposure.console),
             "the console is not shared; an admin can run `jaco api expose <domain> --console`",
         ),
         (
@@ -94,11 +94,11 @@ fn derive(
 }
 
 /// Returns the end of a link or session that begins now. It does not outlast its issuer's token.
-fn expiry(state: &mut ClusterState, issuer: Option<&str>, lifetime: Duration) -> Timestamp {
+fn expiry(state: &ClusterState, issuer: Option<&str>, lifetime: Duration) -> Timestamp {
     let own = state.clock + lifetime;
 
     match issuer.and_then(|hash| state.tokens.get(hash)?.expires_at) {
-        Some(of_issuer) if of_issuer < own && state.enter_format_3() => of_issuer,
+        Some(of_issuer) if of_issuer < own => of_issuer,
         _ => own,
     }
 }
@@ -114,11 +114,9 @@ pub(super) fn log_in(
 
     let mut login = match proof {
         LoginProof::Link(hash) => {
-            let link = state
-                .record::<ConsoleLogin>(&hash)
-                .filter(|link| link.session.is_none());
-            state.remove_record::<ConsoleLogin>(&hash);
-            link.ok_or_else(invalid)?
+            let link = state.logins.remove(&hash);
+            link.filter(|link| link.session.is_none())
+                .ok_or_else(invalid)?
         }
         LoginProof::SignOn { person, token } => {
             let Some((_, active)) = state.active_token(&token) else {
@@ -144,20 +142,20 @@ pub(super) fn log_in(
     };
     state.tokens.insert(session.token_hash.clone(), token);
     login.session = Some(session);
-    state.store_record(cookie_hash, &login);
 
-    audit(state, &login.identity, EventKind::ConsoleLogin, &login);
+    audit(state, &login.identity, EventType::ConsoleLogin, &login);
+    state.logins.insert(cookie_hash.to_owned(), login);
     Ok(Outcome::Done)
 }
 
-fn audit(state: &mut ClusterState, by: &Identity, kind: EventKind, login: &ConsoleLogin) {
+fn audit(state: &mut ClusterState, by: &Identity, kind: EventType, login: &ConsoleLogin) {
     let payload: &[(&str, &dyn Display)] =
         &[("name", &login.identity), ("role", &login.rights.role)];
     record_limited(state, by, kind, payload);
 }
 
 fn end_oldest_of(state: &mut ClusterState, person: &Identity) {
-    let mut own = state.records::<ConsoleLogin>();
+    let mut own = Vec::from_iter(state.logins.clone());
     own.retain(|(_, login)| login.identity == *person && login.session.is_some());
 
     let oldest = own.iter().min_by_key(|(_, login)| login.expires_at);
@@ -167,10 +165,8 @@ fn end_oldest_of(state: &mut ClusterState, person: &Identity) {
 }
 
 pub(super) fn log_out(state: &mut ClusterState, hash: &str) -> Applied {
-    if let Some(login) = state.record::<ConsoleLogin>(hash)
-        && state.enter_format_3()
-    {
-        audit(state, &login.identity, EventKind::ConsoleLogout, &login);
+    if let Some(login) = state.logins.get(hash).cloned() {
+        audit(state, &login.identity, EventType::ConsoleLogout, &login);
     }
 
     end(state, hash);
@@ -183,18 +179,14 @@ pub(super) fn has_link(state: &ClusterState, name: &Identity) -> bool {
 }
 
 fn end(state: &mut ClusterState, hash: &str) {
-    if let Some(session) = state
-        .record::<ConsoleLogin>(hash)
-        .and_then(|login| login.session)
-    {
+    if let Some(session) = state.logins.remove(hash).and_then(|login| login.session) {
         state.tokens.remove(&session.token_hash);
     }
-    state.remove_record::<ConsoleLogin>(hash);
 }
 
 /// Ends the links and sessions that match, and those that are no longer valid.
 pub(super) fn end_where(state: &mut ClusterState, matches: impl Fn(&ConsoleLogin) -> bool) {
-    for (hash, login) in state.records::<ConsoleLogin>() {
+    for (hash, login) in state.logins.clone() {
         if matches(&login) || !login.is_valid(state, state.clock) {
             end(state, &hash);
         }

@@ -8,15 +8,14 @@ use super::transfers::forget_users;
 use super::volumes::{record_bind_owners, record_written_bind};
 use super::{adoption, lost_volumes};
 use crate::cluster::audit::EventType;
+use crate::cluster::backup::schedule::BackupFailure;
 use crate::cluster::copy_findings::CopyFinding;
-use crate::cluster::event_kind::EventKind;
 use crate::cluster::generations::is_forgotten;
 use crate::cluster::lost_volumes::{display_key, is_missing};
 use crate::cluster::per_node_losses;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{CopyKind, FormerCopy};
 use crate::cluster::volumes::VolumeId;
-use crate::codec::messages::STANDBY_DAMAGED;
 use crate::error::Error;
 use crate::id::Identity;
 
@@ -31,14 +30,13 @@ pub(super) fn apply(
 ) -> Result<(), Error> {
     let (deployment, volume, node) = (&id.deployment, id.volume.as_str(), &id.node);
     let now = state.clock;
-    let has_format_3 = state.has_format_3();
 
     match finding {
         CopyFinding::BindWritten => record_written_bind(state, id),
         CopyFinding::BindOwnersSet(owners) => record_bind_owners(state, id, owners),
         CopyFinding::VolumeRejoined => {
             adoption::take_back(state, id)?;
-            audit(state, id, EventKind::VolumeFound, &[]);
+            audit(state, id, EventType::VolumeFound, &[]);
         }
         CopyFinding::VolumeMissing | CopyFinding::VolumeOutdated => {
             require_settled(state, id)?;
@@ -47,20 +45,18 @@ pub(super) fn apply(
                 record.lost_with = Some(node.clone());
             });
             forget_users(state, deployment, &[volume]);
-            audit(state, id, EventKind::VolumeMissing, &[]);
+            audit(state, id, EventType::VolumeMissing, &[]);
         }
         CopyFinding::PerNodeVolumeMissing => {
             require_settled(state, id)?;
-            if state.enter_format_3() {
-                lost_volumes::begin_per_node(state, id);
-                audit(state, id, EventKind::VolumeMissing, &[]);
-            }
+            lost_volumes::begin_per_node(state, id);
+            audit(state, id, EventType::VolumeMissing, &[]);
         }
         CopyFinding::VolumeReturned
             if per_node_losses::is_missing(state, deployment, volume, node) =>
         {
             lost_volumes::end_per_node(state, id);
-            audit(state, id, EventKind::VolumeFound, &[]);
+            audit(state, id, EventType::VolumeFound, &[]);
         }
         CopyFinding::VolumeReturned if !holds(state, deployment, volume, node) => {
             change(state, deployment, volume, |record| {
@@ -74,12 +70,16 @@ pub(super) fn apply(
             require_settled(state, id)?;
             if is_missing(state, deployment, volume) {
                 change(state, deployment, volume, |record| record.lost_with = None);
-                audit(state, id, EventKind::VolumeFound, &[]);
+                audit(state, id, EventType::VolumeFound, &[]);
             }
         }
         CopyFinding::StandbyDamaged => change(state, deployment, volume, |record| {
             if (record.standby.as_ref()).is_some_and(|copy| copy.node == *node) {
-                let damage = failure(None, STANDBY_DAMAGED, URGENT_BACKOFF, now);
+                let reason = "it was damaged on its node, and is being sent again";
+                let damage = BackupFailure {
+                    is_damage: true,
+                    ..failure(None, reason, URGENT_BACKOFF, now)
+                };
                 record.failures.insert(CopyKind::Standby, damage);
             }
         }),
@@ -101,14 +101,17 @@ pub(super) fn apply(
             }
         }
         CopyFinding::BackupsGone => change(state, deployment, volume, |record| {
-            forget_backups(record, has_format_3);
+            forget_backups(record);
         }),
         CopyFinding::BackupsRemoved(count) => {
             audit(
                 state,
                 id,
-                EventKind::VolumeBackupsExpired,
-                &[("count", count)],
+                EventType::VolumeBackupsExpired,
+                &[(
+                    "outcome",
+                    &format!("retention removed {count} from the store"),
+                )],
             );
         }
         CopyFinding::Inexact(warning) => {
@@ -116,7 +119,7 @@ pub(super) fn apply(
             audit(
                 state,
                 id,
-                EventType::VolumeTransfer.into(),
+                EventType::VolumeTransfer,
                 &[("warning", &warning)],
             );
         }
@@ -137,7 +140,7 @@ fn require_settled(state: &ClusterState, id: &VolumeId) -> Result<(), Error> {
 fn audit(
     state: &mut ClusterState,
     id: &VolumeId,
-    kind: EventKind,
+    kind: EventType,
     details: &[(&str, &dyn Display)],
 ) {
     let deployment = state.deployments.get(&id.deployment);

@@ -6,7 +6,7 @@ use crate::backoff::Backoff;
 use crate::cluster::backup::schedule::BackupFailure;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{CopyRecord, TransferKind};
-use crate::error::{Error, ErrorCode};
+use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, NodeName};
 use crate::time::Timestamp;
 
@@ -18,7 +18,9 @@ const MAX_REASON: usize = 1_000;
 
 pub(super) fn outdated() -> Error {
     let message = "the volume has changed in the meantime; see `jaco volume status`";
-    Error::new(ErrorCode::ValidationFailed, message).with("field", "volume")
+    Error::new(ErrorCode::ValidationFailed, message)
+        .of_kind(ErrorKind::VolumeChanged)
+        .with("field", "volume")
 }
 
 pub(super) fn failure(
@@ -32,6 +34,7 @@ pub(super) fn failure(
         reason: reason.chars().take(MAX_REASON).collect(),
         attempts,
         next_attempt_at: now + backoff.delay(attempts),
+        is_damage: false,
     }
 }
 
@@ -61,12 +64,11 @@ pub(super) fn change(
 }
 
 /// Drops what a record has about a store that has been replaced.
-pub(super) fn forget_backups(record: &mut CopyRecord, has_format_3: bool) {
+pub(super) fn forget_backups(record: &mut CopyRecord) {
     (record.backup, record.tested, record.answered) = (None, None, None);
 
     // The source of a restore counts as a backup, and lets the schedule write to its repository.
-    if has_format_3
-        && let Some(arrival) = &mut record.arrival
+    if let Some(arrival) = &mut record.arrival
         && arrival.kind == TransferKind::Restore
     {
         arrival.data_at = None;

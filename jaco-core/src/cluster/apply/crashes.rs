@@ -31,7 +31,7 @@ pub(super) fn record(state: &mut ClusterState, replica: &Replica) {
     {
         let has_run_again =
             seen.generation == replica.generation && replica.restarts.last_at >= Some(last.at);
-        if !has_run_again || !state.enter_format_3() {
+        if !has_run_again {
             return;
         }
     }
@@ -77,8 +77,8 @@ fn is_event_due(state: &ClusterState, replica: &Replica) -> bool {
 fn record_event(state: &mut ClusterState, replica: &Replica, crash: &ReplicaCrash) {
     // Replace the oldest crash, so that a crash loop does not push out what operators did.
     let crashes = state.audit.iter().filter(|event| is_crash(event)).count();
-    if crashes >= state.audit_retention / CRASH_SHARE_DIVISOR
-        && let Some(oldest) = state.audit.iter().position(is_crash)
+    let oldest = state.audit.iter().position(is_crash);
+    if let Some(oldest) = oldest.filter(|_| crashes >= state.audit_retention / CRASH_SHARE_DIVISOR)
     {
         state.audit.remove(oldest);
     }

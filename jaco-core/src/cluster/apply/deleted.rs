@@ -4,12 +4,10 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use super::records::retire_replica;
-use crate::cluster::deleted::{DeletedHistory, DeletionRecord, unnamed_volumes};
+use crate::cluster::deleted::{DeletionRecord, unnamed_volumes};
 use crate::cluster::deployment::{Deployment, Phase};
 use crate::cluster::state::ClusterState;
-use crate::codec::records::RecordKind;
 use crate::id::DeploymentName;
-use crate::images::reference::Digest;
 
 /// Maximum number of deleted deployments that are kept. The oldest goes first.
 const MAX_DELETED: usize = 64;
@@ -21,7 +19,7 @@ pub(super) fn keep(state: &mut ClusterState, mut deployment: Deployment) {
         && state
             .deleted(&deployment.name)
             .is_ok_and(|earlier| earlier.has_ever_served());
-    if is_worse || !deployment.name.is_ordinary() || !state.enter_format_3() {
+    if is_worse || !deployment.name.is_ordinary() {
         return;
     }
 
@@ -37,36 +35,23 @@ pub(super) fn keep(state: &mut ClusterState, mut deployment: Deployment) {
     deployment.scheduled.clear();
     deployment.failed_runs.clear();
 
-    let specs = || deployment.revisions.values().map(|revision| &revision.spec);
+    let name = deployment.name.clone();
     let record = DeletionRecord {
         at: state.clock,
         unnamed_volumes: unnamed_volumes(state, &deployment),
-        blobs: specs()
-            .flat_map(|spec| &spec.contents)
-            .filter(|(_, content)| content.bytes().is_none())
-            .map(|(hash, _)| hash.clone())
-            .collect(),
-        images: specs()
-            .flat_map(|spec| spec.services.values())
-            .filter(|service| matches!(service.container.digest, Some(Digest::Loaded(_))))
-            .map(|service| service.container.reference())
-            .collect(),
+        deployment: Arc::new(deployment),
     };
-
-    let name = deployment.name.clone();
-    state.remove_unreadable_records(RecordKind::Deletion);
-    state.store_record(name.as_str(), &record);
-    state.store_record(name.as_str(), &DeletedHistory(Arc::new(deployment)));
+    state.deleted.insert(name, record);
     expire(state);
 }
 
 pub(super) fn expire(state: &mut ClusterState) {
-    let mut records = state.records::<DeletionRecord>();
+    let mut records = Vec::from_iter(state.deleted.clone());
     records.sort_by_key(|(_, record)| Reverse(record.at));
 
     for (rank, (name, record)) in records.iter().enumerate() {
         if rank >= MAX_DELETED || record.has_expired(state.clock) {
-            forget(state, name);
+            state.deleted.remove(name);
         }
     }
 }
@@ -76,7 +61,7 @@ pub(super) fn revive(state: &mut ClusterState, name: &DeploymentName) {
     if !state.deployments.contains_key(name)
         && let Ok(mut deployment) = state.deleted(name)
     {
-        forget(state, name.as_str());
+        state.deleted.remove(name);
         Arc::make_mut(&mut deployment).ran_whole = None;
         state.deployments.insert(name.clone(), deployment);
     }
@@ -90,7 +75,7 @@ pub(super) fn start_over(state: &mut ClusterState, name: &DeploymentName) {
         .get(name)
         .is_some_and(|deployment| deployment.deleting);
 
-    if is_deleted && state.enter_format_3() {
+    if is_deleted {
         let deployment = Arc::make_mut(&mut state.deployments[name]);
         deployment.maintenance = None;
         deployment.ran_whole = None;
@@ -101,7 +86,7 @@ pub(super) fn start_over(state: &mut ClusterState, name: &DeploymentName) {
 /// nodes discard those volumes, so whatever the replicas wrote from now on would be lost.
 pub(super) fn retire_unnamed_users(state: &mut ClusterState, name: &DeploymentName) {
     let deleting = state.deployments.get(name).filter(|found| found.deleting);
-    let Some(deployment) = deleting.cloned().filter(|_| state.enter_format_3()) else {
+    let Some(deployment) = deleting.cloned() else {
         return;
     };
 
@@ -113,9 +98,4 @@ pub(super) fn retire_unnamed_users(state: &mut ClusterState, name: &DeploymentNa
             retire_replica(state, replica);
         }
     }
-}
-
-fn forget(state: &mut ClusterState, name: &str) {
-    state.remove_record::<DeletionRecord>(name);
-    state.remove_record::<DeletedHistory>(name);
 }

@@ -8,18 +8,9 @@ use std::sync::Arc;
 
 use super::copy_records::change;
 use super::records::forget_replica;
-use super::{deploy, migration, previews};
-use crate::cluster::console_logins::ConsoleLogin;
+use super::{deploy, previews};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::dns_zones;
-use crate::cluster::epoch::{DrillRecord, OF_CLUSTER};
-use crate::cluster::exposure::ApiExposure;
-use crate::cluster::floating::FloatingRecord;
-use crate::cluster::generations::GenerationRecord;
-use crate::cluster::host_data::HostDataRecord;
-use crate::cluster::images::ImageGaps;
-use crate::cluster::operation::Operation;
-use crate::cluster::sources::SourceRecord;
 use crate::cluster::state::ClusterState;
 use crate::cluster::store_record::StoreRecord;
 use crate::cluster::volume_copies::CopyRecord;
@@ -29,7 +20,6 @@ use crate::manifest::spec::NetworkMode;
 use crate::manifest::storage::MountStorage;
 
 pub(crate) fn detach(state: &mut ClusterState) -> Result<(), Error> {
-    migration::migrate_before(state, &Operation::ExpirePreviews);
     previews::end_all(state)?;
     for replica in state.clone().replicas() {
         forget_replica(state, &replica.deployment, &replica.id);
@@ -47,10 +37,10 @@ pub(crate) fn detach(state: &mut ClusterState) -> Result<(), Error> {
     dns_zones::pause_after_restore(state);
     lose_volumes(state);
     lose_host_data(state);
-    state.remove_records::<ConsoleLogin>();
-    state.remove_records::<FloatingRecord>();
-    state.remove_records::<ImageGaps>();
-    state.store_record(OF_CLUSTER, &StoreRecord::default());
+    state.logins.clear();
+    state.floating.clear();
+    state.image_gaps.clear();
+    state.store = StoreRecord::default();
     Ok(())
 }
 
@@ -71,11 +61,11 @@ fn former(node: &NodeName) -> NodeName {
 }
 
 fn lose_volumes(state: &mut ClusterState) {
-    for (name, mut record) in state.records::<GenerationRecord>() {
+    for (name, mut record) in state.generations.clone() {
         record.outdated.clear();
         record.adopted.clear();
         record.marked.clear();
-        state.store_record(&name, &record);
+        state.generations.insert(name, record);
     }
 
     for (name, records) in std::mem::take(&mut state.volume_copies).records {
@@ -102,11 +92,11 @@ fn lose_volumes(state: &mut ClusterState) {
 }
 
 fn lose_host_data(state: &mut ClusterState) {
-    for (name, mut record) in state.records::<HostDataRecord>() {
+    for (name, mut record) in state.host_data.clone() {
         for nodes in record.places.values_mut() {
             *nodes = BTreeMap::from_iter(nodes.keys().map(|node| (former(node), 0)));
         }
-        state.store_record(&name, &record);
+        state.host_data.insert(name, record);
     }
 }
 
@@ -125,14 +115,9 @@ pub(crate) fn make_drill(state: &mut ClusterState) -> Result<Vec<DeploymentName>
     state.notifications.receivers.clear();
     state.registries.clear();
     state.acme_accounts.clear();
-    state.remove_records::<SourceRecord>();
-    state.remove_records::<ApiExposure>();
-    state.store_record(
-        OF_CLUSTER,
-        &DrillRecord {
-            began_at: state.clock,
-        },
-    );
+    state.sources.clear();
+    state.exposure = None;
+    state.drill_began_at = Some(state.clock);
     Ok(omitted)
 }
 

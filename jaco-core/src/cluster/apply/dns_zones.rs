@@ -1,33 +1,30 @@
 //! Applies the commands of `jaco dns`, and the leader's reports about zones and domains.
 
 use super::events::record;
+use crate::cluster::audit::EventType;
 use crate::cluster::cert_names::is_host_name;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::dns_zones::{
     DnsAction, DnsNameState, DnsReport, ManagedZone, NameChoice, ZoneAddresses, ZoneStatus,
 };
-use crate::cluster::epoch::OF_CLUSTER;
-use crate::cluster::event_kind::EventKind;
 use crate::cluster::port_reach::PortReach;
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::{Domain, Identity, is_address};
 
 pub(super) fn steer(state: &mut ClusterState, by: &Identity, action: &DnsAction) -> Applied {
-    state.enter_format_3();
-
     let (kind, name, outcome) = match action {
         DnsAction::Manage(zone, addresses) => {
-            (EventKind::DnsManage, zone, manage(state, zone, *addresses))
+            (EventType::DnsManage, zone, manage(state, zone, *addresses))
         }
-        DnsAction::Unmanage(zone) => (EventKind::DnsUnmanage, zone, unmanage(state, zone)),
+        DnsAction::Unmanage(zone) => (EventType::DnsUnmanage, zone, unmanage(state, zone)),
         DnsAction::Adopt(name, port) => (
-            EventKind::DnsAdopt,
+            EventType::DnsAdopt,
             name,
             choose(state, name, NameChoice::Adopting, *port),
         ),
         DnsAction::Release(name) => (
-            EventKind::DnsRelease,
+            EventType::DnsRelease,
             name,
             choose(state, name, NameChoice::Released, None),
         ),
@@ -38,10 +35,8 @@ pub(super) fn steer(state: &mut ClusterState, by: &Identity, action: &DnsAction)
 }
 
 pub(super) fn report(state: &mut ClusterState, report: DnsReport) -> Applied {
-    state.enter_format_3();
-
     match report {
-        DnsReport::Resolved(domains) => state.store_record(OF_CLUSTER, &domains),
+        DnsReport::Resolved(domains) => state.resolved_domains = domains,
         DnsReport::Zone {
             name,
             revision,
@@ -89,13 +84,11 @@ fn manage(state: &mut ClusterState, name: &Domain, addresses: Option<ZoneAddress
 }
 
 fn unmanage(state: &mut ClusterState, name: &Domain) -> Applied {
-    let key = ManagedZone::key(name);
-    if !state.has_record::<ManagedZone>(&key) {
+    if state.dns_zones.remove(name).is_none() {
         let message = format!("\"{name:.253}\" is not a managed zone; see `jaco dns list`");
         return Err(Error::invalid("zone", message));
     }
 
-    state.remove_record::<ManagedZone>(&key);
     Ok(Outcome::Done)
 }
 

@@ -7,9 +7,11 @@ use std::time::Duration;
 use crate::cluster::audit::{Event, EventType};
 use crate::cluster::backup::schedule::BackupStep;
 use crate::cluster::command::Command;
-use crate::cluster::event_kind::EventKind;
 use crate::cluster::state::ClusterState;
-use crate::id::Identity;
+use crate::error::Error;
+use crate::error::ErrorCode;
+use crate::id::{DeploymentName, Identity};
+use crate::images::reference::built_for;
 
 /// Window in which repeated connections to a forwarded port share one audit event.
 const REPEATED_WITHIN: Duration = Duration::from_secs(600);
@@ -21,37 +23,40 @@ const AUDIT_SHARE_DIVISOR: usize = 10;
 pub(super) fn record(
     state: &mut ClusterState,
     identity: &Identity,
-    kind: impl Into<EventKind>,
+    kind: EventType,
     payload: &[(&str, &dyn Display)],
 ) {
-    let mut payload = payload
-        .iter()
-        .map(|(key, value)| ((*key).to_owned(), value.to_string()))
-        .collect();
-    let kind = kind.into().store(&mut payload);
-
-    state.audit.push_back(Event {
+    let mut event = Event {
         index: state.index,
         at: state.clock,
         kind,
         identity: identity.clone(),
-        payload,
-    });
-    while state.audit.len() > state.audit_retention {
-        state.audit.pop_front();
+        payload: payload
+            .iter()
+            .map(|(key, value)| ((*key).to_owned(), value.to_string()))
+            .collect(),
+    };
+
+    // The routes of the exposed API are a deployment, but users do not see them as one.
+    if event.deployment() == Some(DeploymentName::of_api()) {
+        event.payload.remove("deployment");
+        event.kind = match kind {
+            EventType::Apply => EventType::ApiRoutesSet,
+            EventType::Delete => EventType::ApiRoutesRemove,
+            other => other,
+        };
     }
+    state.audit.push(event, state.audit_retention);
 }
 
 /// Appends an event that even a `read` token can cause, and that must not push out other events.
 pub(super) fn record_limited(
     state: &mut ClusterState,
     identity: &Identity,
-    kind: EventKind,
+    kind: EventType,
     payload: &[(&str, &dyn Display)],
 ) {
-    if let Some(position) = surplus_event(state)
-        && state.enter_format_3()
-    {
+    if let Some(position) = surplus_event(state) {
         state.audit.remove(position);
     }
 
@@ -63,7 +68,7 @@ pub(super) fn record_limited(
 fn surplus_event(state: &ClusterState) -> Option<usize> {
     let mut by_token: BTreeMap<Identity, Vec<usize>> = BTreeMap::new();
     for (position, event) in state.audit.iter().enumerate() {
-        if event.exact_kind().is_limited() {
+        if event.kind.is_limited() {
             by_token
                 .entry(event.identity.origin())
                 .or_default()
@@ -87,24 +92,25 @@ pub(super) fn drop_repeated(state: &mut ClusterState, command: &Command) {
     if !matches!(command, Command::Exec { port: Some(_), .. }) {
         return;
     }
-    let Some(newest) = state.audit.pop_back() else {
+    let Some(newest) = state.audit.last() else {
         return;
     };
-    let recent = state.audit.iter().rev();
+    let recent = state.audit.iter().rev().skip(1);
     let mut recent = recent.take_while(|event| newest.at.since(event.at) < REPEATED_WITHIN);
     let is_duplicate = |event: &Event| {
         (event.kind, &event.identity, &event.payload)
             == (newest.kind, &newest.identity, &newest.payload)
     };
-    if newest.index != state.index || !recent.any(is_duplicate) {
-        state.audit.push_back(newest);
+    let is_repeated = newest.index == state.index && recent.any(is_duplicate);
+    drop(recent);
+
+    if is_repeated {
+        let last = state.audit.iter().len() - 1;
+        state.audit.remove(last);
     }
 }
 
 /// Appends the audit event for commands that do not record their own.
-///
-/// Not called for entries without an author: the version that wrote them recorded no event, and all
-/// members must agree on the history.
 pub(super) fn record_command(state: &mut ClusterState, identity: &Identity, command: &Command) {
     let mut event = |kind, payload: &[(&str, &dyn Display)]| record(state, identity, kind, payload);
     match command {
@@ -144,7 +150,7 @@ pub(super) fn record_command(state: &mut ClusterState, identity: &Identity, comm
             event(EventType::NotifyReceiverRemove, &[("name", name)]);
         }
         // Audit a backup when it starts, since even a partial download exposes data.
-        Command::Backup | Command::BackupBegun => event(EventType::BackupTaken, &[]),
+        Command::BackupBegun => event(EventType::BackupTaken, &[]),
         Command::Backups(BackupStep::Set(plan)) => {
             let payload: &[(&str, &dyn Display)] =
                 &[("destination", &plan.destination), ("keep", &plan.keep)];
@@ -160,7 +166,14 @@ pub(super) fn record_command(state: &mut ClusterState, identity: &Identity, comm
             &[("node", node), ("file", &saved.name)],
         ),
         Command::ImagePush { image, id } => {
-            event(EventType::ImagePush, &[("image", image), ("id", id)]);
+            let owner = built_for(image);
+            let mut payload: Vec<(&str, &dyn Display)> = vec![("image", image), ("id", id)];
+            payload.extend(
+                owner
+                    .iter()
+                    .map(|name| ("deployment", name as &dyn Display)),
+            );
+            event(EventType::ImagePush, &payload);
         }
         Command::ImagePrune => event(EventType::ImagePrune, &[]),
         Command::ShowSecrets { deployment } => {
@@ -201,4 +214,29 @@ pub(super) fn record_command(state: &mut ClusterState, identity: &Identity, comm
         }
         _ => {}
     }
+}
+
+/// Failed logins can fill at most one in this many entries of the audit log.
+const LOGIN_SHARE_DIVISOR: usize = 10;
+/// The time between two `login_failed` events once that share is used up.
+const LOGIN_INTERVAL_BEYOND_SHARE: Duration = Duration::from_secs(86_400);
+
+/// Keeps unauthenticated clients from pushing other events out of the audit log.
+pub(super) fn check_login_share(state: &ClusterState) -> Result<(), Error> {
+    let logins = || {
+        state
+            .audit
+            .iter()
+            .filter(|event| event.kind == EventType::LoginFailed)
+    };
+    let age = logins()
+        .next_back()
+        .map(|newest| state.clock.since(newest.at));
+    if age.is_none_or(|age| age >= LOGIN_INTERVAL_BEYOND_SHARE)
+        || logins().count() < state.audit_retention / LOGIN_SHARE_DIVISOR
+    {
+        return Ok(());
+    }
+    let message = "failed logins have used up their share of the audit log";
+    Err(Error::new(ErrorCode::ValidationFailed, message))
 }

@@ -6,11 +6,10 @@ use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::RevisionCause;
-use crate::cluster::event_kind::EventKind;
 use crate::cluster::file_users::users;
 use crate::cluster::files::{ClusterFile, FileVersion, KEPT_VERSIONS, bind, key, kind_name};
 use crate::cluster::state::ClusterState;
-use crate::error::{Error, ErrorCode};
+use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::DeploymentName;
 use crate::manifest::bounds::{MAX_CLUSTER_FILES, MAX_CLUSTER_FILES_BYTES, is_name};
 use crate::manifest::spec::FileKind;
@@ -57,14 +56,14 @@ pub(super) fn set(
             let spec = running.spec();
             let is_behind =
                 !spec.contents.contains_key(hash) || !hooks::awaiting_retry(running).is_empty();
-            if is_behind && bind(&state.files, spec).is_ok() && state.enter_format_3() {
+            if is_behind && bind(&state.files, spec).is_ok() {
                 deploy::renew(
                     state,
                     caller,
                     &deployment,
                     RevisionCause::NewFile {
                         kind,
-                        name,
+                        name: name.to_owned(),
                         version,
                     },
                 )?;
@@ -89,19 +88,19 @@ pub(super) fn set(
     record(state, &caller.identity, event(kind), payload);
     let cause = RevisionCause::NewFile {
         kind,
-        name,
+        name: name.to_owned(),
         version,
     };
     for deployment in users(state, kind, name) {
-        deploy::renew(state, caller, &deployment, cause)?;
+        deploy::renew(state, caller, &deployment, cause.clone())?;
     }
     Ok(Outcome::Done)
 }
 
 /// Enforces the limits on total count and size, which exist because every node stores all files.
 pub(super) fn check_limits(state: &ClusterState, key: &str, size: u64) -> Result<(), Error> {
-    let others = state.files.iter().filter(|(other, _)| *other != key);
-    let sizes = others.filter_map(|(_, file)| Some(file.newest()?.size));
+    let others = state.own_blobs().filter(|(other, _)| other != key);
+    let sizes = others.map(|(_, blob)| blob.size);
     let (count, bytes) = sizes.fold((1, size), |(count, all), size| (count + 1, all + size));
     if count <= MAX_CLUSTER_FILES && bytes <= MAX_CLUSTER_FILES_BYTES {
         return Ok(());
@@ -135,13 +134,15 @@ pub(super) fn remove(
         let users: Vec<&str> = users.iter().map(DeploymentName::as_str).collect();
         let users = users.join(", ");
         let message = format!("{word} \"{name}\" is in use by: {users}");
-        return Err(refused(message).with("used_by", users));
+        return Err(refused(message)
+            .of_kind(ErrorKind::InUse)
+            .with("used_by", users));
     }
     state.files.remove(&key);
 
     let event = match kind {
-        FileKind::Secret => EventKind::SecretRemove,
-        FileKind::Config | FileKind::Bind => EventKind::ConfigRemove,
+        FileKind::Secret => EventType::SecretRemove,
+        FileKind::Config | FileKind::Bind => EventType::ConfigRemove,
     };
     record(state, &caller.identity, event, &[("name", &name)]);
     Ok(Outcome::Done)

@@ -31,8 +31,8 @@ pub(super) fn apply(
     }
 
     if record.offers.is_empty() {
-        state.remove_record::<FloatingRecord>(&address.to_string());
+        state.floating.remove(&address);
     } else {
-        state.store_record(&address.to_string(), &record);
+        state.floating.insert(address, record);
     }
 }

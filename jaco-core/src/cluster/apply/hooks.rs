@@ -24,7 +24,7 @@ pub(super) fn begin(deployment: &mut Deployment, earlier: &[HookRun]) -> Vec<Hoo
     let mut runs = Vec::new();
 
     for (name, service) in &spec.services {
-        let steps = service.extras().pre_start.into_iter().enumerate();
+        let steps = service.pre_start.iter().enumerate();
         let steps =
             steps.map(|(index, step)| (HookKind::PreStart, index, spec.with_step(service, &step)));
         let verify = service
@@ -117,11 +117,11 @@ fn known_run(deployment: &Deployment, earlier: &[HookRun], new: &HookRun) -> Opt
 
 /// Returns true if the new revision asks for a failed hook to run again.
 fn is_retry(deployment: &Deployment, failed: &HookRun) -> bool {
-    let owner = failed.service.as_str();
-    let needs_containers = match deployment.revision().cause() {
+    let owner = &failed.service;
+    let needs_containers = match &deployment.revision().cause {
         RevisionCause::Apply => return true,
-        RevisionCause::Restart(service) => service.is_none_or(|service| service == owner),
-        RevisionCause::Scale { service, replicas } => service == owner && replicas > 0,
+        RevisionCause::Restart(service) => service.as_ref().is_none_or(|service| service == owner),
+        RevisionCause::Scale { service, replicas } => service == owner && *replicas > 0,
         RevisionCause::NewFile { .. } => true,
         _ => false,
     };
@@ -136,17 +136,16 @@ fn is_retry(deployment: &Deployment, failed: &HookRun) -> bool {
 fn is_retriable(deployment: &Deployment, run: &HookRun) -> bool {
     run.kind == HookKind::PreStart
         && matches!(run.outcome, Some(Err(_)))
-        && deployment.revision().stored_release().is_some()
         && deployment.ran_whole.is_some()
         && !deployment.is_between_releases()
 }
 
 /// Returns the services with a failed step that an operation would run again.
 pub(super) fn awaiting_retry(deployment: &Deployment) -> BTreeSet<ServiceName> {
-    let runs = deployment.recorded_update().hooks.into_iter();
+    let runs = deployment.update().hooks.iter();
 
     runs.filter(|run| is_retriable(deployment, run))
-        .map(|run| run.service)
+        .map(|run| run.service.clone())
         .collect()
 }
 
@@ -158,7 +157,7 @@ pub(super) fn verify_restored_data(deployment: &mut Deployment, to: u64) {
         return;
     }
 
-    let mut earlier = deployment.update().hooks;
+    let mut earlier = deployment.update().hooks.clone();
     earlier
         .iter_mut()
         .filter(|run| run.kind == HookKind::Verify)
@@ -210,7 +209,7 @@ pub(super) fn record_outcome(
         ReplicaState::Completed => Ok(()),
         ReplicaState::Failed => Err(reason),
         _ if cannot_pull && now >= replica.placed_at + PULL_LIMIT => Err(reason),
-        ReplicaState::Stopped if is_overdue && state.enter_format_3() => {
+        ReplicaState::Stopped if is_overdue => {
             Err("it was stopped, because it exceeded `hook_timeout`".to_owned())
         }
         _ => return false,
@@ -218,7 +217,7 @@ pub(super) fn record_outcome(
     let times = replica.observed.started_at.zip(replica.observed.since);
     let millis = times.map(|(start, end)| end.0.saturating_sub(start.0));
 
-    let passed_at = (outcome.is_ok() && state.enter_format_3()).then_some(now);
+    let passed_at = outcome.is_ok().then_some(now);
 
     for number in Vec::from_iter(deployment.revisions.keys().copied()) {
         deployment.change_update(number, |record| {
@@ -238,11 +237,6 @@ pub(super) fn record_outcome(
         settle_earlier_steps(deployment, replica);
     }
 
-    // Writing to an unreadable record would end the hold on its update.
-    if deployment.update().is_unreadable() && state.enter_format_3() {
-        return false;
-    }
-
     // The time limits of replicas begin now, even if they have waited for an earlier revision.
     deployment.change_update(deployment.current, |record| record.passed_at = now);
     true
@@ -259,7 +253,7 @@ fn settle_earlier_steps(deployment: &mut Deployment, hook: &Replica) {
         .get(&hook.revision)
         .is_some_and(|revision| {
             revision
-                .update()
+                .update
                 .hooks
                 .iter()
                 .filter(|run| is_step(run))

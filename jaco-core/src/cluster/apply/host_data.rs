@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use super::events::record;
+use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::{Phase, Replica, ReplicaState};
-use crate::cluster::event_kind::EventKind;
 use crate::cluster::host_data::{HostDataRecord, of_replica};
 use crate::cluster::state::ClusterState;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::id::{DeploymentName, Identity};
 use crate::manifest::storage::overlaps;
 
@@ -29,23 +29,19 @@ pub(super) fn before_removal(state: &mut ClusterState, replica: &Replica) {
 }
 
 fn record_use(state: &mut ClusterState, replica: &Replica) {
-    let name = replica.deployment.as_str();
+    let name = &replica.deployment;
     let Some(deployment) = state.deployments.get(name) else {
         return;
     };
 
     let paths = of_replica(deployment, replica);
-    if paths.is_empty()
-        || replica.observed.container_id.is_none()
-        || state.is_unreadable::<HostDataRecord>(name)
-        || !state.enter_format_3()
-    {
+    if paths.is_empty() || replica.observed.container_id.is_none() {
         return;
     }
 
-    let mut record: HostDataRecord = state.record(name).unwrap_or_default();
+    let mut record = state.host_data.get(name).cloned().unwrap_or_default();
     record.add(paths, &replica.node, state.index);
-    state.store_record(name, &record);
+    state.host_data.insert(name.clone(), record);
 }
 
 pub(super) fn forget(
@@ -57,15 +53,14 @@ pub(super) fn forget(
     require_unused(state, name, path)?;
 
     let mut known = HostDataRecord::of(state, name);
-    if known.holders(path).is_empty() && !state.is_unreadable::<HostDataRecord>(name.as_str()) {
+    if known.holders(path).is_empty() {
         let message = format!("no node is recorded for {path:.200} of {name}");
         let paths = Vec::from_iter(known.places.into_keys());
         return Err(Error::invalid("volume", message).with("recorded", paths.join(", ")));
     }
 
     known.places.retain(|other, _| !overlaps(path, other));
-    state.enter_format_3();
-    state.store_record(name.as_str(), &known);
+    state.host_data.insert(name.clone(), known);
 
     // The planner looks only at deployments that have changed.
     if let Some(deployment) = state.deployments.get_mut(name) {
@@ -74,7 +69,7 @@ pub(super) fn forget(
     record(
         state,
         by,
-        EventKind::VolumeForget,
+        EventType::VolumeForget,
         &[("deployment", name), ("volume", &path)],
     );
     Ok(Outcome::Done)
@@ -98,6 +93,6 @@ fn require_unused(state: &ClusterState, name: &DeploymentName, path: &str) -> Re
             user.id,
             user.service.base()
         );
-        Err(Error::invalid("volume", message))
+        Err(Error::invalid("volume", message).of_kind(ErrorKind::InUse))
     })
 }

@@ -23,14 +23,16 @@ pub(super) fn run(
 
     match command.step {
         TagStep::Checked(results) => {
-            let mut records = deployment.tag_records();
+            let current = deployment.current;
+            let mut records = deployment.revision().tags.clone();
             for tag in deployment.spec().watched_tags() {
                 if let Some(result) = results.get(tag.image) {
                     records.record_check(&tag, result, state.clock);
                 }
             }
 
-            Arc::make_mut(&mut deployment).store_tag_records(records);
+            Arc::make_mut(&mut deployment)
+                .change_revision(current, |revision| revision.tags = records);
             state.deployments.insert(name.clone(), deployment);
             Ok(Outcome::Done)
         }

@@ -5,49 +5,39 @@ use std::sync::Arc;
 use super::events::record;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::epoch::OF_CLUSTER;
 use crate::cluster::state::ClusterState;
-use crate::cluster::store_record::{ImportedPart, StoreRecord, StoreStep};
-use crate::error::{Error, ErrorCode};
-use crate::hash::sha256_hex;
-use crate::id::Identity;
+use crate::cluster::store_record::StoreRecord;
+use crate::error::{Error, ErrorKind};
+use crate::id::{ClusterId, Identity};
 
-pub(super) fn step(state: &mut ClusterState, by: &Identity, step: StoreStep) -> Applied {
-    state.enter_format_3();
+pub(super) fn limit_store(state: &mut ClusterState, is_read_only: bool) -> Applied {
+    state.store = StoreRecord {
+        is_read_only,
+        ..StoreRecord::default()
+    };
+    Ok(Outcome::Done)
+}
 
-    match step {
-        StoreStep::SetReadOnly(is_read_only) => {
-            state.store_record(
-                OF_CLUSTER,
-                &StoreRecord {
-                    is_read_only,
-                    ..StoreRecord::default()
-                },
-            );
-        }
-        StoreStep::AddPart(position, text) => {
-            require_unused(state)?;
-            if position == 0 {
-                state.remove_records::<ImportedPart>();
-            }
-            // The leading character keeps the name from being that of a deployment.
-            state.store_record(&format!("_{position:08}"), &ImportedPart(text));
-        }
-        StoreStep::Import(hash, id) => {
-            require_unused(state)?;
-            let saved = take_parts(state, &hash)?;
-            record(
-                state,
-                by,
-                EventType::RestoreCompleted,
-                &[("former_nodes", &saved.member_names())],
-            );
-            merge(state, saved);
+/// Takes the deployments of a saved state. With the saved cluster's ID, this cluster also takes
+/// over what that one has left in Docker.
+pub(super) fn import(
+    state: &mut ClusterState,
+    by: &Identity,
+    saved: &ClusterState,
+    id: Option<&ClusterId>,
+) -> Applied {
+    require_unused(state)?;
 
-            if let Some((cluster, id)) = state.cluster.as_mut().zip(id) {
-                cluster.id = id;
-            }
-        }
+    record(
+        state,
+        by,
+        EventType::RestoreCompleted,
+        &[("former_nodes", &saved.member_names())],
+    );
+    merge(state, saved.clone());
+
+    if let Some((cluster, id)) = state.cluster.as_mut().zip(id) {
+        cluster.id = id.clone();
     }
     Ok(Outcome::Done)
 }
@@ -60,25 +50,7 @@ pub(crate) fn require_unused(state: &ClusterState) -> Result<(), Error> {
 
     let message = "this cluster has deployments, networks or volumes; restore into a new one, or \
         bring one deployment back with `jaco backup restore`";
-    Err(Error::invalid("cluster", message))
-}
-
-fn take_parts(state: &mut ClusterState, hash: &str) -> Result<ClusterState, Error> {
-    let json: String = state
-        .records::<ImportedPart>()
-        .into_iter()
-        .map(|(_, part)| part.0)
-        .collect();
-    state.remove_records::<ImportedPart>();
-
-    if sha256_hex(json.as_bytes()) != hash {
-        return Err(Error::invalid(
-            "cluster",
-            "another restore is in progress; run the command again",
-        ));
-    }
-    serde_json::from_str(&json)
-        .map_err(|_| Error::new(ErrorCode::BackupInvalid, "the saved state is malformed"))
+    Err(Error::invalid("cluster", message).of_kind(ErrorKind::InUse))
 }
 
 /// Copies all that does not depend on the members. The cluster keeps its keys and own tokens.
@@ -101,7 +73,22 @@ fn merge(state: &mut ClusterState, saved: ClusterState) {
     state.deployments = saved.deployments;
     state.subnets = saved.subnets;
     state.volume_copies = saved.volume_copies;
+    state.epoch = saved.epoch;
+    state.store = saved.store;
+    state.drill_began_at = saved.drill_began_at;
+    state.keeps_usage |= saved.keeps_usage;
+    state.exposure = saved.exposure;
     state.files.extend(saved.files);
+    state.variables.extend(saved.variables);
+    state.deleted.extend(saved.deleted);
+    state.sources.extend(saved.sources);
+    state.commits.extend(saved.commits);
+    state.build_outputs.extend(saved.build_outputs);
+    state.lineage.extend(saved.lineage);
+    state.generations.extend(saved.generations);
+    state.host_data.extend(saved.host_data);
+    state.bind_owners.extend(saved.bind_owners);
+    state.dns_zones.extend(saved.dns_zones);
     state.certs.extend(saved.certs);
     state.acme_accounts.extend(saved.acme_accounts);
     if state.imported_certs.is_empty() {

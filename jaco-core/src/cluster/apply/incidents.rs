@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::command::{Applied, OpenedIncident, Outcome};
-use crate::cluster::deploy_news::DeploySubscribers;
 use crate::cluster::incidents::{Incident, MAX_RECEIVERS, NotifiedState, Receiver, ReceiverKind};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
@@ -37,26 +36,35 @@ pub(super) fn set_receiver(
         by: identity.clone(),
         told_at: old.and_then(|old| old.told_at),
         paced_until: old.map(|old| old.paced_until).unwrap_or_default(),
+        deploys: old.and_then(|old| old.deploys.clone()),
         failure: None,
     };
     receivers.insert(name.clone(), receiver);
     Ok(Outcome::Done)
 }
 
-/// Removes a receiver if it exists.
-pub(super) fn remove_receiver(state: &mut ClusterState, name: &ReceiverName) -> Applied {
-    DeploySubscribers::change(state, |subscribers| drop(subscribers.remove(name)));
+/// Returns the error for an unknown receiver.
+fn no_receiver(name: &ReceiverName) -> Error {
+    Error::invalid(
+        "name",
+        format!("no receiver \"{name:.80}\"; see `jaco notify list`"),
+    )
+}
 
+pub(super) fn remove_receiver(state: &mut ClusterState, name: &ReceiverName) -> Applied {
     let notifications = &mut state.notifications;
-    if notifications.receivers.remove(name).is_some() {
-        let incidents = std::mem::take(&mut notifications.incidents).into_iter();
-        let without = incidents.map(|(number, mut incident)| {
-            incident.told.remove(name);
-            (number, incident)
-        });
-        notifications.incidents = without.collect();
-        notifications.prune();
-    }
+    notifications
+        .receivers
+        .remove(name)
+        .ok_or_else(|| no_receiver(name))?;
+
+    let incidents = std::mem::take(&mut notifications.incidents).into_iter();
+    let without = incidents.map(|(number, mut incident)| {
+        incident.told.remove(name);
+        (number, incident)
+    });
+    notifications.incidents = without.collect();
+    notifications.prune();
     Ok(Outcome::Done)
 }
 
@@ -124,7 +132,6 @@ pub(super) fn record_delivery(
     // A message about an outage can exceed the burst, and must not begin a new one.
     let limit = Receiver::max_paced_until(now);
     if notifications.receivers[name].paced_until > limit
-        && state.enter_format_3()
         && let Some(receiver) = state.notifications.receivers.get_mut(name)
     {
         receiver.paced_until = limit;
@@ -133,11 +140,9 @@ pub(super) fn record_delivery(
 }
 
 /// Subscribes a receiver to each release that serves from now on.
-pub(super) fn subscribe_to_deploys(state: &mut ClusterState, name: ReceiverName) -> Applied {
-    if !state.notifications.receivers.contains_key(&name) {
-        let message = format!("no receiver is named \"{name:.80}\"; see `jaco notify list`");
-        return Err(Error::invalid("name", message));
-    }
+pub(super) fn subscribe_to_deploys(state: &mut ClusterState, name: &ReceiverName) -> Applied {
+    let receivers = &mut state.notifications.receivers;
+    let receiver = receivers.get_mut(name).ok_or_else(|| no_receiver(name))?;
 
     let deployments = state
         .deployments
@@ -146,9 +151,7 @@ pub(super) fn subscribe_to_deploys(state: &mut ClusterState, name: ReceiverName)
     let known = deployments
         .map(|found| (found.name.clone(), found.release().release))
         .collect();
-    DeploySubscribers::change(state, |subscribers| {
-        subscribers.entry(name).or_insert(known);
-    });
+    receiver.deploys.get_or_insert(known);
     Ok(Outcome::Done)
 }
 
@@ -158,22 +161,26 @@ pub(super) fn record_deploys(
     name: &ReceiverName,
     releases: Vec<(DeploymentName, u64)>,
 ) -> Applied {
-    DeploySubscribers::change(state, |subscribers| {
-        if let Some(known) = subscribers.get_mut(name) {
-            known.extend(releases);
-        }
-    });
     if let Some(receiver) = state.notifications.receivers.get_mut(name) {
         receiver.failure = None;
+        if let Some(known) = &mut receiver.deploys {
+            known.extend(releases);
+        }
     }
     Ok(Outcome::Done)
 }
 
 /// Drops a deleted deployment, whose successor counts its releases from 1 again.
 pub(super) fn after_delete(state: &mut ClusterState, name: &DeploymentName) {
-    DeploySubscribers::change(state, |subscribers| {
-        for known in subscribers.values_mut() {
-            known.remove(name);
+    let receivers = &mut state.notifications.receivers;
+    for (key, mut receiver) in receivers.clone() {
+        if receiver
+            .deploys
+            .as_mut()
+            .and_then(|known| known.remove(name))
+            .is_some()
+        {
+            receivers.insert(key, receiver);
         }
-    });
+    }
 }

@@ -32,8 +32,8 @@ pub(super) fn vacate(state: &mut ClusterState, replica: &Replica) {
         });
     }
 
-    if record != known && state.enter_format_3() {
-        state.store_record(name.as_str(), &record);
+    if record != known {
+        state.lineage.insert(name.clone(), record);
     }
 }
 
@@ -58,9 +58,11 @@ pub(super) fn addresses(
 
 /// Gives a vacant identity to a replica that is about to be added.
 pub(super) fn inherit(state: &mut ClusterState, replica: &Replica) {
-    let name = replica.deployment.as_str();
+    let name = &replica.deployment;
     let Some(mut record) = state
-        .record::<LineageRecord>(name)
+        .lineage
+        .get(name)
+        .cloned()
         .filter(|_| replica.number > 0)
     else {
         return;
@@ -82,7 +84,7 @@ pub(super) fn inherit(state: &mut ClusterState, replica: &Replica) {
     if let Some(origin) = origin.filter(|origin| *origin != replica.number) {
         record.origins.insert(replica.id.clone(), origin);
     }
-    state.store_record(name, &record);
+    state.lineage.insert(name.clone(), record);
 }
 
 /// Takes the identity that has left this node last. Without one, the data has moved here, or the

@@ -19,7 +19,7 @@ pub(super) fn record(state: &mut ClusterState, node: &NodeName) {
 
         for (volume, holders) in volumes {
             let is_lost = if is_dormant(state, name, volume) {
-                holders.get(node) == holders.values().max() && state.enter_format_3()
+                holders.get(node) == holders.values().max()
             } else {
                 deployment
                     .as_ref()
@@ -86,14 +86,14 @@ pub(super) fn begin_per_node(state: &mut ClusterState, id: &VolumeId) {
         nodes.insert(id.node.clone(), index);
     }
 
-    state.store_record(id.deployment.as_str(), &losses);
+    state.per_node_losses.insert(id.deployment.clone(), losses);
     state.ground = state.index;
 }
 
 /// Ends the loss of one node's volume, which has returned or been replaced.
 pub(super) fn end_per_node(state: &mut ClusterState, id: &VolumeId) {
-    let name = id.deployment.as_str();
-    if !state.has_record::<PerNodeLosses>(name) {
+    let name = &id.deployment;
+    if !state.per_node_losses.contains_key(name) {
         return;
     }
 
@@ -103,9 +103,9 @@ pub(super) fn end_per_node(state: &mut ClusterState, id: &VolumeId) {
     }
 
     if losses.volumes.values().all(BTreeMap::is_empty) {
-        state.remove_record::<PerNodeLosses>(name);
+        state.per_node_losses.remove(name);
     } else {
-        state.store_record(name, &losses);
+        state.per_node_losses.insert(name.clone(), losses);
     }
 
     // The planner looks only at deployments that have changed.
@@ -120,7 +120,6 @@ pub(super) fn is_bystander(state: &ClusterState, id: &VolumeId) -> bool {
     let record = state.volume_copies.record(&id.deployment, &id.volume);
     let lost_with = record.and_then(|record| record.lost_with.as_ref());
 
-    state.has_format_3()
-        && lost_with.is_some_and(|node| *node != id.node)
+    lost_with.is_some_and(|node| *node != id.node)
         && holds(state, &id.deployment, &id.volume, &id.node)
 }

@@ -3,32 +3,38 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::events::record;
+use super::records::{forget_replica, update_node};
+use super::{addresses, certs, keys, tokens, volumes};
 use crate::access::{Rights, Role};
 use crate::cluster::addresses::Pool;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, ClusterInit, NewNode, Outcome};
 use crate::cluster::deployment::Replica;
+use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::kept_data::keeps_data;
 use crate::cluster::keys::Keys;
 use crate::cluster::mesh_pool::MeshPool;
 use crate::cluster::node::{Drain, Isolation, Node, NodeCondition, NodeReport};
-use crate::cluster::public_addresses;
-use crate::cluster::state::{Cluster, ClusterState};
+use crate::cluster::state::{Cluster, ClusterState, DEFAULT_AUDIT_RETENTION, STATE_FORMAT};
 use crate::cluster::token::{BOOTSTRAP, OperatorToken};
+use crate::cluster::volume_users::volume_users;
+use crate::cluster::volumes::VolumeId;
+use crate::cluster::{public_addresses, voter_label};
 use crate::error::{Error, ErrorCode};
-use crate::id::{Identity, NodeName};
+use crate::id::{DeploymentName, Identity, NodeName};
 use crate::manifest::spec::{Placement, ServiceSpec};
 use crate::release::Version;
-
-use super::events::record;
-use super::records::{forget_replica, update_node};
-use super::{addresses, certs, keys, tokens, volumes};
 
 pub(super) fn init(state: &mut ClusterState, identity: &Identity, init: &ClusterInit) -> Applied {
     if state.cluster.is_some() {
         let message = "this node is already part of a cluster";
         return Err(Error::new(ErrorCode::ClusterAlreadyInitialized, message));
     }
+
+    state.format = STATE_FORMAT;
+    state.next_member = 1;
+    state.audit_retention = DEFAULT_AUDIT_RETENTION;
     state.cluster = Some(Cluster {
         id: init.id.clone(),
         name: init.name.clone(),
@@ -142,13 +148,15 @@ pub(super) fn label(
     remove: &BTreeSet<String>,
 ) -> Applied {
     let node = Arc::clone(state.node(name)?);
+    public_addresses::check_label(set)?;
+    voter_label::check_change(state, name, set)?;
+
     let invalid = |message: String| {
         Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "labels"))
     };
     for (key, value) in set {
-        let is_valid = value.is_empty()
-            || is_label(value)
-            || public_addresses::is_address_label(key, value) && state.enter_format_3();
+        let is_valid =
+            value.is_empty() || is_label(value) || public_addresses::is_address_label(key, value);
         if !is_label(key) || !is_valid {
             return invalid(format!(
                 "\"{key}={value}\" is not a valid label, such as zone=north-1"
@@ -239,7 +247,7 @@ pub(super) fn report(state: &mut ClusterState, name: &NodeName, report: &NodeRep
         }
         node.report = Some(report.clone());
     })?;
-    if state.has_format_2() && before.engine().is_none() && report.engine.is_some() {
+    if before.engine().is_none() && report.engine.is_some() {
         super::transfers::after_return(state, name);
     }
     if let Isolation::Unavailable { code, reason } = &report.isolation
@@ -317,6 +325,10 @@ pub(super) fn remove(
         let message = format!("\"{name}\" is the only node of the cluster");
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("node", name));
     }
+    if !force && !is_compromised {
+        check_volumes(state, name)?;
+    }
+
     let here = unfinished(state, name);
     let pinned: Vec<&str> = here
         .iter()
@@ -328,9 +340,7 @@ pub(super) fn remove(
         return Err(Error::new(ErrorCode::NodeHostsPinnedReplicas, message)
             .with("replicas", pinned.join(", ")));
     }
-    if state.has_format_2() {
-        super::lost_volumes::record(state, name);
-    }
+    super::lost_volumes::record(state, name);
     remove_member(state, &node);
     record(
         state,
@@ -378,9 +388,7 @@ pub(crate) fn replace_all(state: &mut ClusterState, node: &NewNode) -> Result<u6
         .ok_or_else(|| Error::internal("replicated state has no cluster"))?
         .mesh_pool;
     let member = admit(state, node, pool)?;
-    if state.has_format_2() {
-        super::lost_volumes::expect_on(state, &before, &node.name);
-    }
+    super::lost_volumes::expect_on(state, &before, &node.name);
 
     let (local, kind) = (Identity::new("local"), EventType::RestoreCompleted);
     let names: Vec<&str> = former.iter().map(|node| node.name.as_str()).collect();
@@ -416,4 +424,60 @@ fn is_completed_job(state: &ClusterState, replica: &Replica) -> bool {
 fn service_of<'a>(state: &'a ClusterState, replica: &Replica) -> Option<&'a ServiceSpec> {
     let deployment = state.deployments.get(&replica.deployment)?;
     deployment.service_of(replica)
+}
+
+/// Protects the data of deleted or scaled-down services, and the standby copies of lost volumes.
+fn check_volumes(state: &ClusterState, node: &NodeName) -> Result<(), Error> {
+    let all = state.volumes.iter();
+    let all = all.flat_map(|(deployment, volumes)| volumes.iter().map(move |it| (deployment, it)));
+    let latest_here = all.filter(|(deployment, (volume, nodes))| {
+        let latest = nodes.iter().max_by_key(|(_, index)| **index);
+        let is_used = |node: &NodeName| {
+            let id = VolumeId {
+                deployment: (*deployment).clone(),
+                volume: (*volume).clone(),
+                node: node.clone(),
+            };
+            !volume_users(state, &id).is_empty()
+        };
+        latest.is_some_and(|(holder, _)| holder == node) && !nodes.keys().any(is_used)
+    });
+    let target = |deployment: &DeploymentName, engine_name: &str| {
+        let name = engine_name.strip_prefix(&format!("jaco_{deployment}_"));
+        format!("{deployment}/{}", name.unwrap_or(engine_name))
+    };
+    let names = latest_here.map(|(deployment, (volume, _))| target(deployment, volume));
+    let mut names: Vec<String> = names.collect();
+
+    for (deployment, records) in &state.volume_copies.records {
+        for (volume, record) in records {
+            let copy = record.standby.as_ref().filter(|copy| copy.node == *node);
+            if copy.is_some_and(|copy| record.lost_with.is_some() || state.is_lost(&copy.from)) {
+                names.push(format!("{} (its standby copy)", target(deployment, volume)));
+            }
+        }
+    }
+
+    for (name, deployment) in &state.deployments {
+        let spec = deployment.spec();
+        let record = HostDataRecord::of(state, name);
+        let idle = spec
+            .services
+            .values()
+            .filter(|service| service.replicas == 0);
+
+        let homes = idle.flat_map(|service| record.homes(spec, service));
+        names.extend(
+            homes
+                .filter(|(_, home)| home == node)
+                .map(|(path, _)| format!("{name}/{path}")),
+        );
+    }
+
+    if names.is_empty() {
+        return Ok(());
+    }
+    let message = format!("node \"{node}\" has the latest copy of volumes");
+    let error = Error::new(ErrorCode::NodeHostsPinnedReplicas, message);
+    Err(error.with("volumes", names.join(", ")))
 }

@@ -1,15 +1,11 @@
-//! The deterministic step function of the state machine.
+//! Decides the effect of each command. It runs on the leader only, and the [log](crate::log) has
+//! the result. `decide` takes these steps on a copy of the state:
 //!
-//! Every member passes each committed raft entry to `apply`, in log order. A committed command can
-//! still be rejected: the state may have changed since it was proposed, so its author's rights and
-//! its preconditions are checked here. `apply` takes these steps:
-//!
-//! 1. It advances the index and the clock. The time comes from the entry, and only a `Lead` command
-//!    can set it back.
-//! 2. It authorizes the entry's author.
-//! 3. If the entry repeats a completed write, it returns the stored outcome.
-//! 4. It runs the command on a copy of the state. `run` dispatches to the submodules.
-//! 5. If the command succeeds, it completes the audit events and replaces the state by the copy.
+//! 1. It advances the index and the clock. Only a `Lead` command can set the clock back.
+//! 2. It authorizes the author.
+//! 3. If the command repeats a completed write, it returns the stored outcome.
+//! 4. It checks the rules that span commands, and runs the command's handler.
+//! 5. If that succeeds, it completes the audit events and replaces the state by the copy.
 //!
 //! A handler can therefore return an error halfway through its changes, without undoing them.
 //!
@@ -25,9 +21,8 @@
 //!
 //! # Invariants
 //!
-//! - A rejected command changes only the index and the clock.
-//! - Equal logs produce byte-identical states. Nothing here reads a clock or uses randomness, so
-//!   the proposer must put such values into the entry.
+//! - A rejected command changes nothing.
+//! - Nothing here reads a clock or uses randomness, so the proposer must supply such values.
 //!
 //! `tests/cluster/cluster_props.rs` checks these rules.
 //!
@@ -39,10 +34,10 @@
 //! | index | command | result |
 //! |---|---|---|
 //! | 40 | `Once` around `Scale` | the service is scaled, and the outcome is stored by its ID |
-//! | 41 | the same `Once` | the stored outcome is returned; `Scale` does not run again |
-//! | 42 | `NodeCondition` | the node is marked unreachable, which invalidates earlier plans |
-//! | 43 | `Schedule`, planned at 41 | rejected as stale: it might use that node |
-//! | 44 | `Schedule`, planned at 43 | the replicas are placed |
+//! | 40 | the same `Once` | the stored outcome is returned; `Scale` does not run again |
+//! | 41 | `NodeCondition` | the node is marked unreachable, which invalidates earlier plans |
+//! | 41 | `Schedule`, planned at 40 | rejected as stale: it might use that node |
+//! | 42 | `Schedule`, planned at 41 | the replicas are placed |
 
 mod addresses;
 mod adoption;
@@ -73,7 +68,6 @@ mod lineage;
 mod lost_volumes;
 mod maintenance;
 mod membership;
-mod migration;
 mod networks;
 mod node_findings;
 mod one_offs;
@@ -104,14 +98,14 @@ mod volumes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::command::{Applied, Command, Entry, Observed, Outcome};
+use super::command::{Applied, Command, Observed, Outcome};
 use super::deployment::Observation;
-use super::operation::Operation;
+use super::precheck;
 use super::state::ClusterState;
-use super::variables::stored as stored_variables;
-use super::volumes::VolumeId;
 use crate::access::Author;
 use crate::access::entry::{EntryCaller, authorize};
+use crate::cluster::command::{ApplyOrigin, Proposal};
+use crate::cluster::sources::GitSource;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentKind, DeploymentName, Identity, NodeName};
 use crate::manifest::Bundle;
@@ -132,158 +126,60 @@ pub use tokens::check_join;
 pub(crate) use tokens::revoke_all as revoke_all_tokens;
 pub(crate) use updates::require_restartable;
 
-/// Applies a committed entry. A rejected entry changes only `index` and `clock`.
-pub fn apply(state: &mut ClusterState, entry: &Entry) -> Applied {
-    state.index = entry.index;
-    let at = entry.proposal.at;
-    let is_first_of_a_leader = matches!(entry.proposal.command, Command::Lead { .. });
-    state.clock = if is_first_of_a_leader {
-        at
-    } else {
-        state.clock.max(at)
-    };
-    // The state uses persistent data structures, so running the command on a copy is cheap.
-    let mut next = state.clone();
-    if next.cluster.is_none() && !matches!(entry.proposal.command, Command::ClusterInit(_)) {
+/// Changes the state as a proposal asks. A rejected or repeated one changes nothing.
+///
+/// # Errors
+///
+/// The reason why the author or the state does not allow the command.
+pub fn decide(state: &mut ClusterState, proposal: &Proposal) -> Applied {
+    let command = proposal.command.plain();
+    if state.cluster.is_none() && !matches!(command, Command::ClusterInit(_)) {
         let message = "this node is not part of a cluster yet";
         return Err(Error::new(ErrorCode::ClusterUninitialized, message));
     }
 
-    let command = entry.proposal.command.plain();
-    let operation = Operation::of(command);
-    let caller = authorize(&next, &entry.proposal, &operation)?;
-    if let Command::Once { id, .. } = &entry.proposal.command
+    // The state uses persistent data structures, so running the command on a copy is cheap.
+    let mut next = state.clone();
+    next.index += 1;
+    next.clock = match command {
+        Command::Lead { .. } => proposal.at,
+        _ => state.clock.max(proposal.at),
+    };
+
+    let caller = authorize(&next, proposal)?;
+    if let Command::Once { id, .. } = &proposal.command
         && let Some(written) = next.written.get(id)
     {
         return Ok(written.outcome.clone());
     }
 
-    migration::migrate_before(&mut next, &operation);
-    let outcome = if next.has_format_2() {
-        run(&mut next, &caller, operation)?
-    } else {
-        // Format 1 has only the basic operations.
-        run_basic(&mut next, &caller, command)?
-    };
+    precheck::check(&next, &caller, command)?;
+    let outcome = run(&mut next, &caller, command)?;
 
-    if caller.is_named {
-        events::record_command(&mut next, &caller.identity, command);
-    }
-    if let Command::Once { id, .. } = &entry.proposal.command {
+    events::record_command(&mut next, &caller.identity, command);
+    if let Command::Once { id, .. } = &proposal.command {
         completed_writes::store(&mut next, &caller.identity, id, &outcome);
     }
-    if let Some(Author::Local { uid, user, .. }) = &entry.proposal.author {
+    if let Author::Local { uid, user, .. } = &proposal.author {
         add_local_user(&mut next, *uid, user);
     }
     events::drop_repeated(&mut next, command);
-    if entry.proposal.command.invalidates_plans() {
-        next.ground = entry.index;
+    if command.invalidates_plans() {
+        next.ground = next.index;
     }
+
     *state = next;
     Ok(outcome)
 }
 
 /// Adds the local user's uid and name to the audit events of the current entry.
 fn add_local_user(state: &mut ClusterState, uid: u32, user: &str) {
-    let index = state.index;
-    let events = state.audit.iter_mut().rev();
-    for event in events.take_while(|event| event.index == index) {
+    state.audit.change_since(state.index, |event| {
         if event.identity.as_str() == "local" {
             event.payload.insert("uid".to_owned(), uid.to_string());
             event.payload.insert("user".to_owned(), user.to_owned());
         }
-    }
-}
-
-fn run(state: &mut ClusterState, caller: &EntryCaller, operation: Operation<'_>) -> Applied {
-    let by = &caller.identity;
-
-    match operation {
-        Operation::Basic(Command::Apply { bundle, spec, .. }) => {
-            apply_files(state, caller, bundle, spec)
-        }
-        Operation::Basic(Command::Delete { deployment }) => delete(state, by, deployment),
-        Operation::Basic(command) => run_basic(state, caller, command),
-        Operation::SteerUpdate(name, action) => update_actions::run(state, caller, name, action),
-        Operation::DoubtCanaries {
-            deployment,
-            revision,
-            services,
-        } => updates::record_doubts(state, deployment, revision, services),
-        Operation::FollowTags(name, command) => image_updates::run(state, caller, name, command),
-        Operation::SetVariables { basis, hash, size } => {
-            variables::replace(state, caller, &basis, hash, size)
-        }
-        Operation::ReportFinding {
-            node,
-            deployment,
-            volumes,
-            finding,
-        } => {
-            for volume in volumes {
-                let id = VolumeId {
-                    deployment: deployment.clone(),
-                    volume: volume.clone(),
-                    node: node.clone(),
-                };
-                copy_findings::apply(state, &id, &finding)?;
-            }
-            Ok(Outcome::Done)
-        }
-        Operation::ExpirePreviews => previews::expire(state),
-        Operation::AddSource {
-            deployment,
-            source,
-            credential,
-        } => sources::add(state, by, deployment, *source, credential),
-        Operation::SteerSource(name, action) => sources::steer(state, by, name, action),
-        Operation::SourcePolled {
-            deployment,
-            step,
-            outcome,
-        } => sources::record_poll(state, deployment, step, outcome),
-        Operation::ReportCommit(name, report) => sources::record_progress(state, name, report),
-        Operation::ApproveCommit(name, id) => sources::approve(state, by, name, &id),
-        Operation::SubscribeToDeploys(name) => incidents::subscribe_to_deploys(state, name),
-        Operation::DeploysNotified(name, releases) => {
-            incidents::record_deploys(state, &name, releases)
-        }
-        Operation::Expose(Some(exposure)) => settings::expose(state, caller, &exposure),
-        Operation::Expose(None) => settings::hide(state, by),
-        Operation::IssueLink { hash, person, role } => {
-            console_logins::issue_link(state, caller, &hash, person.as_deref(), role)
-        }
-        Operation::LogIn {
-            proof,
-            cookie_hash,
-            session,
-        } => console_logins::log_in(state, proof, &cookie_hash, session),
-        Operation::LogOut { cookie_hash } => console_logins::log_out(state, &cookie_hash),
-        Operation::ForgetHostData(name, path) => host_data::forget(state, by, name, &path),
-        Operation::RestartInPlace(name, service) => {
-            let outcome = deploy::restart(state, caller, name, service.as_ref())?;
-            retries::keep_containers(state, name);
-            Ok(outcome)
-        }
-        Operation::ScaleTogether(name, sizes) => {
-            deploy::scale_together(state, caller, name, &sizes)
-        }
-        Operation::SteerDns(action) => dns_zones::steer(state, by, &action),
-        Operation::ReportDns(report) => dns_zones::report(state, report),
-        Operation::Undelete(name) => rollbacks::undelete(state, caller, name),
-        Operation::ReportOfNode(node, finding) => node_findings::apply(state, &node, finding),
-        Operation::UseStore(step) => imports::step(state, by, step),
-        Operation::AdoptVolume(name, volume, node) => {
-            let id = VolumeId {
-                deployment: name.clone(),
-                volume,
-                node,
-            };
-            adoption::adopt(state, by, &id)
-        }
-        Operation::RecordRefusal(call) => tokens::record_refusal(state, &call),
-        Operation::KeepHistory(is_on) => settings::keep_history(state, by, is_on),
-    }
+    });
 }
 
 fn apply_files(
@@ -291,27 +187,36 @@ fn apply_files(
     caller: &EntryCaller,
     bundle: &Arc<Bundle>,
     spec: &Arc<DeploymentSpec>,
+    origin: &ApplyOrigin,
 ) -> Applied {
-    if let Some(target) = bundle.rollback_target().filter(|_| state.has_format_3()) {
-        return update_actions::roll_back_renewed(state, caller, bundle, spec, target);
-    }
+    let name = &spec.name;
 
-    match spec.name.kind() {
-        DeploymentKind::Preview | DeploymentKind::Rehearsal => {
-            previews::apply(state, caller, bundle, spec)
+    match origin {
+        ApplyOrigin::Rollback(target) => {
+            update_actions::roll_back_renewed(state, caller, bundle, spec, *target)
         }
-        DeploymentKind::Ordinary if caller.identity == Identity::of_source(&spec.name) => {
-            sources::apply(state, caller, bundle, spec)
+        ApplyOrigin::Preview(opening) if name.is_preview() => {
+            previews::apply(state, caller, bundle, spec, opening)
         }
-        DeploymentKind::Ordinary | DeploymentKind::Api => {
+        ApplyOrigin::Source(poll) if caller.identity == Identity::of_source(name) => {
+            sources::apply(state, caller, bundle, spec, poll)
+        }
+        ApplyOrigin::Files if !name.is_preview() => {
             let before = state
                 .deployments
-                .get(&spec.name)
-                .map(|deployment| Arc::clone(deployment.spec()));
+                .get(name)
+                .map(|found| Arc::clone(found.spec()));
             let outcome = deploy::apply(state, caller, bundle, spec)?;
             compose_origin::record(state, bundle, spec, before.as_deref());
             Ok(outcome)
         }
+        ApplyOrigin::Files => Err(Error::invalid(
+            "preview",
+            format!("{name} is a preview; use `jaco preview up`"),
+        )),
+        ApplyOrigin::Preview(_) | ApplyOrigin::Source(_) => Err(Error::internal(format!(
+            "the origin of the apply does not fit {name}"
+        ))),
     }
 }
 
@@ -328,7 +233,7 @@ fn delete(state: &mut ClusterState, by: &Identity, name: &DeploymentName) -> App
     }
 }
 
-fn run_basic(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> Applied {
+fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> Applied {
     let identity = &caller.identity;
     match command {
         Command::ClusterInit(init) => membership::init(state, identity, init),
@@ -382,7 +287,7 @@ fn run_basic(state: &mut ClusterState, caller: &EntryCaller, command: &Command) 
             is_compromised,
         } => membership::remove(state, identity, node, *force, *is_compromised),
         Command::BackupBegun => Ok(Outcome::Done),
-        Command::Backup | Command::BackupTaken => {
+        Command::BackupTaken => {
             state.backed_up_at = Some(state.clock);
             Ok(Outcome::Done)
         }
@@ -398,9 +303,13 @@ fn run_basic(state: &mut ClusterState, caller: &EntryCaller, command: &Command) 
             ttl,
         } => tokens::issue(state, caller, hash, name, rights, *ttl),
         Command::TokenRevoke { name, force } => tokens::revoke(state, caller, name, *force),
-        Command::Apply { bundle, spec, .. } => deploy::apply(state, caller, bundle, spec),
+        Command::Apply {
+            bundle,
+            spec,
+            origin,
+        } => apply_files(state, caller, bundle, spec, origin),
         Command::ShowSecrets { deployment } => {
-            if stored_variables(&state.files, deployment).is_none() {
+            if !state.variables.contains_key(deployment) {
                 state.deployment(deployment)?;
             }
             Ok(Outcome::Done)
@@ -472,10 +381,9 @@ fn run_basic(state: &mut ClusterState, caller: &EntryCaller, command: &Command) 
             deployment,
             replica,
         } => one_offs::end(state, deployment, replica),
-        Command::LoginFailed { .. } | Command::ImagePush { .. } | Command::ImagePrune => {
-            Ok(Outcome::Done)
-        }
-        Command::Delete { deployment } => deploy::delete(state, identity, deployment),
+        Command::LoginFailed { .. } => events::check_login_share(state).map(|()| Outcome::Done),
+        Command::ImagePush { .. } | Command::ImagePrune => Ok(Outcome::Done),
+        Command::Delete { deployment } => delete(state, identity, deployment),
         Command::Rollback { deployment, to } => {
             rollbacks::to_revision(state, caller, deployment, *to)
         }
@@ -521,7 +429,72 @@ fn run_basic(state: &mut ClusterState, caller: &EntryCaller, command: &Command) 
             credentials_sealed,
         } => certs::account_gone(state, account, credentials_sealed),
         Command::Observe { node, observations } => observe(state, node, observations),
-        Command::Once { command, .. } => run_basic(state, caller, command),
+        Command::AdoptVolume(id) => adoption::adopt(state, identity, id),
+        Command::ForgetHostData(name, path) => host_data::forget(state, identity, name, path),
+        Command::SteerUpdate(name, action) => update_actions::run(state, caller, name, *action),
+        Command::DoubtCanaries {
+            deployment,
+            revision,
+            services,
+        } => updates::record_doubts(state, deployment, *revision, services.clone()),
+        Command::FollowTags(name, command) => {
+            image_updates::run(state, caller, name, command.clone())
+        }
+        Command::RestartInPlace(name, service) => {
+            let outcome = deploy::restart(state, caller, name, service.as_ref())?;
+            retries::keep_containers(state, name);
+            Ok(outcome)
+        }
+        Command::ScaleTogether(name, sizes) => deploy::scale_together(state, caller, name, sizes),
+        Command::Undelete(name) => rollbacks::undelete(state, caller, name),
+        Command::SetVariables { basis, hash, size } => {
+            variables::replace(state, caller, basis, hash, *size)
+        }
+        Command::ExpirePreviews => previews::expire(state),
+        Command::AddSource {
+            deployment,
+            source,
+            credential,
+        } => sources::add(
+            state,
+            identity,
+            deployment,
+            GitSource::clone(source),
+            credential.clone(),
+        ),
+        Command::SteerSource(name, action) => sources::steer(state, identity, name, *action),
+        Command::ReportCommit(name, report) => {
+            sources::record_progress(state, name, report.clone())
+        }
+        Command::SourcePolled {
+            deployment,
+            step,
+            outcome,
+        } => sources::record_poll(state, deployment, *step, outcome.clone()),
+        Command::ApproveCommit(name, id) => sources::approve(state, identity, name, id),
+        Command::SubscribeToDeploys(name) => incidents::subscribe_to_deploys(state, name),
+        Command::DeploysNotified(name, releases) => {
+            incidents::record_deploys(state, name, releases.clone())
+        }
+        Command::Expose(Some(exposure)) => settings::expose(state, caller, exposure),
+        Command::Expose(None) => settings::hide(state, identity),
+        Command::IssueLink { hash, person, role } => {
+            console_logins::issue_link(state, caller, hash, person.as_deref(), *role)
+        }
+        Command::LogIn {
+            proof,
+            cookie_hash,
+            session,
+        } => console_logins::log_in(state, proof.clone(), cookie_hash, session.clone()),
+        Command::LogOut { cookie_hash } => console_logins::log_out(state, cookie_hash),
+        Command::RecordRefusal(call) => tokens::record_refusal(state, call),
+        Command::KeepHistory(is_on) => settings::keep_history(state, identity, *is_on),
+        Command::SteerDns(action) => dns_zones::steer(state, identity, action),
+        Command::ReportDns(report) => dns_zones::report(state, report.clone()),
+        Command::ReportOfNode(node, finding) => node_findings::apply(state, node, finding.clone()),
+        Command::LimitStore { is_read_only } => imports::limit_store(state, *is_read_only),
+        Command::Import { saved, id } => imports::import(state, identity, saved, id.as_ref()),
+        Command::Once { command, .. } => run(state, caller, command),
     }
 }
 

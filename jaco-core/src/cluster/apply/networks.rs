@@ -6,7 +6,7 @@ use crate::cluster::addresses::Scope;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::state::ClusterState;
-use crate::error::{Error, ErrorCode};
+use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, Identity, NetworkName};
 use crate::manifest::bounds::is_name;
 
@@ -46,10 +46,12 @@ pub(super) fn remove(state: &mut ClusterState, identity: &Identity, name: &str) 
         return Err(Error::new(ErrorCode::UnknownNetwork, message).with("network", name));
     };
     let users = users(state, &scope.network);
-    if !users.is_empty() || !subnet.used.is_empty() {
+    if !users.is_empty() || !subnet.is_unused() {
         let users = users.join(", ");
         let message = format!("network \"{name}\" is in use by: {users}");
-        return Err(Error::new(ErrorCode::ValidationFailed, message).with("used_by", users));
+        return Err(Error::new(ErrorCode::ValidationFailed, message)
+            .of_kind(ErrorKind::InUse)
+            .with("used_by", users));
     }
     audit(state, identity, EventType::SubnetReleased, &scope);
     addresses::release_subnet(state, &scope);

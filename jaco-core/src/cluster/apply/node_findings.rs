@@ -4,25 +4,16 @@ use std::collections::BTreeSet;
 
 use super::events::record;
 use super::records::update_node;
+use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::epoch::OF_CLUSTER;
-use crate::cluster::event_kind::EventKind;
 use crate::cluster::images::{ImageGaps, reported_lacking};
 use crate::cluster::node_findings::{LackingImages, NodeFinding, StoreConflict};
 use crate::cluster::occupied_ports::OccupiedPorts;
 use crate::cluster::state::ClusterState;
-use crate::cluster::store_record::StoreRecord;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity, NodeName};
 
 pub(super) fn apply(state: &mut ClusterState, node: &NodeName, finding: NodeFinding) -> Applied {
-    if !state.enter_format_3() {
-        return Err(Error::invalid(
-            "version",
-            "a member is too old for this report",
-        ));
-    }
-
     match finding {
         NodeFinding::Moved(api, cluster) => return change_address(state, node, api, cluster),
         NodeFinding::Floating(address, step) => super::floating::apply(state, node, address, step),
@@ -30,7 +21,7 @@ pub(super) fn apply(state: &mut ClusterState, node: &NodeName, finding: NodeFind
         NodeFinding::Listens(open) => {
             let mut occupied = OccupiedPorts::of(state);
             occupied.update(node, &open, state.clock);
-            state.store_record(OF_CLUSTER, &occupied);
+            state.occupied_ports = occupied;
         }
         NodeFinding::ComparedStore(conflict) => {
             if let Some(StoreConflict::Ahead { epoch, .. }) = &conflict
@@ -39,18 +30,14 @@ pub(super) fn apply(state: &mut ClusterState, node: &NodeName, finding: NodeFind
                 state.begin_epoch(state.clock);
             }
 
-            let mut store = StoreRecord::of(state);
-            store.conflict = conflict;
-            state.store_record(OF_CLUSTER, &store);
+            state.store.conflict = conflict;
         }
         NodeFinding::SavedState(outcome) => {
             if outcome.is_ok() {
                 state.backed_up_at = Some(state.clock);
             }
 
-            let mut store = StoreRecord::of(state);
-            store.failure = outcome.err();
-            state.store_record(OF_CLUSTER, &store);
+            state.store.failure = outcome.err();
         }
     }
     Ok(Outcome::Done)
@@ -75,7 +62,7 @@ fn change_address(
         record(
             state,
             &Identity::system(),
-            EventKind::NodeMove,
+            EventType::NodeMove,
             &[("node", name), ("address", &api)],
         );
     }
@@ -90,14 +77,14 @@ fn record_gaps(state: &mut ClusterState, node: &NodeName, mut lacking: LackingIm
     names.extend(lacking.keys().cloned());
 
     for name in names {
-        let ImageGaps(mut gaps) = state.record(name.as_str()).unwrap_or_default();
+        let ImageGaps(mut gaps) = state.image_gaps.get(&name).cloned().unwrap_or_default();
         gaps.retain(|other, _| other != node && state.nodes.contains_key(other));
         gaps.extend(lacking.remove(&name).map(|images| (node.clone(), images)));
 
         if gaps.is_empty() {
-            state.remove_record::<ImageGaps>(name.as_str());
+            state.image_gaps.remove(&name);
         } else {
-            state.store_record(name.as_str(), &ImageGaps(gaps));
+            state.image_gaps.insert(name.clone(), ImageGaps(gaps));
         }
     }
 }

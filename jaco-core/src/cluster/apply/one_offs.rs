@@ -46,9 +46,7 @@ pub(super) fn begin(
             .before_start(&deployment, service)
             .is_some();
     let revision = match deployment.previous_version(service) {
-        Some((_, serving))
-            if is_held && deployment.is_rolling_out(service) && state.enter_format_3() =>
-        {
+        Some((_, serving)) if is_held && deployment.is_rolling_out(service) => {
             may_run(state, &serving.spec, service, &caller.rights)?;
             serving.number
         }
@@ -93,7 +91,6 @@ fn runnable(
         return Err(service_not_found(spec, service));
     }
     if spec.services[service]
-        .extras()
         .triggers
         .is_some_and(|job| job.forbids_manual)
     {
@@ -173,7 +170,7 @@ fn add_run(
     let spec = deployment.spec().services.get(service);
     let concurrency = spec.and_then(|spec| match &spec.schedule {
         Some(schedule) => Some(schedule.concurrency),
-        None => spec.extras().triggers.map(|_| Concurrency::Forbid),
+        None => spec.triggers.map(|_| Concurrency::Forbid),
     });
     let Some(concurrency) = concurrency else {
         return invalid(format!(
@@ -191,7 +188,7 @@ fn add_run(
         let replica = deployment.replicas.get(&run.replica);
         !run.spec.mounts_its_host()
             && replica.is_some_and(|replica| {
-                let still_runs = state.has_format_2() && runs_behind_slow_engine(state, replica);
+                let still_runs = runs_behind_slow_engine(state, replica);
                 state.is_lost(&replica.node) && !still_runs
             })
     };

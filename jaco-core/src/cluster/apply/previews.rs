@@ -5,10 +5,9 @@ use std::sync::Arc;
 use super::{deploy, transfers};
 use crate::access::entry::EntryCaller;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::lineage::LineageRecord;
-use crate::cluster::previews::{self, BLOCKED_FOR, PreviewRecord};
+use crate::cluster::previews::{self, BLOCKED_FOR, PreviewOpening, PreviewRecord};
 use crate::cluster::state::ClusterState;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::id::{DeploymentName, Identity};
 use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
@@ -24,26 +23,23 @@ const SUBNET_RESERVE_DIVISOR: usize = 4;
 pub(super) fn apply(
     state: &mut ClusterState,
     caller: &EntryCaller,
-    bundle: &Bundle,
+    bundle: &Arc<Bundle>,
     spec: &Arc<DeploymentSpec>,
+    opening: &PreviewOpening,
 ) -> Applied {
     let name = &spec.name;
-    let mut bundle = bundle.clone();
-    let opening = bundle
-        .take_preview_opening()?
-        .ok_or_else(|| refused(format!("{name} is a preview; use `jaco preview up`")))?;
-
     let is_outdated = match previews::instance(state, name) {
         Some(instance) => instance != opening.instance || opening.is_new,
         None => {
-            check_name(state, name, bundle.reopens_preview())?;
+            check_name(state, name, bundle.facts.reopens)?;
             check_count(state, name)?;
             !opening.is_new
         }
     };
     let terms = previews::current_terms(state, name);
     if is_outdated || terms != opening.terms || previews::has_outdated_terms(state, name) {
-        return Err(refused(format!("{name} has just changed; try again")));
+        return Err(refused(format!("{name} has just changed; try again"))
+            .of_kind(ErrorKind::PreviewChanged));
     }
 
     for transfer in &opening.transfers {
@@ -54,10 +50,10 @@ pub(super) fn apply(
         applied_at: state.clock,
         terms,
     };
-    state.store_record(name.as_str(), &record);
+    state.previews.insert(name.clone(), record);
 
     let subnets = state.subnets.len();
-    let outcome = deploy::apply(state, caller, &Arc::new(bundle), spec)?;
+    let outcome = deploy::apply(state, caller, bundle, spec)?;
     if state.subnets.len() > subnets {
         check_subnets(state)?;
     }
@@ -65,7 +61,7 @@ pub(super) fn apply(
 }
 
 fn check_name(state: &ClusterState, name: &DeploymentName, reopens: bool) -> Result<(), Error> {
-    if let Some(PreviewRecord::Closed { at }) = state.record::<PreviewRecord>(name.as_str())
+    if let Some(PreviewRecord::Closed { at }) = state.previews.get(name).cloned()
         && state.clock < at + BLOCKED_FOR
         && !reopens
     {
@@ -117,48 +113,48 @@ fn check_subnets(state: &ClusterState) -> Result<(), Error> {
 pub(super) fn close(state: &mut ClusterState, by: &Identity, name: &DeploymentName) -> Applied {
     let parent = name.check_preview()?;
 
-    // A preview also runs without an instance, if its record is unreadable.
-    let is_open = previews::instance(state, name).is_some()
-        || deploy::live(state, name).is_ok() && state.enter_format_3();
-    if is_open {
+    if previews::instance(state, name).is_some() {
         deploy::delete(state, by, name)?;
     } else {
         state.deployment(&parent)?;
     }
 
-    state.store_record(name.as_str(), &PreviewRecord::Closed { at: state.clock });
+    state
+        .previews
+        .insert(name.clone(), PreviewRecord::Closed { at: state.clock });
     drop_surplus(state, &parent);
     Ok(Outcome::Done)
 }
 
 fn drop_surplus(state: &mut ClusterState, parent: &DeploymentName) {
     let closed: Vec<_> = state
-        .records::<PreviewRecord>()
-        .into_iter()
-        .filter(|(name, _)| DeploymentName::new(name).parent().as_ref() == Some(parent))
+        .previews
+        .iter()
+        .filter(|(name, _)| name.parent().as_ref() == Some(parent))
         .filter_map(|(name, record)| match record {
-            PreviewRecord::Closed { at } => Some((at, name)),
+            PreviewRecord::Closed { at } => Some((*at, name.clone())),
             _ => None,
         })
         .collect();
 
     if let Some((_, oldest)) = closed.iter().min().filter(|_| closed.len() > MAX_CLOSED) {
-        state.remove_record::<PreviewRecord>(oldest);
+        state.previews.remove(oldest);
     }
 }
 
 pub(super) fn expire(state: &mut ClusterState) -> Applied {
-    for (key, record) in state.records::<PreviewRecord>() {
-        let name = DeploymentName::new(&key);
+    for (name, record) in state.previews.clone() {
         if state.clock < record.ends_at(state, &name) {
             continue;
         }
 
-        state.remove_record::<PreviewRecord>(&key);
+        state.previews.remove(&name);
         if matches!(record, PreviewRecord::Open { .. }) {
             if let Some(reason) = previews::data_failure(state, &name) {
                 let at = state.clock;
-                state.store_record(&key, &PreviewRecord::Failed { at, reason });
+                state
+                    .previews
+                    .insert(name.clone(), PreviewRecord::Failed { at, reason });
             }
             deploy::delete(state, &Identity::system(), &name)?;
         }
@@ -172,14 +168,9 @@ pub(super) fn end_with_parent(
     state: &mut ClusterState,
     parent: &DeploymentName,
 ) -> Result<(), Error> {
-    for (key, record) in state.records::<PreviewRecord>() {
-        let name = DeploymentName::new(&key);
-
-        if matches!(record, PreviewRecord::Open { .. })
-            && name.parent().as_ref() == Some(parent)
-            && state.enter_format_3()
-        {
-            state.remove_record::<PreviewRecord>(&key);
+    for (name, record) in state.previews.clone() {
+        if matches!(record, PreviewRecord::Open { .. }) && name.parent().as_ref() == Some(parent) {
+            state.previews.remove(&name);
             deploy::delete(state, &Identity::system(), &name)?;
         }
     }
@@ -189,10 +180,10 @@ pub(super) fn end_with_parent(
 
 /// Deletes all previews of a restored cluster, which has none of their volumes.
 pub(crate) fn end_all(state: &mut ClusterState) -> Result<(), Error> {
-    for (name, record) in state.records::<PreviewRecord>() {
-        state.remove_record::<PreviewRecord>(&name);
+    for (name, record) in state.previews.clone() {
+        state.previews.remove(&name);
         if matches!(record, PreviewRecord::Open { .. }) {
-            deploy::delete(state, &Identity::system(), &DeploymentName::new(name))?;
+            deploy::delete(state, &Identity::system(), &name)?;
         }
     }
 
@@ -202,7 +193,7 @@ pub(crate) fn end_all(state: &mut ClusterState) -> Result<(), Error> {
 /// Drops all records of the volumes of a deleted preview. Each node then removes its own.
 pub(super) fn forget_volumes(state: &mut ClusterState, name: &DeploymentName) {
     state.volumes.remove(name);
-    state.remove_record::<LineageRecord>(name.as_str());
+    state.lineage.remove(name);
 
     let copies = &mut state.volume_copies;
     copies.records.remove(name);

@@ -116,7 +116,7 @@ pub(super) fn release_unused_subnets(state: &mut ClusterState, name: &Deployment
     let unused: Vec<_> = state
         .subnets
         .iter()
-        .filter(|(scope, subnet)| scope.deployment == *name && subnet.used.is_empty())
+        .filter(|(scope, subnet)| scope.deployment == *name && subnet.is_unused())
         .filter(|(scope, _)| {
             !declared
                 .as_ref()
@@ -153,7 +153,7 @@ pub(super) fn prune_revisions(state: &mut ClusterState, name: &DeploymentName) {
             || deployment.ran_whole == Some(*number)
     };
     let lasting = deployment.lasting_revisions();
-    let is_lasting = |number: &u64| state.has_format_2() && lasting.contains(number);
+    let is_lasting = |number: &u64| lasting.contains(number);
     let dropped: Vec<u64> = deployment
         .revisions
         .keys()

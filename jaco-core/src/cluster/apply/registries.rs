@@ -39,6 +39,19 @@ pub(super) fn log_in(
 
 /// Removes the credentials for a registry, if any.
 pub(super) fn log_out(state: &mut ClusterState, registry: &RegistryName) -> Applied {
-    state.registries.remove(registry);
+    let logins = state
+        .registries
+        .keys()
+        .filter(|login| login.host() == registry.host());
+    let logins: Vec<String> = logins.map(ToString::to_string).collect();
+
+    // A repeated logout is harmless, but a logout that silently misses the login is not.
+    if state.registries.remove(registry).is_none() && !logins.is_empty() {
+        let message = format!(
+            "the stored login is for {}, not for {registry}",
+            logins.join(", ")
+        );
+        return Err(Error::invalid("registry", message));
+    }
     Ok(Outcome::Done)
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::cluster::deployment::{Deployment, Replica, Revision, RevisionCause};
+use crate::cluster::deployment::{Deployment, Replica, RevisionCause};
 use crate::cluster::files::bind_secrets;
 use crate::cluster::kept_data::keeps_data;
 use crate::cluster::releases::{ReleaseEntry, ReleaseOutcome, ServiceSizes};
@@ -18,9 +18,6 @@ use crate::time::Timestamp;
 /// Records whether the current revision has served, before another takes its place.
 pub(super) fn conclude(deployment: &mut Deployment) {
     let current = deployment.current;
-    for (number, record) in deployment.releases() {
-        deployment.change_release(number, |stored| *stored = record);
-    }
 
     // A service that was down before an update must not take the others further back.
     let has_arrived = deployment
@@ -67,16 +64,11 @@ fn record_jobs(deployment: &mut Deployment) {
 
 /// Records a migration job that has passed after another revision replaced its own.
 pub(super) fn record_late_job(deployment: &mut Deployment, before: &Replica, job: &Replica) {
-    let is_recorded = |revision: &Arc<Revision>| revision.stored_release().is_some();
-
     if job.has_completed()
         && !before.has_completed()
         && !deployment.is_up_to_date(job)
         && deployment.spec_of(job).is_migration_job(&job.service)
-        && deployment
-            .revisions
-            .get(&job.revision)
-            .is_some_and(is_recorded)
+        && deployment.revisions.contains_key(&job.revision)
     {
         let passed = [(job.service.clone(), job.seen_at)].into();
         record_passed(deployment, job.revision, &passed);
@@ -112,12 +104,12 @@ pub(super) fn begin(
 
     let mut record = deployment.next_release(&earlier, &revision);
     record.sizes = sizes.unwrap_or(record.sizes);
-    if revision.cause() == RevisionCause::Apply && applies_files(&revision.bundle) {
+    if revision.cause == RevisionCause::Apply && applies_files(&revision.bundle) {
         record.applied_with = update_token(state, &revision.spec, &revision.identity);
     }
     deployment.change_release(revision.number, |stored| stored.clone_from(&record));
 
-    match revision.cause() {
+    match revision.cause {
         RevisionCause::Rollback(to) if record.entry == ReleaseEntry::Reverted => {
             for (number, _) in earlier
                 .range(to + 1..)
@@ -142,7 +134,7 @@ pub(super) fn begin(
 }
 
 fn applies_files(bundle: &Bundle) -> bool {
-    matches!(bundle.edit(), None | Some(ReleaseEdit::Commit))
+    matches!(bundle.facts.edit, None | Some(ReleaseEdit::Commit))
 }
 
 /// Returns the token on which the image updates of a spec depend. A unix socket has none.
@@ -177,7 +169,6 @@ pub(super) fn record_upgrade(
         && keeps_data(state, &deployment.name, name, new)
         && !has_only_new_volumes(deployment, replica, &healthy.spec)
         && deployment.release().entry == ReleaseEntry::Applied
-        && state.enter_format_3()
     {
         deployment.change_release(deployment.current, |record| {
             record.upgraded.insert(name.clone(), image);
@@ -220,7 +211,6 @@ pub(super) fn hold_updates(state: &mut ClusterState, name: &DeploymentName, hold
         .deployments
         .get(name)
         .is_some_and(|deployment| deployment.release().holds_updates != holds)
-        && state.enter_format_3()
     {
         let deployment = Arc::make_mut(&mut state.deployments[name]);
         deployment.change_release(deployment.current, |record| record.holds_updates = holds);
@@ -241,13 +231,13 @@ pub(super) fn confirm(
         deployment.change_release(deployment.current, |record| record.applied_with = token);
     }
 
-    if bundle.edit().is_none() {
+    if bundle.facts.edit.is_none() {
         hold_updates(state, name, false);
     }
 
-    let uses = bundle.variable_uses();
+    let uses = bundle.facts.variable_uses.clone();
     let running = &state.deployments[name].revision().bundle;
-    if running.variable_uses() != uses && state.enter_format_3() {
+    if running.facts.variable_uses.clone() != uses {
         let deployment = Arc::make_mut(&mut state.deployments[name]);
         let revision = Arc::make_mut(&mut deployment.revisions[&deployment.current]);
         Arc::make_mut(&mut revision.bundle).take_files_of(bundle);

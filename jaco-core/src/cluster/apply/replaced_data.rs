@@ -13,7 +13,6 @@ use super::records::retire_replica;
 use super::{hooks, retries, update_data};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::one_off::HookKind;
-use crate::cluster::restore_options::RestoreOptions;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{Transfer, TransferKind};
 use crate::cluster::volumes::VolumeId;
@@ -72,7 +71,7 @@ pub(super) fn after_transfer(state: &mut ClusterState, transfer: &Transfer) {
 fn data_time(deployment: &Deployment, transfer: &Transfer) -> Option<Timestamp> {
     let is_own = transfer.volumes.values().all(|volume| {
         transfer.snapshots.contains_key(&volume.engine_name)
-            && RestoreOptions::of(transfer, volume).source.is_none()
+            && !transfer.sources.contains_key(&volume.engine_name)
     });
 
     // Such a snapshot is only seconds older than its step, and has its time from another clock.
@@ -159,10 +158,7 @@ fn migrate_again(
     name: &DeploymentName,
     replaced: &ReplacedVolumes<'_>,
 ) -> BTreeSet<ServiceName> {
-    let found = state
-        .deployments
-        .get(name)
-        .filter(|found| !found.deleting && found.revision().check_records().is_ok());
+    let found = state.deployments.get(name).filter(|found| !found.deleting);
     let Some(mut deployment) = found.map(|found| Deployment::clone(found)) else {
         return BTreeSet::new();
     };
@@ -172,7 +168,7 @@ fn migrate_again(
     mark_other_revisions(&mut deployment, replaced);
     let owners = forget_steps(&mut deployment, current, replaced);
     let jobs = lost_jobs(&deployment, replaced);
-    if jobs.is_empty() && deployment == *state.deployments[name] || !state.enter_format_3() {
+    if jobs.is_empty() && deployment == *state.deployments[name] {
         return BTreeSet::new();
     }
 
@@ -183,7 +179,7 @@ fn migrate_again(
             .retain(|service| !owners.contains(service) && !jobs.contains(service));
     });
     if !owners.is_empty() {
-        let earlier = deployment.update().hooks;
+        let earlier = deployment.update().hooks.clone();
         let runs = hooks::begin(&mut deployment, &earlier);
         deployment.change_update(current, |record| {
             record.hooks = runs;
@@ -239,7 +235,7 @@ fn lost_jobs(deployment: &Deployment, replaced: &ReplacedVolumes<'_>) -> BTreeSe
             return last_run;
         }
 
-        let own_run = deployment.release().jobs_passed_at.remove(name);
+        let own_run = deployment.release().jobs_passed_at.get(name).copied();
         Some(own_run.or(last_run).unwrap_or_default())
     };
 
@@ -259,7 +255,6 @@ fn forget_steps(
     let mut owners = BTreeSet::new();
 
     deployment.change_update(number, |record| {
-        // Earlier versions stored no time for each step.
         let latest = record.passed_at.max(revision.at);
 
         for run in record

@@ -50,7 +50,6 @@ pub(super) fn rerun_job(state: &mut ClusterState, name: &DeploymentName, job: &S
 /// Carries out the restarts that this entry has begun with the existing containers. These count as
 /// placed now, so the rollout judges them instead of replacing them.
 pub(super) fn keep_containers(state: &mut ClusterState, name: &DeploymentName) {
-    state.enter_format_3();
     let now = state.clock;
     let deployment = Arc::clone(&state.deployments[name]);
     let is_chosen = |replica: &Replica| {

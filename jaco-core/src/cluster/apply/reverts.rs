@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use super::commit_log;
-use super::deploy::{check, create_revision};
-use super::{hooks, rollouts};
+use super::deploy::{check_conflicts, create_revision};
+use super::{commit_log, hooks, rollouts};
 use crate::access::entry::EntryCaller;
+use crate::access::rights::Rights;
 use crate::cluster::deployment::{Cause, Deployment, Revision, RevisionCause};
 use crate::cluster::files::bind_secrets;
 use crate::cluster::project_secrets::keep_secrets;
@@ -53,7 +53,7 @@ pub(super) fn run(
         }
         if restore(&mut tried, healthy, target, &cause).is_some() {
             *state = tried;
-            let culprit = deployment.failed_service(&cause).unwrap_or(service);
+            let culprit = cause.culprit().unwrap_or_else(|| service.clone());
             commit_log::after_revert(state, &deployment, &format!("{culprit}: {}", cause.message));
             return;
         }
@@ -75,11 +75,11 @@ fn restore(
     target: RevertTarget,
     cause: &Cause,
 ) -> Option<()> {
-    let scheduler = EntryCaller::scheduler();
+    let scheduler = EntryCaller::with(Rights::every());
     let ResizedSpec { spec, sizes } = target.resized;
     let rollback = RevisionCause::Rollback(healthy.number);
 
-    check(state, &spec, &scheduler).ok()?;
+    check_conflicts(state, &spec, &scheduler).ok()?;
     create_revision(
         state,
         &scheduler,
@@ -110,14 +110,11 @@ fn target(
 ) -> Option<RevertTarget> {
     let mut bundle = Arc::clone(&healthy.bundle);
     let mut resized = ResizedSpec::of(deployment, healthy);
-    if !state.enter_format_3() {
-        return Some(RevertTarget { bundle, resized });
-    }
 
     // A start may have followed the healthy revision without ever becoming healthy itself.
     let release = deployment.release_of(healthy.number).release;
     let latest = deployment.revisions.values().rfind(|revision| {
-        matches!(revision.cause(), RevisionCause::Scale { .. })
+        matches!(revision.cause, RevisionCause::Scale { .. })
             && revision.number > healthy.number
             && deployment.release_of(revision.number).release == release
     });
@@ -178,7 +175,7 @@ pub(super) fn keep_databases(
 ) -> Result<Option<ServiceName>, ServiceName> {
     let mut kept = None;
 
-    for (name, image) in deployment.release().upgraded {
+    for (name, image) in deployment.release().upgraded.clone() {
         let services = &mut Arc::make_mut(spec).services;
         let (Some(old), Some(new)) = (
             services.get_mut(&name),
@@ -212,7 +209,7 @@ fn is_database(deployment: &Deployment, name: &ServiceName, service: &ServiceSpe
 
     service.container.is_database()
         || service.depends_on.is_empty()
-            && (is_separate || is_backend && service.extras().pre_start.is_empty())
+            && (is_separate || is_backend && service.pre_start.is_empty())
 }
 
 /// Gives `old` the image of `new`. Returns false if their containers still differ.
@@ -222,5 +219,5 @@ fn take_image(old: &mut ServiceSpec, new: &ServiceSpec) -> bool {
     old.spec_hash.clone_from(&new.spec_hash);
     old.manifest_hash.clone_from(&new.manifest_hash);
 
-    old.container == new.container && old.networks == new.networks
+    old.container == new.container && old.pre_start == new.pre_start && old.networks == new.networks
 }

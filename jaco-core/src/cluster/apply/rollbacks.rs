@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use super::deploy::{
-    audit_privileged, check, create_revision, inherited_grant, live, may_use_files,
-};
+use super::deploy::{audit_privileged, check, create_revision, live, may_use_files};
 use super::{deleted, reverts};
 use crate::access::entry::EntryCaller;
 use crate::cluster::command::Applied;
@@ -69,7 +67,7 @@ pub(super) fn run(
     if let Some(files) = renewed {
         files.put_into(Arc::make_mut(&mut target));
     }
-    let resized = scope.resize(state, &deployment, &target);
+    let resized = scope.resize(&deployment, &target);
 
     restore(state, caller, &target, resized, RevisionCause::Rollback(to))
 }
@@ -98,7 +96,7 @@ pub(super) fn undelete(
 ) -> Applied {
     let deployment = state.deleted(name)?;
     let mut target = Revision::clone(deployment.revision_to_undelete());
-    let mut resized = RollbackScope::Release.resize(state, &deployment, &target);
+    let mut resized = RollbackScope::Release.resize(&deployment, &target);
 
     if let Err(database) =
         reverts::keep_databases(&deployment, &mut target.bundle, &mut resized.spec)
@@ -123,17 +121,16 @@ fn restore(
     caller: &EntryCaller,
     target: &Revision,
     resized: ResizedSpec,
-    cause: RevisionCause<'_>,
+    cause: RevisionCause,
 ) -> Applied {
     // The cluster may have changed since that revision: hosts removed, ports and domains taken.
     check(state, &resized.spec, caller)?;
     may_use_files(state, caller, &resized.spec)?;
 
     let spec = bind(&state.files, &resized.spec)?;
-    let granted = inherited_grant(state, caller, target.granted);
-    if caller.is_named {
-        audit_privileged(state, &caller.identity, &spec);
-    }
+    // The caller has not written the manifests, so they must not gain its rights.
+    let granted = caller.granted().and(target.granted);
+    audit_privileged(state, &caller.identity, &spec);
 
     deleted::revive(state, &spec.name);
     create_revision(

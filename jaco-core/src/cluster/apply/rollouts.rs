@@ -6,7 +6,6 @@ use std::sync::Arc;
 use super::events::record;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::{Cause, Deployment, Observation, Phase, Replica, ReplicaState};
-use crate::cluster::event_kind::EventKind;
 use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::state::ClusterState;
 use crate::cluster::succession::{successor, takes_path, takes_traffic};
@@ -71,12 +70,11 @@ pub(super) fn resume_restarts(
 /// Resumes the updates that a scale or restart has aborted. A new rollout would not judge the
 /// replicas that they have placed already.
 pub(super) fn resume_updates(
-    state: &mut ClusterState,
     deployment: &mut Deployment,
     superseded: &mut Vec<(ServiceName, Rollout)>,
 ) {
     let resumed = superseded.extract_if(.., |(name, rollout)| {
-        rollout.is_update() && !deployment.is_stopped(name) && state.enter_format_3()
+        rollout.is_update() && !deployment.is_stopped(name)
     });
 
     for (name, mut rollout) in resumed.collect::<Vec<_>>() {
@@ -91,7 +89,7 @@ pub(super) fn resume_updates(
 /// loop also runs at times.
 pub(super) fn record_healthy_revision(deployment: &mut Deployment, at: Option<Timestamp>) {
     // A deletion has aborted the rollouts, so a single canary would pass for a complete update.
-    if deployment.deleting && deployment.revision().stored_release().is_some() {
+    if deployment.deleting {
         return;
     }
 
@@ -101,9 +99,7 @@ pub(super) fn record_healthy_revision(deployment: &mut Deployment, at: Option<Ti
 }
 
 fn is_fully_running(deployment: &Deployment, at: Option<Timestamp>) -> bool {
-    if deployment.rollouts.values().any(Rollout::is_open)
-        || !deployment.recorded_update().has_passed()
-    {
+    if deployment.rollouts.values().any(Rollout::is_open) || !deployment.update().has_passed() {
         return false;
     }
     let services = &deployment.spec().services;
@@ -200,7 +196,7 @@ pub(super) fn restart_dependents(
         let services = deployment.spec().services.iter();
         let dependents = services.filter(|(name, service)| {
             service.kind == ServiceKind::Service
-                && service.extras().restarts_with.iter().any(is_replaced)
+                && service.restarts_with.iter().any(is_replaced)
                 && !deployment.is_rolling_out(name)
                 && deployment.replicas_of(name).next().is_some()
         });
@@ -235,9 +231,7 @@ fn is_outdated(deployment: &Deployment, spec: &DeploymentSpec, name: &ServiceNam
     wanted.kind == ServiceKind::Service
         && (deployment.replicas.values().any(is_stale)
             || before.is_some_and(|before| {
-                // Revisions have a record of their release from format 3 on.
-                takes_traffic(&before.spec, spec, name)
-                    || takes_path(&before.spec, spec, name) && before.stored_release().is_some()
+                takes_traffic(&before.spec, spec, name) || takes_path(&before.spec, spec, name)
             }))
 }
 
@@ -346,11 +340,11 @@ pub(super) fn promote(
     record(
         state,
         by,
-        EventKind::RolloutPromoted,
+        EventType::RolloutPromoted,
         &[
             ("deployment", name),
             ("revision", &revision),
-            ("service", service),
+            ("cause", &format!("promote {service}")),
         ],
     );
 }
@@ -369,6 +363,7 @@ pub(super) fn superseded(
             code: None,
             message: "superseded".to_owned(),
             details: BTreeMap::new(),
+            kind: None,
         });
         audit(
             state,
@@ -398,6 +393,7 @@ pub(super) fn hold(
         code: None,
         message: format!("would leave {running} running; the minimum is {floor}"),
         details: BTreeMap::new(),
+        kind: None,
     };
     let rollout = deployment.rollouts.get_mut(service);
     if let Some(rollout) = rollout.filter(|rollout| rollout.is_moving()) {

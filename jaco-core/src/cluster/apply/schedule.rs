@@ -192,9 +192,7 @@ fn place(
         return None;
     }
     // The previous version heals while an update holds the next one back.
-    let previous = deployment
-        .previous_version(service)
-        .filter(|_| state.has_format_2());
+    let previous = deployment.previous_version(service);
     let (wanted, of) = match previous {
         Some((spec, of)) if of.number == revision && deployment.rollouts.contains_key(service) => {
             (spec, revision)

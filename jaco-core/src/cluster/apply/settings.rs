@@ -7,12 +7,12 @@ use serde_json::json;
 use super::events::record;
 use super::{console_logins, deploy};
 use crate::access::entry::EntryCaller;
+use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::event_kind::EventKind;
 use crate::cluster::exposure::ApiExposure;
 use crate::cluster::state::ClusterState;
-use crate::cluster::usage::HistorySetting;
-use crate::id::{DeploymentName, Identity};
+use crate::error::Error;
+use crate::id::{DeploymentName, Identity, IdentityKind};
 use crate::manifest::Bundle;
 
 /// Replaces the settings of the exposed API. Any change ends all sessions of the console, since it
@@ -22,13 +22,16 @@ pub(super) fn expose(
     caller: &EntryCaller,
     exposure: &ApiExposure,
 ) -> Applied {
-    if ApiExposure::of(state).as_ref() != Some(exposure) {
+    check_allow_is_kept(state, exposure)?;
+    check_groups(exposure)?;
+
+    if state.exposure.as_ref() != Some(exposure) {
         let value = json!(exposure);
         console_logins::end_where(state, |_| true);
         record(
             state,
             &caller.identity,
-            EventKind::ApiExpose,
+            EventType::ApiExpose,
             &[("value", &value)],
         );
     }
@@ -40,34 +43,51 @@ pub(super) fn expose(
         ..Bundle::default()
     });
 
-    state.store_record("", exposure);
+    state.exposure = Some(exposure.clone());
     deploy::apply(state, caller, &bundle, &spec)
 }
 
 pub(super) fn hide(state: &mut ClusterState, by: &Identity) -> Applied {
-    let routes = DeploymentName::of_api();
-
-    // The routes also exist without settings, if those are unreadable.
-    let is_exposed = ApiExposure::of(state).is_some()
-        || deploy::live(state, &routes).is_ok() && state.enter_format_3();
-    if !is_exposed {
+    if state.exposure.take().is_none() {
         return Ok(Outcome::Done);
     }
 
     console_logins::end_where(state, |_| true);
-    record(state, by, EventKind::ApiHide, &[]);
+    record(state, by, EventType::ApiHide, &[]);
 
-    state.remove_record::<ApiExposure>("");
-    deploy::delete(state, by, &routes)
+    deploy::delete(state, by, &DeploymentName::of_api())
 }
 
 pub(super) fn keep_history(state: &mut ClusterState, by: &Identity, is_on: bool) -> Applied {
-    if is_on {
-        state.store_record("", &HistorySetting);
-    } else {
-        state.remove_record::<HistorySetting>("");
+    state.keeps_usage = is_on;
+    record(state, by, EventType::HistorySet, &[("value", &is_on)]);
+    Ok(Outcome::Done)
+}
+
+/// Keeps an operator who changes another setting from opening the API to every address.
+fn check_allow_is_kept(state: &ClusterState, new: &ApiExposure) -> Result<(), Error> {
+    let current = state.exposure.clone().unwrap_or_default().allow;
+    if current.is_empty() || !new.allow.is_empty() {
+        return Ok(());
     }
 
-    record(state, by, EventKind::HistorySet, &[("value", &is_on)]);
-    Ok(Outcome::Done)
+    let message = format!(
+        "the API admits only some addresses; repeat --allow {}, or admit all with --allow \
+         0.0.0.0/0,::/0",
+        current.join(",")
+    );
+    Err(Error::invalid("allow", message))
+}
+
+/// Rejects a group whose rights would come from a session or a git source.
+fn check_groups(exposure: &ApiExposure) -> Result<(), Error> {
+    let mut groups = exposure.sign_on.iter().flat_map(|sign_on| &sign_on.groups);
+    if groups.all(|(_, token)| token.kind() == IdentityKind::Direct) {
+        return Ok(());
+    }
+
+    Err(Error::invalid(
+        "sso",
+        "each --group must name a token from `jaco token issue`",
+    ))
 }

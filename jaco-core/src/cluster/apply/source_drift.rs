@@ -7,8 +7,8 @@ use crate::id::{DeploymentName, Identity};
 
 /// Updates the record after a new revision.
 pub(super) fn after_revision(state: &mut ClusterState, deployment: &Deployment) {
-    let name = deployment.name.as_str();
-    let Some(mut record) = state.record::<SourceRecord>(name) else {
+    let name = &deployment.name;
+    let Some(mut record) = state.sources.get(name).cloned() else {
         return;
     };
     let revision = deployment.revision();
@@ -22,7 +22,7 @@ pub(super) fn after_revision(state: &mut ClusterState, deployment: &Deployment) 
 
     if applied.is_some_and(|applied| has_files_of(deployment, applied)) {
         record.drift = None;
-    } else if departs_from_files(revision.cause()) {
+    } else if departs_from_files(&revision.cause) {
         record.drift.get_or_insert(SourceDrift {
             cause: revision.cause.clone(),
             by: revision.identity.clone(),
@@ -30,19 +30,19 @@ pub(super) fn after_revision(state: &mut ClusterState, deployment: &Deployment) 
         });
     }
 
-    let is_by_hand = matches!(revision.cause(), RevisionCause::Apply)
+    let is_by_hand = matches!(revision.cause, RevisionCause::Apply)
         && revision.edit().is_none()
         && revision.identity != Identity::of_source(&deployment.name);
-    if is_by_hand && record.commit.is_some() && !record.is_paused && state.enter_format_3() {
+    if is_by_hand && record.commit.is_some() && !record.is_paused {
         record.is_overtaken = true;
         record.failure = None;
         record.is_forced = false;
         record.step = state.index;
     }
 
-    state.store_record(name, &record);
+    state.sources.insert(name.clone(), record);
 
-    if matches!(revision.cause(), RevisionCause::Scale { replicas: 0, .. }) {
+    if matches!(revision.cause, RevisionCause::Scale { replicas: 0, .. }) {
         cancel_poll(state, &deployment.name);
     }
     if deployment.is_rolled_back() && revision.identity != Identity::system() {
@@ -56,39 +56,34 @@ fn has_files_of(deployment: &Deployment, applied: u64) -> bool {
     let kept = deployment.revisions.get(&applied);
     let files = kept.map_or(applied, |_| deployment.release_of(applied).files);
 
+    let record = deployment.release();
     kept.is_some_and(|kept| kept.spec == *deployment.spec())
-        || deployment
-            .revision()
-            .stored_release()
-            .is_some_and(|record| record.files == files && record.sizes.is_empty())
+        || record.files == files && record.sizes.is_empty()
 }
 
 /// Rejects the outcome of a poll or a sync that began before a stop or maintenance.
 pub(super) fn cancel_poll(state: &mut ClusterState, name: &DeploymentName) {
-    if let Some(mut record) = state.record::<SourceRecord>(name.as_str())
-        && state.enter_format_3()
-    {
+    if let Some(mut record) = state.sources.get(name).cloned() {
         record.is_forced = false;
         record.step = state.index;
-        state.store_record(name.as_str(), &record);
+        state.sources.insert(name.clone(), record);
     }
 }
 
-fn departs_from_files(cause: RevisionCause<'_>) -> bool {
+fn departs_from_files(cause: &RevisionCause) -> bool {
     match cause {
         RevisionCause::Apply | RevisionCause::Scale { .. } | RevisionCause::Rollback(_) => true,
         RevisionCause::ImageUpdate
         | RevisionCause::Restart(_)
         | RevisionCause::Undelete(_)
-        | RevisionCause::NewFile { .. }
-        | RevisionCause::Other(_) => false,
+        | RevisionCause::NewFile { .. } => false,
     }
 }
 
 /// Pauses a source whose files an operator has rolled back or aborted. A commit that waits for its
 /// image, or a new variable, would bring the bad version back.
 pub(super) fn after_manual_rollback(state: &mut ClusterState, name: &DeploymentName) {
-    let record = state.record::<SourceRecord>(name.as_str());
+    let record = state.sources.get(name).cloned();
     if let Some(record) = record.filter(|record| record.drift.is_some()) {
         pause(state, name, record);
     }
@@ -96,9 +91,7 @@ pub(super) fn after_manual_rollback(state: &mut ClusterState, name: &DeploymentN
 
 /// Pauses a source even if its files run, since its next commit may have the undone migration.
 pub(super) fn after_data_rollback(state: &mut ClusterState, name: &DeploymentName) {
-    if let Some(record) = state.record(name.as_str())
-        && state.enter_format_3()
-    {
+    if let Some(record) = state.sources.get(name).cloned() {
         pause(state, name, record);
     }
 }
@@ -107,5 +100,5 @@ fn pause(state: &mut ClusterState, name: &DeploymentName, mut record: SourceReco
     record.is_paused = true;
     record.failure = None;
     record.step = state.index;
-    state.store_record(name.as_str(), &record);
+    state.sources.insert(name.clone(), record);
 }

@@ -6,14 +6,15 @@ use std::sync::Arc;
 use super::{commit_log, deploy, events, releases};
 use crate::access::Rights;
 use crate::access::entry::EntryCaller;
+use crate::access::rights::TokenScope;
+use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::commit_log::{CommitLog, CommitReport, CommitStage};
-use crate::cluster::event_kind::EventKind;
 use crate::cluster::files::FileVersion;
 use crate::cluster::sources::{GitSource, SourceAction, SourceApply, SourceFailure, SourceRecord};
 use crate::cluster::state::ClusterState;
 use crate::cluster::token::OperatorToken;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::id::{DeploymentName, Identity};
 use crate::manifest::Bundle;
 use crate::manifest::annotations::ReleaseEdit;
@@ -32,11 +33,10 @@ pub(super) fn add(
     source.check(name, credential.as_ref().map(|(_, size)| *size))?;
     if let Some(builder) = &source.builder {
         state.node(&builder.node)?;
-        state.enter_format_3();
     }
 
-    let existing = state.record::<SourceRecord>(name.as_str());
-    if existing.is_none() && state.records::<SourceRecord>().len() >= MAX_SOURCES {
+    let existing = state.sources.get(name).cloned();
+    if existing.is_none() && state.sources.len() >= MAX_SOURCES {
         let message = format!("the cluster already has {MAX_SOURCES} sources, the maximum");
         return Err(Error::invalid("source", message));
     }
@@ -44,7 +44,7 @@ pub(super) fn add(
     let token = OperatorToken {
         identity: Identity::of_source(name),
         rights: Rights {
-            deployments: Some([name.clone()].into()),
+            deployments: Some([TokenScope::Deployment(name.clone())].into()),
             allow_host: source.allow_host,
             ..Rights::default()
         },
@@ -57,11 +57,11 @@ pub(super) fn add(
     events::record(
         state,
         by,
-        EventKind::SourceAdd,
+        EventType::SourceAdd,
         &[("deployment", name), ("value", &value)],
     );
 
-    let blob = credential.map(|(hash, size)| FileVersion {
+    let credential = credential.map(|(hash, size)| FileVersion {
         version: 1,
         hash,
         size,
@@ -70,6 +70,7 @@ pub(super) fn add(
     });
     let record = SourceRecord {
         source,
+        credential,
         step: state.index,
         is_overtaken: false,
         is_skipped: false,
@@ -77,7 +78,7 @@ pub(super) fn add(
         failure: None,
         ..existing.unwrap_or_default()
     };
-    state.store_record_with(name.as_str(), &record, blob);
+    state.sources.insert(name.clone(), record);
     Ok(Outcome::Done)
 }
 
@@ -88,11 +89,15 @@ pub(super) fn steer(
     action: SourceAction,
 ) -> Applied {
     let mut record = SourceRecord::find(state, name)?;
+    if action == SourceAction::Resume {
+        check_source_token(state, name)?;
+    }
+
     let event = match action {
-        SourceAction::Sync => EventKind::SourceSync,
-        SourceAction::Pause => EventKind::SourcePause,
-        SourceAction::Resume => EventKind::SourceResume,
-        SourceAction::Remove => EventKind::SourceRemove,
+        SourceAction::Sync => EventType::SourceSync,
+        SourceAction::Pause => EventType::SourcePause,
+        SourceAction::Resume => EventType::SourceResume,
+        SourceAction::Remove => EventType::SourceRemove,
     };
     events::record(state, by, event, &[("deployment", name)]);
 
@@ -107,7 +112,7 @@ pub(super) fn steer(
         }
         SourceAction::Remove => {
             state.tokens.remove(Identity::of_source(name).as_str());
-            state.remove_record::<SourceRecord>(name.as_str());
+            state.sources.remove(name);
             commit_log::remove(state, name);
             return Ok(Outcome::Done);
         }
@@ -116,30 +121,34 @@ pub(super) fn steer(
     record.step = state.index;
     record.is_overtaken = false;
     record.failure = None;
-    state.store_record(name.as_str(), &record);
+    state.sources.insert(name.clone(), record);
     Ok(Outcome::Done)
 }
 
 /// Pauses the source of a deleted deployment, which the next commit would create again.
 pub(super) fn after_delete(state: &mut ClusterState, name: &DeploymentName) {
-    if let Some(SourceRecord { source, .. }) = state.record::<SourceRecord>(name.as_str()) {
+    if let Some(SourceRecord {
+        source, credential, ..
+    }) = state.sources.get(name).cloned()
+    {
         let record = SourceRecord {
             source,
+            credential,
             step: state.index,
             is_paused: true,
             ..SourceRecord::default()
         };
         commit_log::remove(state, name);
-        state.store_record(name.as_str(), &record);
+        state.sources.insert(name.clone(), record);
     }
 }
 
 /// Pauses the sources of a restored cluster, so that no migration runs before its data is back.
 pub(crate) fn pause_all(state: &mut ClusterState) {
-    for (name, mut record) in state.records::<SourceRecord>() {
+    for (name, mut record) in state.sources.clone() {
         record.is_paused = true;
         record.is_forced = false;
-        state.store_record(&name, &record);
+        state.sources.insert(name.clone(), record);
     }
 }
 
@@ -176,7 +185,7 @@ pub(super) fn record_poll(
     }
 
     commit_log::after_poll(state, name, &record);
-    state.store_record(name.as_str(), &record);
+    state.sources.insert(name.clone(), record);
     Ok(Outcome::Done)
 }
 
@@ -223,15 +232,15 @@ pub(super) fn approve(
     events::record(
         state,
         by,
-        EventKind::SourceApprove,
+        EventType::SourceApprove,
         &[("deployment", name), ("commit", &id)],
     );
 
     record.is_forced |= is_forced;
     record.failure = None;
     record.step = state.index;
-    state.store_record(name.as_str(), &record);
-    state.store_record(name.as_str(), &log);
+    state.sources.insert(name.clone(), record);
+    state.commits.insert(name.clone(), log);
     Ok(Outcome::Done)
 }
 
@@ -241,23 +250,17 @@ pub(super) fn apply(
     caller: &EntryCaller,
     bundle: &Bundle,
     spec: &Arc<DeploymentSpec>,
+    poll: &SourceApply,
 ) -> Applied {
     let name = &spec.name;
     let mut bundle = bundle.clone();
-    let SourceApply {
-        step,
-        fingerprint,
-        notices,
-    } = bundle
-        .take_source_apply()?
-        .ok_or_else(|| Error::internal("the apply of a source names no poll"))?;
-    let before = advance(state, name, step)?;
-    let commit = bundle.commit().map(|commit| commit.id);
-    if !before.is_forced && before.commit.is_some() && state.enter_format_3() {
-        bundle.set_edit(ReleaseEdit::Commit);
+    let before = advance(state, name, poll.step)?;
+    let commit = bundle.facts.commit.clone().map(|commit| commit.id);
+    if !before.is_forced && before.commit.is_some() {
+        bundle.facts.edit = Some(ReleaseEdit::Commit);
     }
 
-    let keeps_sizes = bundle.edit().is_some();
+    let keeps_sizes = bundle.facts.edit.is_some();
     let outcome = deploy::apply(state, caller, &Arc::new(bundle), spec)?;
     commit_log::after_apply(state, name, commit.as_ref());
 
@@ -267,13 +270,13 @@ pub(super) fn apply(
         is_overtaken: false,
         is_skipped: false,
         commit,
-        applied: Some((fingerprint, state.deployment(name)?.current)),
+        applied: Some((poll.fingerprint.clone(), state.deployment(name)?.current)),
         failure: None,
         drift: before.drift.filter(|_| is_scaled),
-        notices,
+        notices: poll.notices.clone(),
         ..before
     };
-    state.store_record(name.as_str(), &record);
+    state.sources.insert(name.clone(), record);
     Ok(outcome)
 }
 
@@ -281,12 +284,24 @@ pub(super) fn apply(
 fn advance(state: &ClusterState, name: &DeploymentName, step: u64) -> Result<SourceRecord, Error> {
     let mut record = SourceRecord::find(state, name)?;
     if record.step != step {
-        return Err(Error::invalid(
-            "source",
-            "the source has changed during the poll",
-        ));
+        return Err(
+            Error::invalid("source", "the source has changed during the poll")
+                .of_kind(ErrorKind::SourceChanged),
+        );
     }
 
     record.step = state.index;
     Ok(record)
+}
+
+/// Rejects resuming a source whose token was revoked, since it could apply nothing.
+fn check_source_token(state: &ClusterState, name: &DeploymentName) -> Result<(), Error> {
+    let token = Identity::of_source(name);
+    if state.active_token(&token).is_some() {
+        return Ok(());
+    }
+
+    let message =
+        format!("the token {token} was revoked; an admin can run `jaco source add` again");
+    Err(Error::invalid("source", message))
 }

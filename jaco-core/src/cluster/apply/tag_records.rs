@@ -8,9 +8,12 @@ use crate::cluster::image_updates::TagRecords;
 /// Number of rolled-back digests that a deployment remembers.
 const MAX_SKIPPED: usize = 128;
 
-/// Replaces the record in a new revision's bundle, which is outdated or comes from a client.
+/// Gives a new revision the record of the one before it.
 pub(super) fn inherit(deployment: &mut Deployment, previous: Option<&Deployment>) {
-    let mut records = previous.map_or_else(|| after_deletion(deployment), Deployment::tag_records);
+    let mut records = previous.map_or_else(
+        || after_deletion(deployment),
+        |previous| previous.revision().tags.clone(),
+    );
     let spec = deployment.spec();
     let watched: BTreeSet<&str> = spec.watched_tags().map(|tag| tag.image).collect();
     let running: BTreeSet<&str> = spec.used_tags().filter_map(|tag| tag.running).collect();
@@ -31,17 +34,15 @@ pub(super) fn inherit(deployment: &mut Deployment, previous: Option<&Deployment>
     let surplus = records.skipped.len().saturating_sub(MAX_SKIPPED);
     records.skipped.drain(..surplus);
 
-    deployment.store_tag_records(records);
+    deployment.change_revision(deployment.current, |revision| revision.tags = records);
 }
 
 /// Returns the rolled-back digests of a deployment that has come back with its history.
 fn after_deletion(deployment: &Deployment) -> TagRecords {
-    // Revisions have a record of their release from format 3 on.
     let skipped = deployment
         .previous()
         .and_then(|number| deployment.revisions.get(&number))
-        .filter(|last| last.stored_release().is_some())
-        .map(|last| last.tag_records().skipped);
+        .map(|last| last.tags.clone().skipped);
 
     TagRecords {
         skipped: skipped.unwrap_or_default(),

@@ -7,13 +7,11 @@ use super::events::{record, record_limited};
 use crate::access::entry::EntryCaller;
 use crate::access::{Rights, Role, TokenScope};
 use crate::cluster::audit::EventType;
-use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::event_kind::EventKind;
-use crate::cluster::operation::RefusedCall;
+use crate::cluster::command::{Applied, Outcome, RefusedCall};
 use crate::cluster::state::ClusterState;
 use crate::cluster::token::{JoinToken, OperatorToken};
 use crate::error::{Error, ErrorCode};
-use crate::id::{ANY_DOMAIN, DeploymentName, Identity, NodeName, is_address, is_domain};
+use crate::id::{ANY_DOMAIN, Identity, NodeName, is_address, is_domain};
 
 /// Retention of expired and revoked tokens, so that their holders get a specific error.
 const REVOKED_TOKEN_RETENTION: Duration = Duration::from_secs(30 * 86_400);
@@ -41,59 +39,52 @@ pub(super) fn issue(
         let message = format!("\"{name}\" is not a valid token name");
         return invalid("name", message);
     }
-    if caller.is_named {
-        if !is_name(name.as_str()) {
-            let message = format!(
-                "token name must be at most {MAX_NAME} letters, digits and \"._@-\", and start \
+    if !is_name(name.as_str()) {
+        let message = format!(
+            "token name must be at most {MAX_NAME} letters, digits and \"._@-\", and start \
                  with a letter or digit"
-            );
-            return invalid("name", message);
-        }
-        let is_pattern = |pattern: &&str| {
-            let name = pattern.strip_prefix("*.").unwrap_or(pattern);
-            *pattern == ANY_DOMAIN || is_domain(name) || is_address(pattern)
-        };
-        if let Some(wrong) = rights.domains().find(|pattern| !is_pattern(pattern)) {
-            let message =
-                format!("\"{wrong}\" is not a domain, or a pattern such as *.example.com");
-            return invalid("domain", message);
-        }
-        if rights.domains().count() > MAX_DOMAINS {
-            let message = format!("a token can be limited to at most {MAX_DOMAINS} domains");
-            return invalid("domain", message);
-        }
-
-        let bound = rights.clone().without_domains().deployments;
-        let bound = bound.as_ref();
-        if bound.is_some_and(|bound| bound.is_empty() || bound.len() > MAX_DEPLOYMENTS) {
-            let message =
-                format!("a token must be limited to between 1 and {MAX_DEPLOYMENTS} deployments");
-            return invalid("deployment", message);
-        }
-        let is_invalid = |entry: &&DeploymentName| match TokenScope::of(entry) {
-            TokenScope::PreviewsOf(parent) if state.supports_format_2() => {
-                !DeploymentName::new(parent).is_ordinary()
-            }
-            _ => !entry.is_ordinary(),
-        };
-        if let Some(wrong) = bound.and_then(|bound| bound.iter().find(is_invalid)) {
-            return invalid(
-                "deployment",
-                format!("\"{wrong}\" is not a valid deployment name"),
-            );
-        }
-        if rights.role == Role::Admin && bound.is_some() {
-            let message = "an admin token cannot be limited to deployments".to_owned();
-            return invalid("deployment", message);
-        }
-        prune_ended(state);
-        if state.tokens.len() >= MAX_TOKENS {
-            return invalid(
-                "name",
-                format!("the cluster already has {MAX_TOKENS} tokens, the maximum"),
-            );
-        }
+        );
+        return invalid("name", message);
     }
+    let is_pattern = |pattern: &&str| {
+        let name = pattern.strip_prefix("*.").unwrap_or(pattern);
+        *pattern == ANY_DOMAIN || is_domain(name) || is_address(pattern)
+    };
+    if let Some(wrong) = rights.domains().find(|pattern| !is_pattern(pattern)) {
+        let message = format!("\"{wrong}\" is not a domain, or a pattern such as *.example.com");
+        return invalid("domain", message);
+    }
+    if rights.domains().count() > MAX_DOMAINS {
+        let message = format!("a token can be limited to at most {MAX_DOMAINS} domains");
+        return invalid("domain", message);
+    }
+
+    let bound = rights.clone().without_domains().deployments;
+    let bound = bound.as_ref();
+    if bound.is_some_and(|bound| bound.is_empty() || bound.len() > MAX_DEPLOYMENTS) {
+        let message =
+            format!("a token must be limited to between 1 and {MAX_DEPLOYMENTS} deployments");
+        return invalid("deployment", message);
+    }
+    let is_invalid = |scope: &&TokenScope| matches!(scope, TokenScope::Deployment(name) | TokenScope::PreviewsOf(name) if !name.is_ordinary());
+    if let Some(wrong) = bound.and_then(|bound| bound.iter().find(is_invalid)) {
+        return invalid(
+            "deployment",
+            format!("\"{wrong}\" is not a valid deployment name"),
+        );
+    }
+    if rights.role == Role::Admin && bound.is_some() {
+        let message = "an admin token cannot be limited to deployments".to_owned();
+        return invalid("deployment", message);
+    }
+    prune_ended(state);
+    if state.tokens.len() >= MAX_TOKENS {
+        return invalid(
+            "name",
+            format!("the cluster already has {MAX_TOKENS} tokens, the maximum"),
+        );
+    }
+
     let now = state.clock;
     let active = |token: &OperatorToken| token.is_active(now) && token.identity == *name;
     if state.tokens.values().any(active) {
@@ -117,18 +108,14 @@ pub(super) fn issue(
     }
     let plain = rights.clone().without_domains();
     let names = plain.deployments.iter().flatten();
-    let names: Vec<&str> = names.map(DeploymentName::as_str).collect();
+    let names: Vec<String> = names.map(ToString::to_string).collect();
     let names = names.join(", ");
-    if caller.is_named {
-        payload.push(("role", &rights.role));
-        payload.push(("allow_host", &rights.allow_host));
-        payload.push(("deployments", &names));
-    }
+    payload.push(("role", &rights.role));
+    payload.push(("allow_host", &rights.allow_host));
+    payload.push(("deployments", &names));
 
     let expires_at = ttl.map(|ttl| now + ttl);
-    if let Some(expires_at) = &expires_at
-        && state.enter_format_3()
-    {
+    if let Some(expires_at) = &expires_at {
         payload.push(("expires_at", expires_at));
     }
     record(state, &caller.identity, EventType::TokenIssue, &payload);
@@ -163,23 +150,14 @@ pub(super) fn revoke(
 ) -> Applied {
     let now = state.clock;
     let hash = state.active_token(name).map(|(hash, _)| hash.clone());
-    let exists = hash.is_some() || console_logins::has_link(state, name) && state.enter_format_3();
+    let exists = hash.is_some() || console_logins::has_link(state, name);
     if !exists {
         let message = format!("no active token is named \"{name}\"");
         return Err(Error::new(ErrorCode::TokenInvalid, message).with("name", name));
     }
-    if !force
-        && hash
-            .as_ref()
-            .is_some_and(|hash| is_last(state, caller, hash))
-    {
+    if !force && hash.as_ref().is_some_and(|hash| is_last(state, hash)) {
         let message = format!("\"{name}\" is the last admin token; use --force to revoke it");
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("name", name));
-    }
-
-    // In format 2, only an admin can revoke a session.
-    if caller.rights.role < Role::Admin && caller.identity != *name {
-        state.enter_format_3();
     }
 
     if let Some(token) = hash.and_then(|hash| state.tokens.get_mut(&hash)) {
@@ -193,15 +171,13 @@ pub(super) fn revoke(
 }
 
 pub(super) fn record_refusal(state: &mut ClusterState, refused: &RefusedCall) -> Applied {
-    if state.enter_format_3() {
-        let payload: &[(&str, &dyn std::fmt::Display)] = &[
-            ("call", &refused.call),
-            ("node", &refused.node),
-            ("address", &refused.address),
-            ("count", &1),
-        ];
-        record_limited(state, &refused.token, EventKind::CallRefused, payload);
-    }
+    let payload: &[(&str, &dyn std::fmt::Display)] = &[
+        ("call", &refused.call),
+        ("node", &refused.node),
+        ("address", &refused.address),
+        ("count", &1),
+    ];
+    record_limited(state, &refused.token, EventType::CallRefused, payload);
 
     Ok(Outcome::Done)
 }
@@ -225,12 +201,9 @@ pub(crate) fn revoke_all(state: &mut ClusterState) {
 }
 
 /// Returns true if this is the last active admin token.
-fn is_last(state: &ClusterState, caller: &EntryCaller, hash: &str) -> bool {
-    let counts = |token: &OperatorToken| {
-        // Entries from before roles existed protect the last token of any role.
-        let runs_the_cluster = token.rights.role == Role::Admin || !caller.is_named;
-        token.is_active(state.clock) && runs_the_cluster
-    };
+fn is_last(state: &ClusterState, hash: &str) -> bool {
+    let counts =
+        |token: &OperatorToken| token.is_active(state.clock) && token.rights.role == Role::Admin;
     let mut others = state.tokens.iter().filter(|(other, _)| *other != hash);
     state.tokens.get(hash).is_some_and(counts) && !others.any(|(_, token)| counts(token))
 }

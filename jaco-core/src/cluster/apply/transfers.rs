@@ -20,7 +20,7 @@ use crate::cluster::volume_copies::{
 };
 use crate::cluster::volume_users::mounts_volume;
 use crate::cluster::volumes::unnamed;
-use crate::error::{Error, ErrorCode};
+use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, Identity, NodeName};
 
 /// Begins a transfer, unless the state has changed since it was planned. A restore replaces the
@@ -37,18 +37,18 @@ pub(super) fn begin(state: &mut ClusterState, by: &Identity, new: &Transfer) -> 
                  `jaco volume cancel`",
                 old.kind.as_str()
             );
-            return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "volume"));
+            return Err(Error::new(ErrorCode::ValidationFailed, message)
+                .of_kind(ErrorKind::TransferRunning)
+                .with("field", "volume"));
         }
-        let mut retry = Transfer {
+        let retry = Transfer {
             snapshots: new.snapshots.clone(),
+            sources: new.sources.clone(),
+            options: new.options,
             data_at: new.data_at,
             failure: None,
             ..old.clone()
         };
-        if state.has_format_2() && new.names().eq(old.names()) {
-            // The volumes carry the options of the restore.
-            retry.volumes.clone_from(&new.volumes);
-        }
         audit(state, by, &retry, "began");
         state.volume_copies.transfers.insert(id, retry);
         return Ok(());
@@ -60,7 +60,7 @@ pub(super) fn begin(state: &mut ClusterState, by: &Identity, new: &Transfer) -> 
             let is_unreachable = state.node(from)?.condition == NodeCondition::Unreachable;
             let is_expected = if replaces_lost_node(new) {
                 let is_stranded = state.is_lost(from) || has_missing_volume(state, new);
-                is_unreachable || state.has_format_2() && is_stranded
+                is_unreachable || is_stranded
             } else {
                 !is_unreachable
             };
@@ -112,11 +112,13 @@ pub(super) fn cancel(state: &mut ClusterState, by: &Identity, id: u64) -> Result
     let transfer = transfer.cloned().ok_or_else(outdated)?;
     if transfer.is_in_place() && transfer.stage == TransferStage::Finishing {
         let message = "the data is being replaced already; wait, or restore another snapshot";
-        return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "volume"));
+        return Err(Error::new(ErrorCode::ValidationFailed, message)
+            .of_kind(ErrorKind::TransferRunning)
+            .with("field", "volume"));
     }
     abandon(state, id, &format!("cancelled by {by}"));
 
-    if state.has_format_2() && transfer.kind == TransferKind::Promotion {
+    if transfer.kind == TransferKind::Promotion {
         // `promote_after` would begin the same promotion again.
         for volume in transfer.names() {
             change(state, &transfer.deployment, volume, |record| {
@@ -139,9 +141,9 @@ pub(super) fn abandon(state: &mut ClusterState, id: u64, reason: &str) {
             record.abandoned = Some((id, reason.to_owned()));
         });
     }
-    if state.has_format_2() && !has_source(state, &transfer) {
+    if !has_source(state, &transfer) {
         record_loss(state, &transfer);
-    } else if state.has_format_2() && has_missing_volume(state, &transfer) {
+    } else if has_missing_volume(state, &transfer) {
         // Replicas that wait for the transfer would block `jaco volume remove`.
         let mut missing: Vec<&str> = transfer.names().collect();
         missing.retain(|name| is_missing(state, &transfer.deployment, name));
@@ -269,7 +271,7 @@ pub(super) fn end_stage(
             (transfer.stage, transfer.snapshots) = (TransferStage::Loading, sent.clone());
         }
         // The stage is repeated after the migration, and then has nothing left to load.
-        (Ok(_), _) if transfer.awaits_migration(state) && state.enter_format_3() => {}
+        (Ok(_), _) if transfer.awaits_migration(state) => {}
         (Ok(_), TransferStage::Loading) => {
             transfer.stage = TransferStage::Stopping;
             stop_users(state, &transfer);
@@ -339,7 +341,7 @@ fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
 
     volumes::change(state, deployment, |name, _| !names.contains(name));
     volumes::record_placement(state, deployment, &names, to);
-    if state.has_format_2() && replaces_lost_node(transfer) {
+    if replaces_lost_node(transfer) {
         restart_unnamed(state, transfer);
     }
 
@@ -360,7 +362,7 @@ fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
     };
     for volume in &names {
         let mut arrival = arrival.clone();
-        if state.has_format_2() && !transfer.snapshots.contains_key(volume) {
+        if !transfer.snapshots.contains_key(volume) {
             arrival.data_at = None;
         }
 

@@ -14,12 +14,13 @@ use crate::cluster::deployment::{Cause, Deployment, Phase, ReplicaState};
 use crate::cluster::expected_revision;
 use crate::cluster::kept_variables::{RenewedFiles, RollbackTarget};
 use crate::cluster::resizing::RollbackScope;
+use crate::cluster::restore_options::RestoreOptions;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::DataStage;
-use crate::cluster::update_action::{RollbackRisks, UpdateAction};
+use crate::cluster::update_action::UpdateAction;
 use crate::cluster::volume_copies::Transfer;
-use crate::error::{Error, ErrorCode};
+use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, Identity, ServiceName};
 use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
@@ -36,11 +37,11 @@ pub(super) fn run(
     match action {
         UpdateAction::Promote => promote(state, &caller.identity, &deployment)?,
         UpdateAction::PromoteRevision(expected) => {
-            require_current(state, &deployment, expected)?;
+            require_current(&deployment, expected)?;
             promote(state, &caller.identity, &deployment)?;
         }
         UpdateAction::RollBackRelease { from, to } => {
-            require_current(state, &deployment, from)?;
+            require_current(&deployment, from)?;
             rollbacks::run(state, caller, name, to, RollbackScope::Release, None)?;
         }
         UpdateAction::Abort => abort(state, &caller.identity, &deployment)?,
@@ -67,11 +68,10 @@ pub(super) fn roll_back_renewed(
 ) -> Applied {
     let name = &spec.name;
     let deployment = Arc::clone(deploy::live(state, name)?);
-    let mut files = RenewedFiles {
+    let files = RenewedFiles {
         bundle: expected_revision::check(state, name, bundle)?,
         spec: Arc::clone(spec),
     };
-    Arc::make_mut(&mut files.bundle).remove_rollback_target();
 
     let RollbackTarget::Data(to, risks) = target else {
         let to = target.revision();
@@ -86,19 +86,16 @@ pub(super) fn roll_back_renewed(
     })
 }
 
-fn require_current(
-    state: &mut ClusterState,
-    deployment: &Deployment,
-    expected: u64,
-) -> Result<(), Error> {
+fn require_current(deployment: &Deployment, expected: u64) -> Result<(), Error> {
     let Deployment { name, current, .. } = deployment;
-    if expected == *current && state.enter_format_3() {
+    if expected == *current {
         return Ok(());
     }
 
     Err(refused(format!(
         "{name} is at revision {current}, not {expected}; see `jaco history {name}`"
-    )))
+    ))
+    .of_kind(ErrorKind::RevisionChanged))
 }
 
 fn refused(message: String) -> Error {
@@ -107,7 +104,7 @@ fn refused(message: String) -> Error {
 
 fn promote(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Result<(), Error> {
     let name = &deployment.name;
-    let mut canaries = deployment.recorded_update().canaries;
+    let mut canaries = deployment.update().canaries.clone();
     canaries.retain(|service, _| deployment.is_rolling_out(service));
     if canaries.is_empty() {
         return Err(refused(format!(
@@ -127,11 +124,13 @@ fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Re
     if deployment
         .update()
         .data
+        .as_ref()
         .is_some_and(|data| data.is_restore && data.is_running())
     {
         return Err(refused(format!(
             "the data of {name} is being restored; `jaco volume cancel` gives that up"
-        )));
+        ))
+        .of_kind(ErrorKind::TransferRunning));
     }
 
     let mut changed = deployment.clone();
@@ -154,7 +153,6 @@ fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Re
             .replicas
             .values()
             .any(|job| changed.is_migrating(job))
-        && state.enter_format_3()
     {
         match updated_job(&changed) {
             Some((job, from)) => {
@@ -196,9 +194,7 @@ fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Re
             releases::hold_updates(state, name, true);
         }
 
-        if state.enter_format_3()
-            && let Some(reverted) = state.deployments.get_mut(name).map(Arc::make_mut)
-        {
+        if let Some(reverted) = state.deployments.get_mut(name).map(Arc::make_mut) {
             reverted.change_update(reverted.current, |record| {
                 record.aborted_by = Some(by.clone());
             });
@@ -276,7 +272,7 @@ fn roll_back(
     caller: &EntryCaller,
     deployment: &Deployment,
     to: u64,
-    risks: RollbackRisks,
+    risks: RestoreOptions,
     renewed: Option<&RenewedFiles>,
 ) -> Result<(), Error> {
     let name = &deployment.name;
@@ -308,9 +304,7 @@ fn roll_back(
         ..DataStage::default()
     };
     changed.change_update(changed.current, |record| record.data = Some(stage));
-    if state.has_format_3() {
-        hooks::verify_restored_data(&mut changed, to);
-    }
+    hooks::verify_restored_data(&mut changed, to);
     state.deployments.insert(name.clone(), Arc::new(changed));
 
     restores

@@ -10,7 +10,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::update::{DataStage, HookRun};
 use crate::cluster::volume_copies::{CopyKind, Transfer, TransferStage, VolumeSnapshot};
 use crate::cluster::volume_users::mounts_volume;
-use crate::error::{Error, ErrorCode};
+use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceKind, ServiceSpec};
 
@@ -33,11 +33,14 @@ pub(super) fn begin(
     let base = match previous
         .update()
         .data
+        .clone()
         .filter(|data| data.open_stage().is_some())
     {
         Some(data) if data.is_restore && data.is_running() && is_replacement => {
             let message = "`jaco rollback --data` is still restoring; see `jaco volume status`";
-            return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "data"));
+            return Err(Error::new(ErrorCode::ValidationFailed, message)
+                .of_kind(ErrorKind::TransferRunning)
+                .with("field", "data"));
         }
         Some(mut data) if !is_replacement => {
             data.held.extend(changed_services(spec, previous.spec()));
@@ -52,7 +55,7 @@ pub(super) fn begin(
     let has_new_step = hooks
         .iter()
         .any(|run| run.kind == HookKind::PreStart && run.number > previous.last_one_off);
-    let is_midway = !is_replacement && !previous.recorded_update().has_passed();
+    let is_midway = !is_replacement && !previous.update().has_passed();
     let mut pending = saved_volumes(state, spec);
     pending.retain(|volume| !awaits_first_container(state, previous, volume));
     let is_risky = has_new_step
@@ -138,8 +141,7 @@ fn may_convert_data(new: &DeploymentSpec, old: &DeploymentSpec) -> bool {
         match service.kind {
             ServiceKind::Job => service.replicas > 0 && new.changes_service(old, name),
             ServiceKind::Service => {
-                service.extras().backup_on_update
-                    && old_image != Some(service.container.reference())
+                service.backup_on_update && old_image != Some(service.container.reference())
             }
         }
     })
@@ -149,7 +151,7 @@ fn may_convert_data(new: &DeploymentSpec, old: &DeploymentSpec) -> bool {
 pub(super) fn saved_volumes(state: &ClusterState, spec: &DeploymentSpec) -> BTreeSet<String> {
     spec.services
         .values()
-        .filter(|service| service.extras().backup_on_update)
+        .filter(|service| service.backup_on_update)
         .flat_map(ServiceSpec::volume_keys)
         .filter(|key| {
             spec.policies
@@ -282,22 +284,15 @@ fn forget_later_versions(deployment: &mut Deployment, base: u64) {
         rollout.from = 0;
     }
 
-    let restored = deployment
-        .revision()
-        .stored_release()
-        .map(|_| deployment.release_of(base));
+    let restored = deployment.release_of(base);
     let later = deployment.revisions.range(base + 1..);
     for number in Vec::from_iter(later.map(|(number, _)| *number)) {
-        if let Some(restored) = &restored {
-            let is_later = deployment.release_of(number).release > restored.release;
-            deployment.change_release(number, |record| {
-                record.lacks_jobs = is_later;
-                record.overtaken.clone_from(&restored.overtaken);
-            });
-            if !is_later {
-                continue;
-            }
-        } else if number == deployment.current {
+        let is_later = deployment.release_of(number).release > restored.release;
+        deployment.change_release(number, |record| {
+            record.lacks_jobs = is_later;
+            record.overtaken.clone_from(&restored.overtaken);
+        });
+        if !is_later {
             continue;
         }
 
@@ -325,7 +320,12 @@ pub(super) fn undone_replicas(state: &ClusterState, transfer: &Transfer) -> Vec<
 
 /// Returns the stage that a transfer is part of.
 pub(super) fn restore_of(state: &ClusterState, transfer: &Transfer) -> Option<DataStage> {
-    let data = state.deployments.get(&transfer.deployment)?.update().data?;
+    let data = state
+        .deployments
+        .get(&transfer.deployment)?
+        .update()
+        .data
+        .clone()?;
     let is_awaited = transfer.names().any(|name| data.pending.contains(name));
 
     (data.is_restore && data.is_running() && is_awaited).then_some(data)
@@ -336,7 +336,12 @@ fn advance(state: &mut ClusterState, name: &DeploymentName, change: impl FnOnce(
     let Some(deployment) = state.deployments.get_mut(name) else {
         return;
     };
-    let Some(mut data) = deployment.update().data.filter(DataStage::is_running) else {
+    let Some(mut data) = deployment
+        .update()
+        .data
+        .clone()
+        .filter(DataStage::is_running)
+    else {
         return;
     };
     change(&mut data);

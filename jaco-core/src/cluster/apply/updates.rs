@@ -9,7 +9,7 @@ use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::one_off::HookKind;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{HookRun, OpenStage, UpdateRecord};
-use crate::error::{Error, ErrorCode};
+use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentKind, DeploymentName, ServiceName};
 use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::spec::ServiceKind;
@@ -28,34 +28,17 @@ pub(super) fn begin(
     let mut changed = Arc::clone(state.deployment(name)?);
     let deployment = Arc::make_mut(&mut changed);
 
-    let is_unreadable = |deployment: &Deployment| deployment.revision().check_records().is_err();
-    let is_held = (is_unreadable(deployment) || previous.is_some_and(is_unreadable))
-        && state.enter_format_3();
-    let has_own_files = matches!(
-        deployment.revision().cause(),
-        RevisionCause::Apply | RevisionCause::Rollback(_) | RevisionCause::Undelete(_)
-    );
-    if is_held && !has_own_files {
-        // The revision has inherited the unreadable record, and is held like the previous one.
-        return Ok(());
-    }
+    let before = previous
+        .map(|previous| previous.update().clone())
+        .unwrap_or_default();
+    let hooks_of = |number| deployment.revisions[&number].update.hooks.clone();
 
-    let before = match previous {
-        Some(previous) if is_held => previous.update(),
-        Some(previous) => previous.recorded_update(),
-        None => UpdateRecord::default(),
-    };
-
-    // Only these two take their bundles from the state. A client's may claim anything.
-    let mut earlier = match deployment.revision().cause() {
-        RevisionCause::Rollback(_) => deployment.update().hooks,
-        RevisionCause::Undelete(_) => overtaken_steps(deployment),
+    let mut earlier = match deployment.revision().cause {
+        RevisionCause::Rollback(to) => hooks_of(to),
+        RevisionCause::Undelete(to) => overtaken_steps(deployment, hooks_of(to)),
         _ => before.hooks.clone(),
     };
-    if previous.is_some_and(|previous| needs_all_verified(deployment, previous))
-        && earlier.iter().any(|run| run.kind == HookKind::Verify)
-        && state.enter_format_3()
-    {
+    if previous.is_some_and(|previous| needs_all_verified(deployment, previous)) {
         earlier.retain(|run| run.kind != HookKind::Verify);
     }
 
@@ -70,23 +53,17 @@ pub(super) fn begin(
         record.canaries = canaries(deployment, previous, &before);
         record.data = update_data::begin(state, deployment, previous, &record.hooks)?;
         add_rollouts(state, deployment, &record);
-    } else if state.supports_format_3() {
+    } else {
         record.data = update_data::begin_after_deletion(state, deployment, &record.hooks);
     }
 
-    if deployment.revision().is_update()
-        && !deployment.rollouts.is_empty()
-        && state.enter_format_3()
-    {
+    if deployment.revision().is_update() && !deployment.rollouts.is_empty() {
         record.overlapping = deployment.revision().bundle.unpaced_services();
         record
             .overlapping
             .retain(|name| deployment.is_rolling_out(name));
     }
 
-    if is_held {
-        deployment.clear_records();
-    }
     deployment.change_update(deployment.current, |stored| *stored = record);
     tag_records::inherit(deployment, previous);
     source_drift::after_revision(state, deployment);
@@ -95,9 +72,7 @@ pub(super) fn begin(
 }
 
 /// Returns the steps that an undelete skips. A restore needs the times at which they passed.
-fn overtaken_steps(deployment: &Deployment) -> Vec<HookRun> {
-    let mut runs = deployment.update().hooks;
-
+fn overtaken_steps(deployment: &Deployment, mut runs: Vec<HookRun>) -> Vec<HookRun> {
     runs.retain(|run| {
         run.kind == HookKind::PreStart && run.has_passed() && deployment.is_overtaken(&run.service)
     });
@@ -110,7 +85,7 @@ fn needs_all_verified(deployment: &Deployment, previous: &Deployment) -> bool {
     let spec = deployment.spec();
     let mut services = spec.services.keys().chain(previous.spec().services.keys());
 
-    match deployment.revision().cause() {
+    match deployment.revision().cause {
         RevisionCause::Restart(_) => deployment.name.kind() == DeploymentKind::Rehearsal,
         _ => {
             deployment.revision().is_update()
@@ -124,7 +99,7 @@ fn needs_all_verified(deployment: &Deployment, previous: &Deployment) -> bool {
 ///
 /// The `verify` of an unchanged service runs after all rollouts. These may wait for the rollout of
 /// that service, so it gets one only in [`fail_late_stages`].
-fn add_rollouts(state: &mut ClusterState, deployment: &mut Deployment, record: &UpdateRecord) {
+fn add_rollouts(state: &ClusterState, deployment: &mut Deployment, record: &UpdateRecord) {
     let Some(from) = deployment
         .ran_whole
         .filter(|_| !deployment.is_rolled_back())
@@ -144,11 +119,11 @@ fn add_rollouts(state: &mut ClusterState, deployment: &mut Deployment, record: &
         let is_unwatched = is_interrupted(deployment, name) || ends_stop(deployment, name);
 
         let rerouted = deployment.rerouted_ports(name);
-        if !rerouted.is_empty() && state.enter_format_3() {
+        if !rerouted.is_empty() {
             rollout.silent_ports = &rollouts::silent_ports(deployment, name) - &rerouted;
-        } else if !(is_held || is_unwatched && state.enter_format_3()) {
+        } else if !(is_held || is_unwatched) {
             let verify = record.before_end(deployment, name);
-            if verify.is_none_or(|stage| !stage.has_failed() && state.enter_format_3()) {
+            if verify.is_none_or(|stage| !stage.has_failed()) {
                 continue;
             }
         }
@@ -160,7 +135,7 @@ fn add_rollouts(state: &mut ClusterState, deployment: &mut Deployment, record: &
 fn is_interrupted(deployment: &Deployment, name: &ServiceName) -> bool {
     let revision = deployment.revision();
 
-    (revision.is_update() || matches!(revision.cause(), RevisionCause::NewFile { .. }))
+    (revision.is_update() || matches!(revision.cause, RevisionCause::NewFile { .. }))
         && deployment.rollouts.contains_key(name)
         && deployment.previous_version(name).is_some()
         && deployment
@@ -178,7 +153,7 @@ fn ends_stop(deployment: &Deployment, name: &ServiceName) -> bool {
 }
 
 /// Gives a rollout to each service whose `verify` has failed without one, for the scheduler to end.
-pub(super) fn fail_late_stages(state: &mut ClusterState, deployment: &mut Deployment) {
+pub(super) fn fail_late_stages(state: &ClusterState, deployment: &mut Deployment) {
     let Some(from) = deployment
         .ran_whole
         .filter(|_| !deployment.is_rolled_back())
@@ -186,11 +161,10 @@ pub(super) fn fail_late_stages(state: &mut ClusterState, deployment: &mut Deploy
         return;
     };
 
-    for run in deployment.recorded_update().hooks {
+    for run in deployment.update().hooks.clone() {
         if run.kind == HookKind::Verify
             && matches!(run.outcome, Some(Err(_)))
             && !deployment.has_open_rollout(&run.service)
-            && state.enter_format_3()
         {
             deployment
                 .rollouts
@@ -206,8 +180,7 @@ pub(super) fn record_doubts(
     revision: u64,
     services: BTreeSet<ServiceName>,
 ) -> Applied {
-    if state.enter_format_3()
-        && let Some(deployment) = state.deployments.get_mut(name)
+    if let Some(deployment) = state.deployments.get_mut(name)
         && deployment.current == revision
     {
         Arc::make_mut(deployment).change_update(revision, |record| record.doubted = services);
@@ -228,7 +201,7 @@ fn followers(
         .filter(|run| run.kind == HookKind::PreStart && !run.has_passed())
         .map(|run| run.service.clone())
         .collect();
-    let waiting = previous.update().followers;
+    let waiting = &previous.update().followers;
 
     let mut followers = spec.followers(&owners);
     followers.retain(|name| waiting.contains(name) || spec.changes_service(previous.spec(), name));
@@ -244,7 +217,7 @@ fn canaries(
 ) -> BTreeMap<ServiceName, u8> {
     let spec = deployment.spec();
     let canaries = deployment.rollouts.keys().filter_map(|name| {
-        let share = spec.services.get(name)?.extras().rollout.canary?;
+        let share = spec.services.get(name)?.rollout.canary?;
         let is_new = deployment.revision().is_update()
             && deployment.revision().edit() != Some(ReleaseEdit::Variables)
             && spec.changes_service(previous.spec(), name);
@@ -266,14 +239,16 @@ fn canaries(
 
 /// Rejects a stop or a restart that would replace the old version next to a canary.
 pub(super) fn require_no_canary(deployment: &Deployment, name: &ServiceName) -> Result<(), Error> {
-    let record = deployment.recorded_update();
+    let record = deployment.update();
     if record.canary_share(deployment, name).is_none() {
         return Ok(());
     }
 
     let message =
         format!("{name} has a canary; run `jaco rollout promote` or `jaco rollout abort` first");
-    Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "service"))
+    Err(Error::new(ErrorCode::ValidationFailed, message)
+        .of_kind(ErrorKind::UpdateUndecided)
+        .with("field", "service"))
 }
 
 /// Rejects the restart of a long-running service whose update is undecided.
@@ -287,11 +262,13 @@ pub(crate) fn require_restartable(
 
 /// Rejects a restart that would take the place of a rollout whose stage may still fail.
 pub(super) fn require_no_stage(deployment: &Deployment, name: &ServiceName) -> Result<(), Error> {
-    let record = deployment.recorded_update();
+    let record = deployment.update();
     let Some(OpenStage::Awaited(stage)) = record.before_end(deployment, name) else {
         return Ok(());
     };
 
     let message = format!("{name} is waiting for {stage}; wait, or run `jaco rollout abort` first");
-    Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "service"))
+    Err(Error::new(ErrorCode::ValidationFailed, message)
+        .of_kind(ErrorKind::UpdateUndecided)
+        .with("field", "service"))
 }

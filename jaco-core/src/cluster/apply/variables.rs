@@ -3,15 +3,13 @@
 use super::events::record;
 use super::files::check_limits;
 use crate::access::entry::EntryCaller;
-use crate::access::{Role, denied};
+use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::event_kind::EventKind;
-use crate::cluster::files::{ClusterFile, FileVersion};
+use crate::cluster::files::FileVersion;
 use crate::cluster::state::ClusterState;
 use crate::cluster::variables::{self, VariablesBasis};
-use crate::error::{Error, ErrorCode};
+use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::hash::sha256_hex;
-use crate::manifest::spec::FileKind;
 
 pub(super) fn replace(
     state: &mut ClusterState,
@@ -21,27 +19,21 @@ pub(super) fn replace(
     size: u64,
 ) -> Applied {
     let deployment = &basis.deployment;
-    if !caller.rights.has(Role::Deploy, Some(deployment)) {
-        return Err(denied(
-            state,
-            &caller.identity,
-            Role::Deploy,
-            Some(deployment),
-        ));
-    }
-    if *basis != VariablesBasis::current(&state.files, deployment) {
+    if *basis != VariablesBasis::current(state, deployment) {
         let message = format!("the variables of \"{deployment}\" have just changed; try again");
-        return Err(
-            Error::new(ErrorCode::ValidationFailed, message).with("field", variables::CONFLICT)
-        );
+        return Err(Error::new(ErrorCode::ValidationFailed, message)
+            .of_kind(ErrorKind::VariablesChanged)
+            .with("field", "variables_version"));
     }
 
-    let key = variables::key(deployment);
-    let version = variables::stored(&state.files, deployment).map_or(1, |last| last.version + 1);
+    let version = state
+        .variables
+        .get(deployment)
+        .map_or(1, |last| last.version + 1);
     if hash == sha256_hex(variables::EMPTY) {
-        state.files.remove(&key);
+        state.variables.remove(deployment);
     } else {
-        check_limits(state, &key, size)?;
+        check_limits(state, &format!("variables/{deployment}"), size)?;
         let newest = FileVersion {
             version,
             hash: hash.to_owned(),
@@ -49,19 +41,11 @@ pub(super) fn replace(
             at: state.clock,
             by: caller.identity.clone(),
         };
-        let file = ClusterFile {
-            kind: FileKind::Secret,
-            name: key.clone(),
-            versions: vec![newest],
-        };
-        state.files.insert(key.clone(), file);
+        state.variables.insert(deployment.clone(), newest);
     }
 
-    let payload: &[(&str, &dyn std::fmt::Display)] = &[
-        ("deployment", deployment),
-        ("name", &key),
-        ("version", &version),
-    ];
-    record(state, &caller.identity, EventKind::VariablesSet, payload);
+    let payload: &[(&str, &dyn std::fmt::Display)] =
+        &[("deployment", deployment), ("version", &version)];
+    record(state, &caller.identity, EventType::VariablesSet, payload);
     Ok(Outcome::Done)
 }

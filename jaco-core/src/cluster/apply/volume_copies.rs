@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::copy_records::{URGENT_BACKOFF, change, failure, forget_backups, holds, outdated};
 use super::events::record;
-use super::{transfers, update_data};
+use super::{copy_findings, transfers, update_data};
 use crate::backoff::Backoff;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
@@ -31,11 +31,10 @@ pub(super) fn step(state: &mut ClusterState, by: &Identity, step: &CopyStep) -> 
             let old = state.volume_copies.store.replace(store.clone());
             let place = store.destination.to_string();
             let has_moved = old.is_some_and(|old| old.destination.to_string() != place);
-            let has_format_3 = state.has_format_3();
             change_all(state, |_, _, record| {
                 record.failures.retain(|kind, _| *kind == CopyKind::Standby);
                 if has_moved {
-                    forget_backups(record, has_format_3);
+                    forget_backups(record);
                 }
             });
             record(state, by, EventType::VolumeStoreSet, &[("store", &place)]);
@@ -47,8 +46,7 @@ pub(super) fn step(state: &mut ClusterState, by: &Identity, step: &CopyStep) -> 
             let index = state.index;
             for volume in volumes {
                 // A request that arrives after the removal of the node must not accept the loss.
-                let is_gone =
-                    state.has_format_2() && state.holders(deployment, volume).next().is_none();
+                let is_gone = state.holders(deployment, volume).next().is_none();
                 if is_gone || is_missing(state, deployment, volume) {
                     return Err(outdated());
                 }
@@ -58,15 +56,13 @@ pub(super) fn step(state: &mut ClusterState, by: &Identity, step: &CopyStep) -> 
                 });
             }
 
-            if state.has_format_2() {
-                let names = Vec::from_iter(volumes.iter().map(String::as_str)).join(", ");
-                let payload: &[(&str, &dyn Display)] = &[
-                    ("deployment", deployment),
-                    ("volumes", &names),
-                    ("outcome", &"requested"),
-                ];
-                record(state, by, EventType::VolumeBackup, payload);
-            }
+            let names = Vec::from_iter(volumes.iter().map(String::as_str)).join(", ");
+            let payload: &[(&str, &dyn Display)] = &[
+                ("deployment", deployment),
+                ("volumes", &names),
+                ("outcome", &"requested"),
+            ];
+            record(state, by, EventType::VolumeBackup, payload);
         }
         CopyStep::Begin { transfers, .. } => {
             for transfer in transfers {
@@ -90,7 +86,6 @@ fn report(
     event: &CopyEvent,
 ) -> Result<(), Error> {
     let now = state.clock;
-    let has_format_2 = state.has_format_2();
 
     match event {
         CopyEvent::BackedUp { snapshots, index } => {
@@ -100,7 +95,7 @@ fn report(
                 change(state, deployment, volume, |record| {
                     let answered = record.requested.filter(|requested| requested <= index);
                     // A requested backup is tested at once, even after a failed test.
-                    if has_format_2 && answered > record.answered {
+                    if answered > record.answered {
                         record.failures.remove(&CopyKind::Test);
                     }
 
@@ -124,12 +119,12 @@ fn report(
                 if !is_free || copy.from != *node || !holds(state, deployment, volume, node) {
                     return Err(outdated());
                 }
-                if has_format_2 && is_overtaken(state, deployment, volume, copy) {
+                if is_overtaken(state, deployment, volume, copy) {
                     return Err(outdated());
                 }
 
                 let joined_at = state.node(&copy.node)?.joined_at;
-                if state.has_format_3() && precedes_join(copy, joined_at, now) {
+                if precedes_join(copy, joined_at, now) {
                     return Err(outdated());
                 }
 
@@ -171,13 +166,20 @@ fn report(
             stage,
             outcome,
         } => transfers::end_stage(state, node, *transfer, *stage, outcome)?,
+        CopyEvent::Found { volume, finding } => {
+            let id = VolumeId {
+                deployment: deployment.clone(),
+                volume: volume.clone(),
+                node: node.clone(),
+            };
+            copy_findings::apply(state, &id, finding)?;
+        }
         CopyEvent::MovedRemoved { volume } => change(state, deployment, volume, |record| {
             (record.former).retain(|it, copy| it != node || *copy != FormerCopy::Moved);
         }),
         CopyEvent::StandbyEnded { volume } => {
-            let has_volume = state.has_format_3()
-                && holds(state, deployment, volume, node)
-                && !is_missing(state, deployment, volume);
+            let has_volume =
+                holds(state, deployment, volume, node) && !is_missing(state, deployment, volume);
             change(state, deployment, volume, |record| {
                 record
                     .standby
@@ -197,7 +199,7 @@ fn require_holder<'a>(
     volumes: impl IntoIterator<Item = &'a String>,
 ) -> Result<(), Error> {
     let mut volumes = volumes.into_iter();
-    if state.has_format_2() && !volumes.any(|volume| holds(state, deployment, volume, node)) {
+    if !volumes.any(|volume| holds(state, deployment, volume, node)) {
         return Err(outdated());
     }
     Ok(())
@@ -216,9 +218,6 @@ fn is_fenced(
         .and_then(|name| state.nodes.get(name));
     let has_waited =
         promotion.to == *node && from.and_then(|from| from.unreachable_since) == Some(since);
-    if !state.has_format_2() {
-        return has_waited;
-    }
 
     let is_guarded = promotion.names().all(|volume| {
         let record = state.volume_copies.record(&promotion.deployment, volume);
@@ -246,7 +245,7 @@ pub(super) fn after_replacement(state: &mut ClusterState, id: &VolumeId) {
     }
     let is_gone = state.holders(deployment, volume).next().is_none();
     let is_unused = is_gone && !state.deployments.contains_key(deployment);
-    let starts_over = is_gone && state.has_format_2();
+    let starts_over = is_gone;
     change(state, deployment, volume, |record| {
         if record.former.remove(&id.node).is_none() {
             record.standby.take_if(|copy| copy.from == id.node);
@@ -283,7 +282,7 @@ pub(super) fn before_node_removal(state: &mut ClusterState, node: &Node) {
             if copies.any(|(name, it)| before.volume_copies.transfer(name, it).is_some()) {
                 continue;
             }
-            let is_recent = !before.has_format_2() || group.has_recent_standby(&before, lost_at);
+            let is_recent = group.has_recent_standby(&before, lost_at);
             match promotion(&before, &group) {
                 Ok(transfer) if is_recent => transfers::start(state, &Identity::system(), transfer),
                 _ => lost.extend(
@@ -294,9 +293,7 @@ pub(super) fn before_node_removal(state: &mut ClusterState, node: &Node) {
             }
         }
     }
-    if state.has_format_2() {
-        transfers::forget_source(state, gone);
-    }
+    transfers::forget_source(state, gone);
     change_all(state, |deployment, volume, record| {
         record.former.remove(gone);
         record.standby.take_if(|copy| copy.node == *gone);

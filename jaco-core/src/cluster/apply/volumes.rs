@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use super::copy_records;
 use super::events::record;
-use crate::cluster::bind_owners::BindOwnerRecord;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::Replica;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_users::{unnamed_keys, volume_users};
 use crate::cluster::volumes::{VolumeAccess, VolumeId, of_service};
 use crate::cluster::written_binds;
-use crate::error::{Error, ErrorCode};
+use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName, is_dns_label};
 use crate::manifest::bind_facts::FileOwners;
 use crate::manifest::bounds::MAX_FILLED_VOLUMES;
@@ -74,7 +73,7 @@ pub(super) fn record_written_bind(state: &mut ClusterState, id: &VolumeId) {
     let is_known = state
         .holders(&id.deployment, &id.volume)
         .any(|node| *node == id.node);
-    if is_known || !state.enter_format_3() {
+    if is_known {
         return;
     }
 
@@ -106,16 +105,14 @@ pub(super) fn record_bind_owners(state: &mut ClusterState, id: &VolumeId, owners
         .map(|path| written_binds::volume_name(&id.deployment, path))
         .collect();
 
-    let name = id.deployment.as_str();
-    let mut record: BindOwnerRecord = state.record(name).unwrap_or_default();
+    let name = &id.deployment;
+    let mut record = state.bind_owners.get(name).cloned().unwrap_or_default();
     record.binds.insert(id.volume.clone(), owners.clone());
     record
         .binds
         .retain(|bind, owners| !owners.is_empty() && (*bind == id.volume || binds.contains(bind)));
 
-    if state.enter_format_3() {
-        state.store_record(name, &record);
-    }
+    state.bind_owners.insert(name.clone(), record);
 }
 
 /// Drops the anonymous volumes of services that are in no revision. Their nodes then remove them.
@@ -188,14 +185,18 @@ pub(super) fn admit(
             "volume {} on {} is in use by {users}: {first}",
             id.volume, id.node
         );
-        return Err(Error::new(ErrorCode::ValidationFailed, message).with("used_by", users));
+        return Err(Error::new(ErrorCode::ValidationFailed, message)
+            .of_kind(ErrorKind::InUse)
+            .with("used_by", users));
     }
     if access != VolumeAccess::Remove && state.volume_copies.is_locked(&id.deployment, &id.volume) {
         let message = format!(
             "volume {} is being replaced by a copy; see `jaco volume status`",
             id.volume
         );
-        return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "volume"));
+        return Err(Error::new(ErrorCode::ValidationFailed, message)
+            .of_kind(ErrorKind::TransferRunning)
+            .with("field", "volume"));
     }
     if access == VolumeAccess::Restore {
         check_restore_target(state, id)?;

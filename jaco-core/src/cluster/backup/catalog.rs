@@ -8,12 +8,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::BackupMeta;
+use crate::cluster::audit::AuditTrail;
 use crate::cluster::deleted::DeletionRecord;
-use crate::cluster::epoch::EpochRecord;
-use crate::cluster::generations::GenerationRecord;
 use crate::cluster::images::{ClusterImage, in_use};
 use crate::cluster::state::ClusterState;
-use crate::cluster::store_record::StoreRecord;
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, Identity, NodeName};
@@ -63,10 +61,7 @@ impl SavedState {
         earlier: &[Self],
         is_stored: impl Fn(&String) -> bool,
     ) -> Self {
-        let of_deleted = state
-            .records::<DeletionRecord>()
-            .into_iter()
-            .flat_map(|(_, record)| record.images);
+        let of_deleted = state.deleted.values().flat_map(DeletionRecord::images);
         let references: BTreeSet<String> = state
             .deployments
             .values()
@@ -87,7 +82,7 @@ impl SavedState {
         Self {
             meta,
             epoch: state.epoch(),
-            ancestors: EpochRecord::of(state).ancestors.into_keys().collect(),
+            ancestors: state.epoch.clone().ancestors.into_keys().collect(),
             last_command: last_command(state),
             nodes: state.nodes.keys().cloned().collect(),
             deployments: restorable(state).cloned().collect(),
@@ -121,7 +116,7 @@ fn last_command(state: &ClusterState) -> Option<(u64, Timestamp)> {
     state
         .audit
         .iter()
-        .rfind(|event| event.identity != system && !event.exact_kind().is_limited())
+        .rfind(|event| event.identity != system && !event.kind.is_limited())
         .map(|event| (event.index, event.at))
 }
 
@@ -139,8 +134,8 @@ pub(crate) fn restorable(state: &ClusterState) -> impl Iterator<Item = &Deployme
 /// A cluster that has had no deployment saves nothing, since it may be about to restore another.
 pub fn fingerprint(state: &ClusterState) -> Option<String> {
     let store = state.volume_copies.store.as_ref()?;
-    let is_unused = state.deployments.is_empty() && state.records::<DeletionRecord>().is_empty();
-    if is_unused || state.has_read_only_store() || !state.may_enter_format_3() {
+    let is_unused = state.deployments.is_empty() && state.deleted.is_empty();
+    if is_unused || state.has_read_only_store() {
         return None;
     }
 
@@ -158,7 +153,7 @@ pub fn fingerprint(state: &ClusterState) -> Option<String> {
         store,
         last_command(state),
         state.epoch(),
-        state.records::<GenerationRecord>(),
+        &state.generations,
         Vec::from_iter(revisions),
         Vec::from_iter(volumes),
         Vec::from_iter(certificates),
@@ -169,7 +164,7 @@ pub fn fingerprint(state: &ClusterState) -> Option<String> {
 
 /// Returns the reason why the store lacks the current state or an image.
 pub fn failure(state: &ClusterState) -> Option<String> {
-    StoreRecord::of(state).failure
+    state.store.failure.clone()
 }
 
 /// Returns the part of a state that a restore needs. The cluster's own keys stay out of the store.
@@ -179,7 +174,7 @@ pub fn portable(state: &ClusterState) -> ClusterState {
     state.cluster = None;
     state.backup_schedule = None;
     state.volume_copies.store = None;
-    state.audit.clear();
+    state.audit = AuditTrail::default();
     state.written.clear();
     state.join_tokens.clear();
     state

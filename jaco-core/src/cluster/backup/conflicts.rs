@@ -6,10 +6,8 @@
 use std::time::Duration;
 
 use super::catalog::{ABANDONED_AFTER, SavedState};
-use crate::cluster::epoch::EpochRecord;
 use crate::cluster::node_findings::StoreConflict;
 use crate::cluster::state::ClusterState;
-use crate::cluster::store_record::StoreRecord;
 use crate::time::Timestamp;
 
 /// The time for which a new epoch reports the commands that it lacks.
@@ -40,7 +38,9 @@ pub fn find(state: &ClusterState, newest: &[SavedState], now: Timestamp) -> Opti
             saved.ancestors.contains(own) && now.since(saved.meta.taken_at) < ABANDONED_AFTER
         })
         .map(|saved| StoreConflict::Superseded(saved.nodes.clone()));
-    let is_recent = EpochRecord::of(state)
+    let is_recent = state
+        .epoch
+        .clone()
         .began_at
         .is_some_and(|at| now.since(at) < REPORTED_FOR);
 
@@ -51,14 +51,15 @@ pub fn find(state: &ClusterState, newest: &[SavedState], now: Timestamp) -> Opti
 
 /// Returns the conflict that the leader has last reported.
 pub fn recorded(state: &ClusterState) -> Option<StoreConflict> {
-    StoreRecord::of(state).conflict
+    state.store.conflict.clone()
 }
 
 fn lacks_command(state: &ClusterState, saved: &SavedState) -> bool {
     saved.last_command.is_some_and(|(index, at)| {
         let has_expired = state
             .audit
-            .front()
+            .iter()
+            .next()
             .is_none_or(|oldest| oldest.index > index);
 
         !has_expired

@@ -12,7 +12,6 @@ pub mod schedule;
 
 use serde::{Deserialize, Serialize};
 
-use super::format;
 use super::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{ClusterId, Identity};
@@ -60,20 +59,6 @@ impl BackupMeta {
             term,
             taken_at: state.clock,
         })
-    }
-
-    /// Checks that this version can read the backup's state format.
-    ///
-    /// # Errors
-    ///
-    /// `backup_invalid`.
-    pub fn check_format(&self) -> Result<(), Error> {
-        if format::is_supported(self.format) {
-            return Ok(());
-        }
-        let version = &self.version;
-        let message = format!("backup was made by JACO {version}; restore it with that version");
-        Err(Error::new(ErrorCode::BackupInvalid, message))
     }
 }
 

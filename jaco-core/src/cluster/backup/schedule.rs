@@ -89,6 +89,9 @@ pub struct BackupFailure {
     /// The number of consecutive failures.
     pub attempts: u32,
     pub next_attempt_at: Timestamp,
+    /// True if a standby copy was damaged on its node, and is being sent again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_damage: bool,
 }
 
 /// A change to the backup schedule, or the result of a backup.
@@ -221,6 +224,7 @@ impl BackupAttempts {
                     reason: reason.clone(),
                     attempts,
                     next_attempt_at: now + BACKOFF.delay(attempts),
+                    is_damage: false,
                 });
             }
         }

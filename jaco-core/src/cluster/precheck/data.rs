@@ -288,8 +288,7 @@ pub(super) fn check_writers(
             "{name} is a database: its replicas would write to the same files, or be separate \
              databases under one name; if you mean that, set `replicas` in its files"
         )
-    } else if !service.extras().shares_volumes
-        && (writes_copy || would_meet(state, spec, service, replicas))
+    } else if !service.shares_volumes && (writes_copy || would_meet(state, spec, service, replicas))
     {
         format!(
             "several replicas of {name} would write to the same files; if the program allows that, \

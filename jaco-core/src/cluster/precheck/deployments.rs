@@ -1,21 +1,18 @@
 //! Rules for commands that change a deployment or access its containers.
-//!
-//! `restart` and the scheduler are exempt, so that revisions applied by earlier versions keep
-//! running.
 
 use std::collections::BTreeSet;
 
-use super::images::HexNames;
+use super::images::{self, HexNames};
 use super::kept::{self, KeptSpecs};
-use super::{data, domains, host, images, open_routes, shared_names, variables};
-use crate::access::{Rights, Role};
+use super::{data, domains, host, open_routes, shared_names, size, variables};
+use crate::access::Rights;
 use crate::cluster::bind_kinds::check_bind_kinds;
 use crate::cluster::command::Command;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::files;
-use crate::cluster::operation::Operation;
 use crate::cluster::state::ClusterState;
-use crate::error::{Error, ErrorCode};
+use crate::cluster::update_action::UpdateAction;
+use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, FileKind, ServiceSpec};
@@ -29,44 +26,52 @@ pub const MAX_CLUSTER_PORTS: usize = 5_000;
 /// subnets for all networks.
 const MAX_LIMITED_NETWORKS: usize = 32;
 
-/// Checks a command. A missing role, deployment or replica is left for `apply` to report.
 pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) -> Result<(), Error> {
-    let may_deploy = |name: &DeploymentName| rights.has(Role::Deploy, Some(name));
-    let find = |name: &DeploymentName| state.deployments.get(name).filter(|_| may_deploy(name));
-    if let Command::Scale {
-        deployment,
-        service,
-        replicas,
-    } = command
-        && let Some(deployment) = find(deployment)
-    {
-        check_copied_volumes(deployment.spec(), service, *replicas)?;
-        data::check_writers(state, deployment, service, *replicas)?;
-    }
+    let find = |name: &DeploymentName| state.deployments.get(name);
+    let check_return = |name, to: Option<u64>| {
+        find(name)
+            .and_then(|found| found.revisions.get(&to.or_else(|| found.previous())?))
+            .map_or(Ok(()), |revision| {
+                check_revision(state, &revision.spec, rights)
+            })
+    };
 
-    if let Command::Restart {
-        deployment,
-        service,
-    } = command
-        && let Some(deployment) = find(deployment)
-    {
-        check_restartable(deployment, service.as_ref())?;
-    }
-
-    let checked = match command {
-        Command::Apply { bundle, spec, .. } => may_deploy(&spec.name).then(|| {
+    match command {
+        Command::Apply { bundle, spec, .. } => {
+            size::check_size(bundle, spec)?;
             check_revision(state, spec, rights)?;
             images::check(state, bundle, spec, rights, HexNames::Compared)?;
             variables::check_apply(state, bundle, spec)?;
             check_store(state, spec)
-        }),
-        Command::Rollback { deployment, to } => find(deployment)
-            .and_then(|it| it.revisions.get(&to.or_else(|| it.previous())?))
-            .map(|revision| check_revision(state, &revision.spec, rights)),
-        Command::ImagePush { image, .. } => Some(images::check_push(state, rights, image)),
-        _ if rights.allow_host => None,
-        Command::Scale { deployment, .. } => {
-            find(deployment).map(|it| host::check(state, it.spec(), it.spec().services.keys()))
+        }
+        Command::Rollback { deployment, to } => check_return(deployment, *to),
+        Command::SteerUpdate(
+            name,
+            UpdateAction::RollBackData(to, _) | UpdateAction::RollBackRelease { to, .. },
+        ) => check_return(name, Some(*to)),
+        Command::Undelete(name) => check_revision(
+            state,
+            &state.deleted(name)?.revision_to_undelete().spec,
+            rights,
+        ),
+        Command::Scale {
+            deployment,
+            service,
+            replicas,
+        } if let Some(found) = find(deployment) => {
+            let spec = found.spec();
+            check_copied_volumes(spec, service, *replicas)?;
+            data::check_writers(state, found, service, *replicas)?;
+            check_host(state, rights, spec, spec.services.keys())
+        }
+        Command::Restart {
+            deployment,
+            service,
+        }
+        | Command::RestartInPlace(deployment, service)
+            if let Some(found) = find(deployment) =>
+        {
+            check_restartable(found, service.as_ref())
         }
         Command::OneOff {
             deployment,
@@ -76,16 +81,43 @@ pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) ->
         | Command::RunNow {
             deployment,
             service,
-        } => find(deployment).map(|it| host::check(state, it.spec(), [service])),
+        } if let Some(found) = find(deployment) => {
+            check_host(state, rights, found.spec(), [service])
+        }
         Command::Exec {
             deployment,
             replica,
             ..
-        } => find(deployment)
-            .and_then(|it| Some(host::check_replica(state, it, it.replicas.get(replica)?))),
-        _ => None,
-    };
-    checked.unwrap_or(Ok(()))
+        } if !rights.allow_host
+            && let Some(found) = find(deployment)
+            && let Some(replica) = found.replicas.get(replica) =>
+        {
+            host::check_replica(state, found, replica)
+        }
+        Command::ImagePush { image, .. } => images::check_push(state, rights, image),
+        Command::AdoptVolume(id) => {
+            data::check_adoption(state, &id.deployment, &id.volume, &id.node)
+        }
+        Command::SetVariables { basis, .. } => {
+            variables::check_change(state, rights, &basis.deployment)
+        }
+        Command::AddSource {
+            deployment, source, ..
+        } => variables::check_source(state, deployment, source),
+        _ => Ok(()),
+    }
+}
+
+fn check_host<'a>(
+    state: &ClusterState,
+    rights: &Rights,
+    spec: &DeploymentSpec,
+    services: impl IntoIterator<Item = &'a ServiceName>,
+) -> Result<(), Error> {
+    if rights.allow_host {
+        return Ok(());
+    }
+    host::check(state, spec, services)
 }
 
 /// Rejects a scale that would split a volume with a standby copy over several nodes.
@@ -125,7 +157,7 @@ fn check_store(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error>
     if spec
         .services
         .values()
-        .any(|service| service.extras().backup_on_update)
+        .any(|service| service.backup_on_update)
     {
         state.volume_copies.require_store()?;
     }
@@ -149,10 +181,10 @@ pub(super) fn check_restartable(
 
     if is_stopped {
         let start = Suggestion::new("jaco start").arg(&target);
-        return Err(Error::invalid(
-            "service",
-            format!("{target} is stopped; run {start}"),
-        ));
+        return Err(
+            Error::invalid("service", format!("{target} is stopped; run {start}"))
+                .of_kind(ErrorKind::ServiceStopped),
+        );
     }
     Ok(())
 }
@@ -181,9 +213,7 @@ pub fn check_revision(
     spec: &DeploymentSpec,
     rights: &Rights,
 ) -> Result<(), Error> {
-    if !rights.allow_host {
-        host::check(state, spec, spec.services.keys())?;
-    }
+    check_host(state, rights, spec, spec.services.keys())?;
     if rights.deployments.is_some() {
         check_limited(state, spec, rights)?;
     }
@@ -233,18 +263,6 @@ pub fn check_inputs(
     open_routes::check(state, bundle, spec)?;
     images::check(state, bundle, spec, rights, HexNames::Refused)?;
     variables::check_apply(state, bundle, spec)
-}
-
-/// Returns true if a command may publish ports. The leader serializes such commands, since
-/// concurrent ones could each pass the limit and exceed it together.
-pub fn may_publish_ports(command: &Command) -> bool {
-    match Operation::of(command) {
-        Operation::Basic(Command::Apply { spec, .. }) => port_count(spec) > 0,
-        Operation::Basic(Command::Rollback { .. })
-        | Operation::SteerUpdate(..)
-        | Operation::Undelete(_) => true,
-        _ => false,
-    }
 }
 
 /// Rejects joining a shared network, which would give access to services of other deployments.
@@ -314,7 +332,7 @@ fn check_login_secrets(state: &ClusterState, spec: &DeploymentSpec) -> Result<()
 
 /// Rejects a secret in `previews.basic_auth` that the deployment did not have.
 fn check_preview_logins(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
-    let secret = |spec: &DeploymentSpec| Some(spec.preview_policy()?.basic_auth?.secret);
+    let secret = |spec: &DeploymentSpec| Some(spec.previews.clone()?.basic_auth?.secret);
     let had = current_spec(state, &spec.name).and_then(secret);
     let Some(name) = secret(spec).filter(|name| Some(name) != had.as_ref()) else {
         return Ok(());

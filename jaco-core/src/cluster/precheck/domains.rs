@@ -181,7 +181,7 @@ fn domains(spec: &DeploymentSpec) -> impl Iterator<Item = &str> {
 
 /// Returns the wildcard that covers the previews of a deployment.
 fn of_previews(spec: &DeploymentSpec) -> Option<String> {
-    Some(format!("*.{}", spec.preview_policy()?.zone))
+    Some(format!("*.{}", spec.previews.as_ref()?.zone))
 }
 
 /// The domains that matter to the deployments that a caller cannot change.

@@ -51,7 +51,7 @@ pub(super) fn check(
         return Ok(());
     }
 
-    let promoted: BTreeSet<Digest> = bundle.promoted_images()?.into_values().collect();
+    let promoted: BTreeSet<Digest> = bundle.facts.promoted_images.clone().into_values().collect();
     let mut refusals = refusals(state, spec, rights, &promoted, hex_names).into_iter();
 
     refusals.next().map_or(Ok(()), |(_, error)| Err(error))
@@ -203,10 +203,20 @@ fn images(spec: &DeploymentSpec) -> Vec<(&ServiceName, UsedImage)> {
         images.push((owner, own));
 
         // A step with the image of a service runs that service's digest.
-        for step in service.extras().pre_start {
-            if let Some(name) = step.image.filter(|name| !of_services.contains(name)) {
-                let digest = step.digest;
-                images.push((owner, UsedImage { name, digest }));
+        for step in service.pre_start.clone() {
+            if let Some(name) = step
+                .image
+                .clone()
+                .filter(|name| !of_services.contains(name))
+            {
+                let digest = &step.digest;
+                images.push((
+                    owner,
+                    UsedImage {
+                        name,
+                        digest: digest.clone(),
+                    },
+                ));
             }
         }
     }

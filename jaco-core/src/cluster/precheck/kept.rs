@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use crate::access::Rights;
 use crate::cluster::claims::host_ports;
-use crate::cluster::deleted::{DeletedHistory, DeletionRecord};
 use crate::cluster::occupied_ports::OccupiedPorts;
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
@@ -28,11 +27,10 @@ impl KeptSpecs {
     /// Collects the specs for a change of `name` by a caller with these rights.
     pub(super) fn of(state: &ClusterState, name: &DeploymentName, rights: &Rights) -> Self {
         let deleted = state
-            .records::<DeletionRecord>()
-            .into_iter()
-            .filter(|(_, record)| !record.has_expired(state.clock))
-            .filter_map(|(key, _)| state.record::<DeletedHistory>(&key))
-            .map(|history| history.0);
+            .deleted
+            .values()
+            .filter(|record| !record.has_expired(state.clock))
+            .map(|record| Arc::clone(&record.deployment));
 
         let mut kept = Self::default();
         for deployment in state.deployments.values().cloned().chain(deleted) {

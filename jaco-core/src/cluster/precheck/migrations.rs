@@ -3,20 +3,19 @@
 use crate::cluster::command::Command;
 use crate::cluster::deployment::{Deployment, ReplicaState};
 use crate::cluster::one_off::HookKind;
-use crate::cluster::operation::Operation;
 use crate::cluster::rollout::Rollout;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update_action::UpdateAction;
 use crate::cluster::volume_copies::{CopyStep, TransferKind};
 use crate::cluster::volumes::of_service;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::DeploymentSpec;
 
 pub(super) fn check(
     state: &ClusterState,
     name: &DeploymentName,
-    operation: &Operation<'_>,
+    command: &Command,
 ) -> Result<(), Error> {
     let Some(deployment) = state.deployments.get(name).filter(|found| !found.deleting) else {
         return Ok(());
@@ -32,34 +31,33 @@ pub(super) fn check(
         )
     };
 
-    let disturbed = match operation {
-        Operation::Basic(Command::Scale {
+    let disturbed = match command {
+        Command::Scale {
             service,
             replicas: 0,
             ..
-        }) => using(service).or_else(|| stopped_with(deployment, service)),
-        Operation::Basic(Command::Restart { service, .. })
-        | Operation::RestartInPlace(_, service) => match service {
+        } => using(service).or_else(|| stopped_with(deployment, service)),
+        Command::Restart { service, .. } | Command::RestartInPlace(_, service) => match service {
             Some(service) => using(service),
             None => deployment.spec().services.keys().find_map(using),
         },
         // The data on a lost node is out of the migration's reach already.
-        Operation::Basic(Command::VolumeCopies(CopyStep::Begin { transfers, .. }))
+        Command::VolumeCopies(CopyStep::Begin { transfers, .. })
             if transfers
                 .iter()
                 .any(|transfer| transfer.kind == TransferKind::Move || transfer.is_in_place()) =>
         {
             any()
         }
-        Operation::Basic(Command::Delete { .. })
+        Command::Delete { .. }
             if name.is_ordinary()
                 && state.volumes.contains_key(name)
                 && deployment.has_ever_served() =>
         {
             any()
         }
-        Operation::Basic(Command::Apply { spec, .. }) => left_behind(state, deployment, spec),
-        Operation::SteerUpdate(_, UpdateAction::RollBackData(..)) => any(),
+        Command::Apply { spec, .. } => left_behind(state, deployment, spec),
+        Command::SteerUpdate(_, UpdateAction::RollBackData(..)) => any(),
         _ => None,
     };
 
@@ -68,7 +66,7 @@ pub(super) fn check(
             "this would interrupt the migration {migration}; wait for it, or stop it with `jaco \
              rollout abort {name}`"
         );
-        Err(Error::invalid("deployment", message))
+        Err(Error::invalid("deployment", message).of_kind(ErrorKind::MigrationRunning))
     })
 }
 

@@ -10,64 +10,50 @@
 use std::collections::BTreeSet;
 
 use super::host::{missing_right, required_rights};
-use crate::access::entry::EntryRequirement;
-use crate::access::{Caller, Rights, Role};
+use crate::access::Rights;
+use crate::access::entry::EntryCaller;
 use crate::cluster::command::Command;
 use crate::cluster::deployment::{Deployment, Revision};
-use crate::cluster::file_users;
-use crate::cluster::files;
-use crate::cluster::operation::Operation;
-use crate::cluster::sources::SourceRecord;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update_action::UpdateAction;
+use crate::cluster::{file_users, files};
 use crate::error::{Error, ErrorCode};
 use crate::id::DeploymentName;
 use crate::manifest::host_access::Granted;
 use crate::manifest::spec::FileKind;
 
-/// Checks the caller's rights against each deployment that an operation changes.
+/// Checks the caller's rights against each deployment that a command changes.
 pub(super) fn check(
     state: &ClusterState,
-    caller: &Caller,
-    operation: &Operation<'_>,
+    caller: &EntryCaller,
+    named: Option<&DeploymentName>,
+    command: &Command,
 ) -> Result<(), Error> {
-    changed_deployments(state, &caller.rights, operation)
+    let changed = match command {
+        Command::FileSet { kind, name, .. } => file_users::users(state, *kind, name),
+        _ => Vec::from_iter(named.cloned()),
+    };
+
+    changed
         .iter()
         .filter_map(|name| state.deployments.get(name))
-        .try_for_each(|deployment| check_deployment(state, caller, deployment, operation))
-}
-
-/// Returns the deployments that an operation changes. A missing role is left for `apply` to report.
-fn changed_deployments(
-    state: &ClusterState,
-    rights: &Rights,
-    operation: &Operation<'_>,
-) -> Vec<DeploymentName> {
-    match (operation, operation.need()) {
-        (Operation::Basic(Command::FileSet { kind, name, .. }), _) if rights.may_deploy_all() => {
-            file_users::users(state, *kind, name)
-        }
-        (_, EntryRequirement::Role(_, Some(name))) if rights.has(Role::Deploy, Some(name)) => {
-            vec![name.clone()]
-        }
-        _ => Vec::new(),
-    }
+        .try_for_each(|deployment| check_deployment(state, caller, deployment, command))
 }
 
 fn check_deployment(
     state: &ClusterState,
-    caller: &Caller,
+    caller: &EntryCaller,
     deployment: &Deployment,
-    operation: &Operation<'_>,
+    command: &Command,
 ) -> Result<(), Error> {
-    match operation {
+    match command {
         // These run only what is there already, or nothing.
-        Operation::Basic(
-            Command::Restart { .. } | Command::Maintenance { .. } | Command::ShowSecrets { .. },
-        )
-        | Operation::RestartInPlace(..)
-        | Operation::SteerSource(..) => Ok(()),
-        Operation::SteerUpdate(_, UpdateAction::Abort) => {
+        Command::Restart { .. }
+        | Command::Maintenance { .. }
+        | Command::ShowSecrets { .. }
+        | Command::RestartInPlace(..)
+        | Command::SteerSource(..) => Ok(()),
+        Command::SteerUpdate(_, UpdateAction::Abort) => {
             check_host_access(state, &caller.rights, deployment)?;
             check_withdrawn_files(caller, deployment)
         }
@@ -77,7 +63,7 @@ fn check_deployment(
 
 /// Adds the host access that the next commit of a deployment's source may have.
 pub(super) fn with_source(state: &ClusterState, name: &DeploymentName, access: Granted) -> Granted {
-    let record = state.record::<SourceRecord>(name.as_str());
+    let record = state.sources.get(name);
 
     Granted {
         host: access.host || record.is_some_and(|record| record.source.allow_host),
@@ -108,7 +94,7 @@ fn check_host_access(
 
 /// Rejects a limited token's abort of an update in which another caller has removed a secret or
 /// a config.
-fn check_withdrawn_files(caller: &Caller, deployment: &Deployment) -> Result<(), Error> {
+fn check_withdrawn_files(caller: &EntryCaller, deployment: &Deployment) -> Result<(), Error> {
     let targets = deployment.rollouts.values().map(|rollout| rollout.from);
     let Some(restored) = targets
         .max()

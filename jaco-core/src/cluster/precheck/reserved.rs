@@ -1,18 +1,13 @@
 //! Rejects the commands that do not apply to a kind of deployment, and names that are reserved.
 
-use crate::access::TokenScope;
 use crate::cluster::command::Command;
-use crate::cluster::operation::Operation;
 use crate::error::Error;
 use crate::id::{DeploymentKind, DeploymentName};
 
-pub(super) fn check(name: &DeploymentName, operation: &Operation<'_>) -> Result<(), Error> {
+pub(super) fn check(name: &DeploymentName, command: &Command) -> Result<(), Error> {
     let reason = match name.kind() {
-        _ if TokenScope::of(name) != TokenScope::Deployment(name.as_str()) => {
-            Some("is not the name of a deployment; see `jaco status`")
-        }
         DeploymentKind::Ordinary => None,
-        DeploymentKind::Preview | DeploymentKind::Rehearsal => refusal_for_preview(operation),
+        DeploymentKind::Preview | DeploymentKind::Rehearsal => refusal_for_preview(command),
         DeploymentKind::Api => Some("is not a deployment, and changes only with `jaco api`"),
     };
 
@@ -22,14 +17,14 @@ pub(super) fn check(name: &DeploymentName, operation: &Operation<'_>) -> Result<
     }
 }
 
-fn refusal_for_preview(operation: &Operation<'_>) -> Option<&'static str> {
-    match operation {
-        Operation::Basic(Command::Scale { replicas: 2.., .. }) => {
+fn refusal_for_preview(command: &Command) -> Option<&'static str> {
+    match command {
+        Command::Scale { replicas: 2.., .. } => {
             Some("is a preview, with one replica of each service")
         }
-        Operation::Undelete(_) => Some("is a preview; run `jaco preview up` again"),
+        Command::Undelete(_) => Some("is a preview; run `jaco preview up` again"),
         // A download could return the data before it is scrubbed.
-        Operation::Basic(Command::Volume { .. } | Command::VolumeCopies(_)) => Some(
+        Command::Volume { .. } | Command::VolumeCopies(_) => Some(
             "is a preview, whose volumes cannot be copied or replaced; `jaco preview up --reset` \
              gives it new ones",
         ),

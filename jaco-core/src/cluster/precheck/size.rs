@@ -1,41 +1,40 @@
-//! Rejects a deploy that cannot fit into the log, before its files are uploaded.
+//! Limits the size of a revision, of which every member keeps at least ten in memory.
 
-use crate::cluster::Command;
-use crate::cluster::consensus::{ConsensusError, MAX_ENTRY};
 use crate::error::Error;
-use crate::manifest::spec::Content;
+use crate::manifest::Bundle;
+use crate::manifest::spec::{Content, DeploymentSpec};
 
-/// Bytes for the author, the time and the write ID that an entry adds to its command.
-const ENVELOPE_BYTES: usize = 1_024;
+/// Maximum size of a revision's files and spec as JSON, in bytes. Blobs do not count.
+pub const MAX_REVISION_BYTES: usize = 32 << 20;
 
-/// Checks that an apply fits into one log entry.
+/// Checks the size of the revision that an apply would create.
 ///
 /// # Errors
 ///
 /// `validation_failed`, with the bind that has the most files.
-pub fn check_entry_size(command: &Command) -> Result<(), Error> {
-    let Command::Apply { bundle, spec, .. } = command else {
-        return Ok(());
-    };
-
-    // The bytes of blobs, in hex, are removed before the command is logged.
+pub(super) fn check_size(bundle: &Bundle, spec: &DeploymentSpec) -> Result<(), Error> {
+    // A plan still has the bytes of its blobs, in hex.
     let blobs = bundle.contents.values().chain(spec.contents.values());
     let inline: usize = blobs
         .filter_map(Content::bytes)
         .map(|bytes| 2 * bytes.len())
         .sum();
-    let json = serde_json::to_vec(command).map_err(Error::internal)?;
 
-    let bytes = json.len() - inline + ENVELOPE_BYTES;
-    if bytes <= MAX_ENTRY {
+    let bytes = serde_json::to_vec(&(bundle, spec))
+        .map_err(Error::internal)?
+        .len()
+        - inline;
+    if bytes <= MAX_REVISION_BYTES {
         return Ok(());
     }
 
-    let mut error = Error::from(ConsensusError::TooLarge { bytes });
+    let mut message = format!(
+        "the revision has {bytes} bytes, but at most {MAX_REVISION_BYTES} are allowed; split the deployment"
+    );
     if let Some((path, files)) = bundle.files.iter().max_by_key(|(_, files)| files.len())
         && files.len() > 1
     {
-        error.message += &format!(", or put the {} files of {path} into an image", files.len());
+        message += &format!(", or put the {} files of {path} into an image", files.len());
     }
-    Err(error)
+    Err(Error::invalid("size", message))
 }

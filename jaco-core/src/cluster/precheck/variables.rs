@@ -11,12 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::host::{self, missing_right};
 use super::{images, reach};
-use crate::access::{Rights, Role};
-use crate::cluster::event_kind::EventKind;
+use crate::access::{Rights, Role, TokenScope};
+use crate::cluster::audit::EventType;
 use crate::cluster::files::{self, FileVersion};
 use crate::cluster::sources::GitSource;
 use crate::cluster::state::ClusterState;
-use crate::cluster::variables;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, IdentityKind};
 use crate::manifest::Bundle;
@@ -55,7 +54,7 @@ pub(super) fn check_source(
         privileged: false,
     };
 
-    match variables::stored(&state.files, name) {
+    match state.variables.get(name) {
         Some(stored) => check_authors(state, name, stored, access),
         None => Ok(()),
     }
@@ -67,7 +66,7 @@ pub(super) fn check_apply(
     bundle: &Bundle,
     spec: &DeploymentSpec,
 ) -> Result<(), Error> {
-    let Some(stored) = variables::stored(&state.files, &spec.name) else {
+    let Some(stored) = state.variables.get(&spec.name) else {
         return Ok(());
     };
 
@@ -86,7 +85,7 @@ fn check_chosen_names(
     spec: &DeploymentSpec,
     stored: &FileVersion,
 ) -> Result<(), Error> {
-    let values = bundle.secret_values();
+    let values = &bundle.facts.secret_values;
     let is_chosen = |name: &str| {
         values
             .iter()
@@ -118,7 +117,7 @@ fn limited_authors(
     name: &DeploymentName,
     stored: &FileVersion,
 ) -> Vec<Rights> {
-    let narrowest = || Some(BTreeSet::from([name.clone()]));
+    let narrowest = || Some(BTreeSet::from([TokenScope::Deployment(name.clone())]));
     let changes = changes(state, name, stored);
 
     let mut scopes = BTreeSet::new();
@@ -219,8 +218,8 @@ fn changes<'a>(
 ) -> BTreeMap<u64, (&'a Identity, Timestamp)> {
     let mut changes = BTreeMap::new();
 
-    for event in &state.audit {
-        if event.exact_kind() == EventKind::VariablesSet
+    for event in state.audit.iter() {
+        if event.kind == EventType::VariablesSet
             && event.deployment().as_ref() == Some(name)
             && let Some(Ok(version)) = event.payload.get("version").map(|text| text.parse::<u64>())
             && version < stored.version

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::deploy::DeploySection;
 use super::{Declared, health, mounts, parts, tuning, words};
+use crate::manifest::extras::PreStartStep;
 use crate::manifest::position::Positioned;
 use crate::manifest::read::{
     Fields, View, boolean, bytes, choice, count, duration, environment, integer, key_values, list,
@@ -151,10 +152,11 @@ pub(super) fn unlabelled_privilege(
     service: &str,
     fields: &Fields<'_>,
     container: &ContainerSpec,
+    steps: &[PreStartStep],
     volumes: &BTreeMap<String, VolumeSpec>,
 ) -> Option<Positioned<()>> {
     let label = container.labels.get(ALLOW_PRIVILEGED);
-    let key = container.privileged_key(volumes)?;
+    let key = container.privileged_key(steps, volumes)?;
     let is_labelled = label.is_some_and(|value| value == "true");
     (!is_labelled).then(|| Positioned {
         path: format!("services.{service}.{key}"),

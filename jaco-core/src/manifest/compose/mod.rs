@@ -172,10 +172,10 @@ fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Compos
     fields.take("restart", |view| {
         deploy::restart(view, deploy.restart.get_or_insert_default())
     });
-    let mut container = container::container(name, &mut fields, declared, &deploy);
-    let pre_start = pre_start::steps(&mut fields, &mut container);
+    let container = container::container(name, &mut fields, declared, &deploy);
+    let pre_start = pre_start::steps(&mut fields, &container);
     let unlabelled_privilege =
-        container::unlabelled_privilege(name, &fields, &container, &declared.volumes);
+        container::unlabelled_privilege(name, &fields, &container, &pre_start, &declared.volumes);
     let network_mode_at = fields.at("network_mode");
     let network_mode = fields.take("network_mode", attach::network_mode);
     let networks: Vec<_> = fields.take_or_default("networks", attach::networks);

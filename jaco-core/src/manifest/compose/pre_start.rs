@@ -2,7 +2,7 @@
 
 use super::{parts, words};
 use crate::manifest::classify::HONOURED_SERVICE_KEYS;
-use crate::manifest::extras::{PreStartStep, ServiceExtras, StepContainer, StepVolume};
+use crate::manifest::extras::{PreStartStep, StepContainer, StepVolume};
 use crate::manifest::read::{
     Fields, KeyRefusal, View, boolean, environment, list, non_empty, string,
 };
@@ -15,24 +15,15 @@ const MAX_VOLUMES: usize = 32;
 const OTHER_KEYS: &str = "set it on the service, from which the step inherits it, or turn the step \
                           into a service that this one awaits";
 
-/// Decodes the steps and stores them in `container`, so that its hash and its demands for
-/// privileges cover them.
-pub(super) fn steps(fields: &mut Fields<'_>, container: &mut ContainerSpec) -> Vec<PreStartStep> {
-    let mut extras = ServiceExtras {
-        pre_start: fields.take_or_default("pre_start", |view| {
-            list(|item| step(item, container))(view.at_most(MAX_STEPS)?)
-        }),
-        ..ServiceExtras::default()
-    };
-    for step in &mut extras.pre_start {
+pub(super) fn steps(fields: &mut Fields<'_>, container: &ContainerSpec) -> Vec<PreStartStep> {
+    let mut steps = fields.take_or_default("pre_start", |view| {
+        list(|item| step(item, container))(view.at_most(MAX_STEPS)?)
+    });
+
+    for step in &mut steps {
         step.image.take_if(|image| *image == container.image);
     }
-
-    if !extras.pre_start.is_empty() {
-        extras.store(container);
-    }
-
-    extras.pre_start
+    steps
 }
 
 fn step(view: View<'_>, service: &ContainerSpec) -> Option<PreStartStep> {

@@ -57,7 +57,10 @@ pub(crate) fn redacted_together<const N: usize>(
             }
         });
     }
-    for value in bundles.iter().flat_map(|bundle| bundle.secret_values()) {
+    for value in bundles
+        .iter()
+        .flat_map(|bundle| &bundle.facts.secret_values)
+    {
         secrets.add(&value);
     }
 
@@ -146,9 +149,9 @@ pub(crate) fn fingerprinted_variables(
         .retain(|_, hash| bundle.contents.contains_key(hash));
 
     if reads_cluster(&bundle.jaco) {
-        let recorded = BTreeSet::from_iter(bundle.secret_values());
+        let recorded = BTreeSet::from_iter(bundle.facts.secret_values.clone());
         let values = cluster.values().filter(|value| recorded.contains(*value));
-        reduced.set_secret_values(&values.map(String::as_str).collect());
+        reduced.facts.secret_values = values.cloned().collect();
     }
     reduced.variables
 }

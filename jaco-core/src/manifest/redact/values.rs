@@ -59,13 +59,13 @@ impl SecretValues {
 
     /// Adds all values of a revision except its secrets, which are blobs.
     pub(crate) fn add_revision(&mut self, bundle: &Bundle, spec: &DeploymentSpec) {
-        for value in bundle.secret_values() {
+        for value in &bundle.facts.secret_values {
             self.add(&value);
         }
 
         for service in spec.services.values() {
             let container = &service.container;
-            let steps = service.extras().pre_start;
+            let steps = &service.pre_start;
             let hooks = steps
                 .iter()
                 .map(|step| &step.process)

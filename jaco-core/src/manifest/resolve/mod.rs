@@ -640,23 +640,24 @@ fn resolve_parts(
         .filter_map(|source| source.name.rsplit(['/', '\\']).next())
         .filter(|name| !COMPOSE_NAMES.contains(name))
         .map(str::to_owned);
-    bundle.set_compose_variants(&variants.collect());
+    bundle.facts.compose_variants = variants.collect();
 
     let secrets = variables.secret_values_in(&bundle.compose, compose.at);
-    bundle.set_secret_values(&secrets.iter().map(String::as_str).collect());
+    bundle.facts.secret_values = secrets.iter().cloned().collect();
     let mut defaults = variables.uses.borrow_mut().take_defaults(&compose);
     defaults.append(&mut variables.uses.borrow_mut().of_env_files);
-    bundle.set_defaults(&defaults);
-    bundle.set_absent_env_files(&variables.uses.borrow().absent_files);
+    bundle.facts.defaults = defaults;
+    bundle.facts.absent_env_files = variables.uses.borrow().absent_files.clone();
     if inputs.is_some_and(|inputs| inputs.current_compose.is_some()) {
-        bundle.mark_placeholders();
+        bundle.facts.has_placeholders = true;
     } else if let Some(values) = inputs.and_then(|inputs| inputs.cluster.as_ref()) {
         let mounted: Vec<String> = bundle
-            .mounted_variables()
+            .variables
+            .iter()
             .map(|(name, _)| name.clone())
             .collect();
-        bundle.set_hidden_variables(&variables.uses.borrow().hidden);
-        bundle.set_variable_uses(variables.uses_in(&compose, &mounted, values).as_ref());
+        bundle.facts.hidden_variables = variables.uses.borrow().hidden.clone();
+        bundle.facts.variable_uses = variables.uses_in(&compose, &mounted, values);
     }
 
     Some((spec, Some((bundle, Document::new(compose, documents.off)))))

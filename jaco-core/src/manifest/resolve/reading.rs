@@ -86,7 +86,7 @@ impl<'a> ProjectReader<'a> {
             ..self.taken.into_inner()
         };
 
-        bundle.set_bind_owners(&owners);
+        bundle.facts.bind_owners = owners;
         bundle
     }
 

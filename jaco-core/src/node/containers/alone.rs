@@ -54,7 +54,7 @@ impl LoneRestarts {
                 || container.finished_at < watched_since)
             && *count < service.restart.max_attempts
             && !is_exhausted(&wanted.replica, service)
-            && is_reusable(state, wanted, container)
+            && is_reusable(wanted, container)
             && !has_data_elsewhere(state, wanted, service);
         if is_due {
             *count += 1;

@@ -282,8 +282,8 @@ impl BindCopies {
     pub fn volumes(&self, state: &ClusterState, node: &NodeName) -> Vec<LocalVolume> {
         let mut volumes = BTreeMap::new();
         for (name, deployment) in &state.deployments {
-            let binds = deployment.revision().bundle.lasting_binds();
-            for path in binds.into_values().flat_map(BTreeMap::into_values) {
+            let binds = &deployment.revision().bundle.facts.lasting_binds;
+            for path in binds.values().flat_map(BTreeMap::values).cloned() {
                 let id = (name.clone(), volume_name(name, &path));
                 if is_recorded(state, node, &id) {
                     volumes.insert(id, path);
@@ -472,7 +472,6 @@ impl BindCopy {
         self.is_data()
             && (!self.is_converted() || !self.users.is_empty())
             && self.deployment.parent().is_none()
-            && state.supports_format_3()
             && !is_recorded(state, node, &self.id())
     }
 

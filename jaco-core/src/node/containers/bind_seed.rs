@@ -52,7 +52,7 @@ pub fn seeds(wanted: &DesiredReplica, request: &ContainerRequest) -> Vec<BindSee
         return Vec::new();
     };
     let lasting = written_binds::of_replica(&wanted.deployment, &wanted.replica);
-    let owners = revision.bundle.bind_owners();
+    let owners = &revision.bundle.facts.bind_owners;
 
     let seed = |mount: &Mount| {
         let (path, tree) = match &mount.source {

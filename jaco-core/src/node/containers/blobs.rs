@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::cluster::ClusterState;
-use crate::cluster::deleted::DeletionRecord;
-use crate::cluster::files::ClusterFile;
+use crate::cluster::deployment::Deployment;
 use crate::id::{DeploymentName, MemberId};
 use crate::time::Timestamp;
 
@@ -43,22 +42,27 @@ pub struct Plan {
 /// Returns the blobs that a deployment's kept revisions refer to, except those inline in the state.
 pub fn named_by(state: &ClusterState, deployment: &DeploymentName) -> BTreeSet<String> {
     let deployment = state.deployments.get(deployment).into_iter();
-    let revisions = deployment.flat_map(|deployment| deployment.revisions.values());
-    let contents = revisions.flat_map(|revision| &revision.spec.contents);
-    let apart = contents.filter(|(_, content)| content.bytes().is_none());
-    apart.map(|(hash, _)| hash.clone()).collect()
+    deployment
+        .flat_map(|deployment| of_revisions(deployment))
+        .collect()
 }
 
-/// Returns all referenced blobs: those of kept revisions, and the newest version of each cluster
-/// secret and config.
+fn of_revisions(deployment: &Deployment) -> impl Iterator<Item = String> {
+    let revisions = deployment.revisions.values();
+    let contents = revisions.flat_map(|revision| &revision.spec.contents);
+    let apart = contents.filter(|(_, content)| content.bytes().is_none());
+    apart.map(|(hash, _)| hash.clone())
+}
+
+/// Returns all referenced blobs: those of kept revisions, and the cluster's own.
 pub fn named(state: &ClusterState) -> BTreeSet<String> {
-    let names = state.deployments.keys();
-    let of_revisions = names.flat_map(|name| named_by(state, name));
-    let newest = state.files.values().filter_map(ClusterFile::newest);
-    let of_cluster = newest.map(|version| version.hash.clone());
-    let deletions = state.records::<DeletionRecord>().into_iter();
-    let of_deleted = deletions.flat_map(|(_, record)| record.blobs);
-    of_revisions.chain(of_cluster).chain(of_deleted).collect()
+    let deleted = state.deleted.values().map(|record| &record.deployment);
+    let deployments = state.deployments.values().chain(deleted);
+
+    deployments
+        .flat_map(|deployment| of_revisions(deployment))
+        .chain(state.own_blobs().map(|(_, blob)| blob.hash.clone()))
+        .collect()
 }
 
 /// Returns the blobs to fetch and delete so that the node's store matches the state.

@@ -130,7 +130,7 @@ pub fn is_unannounced_migration(deployment: &Deployment, replica: &Replica) -> b
 /// Returns the stage of an update that a replica waits for. That is a stage of its own revision: a
 /// rollback must not release the replicas of a version whose migration has failed.
 fn update_gate(deployment: &Deployment, replica: &Replica) -> Option<DependencyGate> {
-    let record = deployment.revisions.get(&replica.revision)?.update();
+    let record = &deployment.revisions.get(&replica.revision)?.update;
 
     let (OpenStage::Awaited(state) | OpenStage::Failed(state)) = record
         .before_start(deployment, &replica.service)
@@ -170,7 +170,7 @@ fn outstanding_step(deployment: &Deployment, replica: &Replica) -> Option<OpenSt
         .collect();
     UpdateRecord {
         hooks,
-        followers,
+        followers: followers.clone(),
         ..UpdateRecord::default()
     }
     .before_start(deployment, &replica.service)

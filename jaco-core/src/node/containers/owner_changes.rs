@@ -41,9 +41,7 @@ impl OwnerChanges {
         self.0
             .iter()
             .filter(|(deployment, _)| {
-                deployment.parent().is_none()
-                    && state.deployments.contains_key(*deployment)
-                    && state.supports_format_3()
+                deployment.parent().is_none() && state.deployments.contains_key(*deployment)
             })
             .flat_map(|(deployment, binds)| {
                 binds.iter().map(|(bind, owners)| {

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::cluster::deployment::CauseKind;
 use crate::cluster::deployment::{
     Cause, Deployment, EXIT_CODE, Observation, Replica, ReplicaState, SILENT_PORTS,
 };
-use crate::codec::messages::NEVER_HEALTHY;
 use crate::engine::{ContainerStatus, HealthStatus, ObservedContainer};
 use crate::error::ErrorCode;
 use crate::manifest::spec::{DeploymentSpec, Protocol, RouteSpec, ServiceSpec};
@@ -163,7 +163,14 @@ pub fn assess(
             (ReplicaState::Running, not_listening(ports, probes))
         }
         ContainerStatus::Running if is_late => {
-            (ReplicaState::Degraded, Some(Cause::plain(NEVER_HEALTHY)))
+            let cause = Cause {
+                kind: Some(CauseKind::NeverHealthy),
+                ..Cause::plain(
+                    "its health check is failing and has never passed; if it starts slowly, raise \
+                     `start_period`",
+                )
+            };
+            (ReplicaState::Degraded, Some(cause))
         }
         ContainerStatus::Running => {
             let first_seen = before.since.filter(|_| known);
@@ -265,6 +272,7 @@ fn not_listening(ports: &BTreeSet<u16>, probes: &Probes) -> Option<Cause> {
         code: Some(ErrorCode::PortNotListening),
         message: format!("nothing listens on port {silent}"),
         details: BTreeMap::from([(SILENT_PORTS.to_owned(), silent)]),
+        kind: None,
     })
 }
 
@@ -282,6 +290,7 @@ fn exited(service: &ServiceSpec, container: &ObservedContainer) -> (ReplicaState
             (EXIT_CODE.to_owned(), container.exit_code.to_string()),
             ("oom_killed".to_owned(), container.oom_killed.to_string()),
         ]),
+        kind: None,
     };
     (ReplicaState::Failed, Some(cause))
 }

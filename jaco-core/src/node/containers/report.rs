@@ -8,11 +8,11 @@ use super::pulls::{PullFailure, PullFailures};
 use super::readiness::{self, Probes};
 use super::{DesiredReplica, gates, replacement};
 use crate::cluster::command::Observed;
+use crate::cluster::deployment::CauseKind;
 use crate::cluster::deployment::{
     AWAITED_VOLUME, Cause, Observation, Phase, Replacement, Replica, ReplicaState,
 };
 use crate::cluster::one_off::HookKind;
-use crate::codec::messages::HOST_RESTARTED;
 use crate::engine::{ContainerStatus, ObservedContainer, PullProgress, RuntimeError};
 use crate::error::ErrorCode;
 use crate::id::ReplicaId;
@@ -135,7 +135,8 @@ pub fn changes_since_boot(
         let mut observation = observe(wanted, local, now)?;
         let is_rebooted = is_stopped_by_boot(&wanted.replica, &observation, booted_at);
         if let Some(cause) = observation.cause.as_mut().filter(|_| is_rebooted) {
-            HOST_RESTARTED.clone_into(&mut cause.message);
+            cause.kind = Some(CauseKind::HostRestarted);
+            "the container stopped because its host restarted".clone_into(&mut cause.message);
         }
 
         let volumes = local.unnamed.get(&wanted.replica.id);
@@ -367,6 +368,7 @@ fn exited_unobserved(seen: Observation) -> Observation {
         code: Some(ErrorCode::ContainerExited),
         message: "the container stopped when Docker or the host shut down".to_owned(),
         details: BTreeMap::new(),
+        kind: None,
     };
     Observation {
         state: ReplicaState::Failed,
@@ -399,6 +401,7 @@ fn awaited_volume(volume: &str) -> Cause {
         code: None,
         message: format!("waiting for volume {volume} to be restored"),
         details: BTreeMap::from([(AWAITED_VOLUME.to_owned(), volume.to_owned())]),
+        kind: None,
     }
 }
 
@@ -410,6 +413,7 @@ fn pulling(progress: &PullProgress) -> Option<Cause> {
             progress.layers_done, progress.layers, progress.bytes_done, progress.bytes
         ),
         details: BTreeMap::new(),
+        kind: None,
     })
 }
 
@@ -418,6 +422,7 @@ fn refused(error: &RuntimeError) -> Cause {
         code: Some(error.code()),
         message: error.to_string(),
         details: BTreeMap::from([("reason".to_owned(), error.to_string())]),
+        kind: None,
     }
 }
 
@@ -437,6 +442,7 @@ fn pull_failed(image: &str, failure: &PullFailure) -> Cause {
             ("reason".to_owned(), failure.reason.clone()),
             ("revision".to_owned(), failure.revision.to_string()),
         ]),
+        kind: None,
     }
 }
 
@@ -451,6 +457,7 @@ fn gated(wanted: &DesiredReplica) -> Option<Cause> {
         code: None,
         message: format!("waiting for {}", closed.join(", ")),
         details: BTreeMap::new(),
+        kind: None,
     })
 }
 

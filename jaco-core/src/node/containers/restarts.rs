@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{DesiredReplica, gates};
 use crate::cluster::deployment::Phase;
-use crate::cluster::state::ClusterState;
 use crate::cluster::written_binds;
 use crate::engine::{ContainerStatus, ObservedContainer};
 
@@ -40,11 +39,7 @@ impl RestartedContainers {
 }
 
 /// Returns true if a container that [`super::diff`] would replace can start again instead.
-pub fn is_reusable(
-    state: &ClusterState,
-    wanted: &DesiredReplica,
-    container: &ObservedContainer,
-) -> bool {
+pub fn is_reusable(wanted: &DesiredReplica, container: &ObservedContainer) -> bool {
     let replica = &wanted.replica;
 
     replica.phase == Phase::Active
@@ -53,10 +48,11 @@ pub fn is_reusable(
         && !replica.has_ended()
         && container.spec_hash == replica.spec_hash.as_str()
         && container.generation <= replica.generation
-        && matches!(container.status, ContainerStatus::Exited | ContainerStatus::Running)
+        && matches!(
+            container.status,
+            ContainerStatus::Exited | ContainerStatus::Running
+        )
         && !needs_fresh_copy(wanted)
-        // An older member would record only the first crash of a container.
-        && state.supports_format_3()
 }
 
 /// Returns true if the replica waits for no other.

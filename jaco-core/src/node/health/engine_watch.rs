@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::cluster::node::Engine;
+use crate::cluster::node::{Engine, HostProblem};
 use crate::cluster::stranded::SLOW_ENGINE;
 
 /// The duration from which a failed call has timed out, instead of being refused.
@@ -52,10 +52,11 @@ impl EngineWatch {
     }
 
     /// Returns the entry of the node's host problems while its engine times out.
-    pub fn problem(&self) -> Option<(String, String)> {
-        let text = "Docker is slow to respond, and its containers may still be serving; check the \
-                    load, the memory and the disk of the host before you restart Docker";
-        self.has_timed_out
-            .then(|| (SLOW_ENGINE.to_owned(), text.to_owned()))
+    pub fn problem(&self) -> Option<(String, HostProblem)> {
+        let text = HostProblem::new(
+            "Docker is slow to respond, and its containers may still be serving",
+            "check the load, the memory and the disk of the host before you restart Docker",
+        );
+        self.has_timed_out.then(|| (SLOW_ENGINE.to_owned(), text))
     }
 }

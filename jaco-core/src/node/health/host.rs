@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::ClusterState;
-use crate::cluster::sources::SourceRecord;
+use crate::cluster::node::HostProblem;
 use crate::engine::Disk;
 
 /// Minimum number of inotify instances. Each container that watches files uses one, as do many host
@@ -50,9 +50,11 @@ pub struct HostLimits {
 
 /// Returns the host's problems by name, each with advice. The texts omit exact sizes, because every
 /// change triggers a new node report.
-pub fn problems(limits: &HostLimits) -> BTreeMap<String, String> {
+pub fn problems(limits: &HostLimits) -> BTreeMap<String, HostProblem> {
     let is_full = |disk: Disk| (disk.size - disk.used.min(disk.size)) * 100 < disk.size * LOW;
-    let full = |what: &str, cure: &str| format!("{what} has less than {LOW} % free; {cure}");
+    let full = |what: &str, cure: &str| {
+        HostProblem::new(format!("{what} has less than {LOW} % free"), cure)
+    };
     let seconds = limits.clock_offset.unsigned_abs();
     let side = if limits.clock_offset > 0 {
         "ahead of"
@@ -63,9 +65,9 @@ pub fn problems(limits: &HostLimits) -> BTreeMap<String, String> {
         (
             "clock",
             seconds > 0,
-            format!(
-                "its clock is {seconds} s {side} the leader's; synchronize both, for example with \
-                 `timedatectl set-ntp true`"
+            HostProblem::new(
+                format!("its clock is {seconds} s {side} the leader's"),
+                "synchronize both, for example with `timedatectl set-ntp true`",
             ),
         ),
         (
@@ -81,34 +83,40 @@ pub fn problems(limits: &HostLimits) -> BTreeMap<String, String> {
         (
             "engine_firewall",
             limits.is_engine_on_nftables,
-            format!("{ON_NFTABLES}; {USE_IPTABLES}"),
+            HostProblem::new(ON_NFTABLES, USE_IPTABLES),
         ),
         (
             "docker_command",
             limits.lacks_docker,
-            "the `docker` command is missing, which `jaco deploy` and `jaco cluster down` need; \
-             install the package docker-cli"
-                .to_owned(),
+            HostProblem::new(
+                "the `docker` command is missing, which `jaco deploy` and `jaco cluster down` need",
+                "install the package docker-cli",
+            ),
         ),
         (
             "iptables_lock",
             limits.is_iptables_locked,
-            "jacod cannot open /run/xtables.lock, which iptables-legacy needs; run \
-             `systemd-tmpfiles --create jaco.conf`"
-                .to_owned(),
+            HostProblem::new(
+                "jacod cannot open /run/xtables.lock, which iptables-legacy needs",
+                "run `systemd-tmpfiles --create jaco.conf`",
+            ),
         ),
         (
             "open_files",
             limits.files.is_some_and(|files| files < OPEN_FILES),
-            format!("jacod's open file limit is below {OPEN_FILES}; set LimitNOFILE in its unit"),
+            HostProblem::new(
+                format!("jacod's open file limit is below {OPEN_FILES}"),
+                "set LimitNOFILE in its unit",
+            ),
         ),
         (
             "inotify",
             limits.inotify.is_some_and(|it| it < INOTIFY_INSTANCES),
-            format!(
-                "programs that watch files may fail; run `sysctl -w \
-                 fs.inotify.max_user_instances={INOTIFY_INSTANCES}`, and persist it in \
-                 /etc/sysctl.d"
+            HostProblem::new(
+                "programs that watch files may fail",
+                format!(
+                    "run `sysctl -w fs.inotify.max_user_instances={INOTIFY_INSTANCES}`, and persist it in /etc/sysctl.d"
+                ),
             ),
         ),
     ];
@@ -118,19 +126,21 @@ pub fn problems(limits: &HostLimits) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Returns the name and text of the problem of a host that lacks `br_netfilter`.
-pub fn missing_bridge_netfilter() -> (String, String) {
-    let text = "the kernel module br_netfilter is not loaded, so a container that resolved a name \
-                once may lose its service in an update; run `modprobe br_netfilter`";
-    ("bridge_netfilter".to_owned(), text.to_owned())
+/// Returns the named problem of a host that lacks `br_netfilter`.
+pub fn missing_bridge_netfilter() -> (String, HostProblem) {
+    let text = HostProblem::new(
+        "the kernel module br_netfilter is not loaded, so a container that resolved a name once may lose its service in an update",
+        "run `modprobe br_netfilter`",
+    );
+    ("bridge_netfilter".to_owned(), text)
 }
 
 /// Returns the problem of a host that could not poll the git sources as the leader.
 pub fn missing_for_sources(
     state: &ClusterState,
     has_program: impl Fn(&str) -> bool,
-) -> Option<(String, String)> {
-    let sources = state.records::<SourceRecord>();
+) -> Option<(String, HostProblem)> {
+    let sources = &state.sources;
     let uses_ssh = sources
         .iter()
         .any(|(_, record)| record.source.ssh_host().is_some());
@@ -138,7 +148,10 @@ pub fn missing_for_sources(
         .into_iter()
         .find(|(program, is_needed)| *is_needed && !has_program(program))?;
 
-    let text = format!("`{program}` is missing, which git sources need on the leader; install it");
+    let text = HostProblem::new(
+        format!("`{program}` is missing, which git sources need on the leader"),
+        "install it",
+    );
     Some(("source_programs".to_owned(), text))
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::backoff::Backoff;
+use crate::cluster::node::HostProblem;
 use crate::time::Timestamp;
 
 /// The interval between two calls of [`Supervision::tick`].
@@ -297,13 +298,13 @@ impl Supervision {
     ///
     /// Errors are omitted while Docker is down, since several loops fail then and the cause is
     /// reported separately. Panic messages are omitted because they may contain secrets.
-    pub fn problems(&self, is_engine_up: bool, now: Timestamp) -> BTreeMap<String, String> {
+    pub fn problems(&self, is_engine_up: bool, now: Timestamp) -> BTreeMap<String, HostProblem> {
         let mut problems = BTreeMap::new();
         let mut add = |name: &str, problem: String| {
             let advice = format!("run `journalctl --unit jaco LOOP={name}` on the node");
             problems.insert(
                 format!("loop_{name}"),
-                format!("the {name} loop {problem}; {advice}"),
+                HostProblem::new(format!("the {name} loop {problem}"), advice),
             );
         };
         for (name, record) in self
@@ -351,7 +352,11 @@ mod tests {
     }
 
     fn problems(supervision: &Supervision, now: Timestamp) -> String {
-        supervision.problems(true, now).into_values().collect()
+        supervision
+            .problems(true, now)
+            .into_values()
+            .map(|found| format!("{}; {}", found.problem, found.advice))
+            .collect()
     }
 
     fn restarted(supervision: &Supervision) -> Supervision {

@@ -49,10 +49,7 @@ pub fn pin(state: &ClusterState, spec: &mut DeploymentSpec) -> BTreeSet<Notice> 
         let (now, before) = (owners.get(domain), former.get(domain).copied());
         notices.extend(now.is_none().then(|| unrouted(domain)));
 
-        // An older leader would reject the field.
-        if state.supports_format_2() {
-            rules.auth_owner = Some(now.or(before).unwrap_or(&spec.name).clone());
-        }
+        rules.auth_owner = Some(now.or(before).unwrap_or(&spec.name).clone());
     }
     notices
 }

@@ -633,7 +633,7 @@ fn add_ports(
 ) {
     let services = deployment.spec().services.iter();
     for (name, service) in services.filter(|(_, service)| !service.ports.is_empty()) {
-        let host_ports = service.extras().host_ports;
+        let host_ports = &service.host_ports;
         let runs_here = deployment
             .replicas_of(name)
             .any(|replica| replica.node == *node);

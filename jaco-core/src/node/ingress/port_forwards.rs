@@ -30,10 +30,9 @@ pub struct PortForwards {
 }
 
 impl PortForwards {
-    /// Returns the forwards of a table, or `None` if it has no such port. That is also the result
-    /// while a member runs a version that has no route to the stand-in addresses.
+    /// Returns the forwards of a table, or `None` if it has no such port.
     pub fn of(state: &ClusterState, node: &NodeName, table: &RouteTable) -> Option<Self> {
-        if table.ports.is_empty() || !state.supports_format_3() {
+        if table.ports.is_empty() {
             return None;
         }
 
@@ -51,8 +50,7 @@ impl PortForwards {
             let serving = route.upstreams.iter().map(|upstream| upstream.address);
             forwards.serving.insert(*port, serving.collect());
 
-            // An older version, to which the node could return, would never remove the rules.
-            if state.has_format_3() && !route.upstreams.is_empty() {
+            if !route.upstreams.is_empty() {
                 forwards.targets.insert(*port, nearest(route));
             }
         }

@@ -155,10 +155,7 @@ fn services(
 
     // A replica with its own data never answers for a sibling. Its replacement gets its address.
     services.retain(|(name, service), _| {
-        let deployment = state
-            .deployments
-            .get(name)
-            .filter(|_| state.supports_format_3());
+        let deployment = state.deployments.get(name);
         !deployment.is_some_and(|deployment| has_distinct_replicas(state, deployment, service))
     });
     services

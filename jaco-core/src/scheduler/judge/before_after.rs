@@ -217,7 +217,7 @@ fn has_interrupted_rollback(deployment: &Deployment) -> bool {
 
     deployment.ran_whole != Some(previous)
         && deployment.revisions.get(&previous).is_some_and(|revision| {
-            matches!(revision.cause(), RevisionCause::Rollback(_))
+            matches!(revision.cause, RevisionCause::Rollback(_))
                 && revision.identity == Identity::system()
         })
 }

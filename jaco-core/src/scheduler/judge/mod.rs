@@ -25,7 +25,6 @@ use super::rollout::Update;
 use crate::cluster::command::{Command, Step};
 use crate::cluster::deployment::{Cause, Deployment};
 use crate::cluster::node::{Node, NodeCondition};
-use crate::cluster::operation::Operation;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::cluster::succession::successor;
@@ -129,17 +128,15 @@ impl ResponseJudge {
                 .cloned()
                 .collect();
 
-            let is_changed = trial.revision == deployment.current
-                && services != record.doubted
-                && !record.is_unreadable();
-            (is_changed && state.supports_format_3()).then(|| Operation::DoubtCanaries {
-                deployment: &deployment.name,
+            let is_changed = trial.revision == deployment.current && services != record.doubted;
+            is_changed.then(|| Command::DoubtCanaries {
+                deployment: deployment.name.clone(),
                 revision: trial.revision,
                 services,
             })
         });
 
-        changes.map(Operation::into_command).collect()
+        changes.collect()
     }
 
     /// Returns the steps to commit in place of a plan.
@@ -175,7 +172,6 @@ impl ResponseJudge {
                     cause,
                     ..
                 } = step
-                    && state.has_format_2()
                 {
                     *cause = trial.summary(deployment, service).map(Cause::plain);
                 }

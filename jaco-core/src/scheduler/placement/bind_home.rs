@@ -63,7 +63,7 @@ pub(crate) fn partners(
 ) -> BTreeSet<ServiceName> {
     let bundle = &deployment.revision().bundle;
     if service.spans_nodes()
-        || service.extras().group.is_some()
+        || service.group.is_some()
         || written_binds::lasting(bundle, name, service).is_empty()
     {
         return BTreeSet::new();

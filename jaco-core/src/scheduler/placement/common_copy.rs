@@ -121,7 +121,7 @@ pub(crate) fn reason(name: &ServiceName, path: &str) -> Notice {
 pub(crate) fn notices(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec<Notice> {
     spec.services
         .iter()
-        .filter(|(_, service)| state.nodes.len() > 1 && !service.extras().shares_volumes)
+        .filter(|(_, service)| state.nodes.len() > 1 && !service.shares_volumes)
         .filter_map(|service| Some(reason(service.0, &path(bundle, spec, service)?)))
         .collect()
 }
@@ -136,7 +136,7 @@ fn expects_writes(service: &ServiceSpec, mount: &Mount) -> bool {
 
     written_binds::is_copy(mount)
         && !mount.read_only
-        && (!tree.is_file() || service.extras().shares_volumes || is_empty())
+        && (!tree.is_file() || service.shares_volumes || is_empty())
 }
 
 /// Returns true if the files ask for several nodes, or two replicas would need the same port.

@@ -10,16 +10,16 @@ use crate::access::Caller;
 use crate::cluster::bind_kinds::check_bind_kinds;
 use crate::cluster::commit_log::{CommitLog, CommitNews, CommitStage};
 use crate::cluster::files::bind;
-use crate::cluster::sources::{SourceFailure, SourceRecord};
+use crate::cluster::sources::SourceFailure;
 use crate::cluster::{ClusterState, Command, precheck};
 use crate::error::{Error, ErrorCode};
 use crate::losses;
-use crate::manifest::SecretValues;
 use crate::manifest::bundle::AcceptedLosses;
 use crate::manifest::spec::DeploymentSpec;
-use crate::manifest::{Builds, Bundle, ServiceBuild};
+use crate::manifest::{Builds, Bundle, SecretValues, ServiceBuild};
 use crate::notice::Notice;
 use crate::ports::ControlPlane;
+use crate::ports::control_plane::DeployOptions;
 use crate::ports::git::GitClient;
 use crate::scheduler::update_notices;
 use crate::sources::builds::{BuildSite, CommitBuild};
@@ -62,6 +62,7 @@ pub(super) struct CommitAttempt<'a, E> {
 
 /// The files of a commit that differ from those that were applied last.
 pub(super) struct PendingCommit {
+    pub(super) options: DeployOptions,
     pub(super) bundle: Bundle,
     pub(super) spec: DeploymentSpec,
     pub(super) plan: CommitPlan,
@@ -75,13 +76,11 @@ impl<'a, E: Offload> SourceAccess<'a, E> {
         host: Option<&'a dyn PollHost>,
         poll: &'a SourcePoll,
     ) -> Result<Self, Error> {
-        let state = plane.state(false).await?;
-        let credential = match state.record_blob::<SourceRecord>(poll.deployment().as_str()) {
+        let credential = match &poll.record().credential {
             Some(blob) => plane.fetch_blob(&blob.hash).await,
             None => None,
         };
 
-        let host = host.filter(|_| state.supports_format_3());
         Ok(Self {
             plane,
             git,
@@ -174,14 +173,24 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
     pub(super) async fn pending(&self) -> Result<Option<PendingCommit>, Error> {
         let resolved = self.resolve().await?;
         let poll = self.access.poll;
-        let Some(mut bundle) = poll.bundle_to_apply(&self.state, &resolved, &*self.files) else {
+        let Some((mut bundle, step)) = poll.bundle_to_apply(&self.state, &resolved, &*self.files)
+        else {
             return Ok(None);
         };
 
         // The caller holds the commit until a person has approved these.
         let (spec, plan, losses) = self.predict(&resolved).await?;
         bundle.accepted = losses;
-        Ok(Some(PendingCommit { bundle, spec, plan }))
+        let options = DeployOptions {
+            poll: Some(step),
+            ..DeployOptions::default()
+        };
+        Ok(Some(PendingCommit {
+            bundle,
+            options,
+            spec,
+            plan,
+        }))
     }
 
     /// Holds the commit if its plan has a warning that no person has accepted.

@@ -9,13 +9,11 @@ use std::sync::Arc;
 use super::offload::Offload;
 use crate::access::{Caller, Role};
 use crate::cluster::builds::{BuildLimits, SourceBuilder};
-use crate::cluster::operation::Operation;
 use crate::cluster::sources::{GitSource, SourceAction, SourceFailure, SourceRecord};
 use crate::cluster::{ClusterState, Command};
 use crate::error::{Error, RpcStatus};
 use crate::id::{DeploymentName, NodeName};
 use crate::ports::ControlPlane;
-use crate::ports::control_plane::DeployOptions;
 use crate::ports::git::GitClient;
 use crate::sources::{CommitFiles, SourcePoll};
 use crate::view::source_commits::CommitPlan;
@@ -28,13 +26,13 @@ const MAX_REASON: usize = 1_000;
 
 /// Returns the command that adds a source. `credential` is the hash and size of a stored blob.
 pub fn add(name: &DeploymentName, source: GitSource, credential: Option<(String, u64)>) -> Command {
-    let operation = Operation::AddSource {
-        deployment: name,
+    let operation = Command::AddSource {
+        deployment: name.clone(),
         source: Box::new(source),
         credential,
     };
 
-    operation.into_command()
+    operation
 }
 
 /// Returns the settings of a builder. A limit that is not set stays as the source has it.
@@ -70,12 +68,12 @@ pub fn builder(
 
 /// Returns the command that changes a source.
 pub fn steer(name: &DeploymentName, action: SourceAction) -> Command {
-    Operation::SteerSource(name, action).into_command()
+    Command::SteerSource(name.clone(), action)
 }
 
 /// Returns the command that lets a held commit run. `commit` is its complete ID.
 pub fn approve(name: &DeploymentName, commit: String) -> Command {
-    Operation::ApproveCommit(name, commit).into_command()
+    Command::ApproveCommit(name.clone(), commit)
 }
 
 /// Works like [`poll_on`], but lists no commits and builds nothing.
@@ -215,7 +213,7 @@ async fn deliver(
 
     access
         .plane
-        .deploy(&attempt.caller, pending.bundle, DeployOptions::default())
+        .deploy(&attempt.caller, pending.bundle, pending.options)
         .await?;
     Ok(None)
 }

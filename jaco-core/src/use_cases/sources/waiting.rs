@@ -11,7 +11,6 @@ use crate::id::short_id;
 use crate::images::Reference;
 use crate::images::registries::RegistryFault;
 use crate::manifest::spec::DeploymentSpec;
-use crate::ports::control_plane::DeployOptions;
 use crate::use_cases::offload::Offload;
 
 /// Returns true if the head still waits for the same reason. It needs no download then, and no
@@ -104,10 +103,9 @@ async fn apply_earlier(
         }
 
         access.list(&*attempt.files, false).await.ok()?;
-        let applied =
-            access
-                .plane
-                .deploy(&attempt.caller, pending.bundle, DeployOptions::default());
+        let applied = access
+            .plane
+            .deploy(&attempt.caller, pending.bundle, pending.options);
         return applied.await.ok().map(drop);
     }
     None
@@ -127,13 +125,13 @@ pub(super) fn missing_image(state: &ClusterState, spec: &DeploymentSpec) -> Opti
 
 fn unpinned(spec: &DeploymentSpec) -> Vec<String> {
     let images = spec.services.values().flat_map(|service| {
-        let steps = service.extras().pre_start.into_iter();
+        let steps = service.pre_start.iter();
         let own = (
             service.container.image.clone(),
             service.container.digest.clone(),
         );
         steps
-            .filter_map(|step| Some((step.image?, step.digest)))
+            .filter_map(|step| Some((step.image.clone()?, step.digest.clone())))
             .chain([own])
     });
 

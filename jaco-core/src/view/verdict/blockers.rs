@@ -72,16 +72,8 @@ pub(super) fn conditions(
     conditions
 }
 
-/// Returns the unreadable record, snapshot or restore that holds the entire revision.
+/// Returns the snapshot or restore that holds the entire revision.
 fn of_all_services(state: &ClusterState, deployment: &Deployment) -> Option<DeploymentCondition> {
-    if let Err(error) = deployment.revision().check_records() {
-        return Some(DeploymentCondition::new(
-            ConditionKind::RecordUnreadable,
-            &format!("revision {}", deployment.current),
-            format!("held until the next deploy: {error}"),
-        ));
-    }
-
     let (kind, mut message) = stage(state, deployment, &deployment.update().open_data_stage()?);
     if let Some(migration) = deployment.running_migrations(state).first() {
         message += &format!(", which is {}", awaits_migration(&migration.id));

@@ -95,7 +95,7 @@ pub(super) fn summarize(
 
 /// Returns the earlier revisions that no later one has overridden, newest first.
 pub(super) fn included_revisions(deployment: &Deployment) -> Vec<u64> {
-    let mut later = vec![deployment.revision().cause()];
+    let mut later = vec![&deployment.revision().cause];
     let mut included = Vec::new();
 
     // A pruned revision may have overridden all before it, but no operation ends its release.
@@ -111,12 +111,12 @@ pub(super) fn included_revisions(deployment: &Deployment) -> Vec<u64> {
     }
 
     for revision in kept {
-        let cause = revision.cause();
+        let cause = &revision.cause;
         // A commit that has waited for `jaco start` follows it at once, and keeps its size.
-        let is_kept = |later: RevisionCause<'_>| match (later, cause) {
+        let is_kept = |later: &RevisionCause| match (later, cause) {
             (RevisionCause::Apply, RevisionCause::Scale { service, replicas }) => {
                 let current = deployment.spec().services.get(service);
-                current.is_some_and(|current| current.replicas == replicas)
+                current.is_some_and(|current| current.replicas == *replicas)
             }
             _ => !overrides(later, cause),
         };
@@ -130,14 +130,14 @@ pub(super) fn included_revisions(deployment: &Deployment) -> Vec<u64> {
 }
 
 /// Returns true if what was asked for in an `earlier` revision may not run after a `later` one.
-fn overrides(later: RevisionCause<'_>, earlier: RevisionCause<'_>) -> bool {
+fn overrides(later: &RevisionCause, earlier: &RevisionCause) -> bool {
     use RevisionCause::{Apply, ImageUpdate, NewFile, Restart, Scale};
 
     match (later, earlier) {
         (Scale { service, .. }, Scale { service: other, .. }) => service == other,
         // These have the newest version of each file too.
         (Apply | ImageUpdate | Scale { .. }, NewFile { .. }) => false,
-        (Scale { replicas, .. }, _) => replicas == 0,
+        (Scale { replicas, .. }, _) => *replicas == 0,
         (NewFile { name, .. }, NewFile { name: other, .. }) => name == other,
         (NewFile { .. } | Restart(_), _) => false,
         _ => true,
@@ -164,7 +164,7 @@ fn last_progress(deployment: &Deployment) -> Timestamp {
 
 fn stall_limit(deployment: &Deployment) -> Duration {
     let waits = deployment.spec().services.values().flat_map(|service| {
-        let hook_timeout = service.extras().hook_timeout.unwrap_or_default();
+        let hook_timeout = service.hook_timeout.unwrap_or_default();
         [service.update.monitor, service.update.delay, hook_timeout]
     });
 

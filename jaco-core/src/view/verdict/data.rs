@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::model::{ConditionKind, DataProtection, DeploymentCondition, Severity};
 use crate::cluster::deployment::Deployment;
-use crate::cluster::incident_kind::IncidentKind;
-use crate::cluster::incidents::{ProblemKind, Topic};
+use crate::cluster::incidents::ProblemKind;
+use crate::cluster::incidents::Topic;
 use crate::cluster::state::ClusterState;
 use crate::cluster::written_binds::{self, WrittenBind};
 use crate::cluster::{lost_volumes, per_node_losses};
@@ -38,7 +38,10 @@ pub(super) fn conditions(
         };
 
         let (problem, advice) = lost_volumes::describe(state, deployment, volume, node);
-        let topic = IncidentKind::VolumeLost.topic(&format!("{}/{volume}", deployment.name));
+        let topic = Topic::of(
+            ProblemKind::VolumeLost,
+            &format!("{}/{volume}", deployment.name),
+        );
         conditions.push(DeploymentCondition {
             severity: Severity::Failure,
             service: Some(user.clone()),
@@ -60,7 +63,7 @@ fn missing_on_nodes(state: &ClusterState, deployment: &Deployment) -> Vec<Deploy
         for (volume, node) in per_node_losses::awaited(state, deployment, (name, service)) {
             let (problem, advice) = per_node_losses::describe(state, deployment, &volume, &node);
             let subject = format!("{}/{volume}@{node}", deployment.name);
-            let topic = IncidentKind::VolumeLost.topic(&subject);
+            let topic = Topic::of(ProblemKind::VolumeLost, &subject);
 
             let condition = DeploymentCondition {
                 severity: Severity::Failure,
@@ -126,7 +129,7 @@ fn split_binds(state: &ClusterState, deployment: &Deployment) -> Vec<DeploymentC
                 continue;
             };
 
-            let topic = IncidentKind::VolumeLost.topic(&target);
+            let topic = Topic::of(ProblemKind::VolumeLost, &target);
             conditions.insert(
                 target,
                 DeploymentCondition::of_problem(ConditionKind::DataAtRisk, topic, problem, advice),

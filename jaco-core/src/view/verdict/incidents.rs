@@ -4,7 +4,7 @@
 use super::model::{ConditionKind, DeploymentCondition, obstacle};
 use super::rollouts::retry_advice;
 use crate::cluster::deployment::Deployment;
-use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::{ProblemKind, Topic};
 
 /// Adds the missing incidents. Outages must come first, so that they cover their causes.
 pub(super) fn complete(deployment: &Deployment, conditions: &mut [DeploymentCondition]) {
@@ -27,11 +27,11 @@ pub(super) fn complete(deployment: &Deployment, conditions: &mut [DeploymentCond
         let (topic, problem) = if condition.kind == ConditionKind::ServiceDown {
             let target = format!("{name}/{}", condition.subject);
             let problem = format!("{target} is down: {}", cause.message);
-            (IncidentKind::ServiceDown.topic(&target), problem)
+            (Topic::of(ProblemKind::ServiceDown, &target), problem)
         } else if condition.is_stuck() && !is_stuck_reported {
             is_stuck_reported = true;
             let problem = format!("{name} is stuck: {}", condition.sentence());
-            (IncidentKind::ChangeStuck.topic(name.as_str()), problem)
+            (Topic::of(ProblemKind::ChangeStuck, name.as_str()), problem)
         } else {
             continue;
         };
@@ -42,13 +42,11 @@ pub(super) fn complete(deployment: &Deployment, conditions: &mut [DeploymentCond
 }
 
 fn is_reported(condition: &DeploymentCondition) -> bool {
-    use ConditionKind::{
-        NodeLost, PortTaken, RecordUnreadable, RolledBack, RolloutPaused, VolumeLost,
-    };
+    use ConditionKind::{NodeLost, PortTaken, RolledBack, RolloutPaused, VolumeLost};
 
     match condition.kind {
         // The finding is that of the node, the record, the volume, or the first paused rollout.
-        NodeLost | PortTaken | RecordUnreadable | VolumeLost | RolloutPaused => true,
+        NodeLost | PortTaken | VolumeLost | RolloutPaused => true,
         // An earlier rollback does not explain what is wrong now.
         RolledBack => false,
         _ => condition.incident.is_some(),

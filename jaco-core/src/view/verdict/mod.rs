@@ -38,7 +38,6 @@ mod unreached;
 
 use super::{image_updates, source_problems, variables};
 use crate::cluster::deployment::Deployment;
-use crate::cluster::sources::SourceRecord;
 use crate::cluster::state::ClusterState;
 
 pub use model::{
@@ -97,7 +96,7 @@ fn of_automation(state: &ClusterState, deployment: &Deployment) -> Vec<Deploymen
     }
 
     // A source can fail before its deployment exists, so `doctor` reports it by itself.
-    if let Some(record) = state.record::<SourceRecord>(deployment.name.as_str())
+    if let Some(record) = state.sources.get(deployment.name.as_str())
         && let Some(message) = source_problems::describe(state, &deployment.name, &record)
     {
         let mut condition =

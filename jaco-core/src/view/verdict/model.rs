@@ -168,7 +168,6 @@ pub struct DeploymentCondition {
 #[non_exhaustive]
 pub enum ConditionKind {
     ServiceDown,
-    RecordUnreadable,
     /// A service waits for a volume that is missing.
     VolumeLost,
     /// A replica or a step waits for a node that is down.
@@ -245,8 +244,7 @@ impl ConditionKind {
             | Self::LoginServerMissing
             | Self::CertificateMissing => (Severity::Outage, ChangeEffect::None),
             Self::PortClosed => (Severity::Outage, ChangeEffect::Delays),
-            Self::RecordUnreadable
-            | Self::VolumeLost
+            Self::VolumeLost
             | Self::NodeLost
             | Self::NoNode
             | Self::PortTaken

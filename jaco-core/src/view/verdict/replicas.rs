@@ -2,8 +2,8 @@
 
 use super::model::{ConditionKind, DeploymentCondition};
 use crate::cluster::deployment::{Deployment, ReplicaState, RevisionCause};
-use crate::cluster::incident_kind::IncidentKind;
-use crate::cluster::incidents::{ProblemKind, Topic};
+use crate::cluster::incidents::ProblemKind;
+use crate::cluster::incidents::Topic;
 use crate::cluster::rollout::Rollout;
 use crate::cluster::state::ClusterState;
 use crate::error::ErrorCode;
@@ -71,7 +71,7 @@ fn is_unrelated_job(deployment: &Deployment, name: &ServiceName) -> bool {
     let services = &revision.spec.services;
 
     matches!(
-        revision.cause(),
+        revision.cause,
         RevisionCause::Scale { .. } | RevisionCause::Restart(_)
     ) && services[name].kind == ServiceKind::Job
         && services
@@ -204,7 +204,7 @@ pub(super) fn closed_ports(deployment: &Deployment) -> Vec<DeploymentCondition> 
                 DeploymentCondition::new(ConditionKind::PortClosed, &label, message);
 
             let advice = "correct the route's `port`, or make the service listen on 0.0.0.0";
-            let topic = IncidentKind::RouteFailing.topic(&failing_routes::name(route));
+            let topic = Topic::of(ProblemKind::RouteFailing, &failing_routes::name(route));
             condition.report_as(topic, condition.sentence(), advice.to_owned());
             condition
         })
@@ -230,7 +230,10 @@ fn closed_services(deployment: &Deployment) -> impl Iterator<Item = DeploymentCo
         let mut condition =
             DeploymentCondition::new(ConditionKind::PortClosed, name.as_str(), message);
         let advice = "correct its `ports`, or make it listen on 0.0.0.0";
-        let topic = IncidentKind::ServiceDown.topic(&format!("{}/{name}", deployment.name));
+        let topic = Topic::of(
+            ProblemKind::ServiceDown,
+            &format!("{}/{name}", deployment.name),
+        );
         condition.report_as(topic, condition.sentence(), advice.to_owned());
         Some(condition)
     })

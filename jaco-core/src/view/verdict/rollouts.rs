@@ -20,7 +20,7 @@ pub(super) fn failures(state: &ClusterState, deployment: &Deployment) -> Vec<Dep
         let Some(cause) = &rollout.cause else {
             continue;
         };
-        let culprit = deployment.failed_service(cause).unwrap_or(service);
+        let culprit = cause.culprit().unwrap_or_else(|| service.clone());
         let reason = &cause.message;
 
         let mut condition = match rollout.status {
@@ -37,7 +37,7 @@ pub(super) fn failures(state: &ClusterState, deployment: &Deployment) -> Vec<Dep
                 if conditions.iter().any(|known| known.message == message) {
                     continue;
                 }
-                DeploymentCondition::of_service(ConditionKind::RolledBack, culprit, message)
+                DeploymentCondition::of_service(ConditionKind::RolledBack, &culprit, message)
             }
         };
 
@@ -86,7 +86,7 @@ pub(super) fn retry_advice(deployment: &Deployment) -> String {
         return advice;
     };
 
-    if reverted.cause() == RevisionCause::ImageUpdate {
+    if reverted.cause == RevisionCause::ImageUpdate {
         advice += " with --pull, since all images of that update are skipped";
     }
 

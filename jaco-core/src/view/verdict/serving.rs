@@ -3,7 +3,7 @@
 use super::model::{ConditionKind, DeploymentCondition, ServingState, Severity};
 use super::{blockers, certificates};
 use crate::cluster::deployment::Deployment;
-use crate::cluster::incident_kind::IncidentKind;
+use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::runs_behind_slow_engine;
 use crate::id::{DeploymentKind, ServiceName};
@@ -161,7 +161,7 @@ fn failing_routes(state: &ClusterState, deployment: &Deployment) -> Vec<Deployme
         let message = "it has failed, and no request since shows that it works";
         let mut condition =
             DeploymentCondition::new(ConditionKind::RouteUnconfirmed, &label, message);
-        let topic = IncidentKind::RouteFailing.topic(&failing_routes::name(route));
+        let topic = Topic::of(ProblemKind::RouteFailing, &failing_routes::name(route));
         condition.report_as(
             topic,
             condition.sentence(),
@@ -179,7 +179,7 @@ fn login_server(state: &ClusterState, deployment: &Deployment) -> Option<Deploym
         routes.find_map(|route| Some((route, login_servers::problem(state, route)?)))?;
 
     let name = &deployment.name;
-    let topic = IncidentKind::LoginServerMissing.topic(name.as_str());
+    let topic = Topic::of(ProblemKind::LoginServerMissing, name.as_str());
     let problem = format!("{}{}: {reason}", route.domain, route.path);
     let step = match name.kind() {
         DeploymentKind::Api => "run `jaco api expose`".to_owned(),

@@ -35,6 +35,7 @@ fn nothing_listens(ports: &str) -> Cause {
         code: Some(ErrorCode::PortNotListening),
         message: format!("nothing listens on port {ports}"),
         details: BTreeMap::from([("ports".to_owned(), ports.to_owned())]),
+        kind: None,
     }
 }
 

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jaco_core::access::Caller;
-use jaco_core::cluster::{Command, precheck};
+use jaco_core::cluster::Command;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::manifest::{Bundle, parse};
 use jaco_core::node::containers::labels::{
     ContainerRole, HELPER_LABEL, RESERVED_LABELS, blank_labels, helper_name,
@@ -14,7 +15,7 @@ use jaco_core::node::containers::workloads::Workloads;
 use jaco_core::node::containers::{desired, request};
 use jaco_core::node::network::bridges;
 use jaco_core::ports::container_runtime::ContainerRequest;
-use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::{Cluster, try_command};
 
 use crate::support::{JACO, Project, shop, updates};
 
@@ -81,7 +82,7 @@ fn stored_label_has_no_effect_and_blocks_no_command() {
         let apply = Command::Apply {
             spec: Arc::new(parse(&bundle).unwrap()),
             bundle: Arc::new(bundle),
-            privileged: false,
+            origin: ApplyOrigin::Files,
         };
         let rollback = Command::Rollback {
             deployment: "shop".into(),
@@ -90,7 +91,7 @@ fn stored_label_has_no_effect_and_blocks_no_command() {
 
         let mut cluster = Cluster::of(1);
         for command in [apply, shop::scale("web", 0), rollback] {
-            precheck::check(&cluster.state, &root, &command).unwrap();
+            try_command(&cluster.state, &root.author, &command).unwrap();
             cluster.must(command);
         }
         cluster.settle();

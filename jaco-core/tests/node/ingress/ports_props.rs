@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use jaco_core::access::Author;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::node::NodeReport;
-use jaco_core::cluster::{Applied, Command, Entry, Proposal, apply};
+use jaco_core::cluster::{Applied, Command, Proposal};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{Domain, NodeName, ServiceName};
 use jaco_core::manifest::spec::{
@@ -37,16 +38,14 @@ fn applied(cluster: &mut Cluster, spec: DeploymentSpec) -> Applied {
     };
     let proposal = Proposal {
         at: cluster.now,
-        identity: "local".into(),
-        author: Some(author),
+        author,
         command: Command::Apply {
             bundle: Arc::new(bundle()),
             spec: Arc::new(spec),
-            privileged: true,
+            origin: ApplyOrigin::Files,
         },
     };
-    let index = cluster.state.index + 1;
-    apply(&mut cluster.state, &Entry { index, proposal })
+    jaco_core::cluster::decide(&mut cluster.state, &proposal)
 }
 
 fn reported(cluster: &mut Cluster, name: &str, change: impl FnOnce(&mut NodeReport)) {
@@ -125,17 +124,6 @@ fn host_network_route_requires_an_unused_port() {
 }
 
 #[test]
-fn reports_from_older_nodes_are_accepted() {
-    let report = node_report("n1", capacity());
-    let mut stored = serde_json::to_value(&report).unwrap();
-    for newer in ["addresses", "metrics_port", "closed"] {
-        stored.as_object_mut().unwrap().remove(newer);
-    }
-    let read: NodeReport = serde_json::from_value(stored).unwrap();
-    assert_eq!((read.metrics_port, read.mesh), (None, report.mesh));
-}
-
-#[test]
 fn port_that_no_node_can_open_blocks_the_change() {
     let mut cluster = Cluster::of(2);
     cluster.deploy(publishing(6_000)).unwrap();
@@ -204,12 +192,8 @@ fn forwards(cluster: &Cluster, node: &str) -> Option<PortForwards> {
     )
 }
 
-fn with_two_replicas(versions: [&str; 3], change: impl FnOnce(&mut PublishedPort)) -> Cluster {
+fn with_two_replicas(change: impl FnOnce(&mut PublishedPort)) -> Cluster {
     let mut cluster = Cluster::of(3);
-    for (node, version) in ["n1", "n2", "n3"].into_iter().zip(versions) {
-        cluster.report_version(node, version);
-    }
-
     let mut spec = publishing(25);
     let store = spec.services.get_mut("store").unwrap();
     store.replicas = 2;
@@ -223,7 +207,7 @@ fn with_two_replicas(versions: [&str; 3], change: impl FnOnce(&mut PublishedPort
 
 #[test]
 fn new_flows_stay_on_the_node_and_old_ones_with_their_replica() {
-    let cluster = with_two_replicas(["0.3.0"; 3], |_| {});
+    let cluster = with_two_replicas(|_| {});
     let port = (25, Protocol::Tcp);
     let [first, second, third] = ["n1", "n2", "n3"].map(|node| forwards(&cluster, node).unwrap());
 
@@ -246,11 +230,10 @@ fn new_flows_stay_on_the_node_and_old_ones_with_their_replica() {
 }
 
 #[test]
-fn proxy_headers_loopback_and_old_members_keep_the_listener() {
+fn proxy_headers_and_loopback_keep_the_listener() {
     for cluster in [
-        with_two_replicas(["0.3.0"; 3], |port| port.proxy_protocol = true),
-        with_two_replicas(["0.3.0"; 3], |port| port.is_local = true),
-        with_two_replicas(["0.3.0", "0.2.0", "0.3.0"], |_| {}),
+        with_two_replicas(|port| port.proxy_protocol = true),
+        with_two_replicas(|port| port.is_local = true),
     ] {
         assert_eq!(forwards(&cluster, "n1"), None);
     }
@@ -265,9 +248,7 @@ fn update_keeps_a_port_in_host_mode_on_its_nodes() {
         store.replicas = 2;
         store.spec_hash = service(2, hash).spec_hash;
 
-        let mut extras = store.extras();
-        extras.host_ports.insert((25, Protocol::Tcp));
-        store.set_extras(&extras);
+        store.host_ports.insert((25, Protocol::Tcp));
         cluster.deploy(spec).unwrap();
         cluster.settle();
 
@@ -294,7 +275,7 @@ fn update_keeps_a_port_in_host_mode_on_its_nodes() {
 
 #[test]
 fn port_on_loopback_rejects_clients_of_its_old_listener() {
-    let cluster = with_two_replicas(["0.3.0"; 3], |port| port.is_local = true);
+    let cluster = with_two_replicas(|port| port.is_local = true);
     let table = ingress::table(&cluster.state, &NodeName::new("n1"));
     let route = &table.ports[&(25, Protocol::Tcp)];
 

@@ -1,7 +1,8 @@
 //! The protection of a route is not lost by accident, nor to another deployment's token.
 
-use jaco_core::access::{Rights, Role};
+use jaco_core::access::{Rights, Role, TokenScope};
 use jaco_core::cluster::Command;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::precheck::{check_inputs, check_revision, keep_open_routes};
 use jaco_core::id::NodeName;
 use jaco_core::losses::{self, Loss};
@@ -29,7 +30,7 @@ fn named(name: &str, domain: &str) -> DeploymentSpec {
 fn token(deployment: &str, domains: &[&str]) -> Rights {
     let domains = domains
         .iter()
-        .map(|domain| Rights::domain_entry(domain).into());
+        .map(|domain| TokenScope::Domain((*domain).to_owned()));
     Rights {
         deployments: Some(domains.chain([deployment.into()]).collect()),
         ..Rights::of(Role::Deploy)
@@ -273,7 +274,7 @@ fn route_that_runs_open_is_closed_only_on_request() {
     cluster.must(Command::Apply {
         bundle: bundle.clone().into(),
         spec: files("public: true").1.into(),
-        privileged: false,
+        origin: ApplyOrigin::Files,
     });
     let check = |bundle: &Bundle, spec: &DeploymentSpec| {
         check_inputs(&cluster.state, bundle, spec, &Rights::every())

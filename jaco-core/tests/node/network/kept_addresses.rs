@@ -193,6 +193,7 @@ fn released_address_is_free_once_it_has_rested() {
         base: Ipv4Addr::new(10, 244, 1, 0),
         used: [(2, "shop-web-1".into())].into(),
         resting: [(3, Timestamp(10))].into(),
+        kept: Default::default(),
     };
 
     assert_eq!(

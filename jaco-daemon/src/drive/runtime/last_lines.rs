@@ -74,6 +74,7 @@ async fn read(sources: LineSources<'_>, replica: &ReplicaId) -> Vec<LastLine> {
                 at: line.at,
                 stderr: line.stderr,
                 text: secrets.mask(&line.text),
+                is_check: false,
             });
         }
 

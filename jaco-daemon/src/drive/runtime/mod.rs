@@ -244,7 +244,7 @@ fn dispatch(
         let is_reusable = |container: &ObservedContainer| {
             tasks.runtime.can_restart()
                 && !superseded.contains(&replica)
-                && startable.is_some_and(|wanted| restarts::is_reusable(state, wanted, container))
+                && startable.is_some_and(|wanted| restarts::is_reusable(wanted, container))
         };
 
         if let Some(container) = existing.filter(|container| !is_reusable(container)) {

@@ -1,7 +1,6 @@
 //! Backs up volumes to the store, and tests the backups.
 
 use jaco_core::cluster::copy_findings::CopyFinding;
-use jaco_core::cluster::variables;
 use jaco_core::cluster::volume_copies::{CopyEvent, VolumeSnapshot};
 use jaco_core::id::DeploymentName;
 use jaco_core::node::health::intervals::LOCK_INTERVAL;
@@ -95,10 +94,8 @@ impl Copier {
                 "volume backed up"
             );
 
-            if self.member.state().has_generations() {
-                let id = (session.task.deployment.clone(), volume.clone());
-                self.store.states()?.write_receipt(&id, snapshot).await?;
-            }
+            let id = (session.task.deployment.clone(), volume.clone());
+            self.store.states()?.write_receipt(&id, snapshot).await?;
 
             self.expire(session, volume, snapshot, &run.retention[volume])
                 .await
@@ -168,7 +165,7 @@ impl Copier {
         self.blobs.fill(&mut contents).await.map_err(unread)?;
         let mut saved = SavedDeployment::of_revision(revision, &contents);
 
-        if let Some(blob) = variables::stored(&state.files, name) {
+        if let Some(blob) = state.variables.get(name) {
             saved.variables =
                 serde_json::from_slice(&self.blobs.get(&blob.hash).await.map_err(unread)?)?;
         }

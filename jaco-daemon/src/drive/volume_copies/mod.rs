@@ -138,6 +138,7 @@ impl Reconciler for CopyLoop {
     const SPEC: LoopSpec = LoopSpec {
         reads: Reads::CurrentState,
         min_interval: LOCK_INTERVAL,
+        waits_for_upgrade: true,
         ..LoopSpec::new("volume_copies", "runtime")
     };
     type Error = CopyError;

@@ -17,7 +17,7 @@ use jaco_core::ports::volume_worker::WorkerJob;
 use jaco_core::shell::Suggestion;
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::presence::mark_created;
-use jaco_core::volumes::restores::{RestoreOptions, newer_standby};
+use jaco_core::volumes::restores::newer_standby;
 use jaco_core::volumes::tasks::CopyTask;
 
 use super::capture::{CopySession, TakenSnapshots, Writers};
@@ -154,7 +154,7 @@ impl Copier {
             let owned = (task.deployment.clone(), volume.engine_name.clone());
             let has_no_data =
                 presence.is_absent(&owned).await? || presence.was_created(&owned.1, id).await?;
-            let skips_save = RestoreOptions::of(transfer, &volume).skips_save;
+            let skips_save = transfer.options.skips_save;
 
             // The loss may have been unknown when the restore was planned.
             let state = self.member.state();
@@ -396,14 +396,13 @@ impl Copier {
 
 fn loads(transfer: &Transfer) -> Vec<SnapshotLoad> {
     let loads = transfer.volumes.values().filter_map(|volume| {
-        let options = RestoreOptions::of(transfer, volume);
         let name = &volume.engine_name;
 
         Some(SnapshotLoad {
             volume: name.clone(),
-            source: options.source.unwrap_or_else(|| name.clone()),
+            source: transfer.sources.get(name).unwrap_or(name).clone(),
             snapshot: transfer.snapshots.get(name)?.clone(),
-            overwrites: options.overwrites,
+            overwrites: transfer.options.overwrites,
         })
     });
     loads.collect()

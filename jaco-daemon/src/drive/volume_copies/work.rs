@@ -9,7 +9,6 @@ use jaco_core::node::health::intervals::{COPY_INTERVAL, COPY_TIMEOUT, RESYNC_INT
 use jaco_core::ports::volume_copies::{VolumeWorker, WorkerMounts};
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::granted;
-use jaco_core::volumes::restores::RestoreOptions;
 use jaco_core::volumes::tasks::{CopyTask, CopyWork};
 
 use super::capture::CopySession;
@@ -159,8 +158,7 @@ impl Copier {
 
     pub(super) fn mounts(&self, task: &CopyTask, is_writable: bool) -> WorkerMounts {
         let volumes = task.volumes.iter().map(|(key, volume)| {
-            let mut volume = owned(&self.member.cluster(), &task.deployment, key, volume);
-            RestoreOptions::strip(&mut volume);
+            let volume = owned(&self.member.cluster(), &task.deployment, key, volume);
             (volume.engine_name.clone(), volume)
         });
 

@@ -95,10 +95,6 @@ impl VolumePresence {
         id: &OwnedVolume,
         at: Timestamp,
     ) -> Result<(), RuntimeError> {
-        if !self.member.state().has_generations() {
-            return Ok(());
-        }
-
         // A VM that resumes from a snapshot of its memory can be in the middle of a copy.
         self.require_current(id).await?;
         single_job::on_mounted(worker, &id.1, WorkerJob::Mark(Some(at))).await?;

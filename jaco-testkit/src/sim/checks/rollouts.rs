@@ -103,7 +103,7 @@ fn check_job(deployment: &Deployment, replica: &Replica) -> Result<(), Broken> {
     };
     let of_it = deployment.replicas_of(&replica.service);
     let is_surplus = of_it.count() > job.replicas as usize;
-    let returns = deployment.revision().cause.starts_with("rollback");
+    let returns = deployment.is_rolled_back();
     hold!(
         job.kind != ServiceKind::Job || !returns || is_surplus,
         "a rollback stops {}, which runs",

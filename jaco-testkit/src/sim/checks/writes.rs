@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use jaco_core::access::Caller;
+use jaco_core::access::{Author, Caller};
 use jaco_core::cluster::{ClusterState, Command, Outcome};
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_daemon::identity::CONTENTS_DIR;
@@ -33,7 +33,12 @@ impl WriteHistory {
             after,
             ..
         } = *commit;
-        if proposal.identity.as_str() == TENANT {
+        if let Author::Token(hash) = &proposal.author
+            && before
+                .tokens
+                .get(hash)
+                .is_some_and(|token| token.identity.as_str() == TENANT)
+        {
             check_limits(before, after)?;
         }
         let Command::Once { id, command, .. } = &proposal.command else {
@@ -44,7 +49,7 @@ impl WriteHistory {
             .audit
             .iter()
             .rev()
-            .take_while(|event| event.index == after.index);
+            .take_while(|event| event.index > before.index);
         let events: Vec<_> = events.map(|event| (event.kind, &event.payload)).collect();
         if !self.ids.insert(id.clone()) {
             hold!(
@@ -79,9 +84,8 @@ impl WriteHistory {
 
     /// Checks that the write which a caller has seen succeed is in the log.
     pub(crate) fn check_acknowledged(&self, caller: &Caller) -> Result<(), Broken> {
-        let wrapped = caller.once(Command::version_probe());
         hold!(
-            matches!(wrapped, Command::Once { id, .. } if self.ids.contains(&id)),
+            caller.write_key().is_some_and(|id| self.ids.contains(&id)),
             "lost write: it was acknowledged, but not committed"
         );
         Ok(())
@@ -90,7 +94,7 @@ impl WriteHistory {
 
 fn check_expected_revision(before: &ClusterState, command: &Command) -> Result<(), Broken> {
     if let Command::Apply { bundle, spec, .. } = command
-        && let Ok(Some(expected)) = bundle.expected_revision()
+        && let Some(expected) = bundle.facts.expected_revision
     {
         let live = before
             .deployments

@@ -2,13 +2,14 @@
 
 use jaco_core::cluster::deployment::{Deployment, ReplicaState};
 use jaco_core::cluster::rollout::RolloutStatus;
-use jaco_core::cluster::update_action::{RollbackRisks, UpdateAction};
+use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::spec::ServiceKind;
 use jaco_core::view::rollout;
 use jaco_core::view::status::{DeploymentStatus, status};
+use jaco_core::volumes::restores::RestoreOptions;
 
 use super::client::Operator;
 use crate::sim::manifests::{self, CRASHING_IMAGE, TENANT, UNPULLABLE_IMAGE};
@@ -22,8 +23,9 @@ impl Operator {
             && let Some(saved) = report.saved_data.first()
             && dice.one_in(2)
         {
-            let undo = UpdateAction::RollBackData(saved.revision, RollbackRisks::default());
-            self.write(self.admin(), undo.command(&name.into())).await?;
+            let undo = UpdateAction::RollBackData(saved.revision, RestoreOptions::default());
+            self.write(self.admin(), Command::SteerUpdate(name.into(), undo))
+                .await?;
             self.cluster.checks.count("rollbacks with data");
             return Ok(());
         }
@@ -63,8 +65,8 @@ impl Operator {
                 service: "main".into(),
                 replicas: dice.below(5) as u32,
             },
-            10 if name == "site" => UpdateAction::Promote.command(&deployment),
-            11 if name == "site" => UpdateAction::Abort.command(&deployment),
+            10 if name == "site" => Command::SteerUpdate(deployment.clone(), UpdateAction::Promote),
+            11 if name == "site" => Command::SteerUpdate(deployment.clone(), UpdateAction::Abort),
             _ => return self.update(name, None).await,
         };
         self.write(self.admin(), command).await
@@ -86,7 +88,7 @@ impl Operator {
             if let Ok(report) = rollout::report(&state, &(*name).into())
                 && report.partial_restore.is_some()
             {
-                let accept = UpdateAction::Abort.command(&report.deployment);
+                let accept = Command::SteerUpdate(report.deployment, UpdateAction::Abort);
                 let _ = self.write(self.admin(), accept).await;
             }
 

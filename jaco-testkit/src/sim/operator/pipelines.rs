@@ -24,7 +24,7 @@ impl Operator {
 
         let applies = (0..2).map(|_| {
             let mut bundle = manifests::bundle(name, self.next_number(), None);
-            bundle.expect_revision(revision);
+            bundle.facts.expected_revision = Some(revision);
             self.apply(self.admin(), bundle)
         });
 

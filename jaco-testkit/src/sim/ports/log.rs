@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::{Author, entry};
-use jaco_core::cluster::{Applied, ClusterState, Command, Proposal, members, precheck};
+use jaco_core::cluster::{Applied, ClusterState, Command, Proposal, members};
 use jaco_core::id::{MemberId, NodeName};
 use jaco_core::ports::consensus::{ConsensusStatus, MemberProbe};
 use jaco_core::ports::{Clock, Consensus, ConsensusError, DataDisk, MemberLog};
@@ -263,9 +263,7 @@ impl Consensus for SimLog {
     ) -> Result<Applied, ConsensusError> {
         self.require_leadership()?;
         let state = self.snapshot();
-        let successor = precheck::check_on_leader(&state, author, &command)
-            .and_then(|()| members::successor_before(&state, &self.status(), &command));
-        match successor {
+        match members::successor_before(&state, &self.status(), &command) {
             Err(refused) => return Ok(Err(refused)),
             Ok(Some(successor)) => {
                 let _ = self
@@ -278,8 +276,7 @@ impl Consensus for SimLog {
 
         let proposal = Proposal {
             at: self.access.clock.now(),
-            identity: author.identity(&state),
-            author: Some(author.clone()),
+            author: author.clone(),
             command,
         };
         self.append(LogPayload::Command(Box::new(proposal))).await
@@ -372,10 +369,6 @@ impl MemberLog for SimLog {
 
     fn hears_leader(&self) -> bool {
         self.leader() != Err(ConsensusError::QuorumLost)
-    }
-
-    async fn is_too_new(&self, _: &Command) -> bool {
-        false
     }
 
     async fn is_revoked_by(&self, address: &str) -> bool {

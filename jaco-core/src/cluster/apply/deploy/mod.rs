@@ -20,10 +20,12 @@ use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::{Deployment, Replica, Revision, RevisionCause};
 use crate::cluster::expected_revision;
 use crate::cluster::files::bind;
+use crate::cluster::image_updates::TagRecords;
 use crate::cluster::one_off::{OneOffRequest, RunKind};
-use crate::cluster::releases::ServiceSizes;
+use crate::cluster::releases::{ReleaseRecord, ServiceSizes};
 use crate::cluster::resizing::ResizedSpec;
 use crate::cluster::state::ClusterState;
+use crate::cluster::update::UpdateRecord;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, ServiceName};
 use crate::manifest::Bundle;
@@ -33,7 +35,7 @@ use crate::manifest::spec::{DeploymentSpec, ServiceKind};
 
 mod rules;
 
-pub(super) use rules::{check, may_exec, may_run, may_use_files};
+pub(super) use rules::{check, check_conflicts, may_exec, may_run, may_use_files};
 
 /// Checks whether the cluster would accept this deployment now, from a caller with these rights.
 /// Changes nothing.
@@ -41,7 +43,7 @@ pub(super) use rules::{check, may_exec, may_run, may_use_files};
 /// # Errors
 /// The error that applying it would return.
 pub fn admits(state: &ClusterState, spec: &DeploymentSpec, rights: &Rights) -> Result<(), Error> {
-    let caller = EntryCaller::with(rights);
+    let caller = EntryCaller::with(rights.clone());
     check(state, spec, &caller)?;
     may_use_files(state, &caller, spec)?;
     bind(&state.files, &Arc::new(spec.clone())).map(drop)
@@ -59,8 +61,7 @@ pub(super) fn apply(
 
     let mut resized = ResizedSpec::new(&bind(&state.files, spec)?);
     let mut granted = caller.granted();
-    if let Some(edit) = bundle.edit()
-        && state.enter_format_3()
+    if let Some(edit) = bundle.facts.edit
         && let Ok(running) = live(state, &spec.name)
     {
         resized = resized.with_sizes_of(running, |own, size| own.size() == size.declared);
@@ -70,21 +71,14 @@ pub(super) fn apply(
     }
     let spec = &resized.spec;
 
-    // The same files must create a revision if that replaces an unreadable record.
-    let ends_hold = live(state, &spec.name)
-        .is_ok_and(|deployment| deployment.revision().check_records().is_err())
-        && state.enter_format_3();
-
     let existing = state.deployments.get(&spec.name);
     if let Some(existing) = existing.filter(|deployment| !deployment.deleting) {
         check_bind_kinds(existing, bundle)?;
     }
 
-    let retries_failures = state.has_format_2();
     let is_unchanged = |deployment: &&Arc<Deployment>| {
-        let wants_retry = rollouts::wants_retry(deployment)
-            || retries_failures && retries::has_failures(deployment);
-        deployment.spec() == spec && !deployment.deleting && !wants_retry && !ends_hold
+        let wants_retry = rollouts::wants_retry(deployment) || retries::has_failures(deployment);
+        deployment.spec() == spec && !deployment.deleting && !wants_retry
     };
     if let Some(existing) = existing.filter(is_unchanged).cloned() {
         releases::confirm(state, &caller.identity, &spec.name, bundle);
@@ -114,9 +108,7 @@ pub(super) fn apply(
         sizes,
     )?;
 
-    if retries_failures {
-        retries::restart_failed(state, &spec.name);
-    }
+    retries::restart_failed(state, &spec.name);
     Ok(applied)
 }
 
@@ -151,12 +143,12 @@ pub(super) fn scale(
     // A global service can only stop and start. Its spec has one replica while it runs.
     let is_global = scaled.is_declared_global();
     let is_stop_or_start = matches!((scaled.replicas, replicas), (_, 0) | (0, 1));
-    if is_global && !(is_stop_or_start && state.supports_format_3()) {
+    if is_global && !is_stop_or_start {
         let message = format!("service \"{service}\" uses placement=global; it cannot be scaled");
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "replicas"));
     }
     let is_scheduled = scaled.schedule.is_some();
-    if scaled.is_triggered() && !(is_scheduled && replicas <= 1 && state.supports_format_3()) {
+    if scaled.is_triggered() && !(is_scheduled && replicas <= 1) {
         let message =
             format!("service \"{service}\" has a schedule or a trigger; it cannot be scaled");
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "replicas"));
@@ -173,19 +165,17 @@ pub(super) fn scale(
     }
     scaled.set_replicas(replicas);
     check(state, &spec, caller)?;
-    if is_global || is_scheduled {
-        state.enter_format_3();
-    }
     if is_scheduled && replicas == 0 {
         end_runs(Arc::make_mut(&mut state.deployments[name]), service);
     }
 
     let cause = RevisionCause::Scale {
-        service: service.as_str(),
+        service: service.clone(),
         replicas,
     };
     let (bundle, spec) = (&revision.bundle, Arc::new(spec));
-    let granted = inherited_grant(state, caller, revision.granted);
+    // The caller has not written the manifests, so they must not gain its rights.
+    let granted = caller.granted().and(revision.granted);
     create_revision(state, caller, cause, bundle, &spec, granted, None)
 }
 
@@ -224,20 +214,6 @@ pub(super) fn scale_together(
     })
 }
 
-/// Returns the rights of a revision that is derived from another. Its caller has not written the
-/// manifests, so they must not gain that caller's rights.
-pub(super) fn inherited_grant(
-    state: &ClusterState,
-    caller: &EntryCaller,
-    original: Granted,
-) -> Granted {
-    if state.has_format_2() {
-        caller.granted().and(original)
-    } else {
-        caller.granted()
-    }
-}
-
 pub(super) fn restart(
     state: &mut ClusterState,
     caller: &EntryCaller,
@@ -263,14 +239,14 @@ pub(super) fn restart(
         let is_updating = deployment.is_rolling_out(service)
             && deployment.rollouts[service].is_update()
             && deployment.previous_version(service).is_some();
-        !(is_updating && state.enter_format_3())
+        !is_updating
     });
 
     // So does the rollout that retries a failed step.
     let retried = hooks::awaiting_retry(deployment);
     services.retain(|service| !retried.contains(service));
 
-    let cause = RevisionCause::Restart(service.map(ServiceName::as_str));
+    let cause = RevisionCause::Restart(service.cloned());
     let bundle = &revision.bundle;
     // A restart reuses the same spec and grants, so it requires only the right to deploy.
     let applied = create_revision(state, caller, cause, bundle, spec, revision.granted, None)?;
@@ -280,14 +256,12 @@ pub(super) fn restart(
         rollouts::restart(Arc::make_mut(deployment), &services, now);
     }
 
-    if state.has_format_2() {
-        // Only a job that is named runs again, since it may be a migration.
-        let job = service.filter(|service| spec.services[*service].kind == ServiceKind::Job);
-        if let Some(job) = job {
-            retries::rerun_job(state, name, job);
-        }
-        rollouts::restart_dependents(state, name, job);
+    // Only a job that is named runs again, since it may be a migration.
+    let job = service.filter(|service| spec.services[*service].kind == ServiceKind::Job);
+    if let Some(job) = job {
+        retries::rerun_job(state, name, job);
     }
+    rollouts::restart_dependents(state, name, job);
     Ok(applied)
 }
 
@@ -296,7 +270,7 @@ pub(super) fn renew(
     state: &mut ClusterState,
     caller: &EntryCaller,
     name: &DeploymentName,
-    cause: RevisionCause<'_>,
+    cause: RevisionCause,
 ) -> Applied {
     let revision = Arc::clone(live(state, name)?.revision());
     let spec = bind(&state.files, &revision.spec)?;
@@ -318,7 +292,7 @@ pub(super) fn delete(
 ) -> Applied {
     let mut deployment = Arc::clone(live(state, name)?);
     let changed = Arc::make_mut(&mut deployment);
-    if name.is_ordinary() && state.enter_format_3() {
+    if name.is_ordinary() {
         rollouts::record_healthy_revision(changed, None);
         releases::conclude(changed);
     }
@@ -359,7 +333,7 @@ pub fn service_not_found(spec: &DeploymentSpec, service: &ServiceName) -> Error 
 pub(super) fn create_revision(
     state: &mut ClusterState,
     caller: &EntryCaller,
-    cause: RevisionCause<'_>,
+    cause: RevisionCause,
     bundle: &Arc<Bundle>,
     spec: &Arc<DeploymentSpec>,
     granted: Granted,
@@ -392,12 +366,9 @@ pub(super) fn create_revision(
         Arc::clone,
     );
     let changed = Arc::make_mut(&mut deployment);
-    let has_releases = state.enter_format_3();
     if changed.current > 0 {
         rollouts::record_healthy_revision(changed, None);
-        if has_releases {
-            releases::conclude(changed);
-        }
+        releases::conclude(changed);
     }
 
     let number = changed.current + 1;
@@ -408,40 +379,37 @@ pub(super) fn create_revision(
         number,
         at: state.clock,
         identity: identity.clone(),
-        cause: cause.to_string(),
+        cause: cause.clone(),
         bundle: Arc::clone(bundle),
         spec: Arc::clone(spec),
         granted,
         trace: caller.trace.clone(),
+        release: ReleaseRecord::default(),
+        update: UpdateRecord::default(),
+        tags: TagRecords::default(),
     };
     changed.reschedule(spec, state.clock);
     changed.revisions.insert(number, Arc::new(revision));
-    if has_releases {
-        releases::begin(state, changed, sizes);
-        renew_waiting_runs(changed);
-    }
+    releases::begin(state, changed, sizes);
+    renew_waiting_runs(changed);
     adopt_unchanged_replicas(changed);
     let mut superseded = rollouts::begin(changed, state.clock);
-    if state.has_format_2() && !changed.is_rolled_back() {
+    if !changed.is_rolled_back() {
         rollouts::resume_restarts(changed, &mut superseded);
     }
     if matches!(
         cause,
         RevisionCause::Scale { .. } | RevisionCause::Restart(_)
     ) {
-        rollouts::resume_updates(state, changed, &mut superseded);
+        rollouts::resume_updates(changed, &mut superseded);
     }
     state.deployments.insert(name.clone(), deployment);
     rollouts::superseded(state, name, &superseded);
-    if state.has_format_2() {
-        rollouts::restart_dependents(state, name, None);
-        updates::begin(state, name, previous.as_deref())?;
-    }
+    rollouts::restart_dependents(state, name, None);
+    updates::begin(state, name, previous.as_deref())?;
     prune_revisions(state, name);
     rollouts::settle_jobs(Arc::make_mut(&mut state.deployments[name]));
-    if has_releases {
-        replaced_data::after_revision(state, name, previous.as_deref());
-    }
+    replaced_data::after_revision(state, name, previous.as_deref());
 
     for network in spec.networks.keys() {
         let scope = Scope::new(name, network);

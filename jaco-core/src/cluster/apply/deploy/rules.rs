@@ -26,11 +26,18 @@ pub(in crate::cluster) fn check(
     spec: &DeploymentSpec,
     caller: &EntryCaller,
 ) -> Result<(), Error> {
-    if caller.is_named {
-        check_bounds(state, spec)?;
-        check_reserved_ports(state, spec)?;
-    }
+    check_bounds(state, spec)?;
+    check_reserved_ports(state, spec)?;
     check_host_access(state, spec, &caller.rights)?;
+    check_conflicts(state, spec, caller)
+}
+
+/// Checks the rules that hold even for an automatic rollback.
+pub(in crate::cluster) fn check_conflicts(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    caller: &EntryCaller,
+) -> Result<(), Error> {
     check_hosts(state, spec)?;
     check_network_sizes(spec)?;
     check_shared_networks(state, spec)?;

@@ -238,7 +238,7 @@ impl Zones {
         // A new link replaces no container, so the replica's own revision may lack it.
         let current = deployment.spec().services.get(&replica.service);
         let unchanged = current.filter(|current| current.spec_hash == service.spec_hash);
-        let links = unchanged.unwrap_or(service).extras().links;
+        let links = &unchanged.unwrap_or(service).links;
 
         for address in holder.addresses.values() {
             let own = self.own.entry(*address).or_default();

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 use super::expression::{equal, interface, one_or_set, payload, prefix};
 use super::ruleset::Ruleset;
 use crate::cidr::{self, Block};
-use crate::cluster::epoch::EpochRecord;
 use crate::cluster::state::ClusterState;
 use crate::node::network::mesh::resolved;
 
@@ -109,7 +108,7 @@ pub(super) fn control_plane_allow_list(
     let tokens = state.join_tokens.values();
     let tokens = tokens.filter(|it| it.used.is_none() && it.expires_at > state.clock);
     let invited = tokens.flat_map(|token| token.sans.iter().filter_map(|san| san.parse().ok()));
-    let former = EpochRecord::of(state).admitted_hosts(state.clock);
+    let former = state.epoch.admitted_hosts(state.clock);
     let single = members.chain(invited).chain(former).map(Block::from);
     let private = cidr::private();
     cidr::without_covered(private.chain(single).chain(local.allow.iter().copied()))

@@ -29,13 +29,15 @@ impl UserSession<'_> {
             // A deleted deployment has no revision, which 0 stands for.
             let state = self.read().await?;
             let deployment = state.deployment(&shop())?;
-            bundle.expect_revision(deployment.current - u64::from(!deployment.deleting));
+            bundle.facts.expected_revision =
+                Some(deployment.current - u64::from(!deployment.deleting));
         }
 
         let options = DeployOptions {
             dry_run: action == UserAction::ApplyDryRun,
             pull: action == UserAction::ApplyPull,
             is_stored: false,
+            poll: None,
         };
         self.deploy(bundle, options).await
     }

@@ -303,7 +303,7 @@ impl UserSession<'_> {
             StoryToken::Reader => Rights::of(Role::Read),
             // A name that is a prefix of the other catches a comparison that is too loose.
             StoryToken::OtherTeam => limited_to("sho"),
-            StoryToken::PullRequests => limited_to(&Rights::previews_entry(DEPLOYMENT)),
+            StoryToken::PullRequests => limited_to(&format!("previews:{}", DEPLOYMENT)),
         };
 
         self.write(Command::TokenIssue {

@@ -25,9 +25,7 @@ impl UserSession<'_> {
         let state = self.read().await?;
         let status = status(&state, Some(&shop()), only.as_ref())?;
         let detail = deployment::detail(&state, &shop(), false, &BTreeMap::new())?;
-        let stopped = history::history(&state, &shop())?
-            .stopped
-            .unwrap_or_default();
+        let stopped = history::history(&state, &shop())?.stopped;
 
         let counts = stopping::services_to_start(&detail, &status, only.as_ref())
             .into_iter()

@@ -108,7 +108,7 @@ fn add_deployment(survey: &mut Survey, state: &ClusterState, consensus: &Consens
             revision: row.revision,
             at: row.at.since(EPOCH),
             by: row.identity.to_string(),
-            cause: row.cause,
+            cause: row.cause.to_string(),
         });
         survey.history = lines.collect();
     }

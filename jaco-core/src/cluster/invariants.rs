@@ -1,0 +1,119 @@
+//! The facts that hold in every state. Tests check them after each command, a conversion checks
+//! its result, and `jaco doctor` reports a violation as a fault of JACO.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
+use super::addresses::Scope;
+use super::deployment::{Deployment, Replica};
+use super::previews::PreviewRecord;
+use super::state::ClusterState;
+use crate::id::{DeploymentName, NodeName, ReplicaId};
+
+/// An invariant that a state breaks.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Violation {
+    #[error("node {0} shares its member ID or its mesh address, or has an ID that is unassigned")]
+    AmbiguousMember(NodeName),
+    #[error("deployment {0} refers to revision {1}, which it lacks")]
+    MissingRevision(DeploymentName, u64),
+    #[error("replica {0} is unfinished on {1}, which is no member")]
+    StrandedReplica(ReplicaId, NodeName),
+    #[error("replica {0} has the address {1}, which its subnet does not reserve for it")]
+    UnreservedAddress(ReplicaId, Ipv4Addr),
+    #[error("network {0} reserves an address for {1}, which is no replica")]
+    LeakedAddress(Scope, ReplicaId),
+    #[error("network {0} shares its subnet with another")]
+    SharedSubnet(Scope),
+    #[error("volume {0} is recorded on {1}, which is no member")]
+    StrandedVolume(String, NodeName),
+    #[error("preview {0} is open, but has no deployment")]
+    EmptyPreview(DeploymentName),
+}
+
+/// Returns all invariants that the state breaks.
+pub fn check(state: &ClusterState) -> Vec<Violation> {
+    let mut found = Vec::new();
+
+    check_members(state, &mut found);
+    check_subnets(state, &mut found);
+    check_volumes(state, &mut found);
+    for deployment in state.deployments.values() {
+        check_revisions(deployment, &mut found);
+    }
+    for replica in state.replicas() {
+        check_replica(state, replica, &mut found);
+    }
+
+    for (name, record) in &state.previews {
+        if matches!(record, PreviewRecord::Open { .. }) && state.lasting_deployment(name).is_none()
+        {
+            found.push(Violation::EmptyPreview(name.clone()));
+        }
+    }
+    found
+}
+
+fn check_members(state: &ClusterState, found: &mut Vec<Violation>) {
+    let mut ids = BTreeSet::new();
+    let mut addresses = BTreeSet::new();
+
+    for node in state.nodes.values() {
+        let is_unique = ids.insert(node.member) && addresses.insert(node.mesh_address);
+        if !is_unique || node.member >= state.next_member {
+            found.push(Violation::AmbiguousMember(node.name.clone()));
+        }
+    }
+}
+
+fn check_subnets(state: &ClusterState, found: &mut Vec<Violation>) {
+    let replicas: BTreeSet<&ReplicaId> = state.replicas().map(|replica| &replica.id).collect();
+    let mut bases = BTreeSet::new();
+
+    for (scope, subnet) in &state.subnets {
+        if !bases.insert(subnet.base) {
+            found.push(Violation::SharedSubnet(scope.clone()));
+        }
+
+        let leaked = subnet.used.values().filter(|id| !replicas.contains(id));
+        found.extend(leaked.map(|id| Violation::LeakedAddress(scope.clone(), id.clone())));
+    }
+}
+
+fn check_volumes(state: &ClusterState, found: &mut Vec<Violation>) {
+    for (volume, holders) in state.volumes.values().flatten() {
+        let gone = holders
+            .keys()
+            .filter(|node| !state.nodes.contains_key(*node));
+        found.extend(gone.map(|node| Violation::StrandedVolume(volume.clone(), node.clone())));
+    }
+}
+
+fn check_revisions(deployment: &Deployment, found: &mut Vec<Violation>) {
+    let mut used = BTreeSet::from([deployment.current]);
+    used.extend(deployment.ran_whole);
+    used.extend(deployment.replicas.values().map(|replica| replica.revision));
+    used.extend(deployment.one_offs.values().map(|run| run.revision));
+
+    let missing = used
+        .into_iter()
+        .filter(|number| !deployment.revisions.contains_key(number));
+    found.extend(missing.map(|number| Violation::MissingRevision(deployment.name.clone(), number)));
+}
+
+fn check_replica(state: &ClusterState, replica: &Replica, found: &mut Vec<Violation>) {
+    if replica.is_started() && !state.nodes.contains_key(&replica.node) {
+        found.push(Violation::StrandedReplica(
+            replica.id.clone(),
+            replica.node.clone(),
+        ));
+    }
+
+    for (network, address) in &replica.addresses {
+        let subnet = state.subnets.get(&Scope::new(&replica.deployment, network));
+        let [.., last] = address.octets();
+        if subnet.and_then(|subnet| subnet.used.get(&last)) != Some(&replica.id) {
+            found.push(Violation::UnreservedAddress(replica.id.clone(), *address));
+        }
+    }
+}

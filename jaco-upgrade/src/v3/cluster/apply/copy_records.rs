@@ -1,0 +1,68 @@
+use std::time::Duration;
+
+use crate::v3::backoff::Backoff;
+use crate::v3::cluster::backup::schedule::BackupFailure;
+use crate::v3::cluster::state::ClusterState;
+use crate::v3::cluster::volume_copies::{CopyRecord, TransferKind};
+use crate::v3::error::{Error, ErrorCode};
+use crate::v3::id::{DeploymentName, NodeName};
+use crate::v3::time::Timestamp;
+
+pub(super) const URGENT_BACKOFF: Backoff =
+    Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
+const MAX_REASON: usize = 1_000;
+
+pub(super) fn outdated() -> Error {
+    let message = "the volume has changed in the meantime; see `jaco volume status`";
+    Error::new(ErrorCode::ValidationFailed, message).with("field", "volume")
+}
+
+pub(super) fn failure(
+    last: Option<&BackupFailure>,
+    reason: &str,
+    backoff: Backoff,
+    now: Timestamp,
+) -> BackupFailure {
+    let attempts = last.map_or(0, |it| it.attempts).saturating_add(1);
+    BackupFailure {
+        reason: reason.chars().take(MAX_REASON).collect(),
+        attempts,
+        next_attempt_at: now + backoff.delay(attempts),
+    }
+}
+
+pub(super) fn holds(
+    state: &ClusterState,
+    deployment: &DeploymentName,
+    volume: &str,
+    node: &NodeName,
+) -> bool {
+    state.holders(deployment, volume).any(|it| it == node)
+}
+
+pub(super) fn change(
+    state: &mut ClusterState,
+    deployment: &DeploymentName,
+    volume: &str,
+    change: impl FnOnce(&mut CopyRecord),
+) {
+    let all = &mut state.volume_copies.records;
+    let mut records = all.remove(deployment).unwrap_or_default();
+    change(records.entry(volume.to_owned()).or_default());
+    records.retain(|_, record| *record != CopyRecord::default());
+    if !records.is_empty() {
+        all.insert(deployment.clone(), records);
+    }
+}
+
+pub(super) fn forget_backups(record: &mut CopyRecord, has_format_3: bool) {
+    (record.backup, record.tested, record.answered) = (None, None, None);
+
+    // The source of a restore counts as a backup, and lets the schedule write to its repository.
+    if has_format_3
+        && let Some(arrival) = &mut record.arrival
+        && arrival.kind == TransferKind::Restore
+    {
+        arrival.data_at = None;
+    }
+}

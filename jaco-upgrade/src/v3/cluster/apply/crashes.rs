@@ -1,0 +1,93 @@
+use std::fmt::Display;
+use std::time::Duration;
+
+use super::events;
+use super::records::change_replica;
+use crate::v3::cluster::audit::{Event, EventType};
+use crate::v3::cluster::crash::{KEPT_CRASHES, ReplicaCrash};
+use crate::v3::cluster::deployment::{EXIT_CODE, Replica};
+use crate::v3::cluster::state::ClusterState;
+use crate::v3::id::{Identity, short_id};
+
+const EVENT_WINDOW: Duration = Duration::from_secs(600);
+const MAX_SERVICE_EVENTS: usize = 5;
+const CRASH_SHARE_DIVISOR: usize = 10;
+
+pub(super) fn record(state: &mut ClusterState, replica: &Replica) {
+    let seen = &replica.observed;
+    let (Some(container), Some(cause)) = (&seen.container_id, &seen.cause) else {
+        return;
+    };
+    let container = short_id(container);
+    if let Some(last) = replica
+        .crashes
+        .last()
+        .filter(|last| last.container == container)
+    {
+        let has_run_again =
+            seen.generation == replica.generation && replica.restarts.last_at >= Some(last.at);
+        if !has_run_again || !state.enter_format_3() {
+            return;
+        }
+    }
+
+    let ran = seen.since.zip(seen.started_at);
+    let crash = ReplicaCrash {
+        at: state.clock,
+        container: container.to_owned(),
+        reason: cause.message.clone(),
+        exit_code: cause.details.get(EXIT_CODE).and_then(|it| it.parse().ok()),
+        ran_seconds: ran.map_or(0, |(end, start)| end.since(start).as_secs()),
+    };
+    if is_event_due(state, replica) {
+        record_event(state, replica, &crash);
+    }
+    change_replica(state, &replica.deployment, &replica.id, |replica| {
+        if replica.crashes.len() == KEPT_CRASHES {
+            replica.crashes.remove(0);
+        }
+        replica.crashes.push(crash);
+    });
+}
+
+fn is_crash(event: &Event) -> bool {
+    event.kind == EventType::ReplicaCrashed
+}
+
+fn is_event_due(state: &ClusterState, replica: &Replica) -> bool {
+    let has = |event: &Event, key: &str, value: &str| {
+        event.payload.get(key).is_some_and(|it| it == value)
+    };
+    let service = replica.service.base();
+    let newest_first = state.audit.iter().rev();
+    let of_service: Vec<&Event> = newest_first
+        .take_while(|event| state.clock.since(event.at) < EVENT_WINDOW)
+        .filter(|event| is_crash(event) && has(event, "service", service.as_str()))
+        .filter(|event| has(event, "deployment", replica.deployment.as_str()))
+        .collect();
+    of_service.len() < MAX_SERVICE_EVENTS
+        && !(of_service.iter()).any(|event| has(event, "replica", replica.id.as_str()))
+}
+
+fn record_event(state: &mut ClusterState, replica: &Replica, crash: &ReplicaCrash) {
+    // Replace the oldest crash, so that a crash loop does not push out what operators did.
+    let crashes = state.audit.iter().filter(|event| is_crash(event)).count();
+    if crashes >= state.audit_retention / CRASH_SHARE_DIVISOR
+        && let Some(oldest) = state.audit.iter().position(is_crash)
+    {
+        state.audit.remove(oldest);
+    }
+    let service = replica.service.base();
+    let mut payload: Vec<(&str, &dyn Display)> = vec![
+        ("deployment", &replica.deployment),
+        ("service", &service),
+        ("replica", &replica.id),
+        ("node", &replica.node),
+        ("reason", &crash.reason),
+    ];
+    if let Some(code) = &crash.exit_code {
+        payload.push((EXIT_CODE, code));
+    }
+    let kind = EventType::ReplicaCrashed;
+    events::record(state, &Identity::system(), kind, &payload);
+}

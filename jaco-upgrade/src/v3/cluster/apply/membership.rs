@@ -1,0 +1,383 @@
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::v3::access::{Rights, Role};
+use crate::v3::cluster::addresses::Pool;
+use crate::v3::cluster::audit::EventType;
+use crate::v3::cluster::command::{Applied, ClusterInit, NewNode, Outcome};
+use crate::v3::cluster::deployment::Replica;
+use crate::v3::cluster::kept_data::keeps_data;
+use crate::v3::cluster::keys::Keys;
+use crate::v3::cluster::mesh_pool::MeshPool;
+use crate::v3::cluster::node::{Drain, Isolation, Node, NodeCondition, NodeReport};
+use crate::v3::cluster::public_addresses;
+use crate::v3::cluster::state::{Cluster, ClusterState};
+use crate::v3::cluster::token::{BOOTSTRAP, OperatorToken};
+use crate::v3::error::{Error, ErrorCode};
+use crate::v3::id::{Identity, NodeName};
+use crate::v3::manifest::spec::{Placement, ServiceSpec};
+use crate::v3::release::Version;
+
+use super::events::record;
+use super::records::{forget_replica, update_node};
+use super::{addresses, certs, keys, tokens, volumes};
+
+pub(super) fn init(state: &mut ClusterState, identity: &Identity, init: &ClusterInit) -> Applied {
+    if state.cluster.is_some() {
+        let message = "this node is already part of a cluster";
+        return Err(Error::new(ErrorCode::ClusterAlreadyInitialized, message));
+    }
+    state.cluster = Some(Cluster {
+        id: init.id.clone(),
+        name: init.name.clone(),
+        ca_cert: init.ca_cert.clone(),
+        ca_key_sealed: init.ca_key_sealed.clone(),
+        ipam_pool: init.ipam_pool,
+        mesh_pool: init.mesh_pool,
+        created_at: state.clock,
+        keys: Keys::default(),
+    });
+    state.tokens.insert(
+        init.token_hash.clone(),
+        OperatorToken {
+            identity: Identity::new(BOOTSTRAP),
+            rights: Rights::of(Role::Admin),
+            issued_at: state.clock,
+            revoked_at: None,
+            expires_at: None,
+        },
+    );
+    let member = admit(state, &init.node, init.mesh_pool)?;
+    record(
+        state,
+        identity,
+        EventType::ClusterInit,
+        &[("id", &init.id), ("name", &init.name)],
+    );
+    Ok(Outcome::Admitted { member })
+}
+
+pub(super) fn lead(
+    state: &mut ClusterState,
+    node: &NodeName,
+    term: u64,
+    ipam_pool: Pool,
+    mesh_pool: MeshPool,
+) -> Applied {
+    if let Some(cluster) = &mut state.cluster {
+        cluster.ipam_pool = ipam_pool;
+        cluster.mesh_pool = mesh_pool;
+    }
+    // A leader that did not receive the response repeats the command.
+    if state.led_term != term {
+        state.led_term = term;
+        let payload: &[(&str, &dyn std::fmt::Display)] = &[("node", node), ("term", &term)];
+        let system = Identity::new("system");
+        record(state, &system, EventType::LeaderElected, payload);
+    }
+    Ok(Outcome::Done)
+}
+
+pub(super) fn join(
+    state: &mut ClusterState,
+    identity: &Identity,
+    token_hash: &str,
+    node: &NewNode,
+) -> Applied {
+    if state.nodes.contains_key(&node.name) {
+        let message = format!("a node named \"{}\" is already a member", node.name);
+        return Err(Error::new(ErrorCode::NodeAlreadyMember, message).with("node", &node.name));
+    }
+    tokens::use_join(state, token_hash, &node.name)?;
+    let cluster = state.cluster.as_ref();
+    let pool = cluster
+        .ok_or_else(|| Error::internal("replicated state has no cluster"))?
+        .mesh_pool;
+    let member = admit(state, node, pool)?;
+    let payload: &[(&str, &dyn std::fmt::Display)] =
+        &[("node", &node.name), ("address", &node.api_address)];
+    record(state, identity, EventType::NodeJoin, payload);
+    Ok(Outcome::Admitted { member })
+}
+
+fn admit(state: &mut ClusterState, node: &NewNode, pool: MeshPool) -> Result<u64, Error> {
+    let member = state.next_member;
+    let mesh_address = addresses::allocate_mesh(state, pool, member)?;
+    state.next_member += 1;
+    let node = Node {
+        name: node.name.clone(),
+        member,
+        api_address: node.api_address.clone(),
+        cluster_address: node.cluster_address.clone(),
+        mesh_address,
+        serial: node.serial.clone(),
+        key_hash: node.key_hash.clone(),
+        report: None,
+        labels: BTreeMap::new(),
+        condition: NodeCondition::Reachable,
+        unreachable_since: None,
+        drain: None,
+        usage: None,
+        traffic: None,
+        received_at: None,
+        // The node may still run containers from an earlier membership.
+        returned: Some(state.index),
+        published: 0,
+        in_use: BTreeSet::new(),
+        joined_at: state.clock,
+    };
+    state.nodes.insert(node.name.clone(), Arc::new(node));
+    Ok(member)
+}
+
+pub(super) fn label(
+    state: &mut ClusterState,
+    identity: &Identity,
+    name: &NodeName,
+    set: &BTreeMap<String, String>,
+    remove: &BTreeSet<String>,
+) -> Applied {
+    let node = Arc::clone(state.node(name)?);
+    let invalid = |message: String| {
+        Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "labels"))
+    };
+    for (key, value) in set {
+        let is_valid = value.is_empty()
+            || is_label(value)
+            || public_addresses::is_address_label(key, value) && state.enter_format_3();
+        if !is_label(key) || !is_valid {
+            return invalid(format!(
+                "\"{key}={value}\" is not a valid label, such as zone=north-1"
+            ));
+        }
+    }
+    if let Some(both) = remove.iter().find(|key| set.contains_key(*key)) {
+        return invalid(format!("label \"{both}\" is both set and removed"));
+    }
+    let configured = node.configured_labels();
+    let fixed = |key: &&String| {
+        let is_configured = configured.is_some_and(|labels| labels.contains_key(*key));
+        is_configured && !node.labels.contains_key(*key)
+    };
+    if let Some(fixed) = remove.iter().find(fixed) {
+        return invalid(format!(
+            "label \"{fixed}\" is set in jacod.yaml on \"{name}\"; remove it from node_labels there"
+        ));
+    }
+    let mut labels = node.labels.clone();
+    labels.retain(|key, _| !remove.contains(key));
+    labels.extend(set.clone());
+    if labels == node.labels {
+        return Ok(Outcome::Done);
+    }
+    update_node(state, name, |node| node.labels = labels)?;
+    let words = set.iter().map(|(key, value)| format!("{key}={value}"));
+    let words: Vec<String> = words
+        .chain(remove.iter().map(|key| format!("{key}-")))
+        .collect();
+    let payload: &[(&str, &dyn std::fmt::Display)] =
+        &[("node", name), ("labels", &words.join(" "))];
+    record(state, identity, EventType::NodeLabel, payload);
+    Ok(Outcome::Done)
+}
+
+fn is_label(text: &str) -> bool {
+    let allowed = |c: char| c.is_ascii_alphanumeric() || "._/-".contains(c);
+    !text.is_empty() && text.len() <= 128 && text.chars().all(allowed)
+}
+
+pub(super) fn drain(state: &mut ClusterState, name: &NodeName, wanted: bool) -> Applied {
+    let progressed_at = state.clock;
+    update_node(state, name, |node| {
+        node.drain = wanted.then_some(Drain {
+            progressed_at,
+            timed_out: false,
+        });
+    })
+}
+
+pub(super) fn condition(
+    state: &mut ClusterState,
+    name: &NodeName,
+    condition: NodeCondition,
+) -> Applied {
+    let (index, now) = (state.index, state.clock);
+    if state.node(name)?.condition != condition {
+        super::transfers::after_condition(state, name, condition);
+    }
+    update_node(state, name, |node| {
+        if node.condition == NodeCondition::Unreachable && condition == NodeCondition::Reachable {
+            node.returned = Some(index);
+        }
+        node.unreachable_since = match condition {
+            NodeCondition::Reachable => None,
+            NodeCondition::Unreachable => node.unreachable_since.or(Some(now)),
+        };
+        node.condition = condition;
+    })
+}
+
+pub(super) fn report(state: &mut ClusterState, name: &NodeName, report: &NodeReport) -> Applied {
+    let before = Arc::clone(state.node(name)?);
+    let index = state.index;
+    update_node(state, name, |node| {
+        let had_no_engine = node.report.as_ref().is_some_and(|old| old.engine.is_none());
+        if had_no_engine && report.engine.is_some() {
+            node.returned = Some(index);
+        }
+        if node.key_hash.is_empty() {
+            node.key_hash.clone_from(&report.key_hash);
+        }
+        node.report = Some(report.clone());
+    })?;
+    if state.has_format_2() && before.engine().is_none() && report.engine.is_some() {
+        super::transfers::after_return(state, name);
+    }
+    if let Isolation::Unavailable { code, reason } = &report.isolation
+        && !matches!(before.isolation(), Isolation::Unavailable { .. })
+    {
+        let (system, kind) = (Identity::new("system"), EventType::IsolationUnavailable);
+        let payload: &[(&str, &dyn std::fmt::Display)] =
+            &[("node", name), ("code", &code.as_str()), ("reason", reason)];
+        record(state, &system, kind, payload);
+    }
+    // Upgrades from before the node joined are not events of this cluster.
+    if let Some(before) = &before.report {
+        record_upgrade(state, name, before, report);
+    }
+    Ok(Outcome::Done)
+}
+
+fn record_upgrade(
+    state: &mut ClusterState,
+    name: &NodeName,
+    before: &NodeReport,
+    now: &NodeReport,
+) {
+    let system = Identity::new("system");
+    if is_newer(&now.version, &before.version) {
+        let payload: &[(&str, &dyn std::fmt::Display)] = &[
+            ("node", name),
+            ("from", &before.version),
+            ("to", &now.version),
+        ];
+        record(state, &system, EventType::UpgradeSucceeded, payload);
+    }
+    if let Some(failed) = &now.failed_upgrade
+        && before.failed_upgrade.as_ref() != Some(failed)
+    {
+        let payload: &[(&str, &dyn std::fmt::Display)] = &[
+            ("node", name),
+            ("from", &now.version),
+            ("to", &failed.version),
+            ("reason", &failed.reason),
+        ];
+        record(state, &system, EventType::UpgradeFailed, payload);
+    }
+}
+
+fn is_newer(version: &str, than: &str) -> bool {
+    let parse = |version: &str| version.parse::<Version>().ok();
+    parse(than).is_some_and(|than| parse(version) > Some(than))
+}
+
+pub(super) fn repaired(state: &mut ClusterState, name: &NodeName, diff: &[String]) -> Applied {
+    state.node(name)?;
+    let (system, kind) = (
+        Identity::new("system"),
+        EventType::IsolationRulesetReconciled,
+    );
+    record(
+        state,
+        &system,
+        kind,
+        &[("node", name), ("diff", &diff.join("\n"))],
+    );
+    Ok(Outcome::Done)
+}
+
+pub(super) fn remove(
+    state: &mut ClusterState,
+    identity: &Identity,
+    name: &NodeName,
+    force: bool,
+    is_compromised: bool,
+) -> Applied {
+    let node = Arc::clone(state.node(name)?);
+    if state.nodes.len() == 1 {
+        let message = format!("\"{name}\" is the only node of the cluster");
+        return Err(Error::new(ErrorCode::ValidationFailed, message).with("node", name));
+    }
+    let here = unfinished(state, name);
+    let pinned: Vec<&str> = here
+        .iter()
+        .filter(|replica| is_stateful(state, replica))
+        .map(|replica| replica.id.as_str())
+        .collect();
+    if !pinned.is_empty() && !force {
+        let message = format!("node \"{name}\" holds replicas that cannot move");
+        return Err(Error::new(ErrorCode::NodeHostsPinnedReplicas, message)
+            .with("replicas", pinned.join(", ")));
+    }
+    if state.has_format_2() {
+        super::lost_volumes::record(state, name);
+    }
+    remove_member(state, &node);
+    record(
+        state,
+        identity,
+        EventType::NodeRemove,
+        &[
+            ("node", name),
+            ("force", &force),
+            ("compromised", &is_compromised),
+        ],
+    );
+    if is_compromised {
+        keys::request(state, identity, true, true, true)?;
+        certs::reissue_all(state);
+    }
+    Ok(Outcome::Done)
+}
+
+fn remove_member(state: &mut ClusterState, node: &Node) {
+    for replica in unfinished(state, &node.name) {
+        forget_replica(state, &replica.deployment, &replica.id);
+    }
+    state.nodes.remove(&node.name);
+    super::volume_copies::before_node_removal(state, node);
+    volumes::forget_node(state, &node.name);
+    state
+        .revoked_serials
+        .insert(node.serial.clone(), state.clock);
+    if !node.key_hash.is_empty() {
+        let gone = (node.key_hash.clone(), state.clock);
+        state.removed_keys.insert(gone.0, gone.1);
+    }
+}
+
+fn is_stateful(state: &ClusterState, replica: &Replica) -> bool {
+    service_of(state, replica).is_some_and(|service| {
+        service.mounts_its_host()
+            || keeps_data(state, &replica.deployment, &replica.service, service)
+    })
+}
+
+fn unfinished(state: &ClusterState, node: &NodeName) -> Vec<Arc<Replica>> {
+    let here = state.replicas().filter(|replica| replica.node == *node);
+    let here = here.filter(|replica| !is_completed_job(state, replica));
+    here.cloned().collect()
+}
+
+fn is_completed_job(state: &ClusterState, replica: &Replica) -> bool {
+    service_of(state, replica).is_some_and(|service| {
+        // The next run depends on this run's data.
+        let leaves_data = replica.service.is_one_off() && service.mounts_its_host();
+        replica.is_done(service) && service.placement != Placement::Global && !leaves_data
+    })
+}
+
+fn service_of<'a>(state: &'a ClusterState, replica: &Replica) -> Option<&'a ServiceSpec> {
+    let deployment = state.deployments.get(&replica.deployment)?;
+    deployment.service_of(replica)
+}

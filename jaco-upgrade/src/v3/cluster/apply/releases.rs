@@ -1,0 +1,243 @@
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::v3::cluster::deployment::{Deployment, Replica, Revision, RevisionCause};
+use crate::v3::cluster::files::bind_secrets;
+use crate::v3::cluster::kept_data::keeps_data;
+use crate::v3::cluster::releases::{ReleaseEntry, ReleaseOutcome, ServiceSizes};
+use crate::v3::cluster::rollout::RolloutStatus;
+use crate::v3::cluster::state::ClusterState;
+use crate::v3::id::{DeploymentName, Identity, ServiceName};
+use crate::v3::manifest::Bundle;
+use crate::v3::manifest::annotations::ReleaseEdit;
+use crate::v3::manifest::spec::{DeploymentSpec, MountSource, VolumeSpec};
+use crate::v3::time::Timestamp;
+
+pub(super) fn conclude(deployment: &mut Deployment) {
+    let current = deployment.current;
+    for (number, record) in deployment.releases() {
+        deployment.change_release(number, |stored| *stored = record);
+    }
+
+    // A service that was down before an update must not take the others further back.
+    let has_arrived = deployment
+        .rollouts
+        .values()
+        .any(|rollout| rollout.status == RolloutStatus::Completed)
+        || deployment.ran_whole.is_some() && !deployment.is_between_releases();
+
+    // After `rollback --data`, no other release fits the data, even if this one is still starting.
+    let is_restored = deployment.restores().contains(&current)
+        && deployment.revision().was_accepted()
+        && deployment.release().has_served();
+    if (is_restored || has_arrived && deployment.is_settled()) && !deployment.deleting {
+        deployment.ran_whole = Some(current);
+    }
+
+    let is_healthy = deployment.ran_whole == Some(current);
+    let has_served = deployment.is_serving_release();
+    deployment.change_release(current, |record| {
+        if has_served {
+            record.outcome = ReleaseOutcome::Served;
+            record.lacks_jobs = false;
+        }
+        if is_healthy {
+            record.upgraded.clear();
+        }
+    });
+    record_jobs(deployment);
+}
+
+fn record_jobs(deployment: &mut Deployment) {
+    let spec = Arc::clone(deployment.spec());
+    let passed: Option<BTreeMap<_, _>> = spec
+        .migration_jobs()
+        .filter(|name| !deployment.is_overtaken(name))
+        .map(|name| Some((name.clone(), deployment.completed_job(name)?.seen_at)))
+        .collect();
+    if let Some(passed) = passed.filter(|passed| !passed.is_empty()) {
+        record_passed(deployment, deployment.current, &passed);
+    }
+}
+
+pub(super) fn record_late_job(deployment: &mut Deployment, before: &Replica, job: &Replica) {
+    let is_recorded = |revision: &Arc<Revision>| revision.stored_release().is_some();
+
+    if job.has_completed()
+        && !before.has_completed()
+        && !deployment.is_up_to_date(job)
+        && deployment.spec_of(job).is_migration_job(&job.service)
+        && deployment
+            .revisions
+            .get(&job.revision)
+            .is_some_and(is_recorded)
+    {
+        let passed = [(job.service.clone(), job.seen_at)].into();
+        record_passed(deployment, job.revision, &passed);
+    }
+}
+
+fn record_passed(
+    deployment: &mut Deployment,
+    revision: u64,
+    passed: &BTreeMap<ServiceName, Timestamp>,
+) {
+    let release = deployment.release_of(revision).release;
+
+    for (number, earlier) in deployment.releases() {
+        deployment.change_release(number, |record| {
+            record.lacks_jobs &= earlier.release > release;
+            if earlier.release == release {
+                record.jobs_passed_at.extend(passed.clone());
+            }
+        });
+    }
+}
+
+pub(super) fn begin(
+    state: &ClusterState,
+    deployment: &mut Deployment,
+    sizes: Option<ServiceSizes>,
+) {
+    let revision = Arc::clone(deployment.revision());
+    let mut earlier = deployment.releases();
+    earlier.remove(&revision.number);
+
+    let mut record = deployment.next_release(&earlier, &revision);
+    record.sizes = sizes.unwrap_or(record.sizes);
+    if revision.cause() == RevisionCause::Apply && applies_files(&revision.bundle) {
+        record.applied_with = update_token(state, &revision.spec, &revision.identity);
+    }
+    deployment.change_release(revision.number, |stored| stored.clone_from(&record));
+
+    match revision.cause() {
+        RevisionCause::Rollback(to) if record.entry == ReleaseEntry::Reverted => {
+            for (number, _) in earlier
+                .range(to + 1..)
+                .filter(|(_, failed)| !failed.has_served())
+            {
+                deployment
+                    .change_release(*number, |failed| failed.outcome = ReleaseOutcome::Failed);
+            }
+        }
+        // The old version can serve for days next to a canary, and needs the new secret too. An
+        // update may have interrupted the rollout of one.
+        RevisionCause::NewFile { .. } | RevisionCause::Apply | RevisionCause::ImageUpdate
+            if deployment.is_between_releases() =>
+        {
+            let healthy = deployment.ran_whole.unwrap_or_default();
+            if let Some(healthy) = deployment.revisions.get_mut(&healthy).map(Arc::make_mut) {
+                healthy.spec = bind_secrets(&state.files, &healthy.spec);
+            }
+        }
+        _ => {}
+    }
+}
+
+fn applies_files(bundle: &Bundle) -> bool {
+    matches!(bundle.edit(), None | Some(ReleaseEdit::Commit))
+}
+
+fn update_token(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    by: &Identity,
+) -> Option<(Identity, Timestamp)> {
+    spec.watched_tags().next()?;
+    let (_, token) = state.active_token(by)?;
+
+    Some((by.clone(), token.issued_at))
+}
+
+pub(super) fn record_upgrade(
+    state: &mut ClusterState,
+    deployment: &mut Deployment,
+    replica: &Replica,
+) {
+    let name = &replica.service;
+    let (Some((old, healthy)), Some(new)) = (
+        deployment.previous_version(name),
+        deployment.service_of(replica),
+    ) else {
+        return;
+    };
+    let image = new.container.reference();
+
+    if replica.is_serving()
+        && image != old.container.reference()
+        && keeps_data(state, &deployment.name, name, new)
+        && !has_only_new_volumes(deployment, replica, &healthy.spec)
+        && deployment.release().entry == ReleaseEntry::Applied
+        && state.enter_format_3()
+    {
+        deployment.change_release(deployment.current, |record| {
+            record.upgraded.insert(name.clone(), image);
+        });
+    }
+}
+
+fn has_only_new_volumes(
+    deployment: &Deployment,
+    replica: &Replica,
+    earlier: &DeploymentSpec,
+) -> bool {
+    let spec = deployment.spec_of(replica);
+    let is_new = |volume: &VolumeSpec| {
+        volume.is_plain()
+            && earlier
+                .volumes
+                .values()
+                .all(|old| old.engine_name != volume.engine_name)
+    };
+
+    replica.observed.volumes.is_empty()
+        && deployment
+            .service_of(replica)
+            .into_iter()
+            .flat_map(|service| &service.container.mounts)
+            .all(|mount| match &mount.source {
+                MountSource::Volume { key, .. } if spec.volumes.get(key).is_some_and(is_new) => {
+                    true
+                }
+                MountSource::Tmpfs { .. } => true,
+                _ => mount.read_only,
+            })
+}
+
+pub(super) fn hold_updates(state: &mut ClusterState, name: &DeploymentName, holds: bool) {
+    if state
+        .deployments
+        .get(name)
+        .is_some_and(|deployment| deployment.release().holds_updates != holds)
+        && state.enter_format_3()
+    {
+        let deployment = Arc::make_mut(&mut state.deployments[name]);
+        deployment.change_release(deployment.current, |record| record.holds_updates = holds);
+    }
+}
+
+pub(super) fn confirm(
+    state: &mut ClusterState,
+    by: &Identity,
+    name: &DeploymentName,
+    bundle: &Bundle,
+) {
+    let current = &state.deployments[name];
+    if applies_files(bundle) && current.ended_update_token(state).is_some() {
+        let token = update_token(state, current.spec(), by);
+        let deployment = Arc::make_mut(&mut state.deployments[name]);
+        deployment.change_release(deployment.current, |record| record.applied_with = token);
+    }
+
+    if bundle.edit().is_none() {
+        hold_updates(state, name, false);
+    }
+
+    let uses = bundle.variable_uses();
+    let running = &state.deployments[name].revision().bundle;
+    if running.variable_uses() != uses && state.enter_format_3() {
+        let deployment = Arc::make_mut(&mut state.deployments[name]);
+        let revision = Arc::make_mut(&mut deployment.revisions[&deployment.current]);
+        Arc::make_mut(&mut revision.bundle).take_files_of(bundle);
+    }
+}

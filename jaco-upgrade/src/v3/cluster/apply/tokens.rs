@@ -1,0 +1,269 @@
+use std::time::Duration;
+
+use super::console_logins;
+use super::events::{record, record_limited};
+use crate::v3::access::entry::EntryCaller;
+use crate::v3::access::{Rights, Role, TokenScope};
+use crate::v3::cluster::audit::EventType;
+use crate::v3::cluster::command::{Applied, Outcome};
+use crate::v3::cluster::event_kind::EventKind;
+use crate::v3::cluster::operation::RefusedCall;
+use crate::v3::cluster::state::ClusterState;
+use crate::v3::cluster::token::{JoinToken, OperatorToken};
+use crate::v3::error::{Error, ErrorCode};
+use crate::v3::id::{ANY_DOMAIN, DeploymentName, Identity, NodeName, is_address, is_domain};
+
+const REVOKED_TOKEN_RETENTION: Duration = Duration::from_secs(30 * 86_400);
+const MAX_NAME: usize = 63;
+const MAX_TOKENS: usize = 10_000;
+const MAX_DEPLOYMENTS: usize = 1_000;
+const MAX_DOMAINS: usize = 1_000;
+
+pub(super) fn issue(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    hash: &str,
+    name: &Identity,
+    rights: &Rights,
+    ttl: Option<Duration>,
+) -> Applied {
+    let invalid = |field: &str, message: String| {
+        Err(Error::new(ErrorCode::ValidationFailed, message).with("field", field))
+    };
+    if matches!(name.as_str(), "local" | "system" | "") {
+        let message = format!("\"{name}\" is not a valid token name");
+        return invalid("name", message);
+    }
+    if caller.is_named {
+        if !is_name(name.as_str()) {
+            let message = format!(
+                "token name must be at most {MAX_NAME} letters, digits and \"._@-\", and start \
+                 with a letter or digit"
+            );
+            return invalid("name", message);
+        }
+        let is_pattern = |pattern: &&str| {
+            let name = pattern.strip_prefix("*.").unwrap_or(pattern);
+            *pattern == ANY_DOMAIN || is_domain(name) || is_address(pattern)
+        };
+        if let Some(wrong) = rights.domains().find(|pattern| !is_pattern(pattern)) {
+            let message =
+                format!("\"{wrong}\" is not a domain, or a pattern such as *.example.com");
+            return invalid("domain", message);
+        }
+        if rights.domains().count() > MAX_DOMAINS {
+            let message = format!("a token can be limited to at most {MAX_DOMAINS} domains");
+            return invalid("domain", message);
+        }
+
+        let bound = rights.clone().without_domains().deployments;
+        let bound = bound.as_ref();
+        if bound.is_some_and(|bound| bound.is_empty() || bound.len() > MAX_DEPLOYMENTS) {
+            let message =
+                format!("a token must be limited to between 1 and {MAX_DEPLOYMENTS} deployments");
+            return invalid("deployment", message);
+        }
+        let is_invalid = |entry: &&DeploymentName| match TokenScope::of(entry) {
+            TokenScope::PreviewsOf(parent) if state.supports_format_2() => {
+                !DeploymentName::new(parent).is_ordinary()
+            }
+            _ => !entry.is_ordinary(),
+        };
+        if let Some(wrong) = bound.and_then(|bound| bound.iter().find(is_invalid)) {
+            return invalid(
+                "deployment",
+                format!("\"{wrong}\" is not a valid deployment name"),
+            );
+        }
+        if rights.role == Role::Admin && bound.is_some() {
+            let message = "an admin token cannot be limited to deployments".to_owned();
+            return invalid("deployment", message);
+        }
+        prune_ended(state);
+        if state.tokens.len() >= MAX_TOKENS {
+            return invalid(
+                "name",
+                format!("the cluster already has {MAX_TOKENS} tokens, the maximum"),
+            );
+        }
+    }
+    let now = state.clock;
+    let active = |token: &OperatorToken| token.is_active(now) && token.identity == *name;
+    if state.tokens.values().any(active) {
+        let message = format!("a token named \"{name}\" already exists; revoke it first");
+        return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "name"));
+    }
+    let token = OperatorToken {
+        identity: name.clone(),
+        rights: rights.clone(),
+        issued_at: now,
+        revoked_at: None,
+        expires_at: ttl.map(|ttl| now + ttl),
+    };
+    state.tokens.insert(hash.to_owned(), token);
+    let allow_privileged = rights.allow_privileged;
+    let mut payload: Vec<(&str, &dyn std::fmt::Display)> =
+        vec![("name", name), ("allow_privileged", &allow_privileged)];
+    let domains = rights.domains().collect::<Vec<_>>().join(", ");
+    if !domains.is_empty() {
+        payload.push(("domains", &domains));
+    }
+    let plain = rights.clone().without_domains();
+    let names = plain.deployments.iter().flatten();
+    let names: Vec<&str> = names.map(DeploymentName::as_str).collect();
+    let names = names.join(", ");
+    if caller.is_named {
+        payload.push(("role", &rights.role));
+        payload.push(("allow_host", &rights.allow_host));
+        payload.push(("deployments", &names));
+    }
+
+    let expires_at = ttl.map(|ttl| now + ttl);
+    if let Some(expires_at) = &expires_at
+        && state.enter_format_3()
+    {
+        payload.push(("expires_at", expires_at));
+    }
+    record(state, &caller.identity, EventType::TokenIssue, &payload);
+    Ok(Outcome::Done)
+}
+
+fn is_name(text: &str) -> bool {
+    let allowed = |c: char| c.is_ascii_alphanumeric() || "._@-".contains(c);
+    text.len() <= MAX_NAME
+        && text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.chars().all(allowed)
+}
+
+fn prune_ended(state: &mut ClusterState) {
+    let now = state.clock;
+    let is_kept = |token: &OperatorToken| {
+        let ended = token.ended_at(now);
+        ended.is_none_or(|ended| now < ended + REVOKED_TOKEN_RETENTION)
+    };
+    let kept = state.tokens.iter().filter(|(_, token)| is_kept(token));
+    state.tokens = kept
+        .map(|(hash, token)| (hash.clone(), token.clone()))
+        .collect();
+}
+
+pub(super) fn revoke(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    name: &Identity,
+    force: bool,
+) -> Applied {
+    let now = state.clock;
+    let hash = state.active_token(name).map(|(hash, _)| hash.clone());
+    let exists = hash.is_some() || console_logins::has_link(state, name) && state.enter_format_3();
+    if !exists {
+        let message = format!("no active token is named \"{name}\"");
+        return Err(Error::new(ErrorCode::TokenInvalid, message).with("name", name));
+    }
+    if !force
+        && hash
+            .as_ref()
+            .is_some_and(|hash| is_last(state, caller, hash))
+    {
+        let message = format!("\"{name}\" is the last admin token; use --force to revoke it");
+        return Err(Error::new(ErrorCode::ValidationFailed, message).with("name", name));
+    }
+
+    // In format 2, only an admin can revoke a session.
+    if caller.rights.role < Role::Admin && caller.identity != *name {
+        state.enter_format_3();
+    }
+
+    if let Some(token) = hash.and_then(|hash| state.tokens.get_mut(&hash)) {
+        token.revoked_at = Some(now);
+    }
+    console_logins::end_where(state, |login| login.identity == *name);
+
+    let payload: &[(&str, &dyn std::fmt::Display)] = &[("name", name)];
+    record(state, &caller.identity, EventType::TokenRevoke, payload);
+    Ok(Outcome::Done)
+}
+
+pub(super) fn record_refusal(state: &mut ClusterState, refused: &RefusedCall) -> Applied {
+    if state.enter_format_3() {
+        let payload: &[(&str, &dyn std::fmt::Display)] = &[
+            ("call", &refused.call),
+            ("node", &refused.node),
+            ("address", &refused.address),
+            ("count", &1),
+        ];
+        record_limited(state, &refused.token, EventKind::CallRefused, payload);
+    }
+
+    Ok(Outcome::Done)
+}
+
+fn is_last(state: &ClusterState, caller: &EntryCaller, hash: &str) -> bool {
+    let counts = |token: &OperatorToken| {
+        // Entries from before roles existed protect the last token of any role.
+        let runs_the_cluster = token.rights.role == Role::Admin || !caller.is_named;
+        token.is_active(state.clock) && runs_the_cluster
+    };
+    let mut others = state.tokens.iter().filter(|(other, _)| *other != hash);
+    state.tokens.get(hash).is_some_and(counts) && !others.any(|(_, token)| counts(token))
+}
+
+pub(super) fn issue_join(
+    state: &mut ClusterState,
+    hash: &str,
+    node: Option<&NodeName>,
+    sans: &[String],
+    ttl: Duration,
+) -> Applied {
+    if let Some(node) = node.filter(|node| state.nodes.contains_key(*node)) {
+        let message = format!("a node named \"{node}\" is already a member");
+        return Err(Error::new(ErrorCode::NodeAlreadyMember, message).with("node", node));
+    }
+    let now = state.clock;
+    let alive = state
+        .join_tokens
+        .iter()
+        .filter(|(_, token)| token.expires_at > now);
+    state.join_tokens = alive
+        .map(|(hash, token)| (hash.clone(), token.clone()))
+        .collect();
+    let token = JoinToken {
+        node: node.cloned(),
+        sans: sans.to_vec(),
+        issued_at: now,
+        expires_at: now + ttl,
+        used: None,
+    };
+    state.join_tokens.insert(hash.to_owned(), token);
+    Ok(Outcome::Done)
+}
+
+pub fn check_join<'a>(
+    state: &'a ClusterState,
+    hash: &str,
+    node: &NodeName,
+) -> Result<&'a JoinToken, Error> {
+    let refuse = |why: String| Err(Error::new(ErrorCode::JoinTokenInvalid, why));
+    let Some(token) = state.join_tokens.get(hash) else {
+        return refuse("this join token is unknown or has expired".to_owned());
+    };
+    if token.used.is_some() {
+        return refuse("this join token has already been used".to_owned());
+    }
+    if token.expires_at <= state.clock {
+        return refuse(format!("this join token expired at {}", token.expires_at));
+    }
+    if token.node.as_ref().is_some_and(|bound| bound != node) {
+        return refuse("this join token is for another host".to_owned());
+    }
+    Ok(token)
+}
+
+pub(super) fn use_join(state: &mut ClusterState, hash: &str, node: &NodeName) -> Result<(), Error> {
+    check_join(state, hash, node)?;
+    let now = state.clock;
+    if let Some(token) = state.join_tokens.get_mut(hash) {
+        token.used = Some((node.clone(), now));
+    }
+    Ok(())
+}

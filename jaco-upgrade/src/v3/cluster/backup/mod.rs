@@ -1,0 +1,2 @@
+pub(crate) mod destination;
+pub(crate) mod schedule;

@@ -1,0 +1,17 @@
+pub(crate) mod addresses;
+pub(crate) mod annotations;
+pub(crate) mod applies;
+pub(crate) mod causes;
+pub(crate) mod commands;
+pub(crate) mod events;
+pub(crate) mod extras;
+pub(crate) mod file_keys;
+pub(crate) mod incidents;
+pub(crate) mod messages;
+pub(crate) mod names;
+pub(crate) mod payload;
+pub(crate) mod records;
+pub(crate) mod restores;
+pub(crate) mod revisions;
+pub(crate) mod runs;
+pub(crate) mod scopes;

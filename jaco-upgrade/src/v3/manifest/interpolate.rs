@@ -1,0 +1,3 @@
+use std::collections::BTreeMap;
+
+pub(crate) type OverriddenDefaults = BTreeMap<String, bool>;

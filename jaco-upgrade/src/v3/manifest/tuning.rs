@@ -1,0 +1,55 @@
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Tuning {
+    pub cpu_period: Option<i64>,
+    pub cpu_quota: Option<i64>,
+    pub cpu_rt_period: Option<i64>,
+    pub cpu_rt_runtime: Option<i64>,
+    pub memswap_limit: Option<i64>,
+    pub mem_swappiness: Option<i64>,
+    pub oom_kill_disable: bool,
+    pub oom_score_adj: Option<i64>,
+    pub blkio_config: BlockIo,
+    pub device_cgroup_rules: Vec<String>,
+    pub storage_opt: BTreeMap<String, String>,
+    pub interface_names: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BlockIo {
+    pub weight: Option<u16>,
+    pub weight_device: BTreeMap<String, u16>,
+    pub device_read_bps: BTreeMap<String, u64>,
+    pub device_write_bps: BTreeMap<String, u64>,
+    pub device_read_iops: BTreeMap<String, u64>,
+    pub device_write_iops: BTreeMap<String, u64>,
+}
+
+impl Tuning {
+    pub(crate) fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub(crate) fn host_settings(&self) -> Vec<(&'static str, String)> {
+        let rules = self.device_cgroup_rules.iter();
+        let mut settings: Vec<_> = rules
+            .map(|it| ("device_cgroup_rules", it.clone()))
+            .collect();
+        if self.oom_kill_disable {
+            settings.push(("oom_kill_disable", "true".to_owned()));
+        }
+        for (key, value) in [
+            ("oom_score_adj", self.oom_score_adj.filter(|it| *it < 0)),
+            ("cpu_rt_period", self.cpu_rt_period),
+            ("cpu_rt_runtime", self.cpu_rt_runtime),
+        ] {
+            settings.extend(value.map(|value| (key, value.to_string())));
+        }
+        settings
+    }
+}

@@ -1,0 +1,3 @@
+pub(crate) mod containers;
+
+// Former paths, which programs may still use.

@@ -1,0 +1,3 @@
+pub(crate) mod filter;
+
+pub(crate) use filter::static_rejection;

@@ -1,0 +1,1 @@
+pub use crate::v3::cluster::restore_options::RestoreOptions;

@@ -1,0 +1,148 @@
+use super::restores::RestoreOptions;
+use super::transfers::{plan_restore, refused};
+use crate::v3::cluster::deployment::Deployment;
+use crate::v3::cluster::retention::UndoPoint;
+use crate::v3::cluster::state::ClusterState;
+use crate::v3::cluster::update::DataStage;
+use crate::v3::cluster::update_action::RollbackRisks;
+use crate::v3::cluster::volume_copies::{CopyStep, Transfer, TransferStage};
+use crate::v3::error::{Error, ErrorCode};
+
+pub(crate) fn target(deployment: &Deployment, wanted: Option<u64>) -> Result<DataStage, Error> {
+    let name = &deployment.name;
+    let saved = Vec::from_iter(
+        deployment
+            .undo_points()
+            .map(|point| point.data.base.to_string()),
+    );
+    let choices = match wanted {
+        Some(wanted) => Vec::from_iter(
+            deployment
+                .undo_points()
+                .find(|point| point.data.base == wanted),
+        ),
+        None => latest_attempts(deployment),
+    };
+
+    let message = match &choices[..] {
+        [only] => return Ok(only.data.clone()),
+        [newest, .., first] => format!(
+            "revision {} failed or was rolled back, and may have changed the data before the \
+             newest snapshot; pass `--to {}` for the data from before that revision, or \
+             `--to {}` for the newest; `jaco rollout status {name}` lists all",
+            first.data.revision, first.data.base, newest.data.base
+        ),
+        [] if saved.is_empty() => format!(
+            "no update of {name} has saved its data, as `backup.on_update` does; \
+             `jaco backup list {name}` lists the other backups"
+        ),
+        [] => format!(
+            "pass --to with a revision whose data is saved: {}",
+            saved.join(", ")
+        ),
+    };
+    Err(Error::new(ErrorCode::NoPreviousRevision, message))
+}
+
+pub(crate) fn precedes_failure(deployment: &Deployment, point: &UndoPoint) -> bool {
+    let release = deployment.release_of(point.stored_in).release;
+    let hooks = deployment.revisions[&point.stored_in].update().hooks;
+
+    !deployment.served_releases().contains_key(&release)
+        || hooks.iter().any(|run| matches!(run.outcome, Some(Err(_))))
+}
+
+fn precedes_migration(deployment: &Deployment, point: &UndoPoint) -> bool {
+    let spec = &deployment.revisions[&point.stored_in].spec;
+
+    spec.services.iter().any(|(name, service)| {
+        spec.is_migration_job(name) || !service.extras().pre_start.is_empty()
+    })
+}
+
+pub(crate) fn latest_attempts(deployment: &Deployment) -> Vec<UndoPoint> {
+    let records = deployment.releases();
+    let served = deployment.served_releases();
+    let restores = deployment.restores();
+    let has_served = |number: u64| served.contains_key(&records[&number].release);
+
+    let mut attempts: Vec<UndoPoint> = Vec::new();
+    for point in deployment.undo_points() {
+        // A repeated command must not remove the writes since its first run.
+        if restores.range(point.stored_in..).next().is_some() {
+            break;
+        }
+
+        let has_failed = precedes_failure(deployment, &point);
+
+        // The step for a new secret or variable changes no schema, unless it fails.
+        let update = &records[&point.stored_in];
+        if (update.release == records[&point.data.base].release || update.has_same_code())
+            && !has_failed
+        {
+            continue;
+        }
+
+        let was_rolled_back = attempts.first().is_some_and(|newest| {
+            records
+                .range(point.stored_in..newest.stored_in)
+                .any(|(_, later)| later.release < update.release)
+        });
+        let has_left_schema = was_rolled_back && precedes_migration(deployment, &point);
+        if !(attempts.is_empty() || has_failed || has_left_schema) {
+            break;
+        }
+        attempts.push(point);
+    }
+
+    let current = records[&deployment.current].release;
+    attempts.retain(|point| {
+        has_served(point.data.base) && records[&point.data.base].release <= current
+    });
+    attempts
+}
+
+pub(crate) fn plan(
+    state: &ClusterState,
+    deployment: &Deployment,
+    to: u64,
+    risks: RollbackRisks,
+) -> Result<Vec<Transfer>, Error> {
+    let name = &deployment.name;
+    let saved = target(deployment, Some(to))?;
+    if let Some(step) = deployment.running_steps().next() {
+        return Err(refused(format!(
+            "{} is still running; wait, or stop it with `jaco rollout abort {name}`",
+            step.id
+        )));
+    }
+
+    let spec = &deployment.revisions[&to].spec;
+    let mut transfers = match plan_restore(state, spec, &saved.snapshots, None)? {
+        CopyStep::Begin { transfers, .. } if !transfers.is_empty() => transfers,
+        _ => {
+            return Err(refused(format!(
+                "revision {to} has none of the saved volumes"
+            )));
+        }
+    };
+    if !transfers.iter().all(Transfer::is_in_place) {
+        return Err(refused(format!(
+            "a node with a volume of {name} is down; recover that first: see `jaco doctor`"
+        )));
+    }
+
+    let options = RestoreOptions {
+        skips_save: risks.skips_save,
+        overwrites: risks.overwrites,
+        source: None,
+    };
+    for transfer in &mut transfers {
+        // In this stage, a snapshot is unpacked and verified before any container stops.
+        transfer.stage = TransferStage::Loading;
+        for volume in transfer.volumes.values_mut() {
+            options.store(volume);
+        }
+    }
+    Ok(transfers)
+}

@@ -1,0 +1,32 @@
+//! The bundles of the previous release's clients are served completely, or refused.
+
+use jaco_upgrade::read_bundle;
+use serde_json::{Value, json};
+
+fn bundle(variables: &Value) -> Vec<u8> {
+    json!({"jaco": "", "compose": "{}", "variables": variables})
+        .to_string()
+        .into_bytes()
+}
+
+#[test]
+fn old_condition_becomes_a_fact() {
+    let sent = bundle(&json!({"jaco=expected-revision": "7", "jaco=update": "{}", "KEY": "hash"}));
+    let read = read_bundle(&sent).unwrap();
+
+    assert_eq!(read.facts.expected_revision, Some(7));
+    assert_eq!(Vec::from_iter(read.variables.keys()), ["KEY"]);
+}
+
+#[test]
+fn unknown_or_malformed_entry_is_refused() {
+    for variables in [
+        json!({"jaco=later": "1"}),
+        json!({"jaco=rollback": "{}"}),
+        json!({"jaco=expected-revision": "x"}),
+    ] {
+        assert!(read_bundle(&bundle(&variables)).is_err(), "{variables}");
+    }
+    assert!(read_bundle(br#"{"jaco": "", "compose": "", "facts": {"later": 1}}"#).is_err());
+    assert!(read_bundle(b"[1]").is_err());
+}

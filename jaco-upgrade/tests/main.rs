@@ -1,0 +1,5 @@
+//! Tests of `jaco-upgrade`. Those with real disks and daemons are in `jaco-bin`.
+
+mod bundles;
+mod recorded_logs;
+mod switch;
