@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::rows::{Change, Changes, Rows};
+use crate::cluster::rows::{Changes, RowChange, Rows};
 use crate::cluster::state::{ClusterState, STATE_FORMAT};
 use crate::cluster::{Applied, Proposal, decide};
 use crate::time::Timestamp;
@@ -153,14 +153,14 @@ impl LogFollower {
         }
 
         let json = std::mem::take(&mut self.parts).concat();
-        let changes: Vec<Change> =
+        let changes: Vec<RowChange> =
             serde_json::from_str(&json).map_err(|error| unreadable("a batch", &error))?;
 
         let mut next = ClusterState::clone(&self.state);
         for change in &changes {
             let (path, json) = match change {
-                Change::Put(path, json) => (path, Some(json.get())),
-                Change::Delete(path) => (path, None),
+                RowChange::Put(path, json) => (path, Some(json.get())),
+                RowChange::Delete(path) => (path, None),
             };
             next.set(path, json)
                 .map_err(|error| unreadable(serde_json::json!(path), &error))?;

@@ -1,7 +1,7 @@
 //! Every remark that JACO makes about a command without stopping it.
 //!
 //! A script reads no notice, so a notice must never be what prevents harm. Anything that loses
-//! data, opens access or gives a wrong result is an error or a [loss](crate::losses). Each group of
+//! data, opens access or gives a wrong result is an error or a loss. Each group of
 //! variants begins with the reason why it can be ignored. A new notice that fits no group is not a
 //! notice.
 

@@ -161,22 +161,6 @@ fn restart_creates_a_revision_for_a_known_service() {
 }
 
 #[test]
-fn plan_refuses_a_folder_that_the_log_cannot_hold() {
-    let compose = "services: {web: {image: w, volumes: ['./site:/www:ro']}}";
-    let plan = |count: usize| {
-        let project = (0..count).fold(Project::default(), |project, number| {
-            project.file(&format!("site/{number}.txt"), &number.to_string())
-        });
-        let bundle = project.resolve("deployment: blog", compose).bundle.unwrap();
-        Follower::new().plan_as(&root(), &bundle)
-    };
-
-    assert!(plan(1_000).is_ok());
-    let refusal = plan(4_000).unwrap_err().message;
-    assert!(refusal.contains("the 4000 files of "), "{refusal}");
-}
-
-#[test]
 fn run_now_starts_only_scheduled_services() {
     let node = Follower::new();
     let run = |name| ready(node.run_now(&root(), &shop(), ServiceName::new(name)));

@@ -19,6 +19,7 @@ use jaco_core::ports::{
 };
 use jaco_core::time::Timestamp;
 use jaco_daemon::ports::{FileSystem, HostFileSystem};
+use jaco_testkit::builders::Cluster;
 use jaco_testkit::contract;
 use jaco_testkit::contract::container_runtime::request;
 use jaco_testkit::fakes::{
@@ -183,19 +184,22 @@ fn fake_bridges_share_no_subnet() {
 #[test]
 fn fake_consensus_applies_immediately_and_wakes_waiters() {
     let clock = clock();
-    let consensus = FakeConsensus::leading(ClusterState::default(), clock.clone());
-    let command = || Command::Schedule {
-        after: 0,
-        steps: Vec::new(),
+    let state = Cluster::of(1).state;
+    let index = state.index;
+    let consensus = FakeConsensus::leading(state, clock.clone());
+    let command = || Command::Swept {
+        node: "n1".into(),
+        index,
     };
     let system = Author::Member(NodeName::new("n1"));
+
     let write = async { consensus.write(&system, command()).await.unwrap() };
-    let (_, refused) = block_on(future::join(consensus.applied_after(0), write));
-    assert!(refused.is_err(), "there is no cluster yet");
-    let snapshot = consensus.snapshot();
-    assert_eq!((snapshot.index, snapshot.clock), (1, clock.now()));
-    assert_eq!(consensus.status().applied, 1);
-    assert_eq!(consensus.applied_after(1).now_or_never(), None);
+    let (_, applied) = block_on(future::join(consensus.applied_after(index), write));
+    applied.unwrap();
+    assert_eq!(consensus.snapshot().index, index + 1);
+    assert_eq!(consensus.status().applied, index + 1);
+    assert_eq!(consensus.applied_after(index + 1).now_or_never(), None);
+
     consensus.set_failure(Some(ConsensusError::QuorumLost));
     let lost = block_on(consensus.write(&system, command()));
     assert_eq!(lost.unwrap_err(), ConsensusError::QuorumLost);

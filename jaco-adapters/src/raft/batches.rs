@@ -11,16 +11,10 @@ use jaco_core::log::{Entry, EntryEffect, decide_batch};
 use jaco_upgrade::RecordEffect;
 use tokio::sync::{mpsc, oneshot};
 
-use super::consensus::{LeaderRefusal, RaftShared};
+use super::consensus::{LeaderRefusal, QueuedWrite, RaftShared};
 
 /// Maximum number of commands in a batch.
 const MAX_COMMANDS: usize = 256;
-
-pub(super) struct QueuedWrite {
-    pub(super) author: Author,
-    pub(super) command: Command,
-    pub(super) reply: oneshot::Sender<Result<Applied, LeaderRefusal>>,
-}
 
 /// Commits the queued commands until raft stops.
 pub(super) async fn run(shared: Weak<RaftShared>, mut queue: mpsc::UnboundedReceiver<QueuedWrite>) {

@@ -21,7 +21,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tonic::Code;
 use tracing::Instrument;
 
-use super::batches::QueuedWrite;
 use super::disk::RaftStorage;
 use super::lineage::ForkMarker;
 use super::log_store::LogStore;
@@ -63,6 +62,13 @@ pub(super) struct RaftShared {
     pub(super) fork: ForkMarker,
     /// The time until which a restarted only voter waits for the other members to accept its log.
     pub(super) witnesses_due: Option<std::time::Instant>,
+}
+
+/// A command that waits for the leader's next batch.
+pub(super) struct QueuedWrite {
+    pub(super) author: Author,
+    pub(super) command: Command,
+    pub(super) reply: oneshot::Sender<Result<Applied, LeaderRefusal>>,
 }
 
 /// The reason why a member did not commit a write as the leader.

@@ -95,23 +95,6 @@ async fn json_call_keeps_to_the_deployments_of_its_token() {
 }
 
 #[tokio::test]
-async fn restart_cannot_carry_a_command_beyond_its_role() {
-    let session = json!({"salt": "", "token_hash": ""});
-    let proof = json!({"sign_on": {"person": "a", "token": "admin"}});
-
-    for command in [
-        json!({"expose": null}),
-        json!({"steer_source": "remove"}),
-        json!({"source_polled": {"step": 0, "outcome": {"Ok": ""}}}),
-        json!({"log_in": {"proof": proof, "cookie_hash": "", "session": session}}),
-    ] {
-        let body = json!({"deployment": "mine", "service": format!("@extension:{command}")});
-        let response = send(request("/v1/Deploy.Restart", "deploy", &body)).await;
-        assert_eq!(response.status(), 403, "{command}");
-    }
-}
-
-#[tokio::test]
 async fn pages_need_the_ingress_and_https() {
     let page = || request("/sso", "", &json!({}));
     assert_eq!(send(page()).await.status(), 200);

@@ -85,7 +85,7 @@ impl Member {
         }
     }
 
-    /// Waits for leadership, commits a write and returns its index.
+    /// Waits until the member decides a write as the leader, and returns its term.
     async fn write(&self) -> u64 {
         let (author, command) = (Author::Token("a".to_owned()), command());
         let begin = Instant::now();
@@ -93,10 +93,11 @@ impl Member {
             let written = self.consensus.write(&author, command.clone());
             match written.await {
                 Err(ConsensusError::NoLeader) => tokio::time::sleep(POLL).await,
-                // The command is committed, and then rejected by the state machine as expected.
+                // There is no cluster, so the leader rejects the command.
                 done => {
                     assert!(done.unwrap().is_err());
-                    return self.consensus.snapshot().index;
+                    assert_eq!(self.consensus.snapshot().index, 0);
+                    return self.consensus.status().term;
                 }
             }
         }
@@ -165,9 +166,10 @@ async fn malformed_frames_are_rejected_without_effect() {
     }
     let proposal = (Identity::new("a"), command());
     for json in malformed::<(Identity, Command)>(serde_json::to_vec(&proposal).unwrap()) {
-        refused(client.propose(Frame { json }).await);
+        let status = client.propose(Frame { json }).await.unwrap_err();
+        assert_eq!(status.code(), Code::Unauthenticated);
     }
-    assert_eq!(member.write().await, before + 1);
+    assert_eq!(member.write().await, before);
 }
 
 #[tokio::test]
@@ -200,7 +202,7 @@ async fn malformed_snapshots_are_rejected_without_effect() {
         refused(client.snapshot(futures::stream::iter(chunks)).await);
     }
     refused(client.snapshot(futures::stream::empty()).await);
-    assert_eq!(member.write().await, before + 1);
+    assert_eq!(member.write().await, before);
 }
 
 /// Decodes corrupted copies of `seed` as its own type, so that its nested fields are reached.

@@ -70,7 +70,7 @@ fn stopping_leader_returns_errors_that_clients_retry() {
 
     let author = Author::Member(NodeName::new("n1"));
     let written = runtime.block_on(log.write_leading(&author, Command::ImagePrune));
-    assert_eq!(written.unwrap_err(), ConsensusError::Unknown);
+    assert_eq!(written.unwrap_err(), ConsensusError::NoLeader);
     assert!(
         jaco_core::error::Error::from(read().unwrap_err())
             .code

@@ -8,7 +8,8 @@ use jaco_client::project::{Manifests, expand_home};
 use jaco_core::cluster::expected_revision;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, NodeName, ServiceName};
-use jaco_core::images::build_inputs::FinishedBuild;
+use jaco_core::images::bases::check_bases;
+use jaco_core::images::build_inputs::{FinishedBuild, check_env_files};
 use jaco_core::images::building::{BuildOptions, NodeBuild, check_for_node, rank_architectures};
 use jaco_core::images::push::built_name;
 use jaco_core::images::short;
@@ -112,7 +113,8 @@ pub(super) async fn images(
 
     // Find the mistakes of all builds before the first one starts.
     for service in &services {
-        service.check_bases(
+        check_bases(
+            service,
             &read_dockerfile(&service.build).unwrap_or_default(),
             &services,
         )?;
@@ -139,7 +141,7 @@ pub(super) async fn images(
         let name = match (earlier, on_node.remove(&build.service)) {
             (Some(name), _) => name.clone(),
             (None, Some((node, files))) => {
-                service.check_env_files(&spec.name, &files.read_by(None))?;
+                check_env_files(service, &spec.name, &files.read_by(None))?;
                 build_on_node(context, &spec.name, build, options, node, files).await?
             }
             (None, None) => build_and_publish(context, &spec.name, service, &options).await?,
@@ -249,7 +251,7 @@ async fn build_and_publish(
     docker::untag(&temporary);
 
     if let Some(files) = &files {
-        definition.check_env_files(deployment, &files.read_by(trace.as_ref()))?;
+        check_env_files(definition, deployment, &files.read_by(trace.as_ref()))?;
     }
 
     let named = |hash: &str| match build.repository() {

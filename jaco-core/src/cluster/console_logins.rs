@@ -31,6 +31,7 @@ pub(crate) struct ConsoleLogin {
     pub(crate) session: Option<ConsoleSession>,
 }
 
+/// The token that an opened link has become.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ConsoleSession {
     pub(crate) salt: String,

@@ -12,7 +12,7 @@ use crate::id::{DeploymentName, NodeName, ReplicaId};
 
 /// An invariant that a state breaks.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Violation {
+pub enum BrokenInvariant {
     #[error("node {0} shares its member ID or its mesh address, or has an ID that is unassigned")]
     AmbiguousMember(NodeName),
     #[error("deployment {0} refers to revision {1}, which it lacks")]
@@ -32,7 +32,7 @@ pub enum Violation {
 }
 
 /// Returns all invariants that the state breaks.
-pub fn check(state: &ClusterState) -> Vec<Violation> {
+pub fn check(state: &ClusterState) -> Vec<BrokenInvariant> {
     let mut found = Vec::new();
 
     check_members(state, &mut found);
@@ -48,48 +48,49 @@ pub fn check(state: &ClusterState) -> Vec<Violation> {
     for (name, record) in &state.previews {
         if matches!(record, PreviewRecord::Open { .. }) && state.lasting_deployment(name).is_none()
         {
-            found.push(Violation::EmptyPreview(name.clone()));
+            found.push(BrokenInvariant::EmptyPreview(name.clone()));
         }
     }
     found
 }
 
-fn check_members(state: &ClusterState, found: &mut Vec<Violation>) {
+fn check_members(state: &ClusterState, found: &mut Vec<BrokenInvariant>) {
     let mut ids = BTreeSet::new();
     let mut addresses = BTreeSet::new();
 
     for node in state.nodes.values() {
         let is_unique = ids.insert(node.member) && addresses.insert(node.mesh_address);
         if !is_unique || node.member >= state.next_member {
-            found.push(Violation::AmbiguousMember(node.name.clone()));
+            found.push(BrokenInvariant::AmbiguousMember(node.name.clone()));
         }
     }
 }
 
-fn check_subnets(state: &ClusterState, found: &mut Vec<Violation>) {
+fn check_subnets(state: &ClusterState, found: &mut Vec<BrokenInvariant>) {
     let replicas: BTreeSet<&ReplicaId> = state.replicas().map(|replica| &replica.id).collect();
     let mut bases = BTreeSet::new();
 
     for (scope, subnet) in &state.subnets {
         if !bases.insert(subnet.base) {
-            found.push(Violation::SharedSubnet(scope.clone()));
+            found.push(BrokenInvariant::SharedSubnet(scope.clone()));
         }
 
         let leaked = subnet.used.values().filter(|id| !replicas.contains(id));
-        found.extend(leaked.map(|id| Violation::LeakedAddress(scope.clone(), id.clone())));
+        found.extend(leaked.map(|id| BrokenInvariant::LeakedAddress(scope.clone(), id.clone())));
     }
 }
 
-fn check_volumes(state: &ClusterState, found: &mut Vec<Violation>) {
+fn check_volumes(state: &ClusterState, found: &mut Vec<BrokenInvariant>) {
     for (volume, holders) in state.volumes.values().flatten() {
         let gone = holders
             .keys()
             .filter(|node| !state.nodes.contains_key(*node));
-        found.extend(gone.map(|node| Violation::StrandedVolume(volume.clone(), node.clone())));
+        found
+            .extend(gone.map(|node| BrokenInvariant::StrandedVolume(volume.clone(), node.clone())));
     }
 }
 
-fn check_revisions(deployment: &Deployment, found: &mut Vec<Violation>) {
+fn check_revisions(deployment: &Deployment, found: &mut Vec<BrokenInvariant>) {
     let mut used = BTreeSet::from([deployment.current]);
     used.extend(deployment.ran_whole);
     used.extend(deployment.replicas.values().map(|replica| replica.revision));
@@ -98,12 +99,14 @@ fn check_revisions(deployment: &Deployment, found: &mut Vec<Violation>) {
     let missing = used
         .into_iter()
         .filter(|number| !deployment.revisions.contains_key(number));
-    found.extend(missing.map(|number| Violation::MissingRevision(deployment.name.clone(), number)));
+    found.extend(
+        missing.map(|number| BrokenInvariant::MissingRevision(deployment.name.clone(), number)),
+    );
 }
 
-fn check_replica(state: &ClusterState, replica: &Replica, found: &mut Vec<Violation>) {
+fn check_replica(state: &ClusterState, replica: &Replica, found: &mut Vec<BrokenInvariant>) {
     if replica.is_started() && !state.nodes.contains_key(&replica.node) {
-        found.push(Violation::StrandedReplica(
+        found.push(BrokenInvariant::StrandedReplica(
             replica.id.clone(),
             replica.node.clone(),
         ));
@@ -113,7 +116,10 @@ fn check_replica(state: &ClusterState, replica: &Replica, found: &mut Vec<Violat
         let subnet = state.subnets.get(&Scope::new(&replica.deployment, network));
         let [.., last] = address.octets();
         if subnet.and_then(|subnet| subnet.used.get(&last)) != Some(&replica.id) {
-            found.push(Violation::UnreservedAddress(replica.id.clone(), *address));
+            found.push(BrokenInvariant::UnreservedAddress(
+                replica.id.clone(),
+                *address,
+            ));
         }
     }
 }

@@ -24,7 +24,7 @@ use serde_json::{Error, Value, json};
 /// The change of one row.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Change {
+pub(crate) enum RowChange {
     Put(Vec<Value>, Box<RawValue>),
     Delete(Vec<Value>),
 }
@@ -32,7 +32,7 @@ pub(crate) enum Change {
 /// The changes found so far, and the path of the row that is being compared.
 #[derive(Default)]
 pub(crate) struct Changes {
-    pub(crate) found: Vec<Change>,
+    pub(crate) found: Vec<RowChange>,
     path: Vec<Value>,
 }
 
@@ -106,7 +106,7 @@ pub(crate) use rows;
 impl Changes {
     pub(crate) fn put(&mut self, name: impl Serialize, value: &impl Serialize) {
         let json = to_raw_value(value).expect("the state is plain data with text keys");
-        self.found.push(Change::Put(self.path_of(name), json));
+        self.found.push(RowChange::Put(self.path_of(name), json));
     }
 
     pub(crate) fn below(&mut self, name: impl Serialize, compare: impl FnOnce(&mut Self)) {
@@ -126,7 +126,7 @@ impl Changes {
             match item {
                 DiffItem::Add(key, value) => self.put(key, value),
                 DiffItem::Update { old, new } => update(self, new.0, new.1, old.1),
-                DiffItem::Remove(key, _) => self.found.push(Change::Delete(self.path_of(key))),
+                DiffItem::Remove(key, _) => self.found.push(RowChange::Delete(self.path_of(key))),
             }
         }
     }

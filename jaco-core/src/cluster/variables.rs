@@ -1,8 +1,8 @@
 //! The variables of a deployment (`jaco env`).
 //!
-//! They are one JSON blob. A write names the blob that it replaces, so concurrent changes never undo each other: if two
-//! callers both start from `{A}`, `{A, B}` is committed, `{A, C}` is rejected, and its daemon tries
-//! again with `{A, B, C}`.
+//! They are one JSON blob. A write names the blob that it replaces, so concurrent changes never
+//! undo each other: if two callers both start from `{A}`, `{A, B}` is committed, `{A, C}` is
+//! rejected, and its daemon tries again with `{A, B, C}`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

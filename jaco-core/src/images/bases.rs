@@ -7,43 +7,44 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::reference::Reference;
 use crate::error::Error;
 use crate::manifest::ServiceBuild;
-use crate::manifest::decode_text_lossy;
 use crate::manifest::interpolate::interpolate;
 
 /// More bytes than the reference of an image has. It bounds arguments that repeat one another.
 const MAX_REFERENCE: usize = 512;
 
-impl ServiceBuild {
-    /// Checks the base images in this service's Dockerfile against `all` builds of the project.
-    ///
-    /// # Errors
-    ///
-    /// `validation_failed`, with the other service.
-    pub fn check_bases(&self, dockerfile: &[u8], all: &[Self]) -> Result<(), Error> {
-        let mut bases = bases(&decode_text_lossy(dockerfile), &self.args);
+/// Checks the base images in a service's Dockerfile against `all` builds of the project.
+///
+/// # Errors
+///
+/// `validation_failed`, with the other service.
+pub fn check_bases(
+    service: &ServiceBuild,
+    dockerfile: &[u8],
+    all: &[ServiceBuild],
+) -> Result<(), Error> {
+    let mut bases = bases(&decode_text_lossy(dockerfile), &service.args);
 
-        // A context replaces the image of the same name.
-        let contexts = &self.extras.contexts;
-        bases.retain(|base| !contexts.keys().any(|name| Reference::parse(name) == *base));
-        let images = contexts
-            .values()
-            .filter_map(|source| source.strip_prefix("docker-image://"));
-        bases.extend(images.map(Reference::parse));
+    // A context replaces the image of the same name.
+    let contexts = &service.extras.contexts;
+    bases.retain(|base| !contexts.keys().any(|name| Reference::parse(name) == *base));
+    let images = contexts
+        .values()
+        .filter_map(|source| source.strip_prefix("docker-image://"));
+    bases.extend(images.map(Reference::parse));
 
-        bases.retain(|base| !self.names.contains(base));
-        let parent = all
-            .iter()
-            .find(|other| other.names.iter().any(|name| bases.contains(name)));
+    bases.retain(|base| !service.names.contains(base));
+    let parent = all
+        .iter()
+        .find(|other| other.names.iter().any(|name| bases.contains(name)));
 
-        parent.map_or(Ok(()), |parent| {
-            let message = format!(
-                "{} builds on the image of {}, and would get an older one; make that a stage of \
-                 the same Dockerfile, and choose it with `target`",
-                self.build.service, parent.build.service
-            );
-            Err(Error::invalid("build", message))
-        })
-    }
+    parent.map_or(Ok(()), |parent| {
+        let message = format!(
+            "{} builds on the image of {}, and would get an older one; make that a stage of \
+             the same Dockerfile, and choose it with `target`",
+            service.build.service, parent.build.service
+        );
+        Err(Error::invalid("build", message))
+    })
 }
 
 /// Returns the images of `FROM`, `COPY --from` and `RUN --mount`, without the file's own stages.

@@ -78,32 +78,30 @@ impl<'a> FinishedBuild<'a> {
     }
 }
 
-impl ServiceBuild {
-    /// Checks that the build of another environment reads no env file of production.
-    ///
-    /// # Errors
-    ///
-    /// `validation_failed`.
-    pub fn check_env_files(
-        &self,
-        deployment: &DeploymentName,
-        read: &[&String],
-    ) -> Result<(), Error> {
-        let foreign = read
-            .iter()
-            .map(|name| paths::join(&self.build.context, name))
-            .find(|path| self.foreign_env_files.contains(path));
-        let Some(path) = foreign else {
-            return Ok(());
-        };
+/// Checks that the build of another environment reads no env file of production.
+///
+/// # Errors
+///
+/// `validation_failed`.
+pub fn check_env_files(
+    service: &ServiceBuild,
+    deployment: &DeploymentName,
+    read: &[&String],
+) -> Result<(), Error> {
+    let foreign = read
+        .iter()
+        .map(|name| paths::join(&service.build.context, name))
+        .find(|path| service.foreign_env_files.contains(path));
+    let Some(path) = foreign else {
+        return Ok(());
+    };
 
-        let message = format!(
-            "the build of {} gets {path}, which has the variables of production; list the file in \
-             .dockerignore, or in the `environment` of {deployment} to share it",
-            self.build.service
-        );
-        Err(Error::invalid("build.context", message))
-    }
+    let message = format!(
+        "the build of {} gets {path}, which has the variables of production; list the file in \
+         .dockerignore, or in the `environment` of {deployment} to share it",
+        service.build.service
+    );
+    Err(Error::invalid("build.context", message))
 }
 
 impl BuildTrace {

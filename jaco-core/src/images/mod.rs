@@ -8,7 +8,7 @@
 //! | `copies` | the nodes that keep an image |
 //! | `updates`, `rebuilt` | tags that have moved in a registry, or on the client's machine |
 
-pub(crate) mod bases;
+pub mod bases;
 #[doc(hidden)]
 pub mod build_inputs;
 #[doc(hidden)]

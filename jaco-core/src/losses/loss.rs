@@ -292,46 +292,48 @@ impl From<&Loss> for Notice {
     }
 }
 
-impl AcceptedLosses {
-    /// Accepts these losses, as the approval of a held commit does.
-    pub(crate) fn of(losses: &[Loss]) -> Self {
-        Self {
-            subjects: losses.iter().map(Loss::subject).collect(),
-            data: false,
-        }
+/// Accepts these losses, as the approval of a held commit does.
+pub(crate) fn accept(losses: &[Loss]) -> AcceptedLosses {
+    AcceptedLosses {
+        subjects: losses.iter().map(Loss::subject).collect(),
+        data: false,
+    }
+}
+
+/// Checks that each loss is accepted.
+///
+/// # Errors
+///
+/// `loss_not_accepted`. Its detail `accept_loss` has the missing subjects.
+pub fn check_accepted(accepted: &AcceptedLosses, losses: &[Loss]) -> Result<(), Error> {
+    let refused: Vec<&Loss> = losses
+        .iter()
+        .filter(|loss| !is_accepted(accepted, loss))
+        .collect();
+    if refused.is_empty() {
+        return Ok(());
     }
 
-    /// Checks that each loss is accepted.
-    ///
-    /// # Errors
-    ///
-    /// `loss_not_accepted`. Its detail `accept_loss` has the missing subjects.
-    pub fn check(&self, losses: &[Loss]) -> Result<(), Error> {
-        let refused: Vec<&Loss> = losses.iter().filter(|loss| !self.covers(loss)).collect();
-        if refused.is_empty() {
-            return Ok(());
-        }
+    let described: Vec<String> = refused
+        .iter()
+        .take(MAX_DESCRIBED)
+        .map(|loss| format!("{loss} ({})", loss.remedy()))
+        .collect();
+    let subjects: BTreeSet<String> = refused.iter().map(|loss| loss.subject()).collect();
+    let quoted = Vec::from_iter(subjects.iter().map(|name| shell::quote(name))).join(",");
+    let subjects = Vec::from_iter(subjects).join(",");
 
-        let described: Vec<String> = refused
-            .iter()
-            .take(MAX_DESCRIBED)
-            .map(|loss| format!("{loss} ({})", loss.remedy()))
-            .collect();
-        let subjects: BTreeSet<String> = refused.iter().map(|loss| loss.subject()).collect();
-        let quoted = Vec::from_iter(subjects.iter().map(|name| shell::quote(name))).join(",");
-        let subjects = Vec::from_iter(subjects).join(",");
+    let message = format!(
+        "{}; if this is intended, pass --accept-loss {quoted:.2000}",
+        described.join("; ")
+    );
+    Err(Error::new(ErrorCode::LossNotAccepted, message)
+        .with("accept_loss", format!("{subjects:.2000}")))
+}
 
-        let message = format!(
-            "{}; if this is intended, pass --accept-loss {quoted:.2000}",
-            described.join("; ")
-        );
-        Err(Error::new(ErrorCode::LossNotAccepted, message)
-            .with("accept_loss", format!("{subjects:.2000}")))
-    }
-
-    fn covers(&self, loss: &Loss) -> bool {
-        self.subjects.contains(&loss.subject()) || self.data && matches!(loss, Loss::Data { .. })
-    }
+fn is_accepted(accepted: &AcceptedLosses, loss: &Loss) -> bool {
+    accepted.subjects.contains(&loss.subject())
+        || accepted.data && matches!(loss, Loss::Data { .. })
 }
 
 /// The evidence that a deployment belongs to another project.

@@ -17,14 +17,14 @@ mod variables;
 
 use crate::cluster::ClusterState;
 use crate::error::Error;
-use crate::manifest::bundle::AcceptedLosses;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{Bundle, parse};
 use crate::node::ingress::login_servers;
 use crate::volumes::bind_layout;
 
 pub use files::check_unedited;
-pub use loss::{ForeignSign, Loss, LostPlace};
+pub(crate) use loss::accept;
+pub use loss::{ForeignSign, Loss, LostPlace, check_accepted};
 pub use project::{check_generated_settings, check_new_project, check_project_name};
 
 /// Removes the accepted losses from a bundle, so that no later change inherits them, and returns
@@ -40,7 +40,7 @@ pub fn check(
 ) -> Result<Vec<Loss>, Error> {
     let losses = find(state, bundle, spec);
 
-    std::mem::take(&mut bundle.accepted).check(&losses)?;
+    check_accepted(&std::mem::take(&mut bundle.accepted), &losses)?;
     Ok(losses)
 }
 
@@ -56,7 +56,7 @@ pub fn accept_all(state: &ClusterState, bundle: &mut Bundle) -> Result<Vec<Loss>
     bind_layout::arrange(state, &mut arranged, &mut spec)?;
 
     let losses = find(state, &arranged, &spec);
-    bundle.accepted = AcceptedLosses::of(&losses);
+    bundle.accepted = accept(&losses);
     Ok(losses)
 }
 

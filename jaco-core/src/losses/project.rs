@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::loss::{ForeignSign, Loss};
+use super::loss::{ForeignSign, Loss, check_accepted};
 use crate::cluster::deployment::Deployment;
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
@@ -37,10 +37,13 @@ pub fn check_new_project(
         return Ok(());
     }
 
-    accepted.check(&[Loss::Project {
-        deployment: deployment.clone(),
-        sign: ForeignSign::NewProject,
-    }])
+    check_accepted(
+        accepted,
+        &[Loss::Project {
+            deployment: deployment.clone(),
+            sign: ForeignSign::NewProject,
+        }],
+    )
 }
 
 /// Checks that a generated `jaco.yaml` has every setting of the `running` one. A checkout lacks the
@@ -63,9 +66,12 @@ pub fn check_generated_settings(
         return Ok(());
     }
 
-    accepted.check(&[Loss::Settings {
-        deployment: deployment.clone(),
-    }])
+    check_accepted(
+        accepted,
+        &[Loss::Settings {
+            deployment: deployment.clone(),
+        }],
+    )
 }
 
 fn includes(new: &Value, old: &Value) -> bool {

@@ -113,7 +113,7 @@ pub struct RouteSpec {
     pub path: String,
     pub strip_path: bool,
     /// Maximum time from the end of a request to the start of its response. Defaults to
-    /// [`RESPONSE_TIMEOUT`](crate::node::ingress::RESPONSE_TIMEOUT).
+    /// the ingress's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response_timeout: Option<Duration>,
     #[serde(flatten)]

@@ -20,13 +20,13 @@ struct Message<'a> {
     cluster_id: &'a str,
     sent_at: Timestamp,
     text: String,
-    incidents: Vec<Row<'a>>,
+    incidents: Vec<MessageRow<'a>>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     deploys: &'a [FinishedDeploy],
 }
 
 #[derive(Serialize)]
-struct Row<'a> {
+struct MessageRow<'a> {
     id: u64,
     state: NotifiedState,
     kind: ProblemKind,
@@ -72,7 +72,7 @@ pub(super) fn incident_report(
     let rows = changes.iter().map(|(number, incident, told)| {
         let Topic { kind, subject, .. } = incident.topic.clone();
 
-        Row {
+        MessageRow {
             id: *number,
             state: *told,
             kind,
@@ -102,7 +102,7 @@ fn body(
     kind: ReceiverKind,
     headline: &str,
     text: &str,
-    incidents: Vec<Row<'_>>,
+    incidents: Vec<MessageRow<'_>>,
     deploys: &[FinishedDeploy],
     now: Timestamp,
 ) -> String {

@@ -7,6 +7,7 @@ use crate::cluster::builds::{BuildTrace, BuiltImage, SourceBuilder};
 use crate::cluster::deployment::Deployment;
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
+use crate::images::bases::check_bases;
 use crate::images::build_inputs::ADDED_DOCKERFILE;
 use crate::images::building::{BuildOptions, MAX_CONTEXT_BYTES, NodeBuild};
 use crate::images::dockerignore::DockerIgnore;
@@ -65,7 +66,7 @@ impl BuildSite {
             let planned = self
                 .plan_one(commit, service, users.collect())
                 .and_then(|build| {
-                    service.check_bases(&build.dockerfile, services)?;
+                    check_bases(service, &build.dockerfile, services)?;
                     Ok(build)
                 });
             match planned {

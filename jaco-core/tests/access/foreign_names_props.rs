@@ -41,7 +41,7 @@ fn after(first: DeploymentSpec, is_deleted: bool) -> Cluster {
         });
     } else {
         cluster
-            .deploy(spec("shop-eu", "next", 9100, "next.test"))
+            .deploy(spec("shop-eu", "next", 9300, "next.test"))
             .unwrap();
     }
     for _ in 0..3 {

@@ -54,13 +54,18 @@ fn with_shop() -> Cluster {
 }
 
 fn allows(cluster: &Cluster, entries: &str, command: &Command) -> bool {
-    let mut caller = Caller::local("n1".into(), 0, "root".to_owned());
-    caller.rights = Rights {
-        deployments: Some(entries.split(',').map(Into::into).collect()),
-        ..Rights::default()
-    };
+    let mut cluster = cluster.clone();
+    cluster.must(Command::TokenIssue {
+        hash: "ci".to_owned(),
+        name: "ci".into(),
+        rights: Rights {
+            deployments: Some(entries.split(',').map(Into::into).collect()),
+            ..Rights::default()
+        },
+        ttl: None,
+    });
 
-    try_command(&cluster.state, &caller.author, command)
+    try_command(&cluster.state, &Author::Token("ci".to_owned()), command)
         .inspect_err(|error| assert_eq!(error.code, ErrorCode::PermissionDenied, "{error}"))
         .is_ok()
 }

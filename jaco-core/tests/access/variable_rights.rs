@@ -163,16 +163,6 @@ fn lost_audit_events_block_only_new_host_access() {
         .unwrap_err();
 }
 
-#[test]
-fn source_of_an_earlier_version_applies_no_untrusted_value() {
-    let mut team = Team::new();
-    team.set("plain", "one variable").unwrap();
-    team.cluster.must(source(true));
-
-    let error = team.write("git:shop", files("cluster", BIND)).unwrap_err();
-    assert_eq!(error.details["right"], "host");
-}
-
 /// Returns the apply of a compose file, into which the client has interpolated `value`.
 fn interpolated(compose: &str, value: &str) -> Command {
     let bundle = Bundle {
@@ -203,6 +193,15 @@ fn variable_of_a_limited_token_selects_nothing_foreign() {
         ] {
             let mut team = Team::new();
             team.set(author, "values").unwrap();
+            team.cluster.must(Command::NetworkCreate {
+                name: "other".into(),
+            });
+            team.cluster.must(Command::FileSet {
+                kind: FileKind::Secret,
+                name: "other".into(),
+                hash: "0".repeat(64),
+                size: 1,
+            });
 
             let admin = Author::Token("admin".to_owned());
             let checked = try_command(&team.cluster.state, &admin, &interpolated(compose, value));

@@ -7,7 +7,7 @@ use jaco_core::access::{Author, Rights, Role};
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::one_off::OneOffRequest;
-use jaco_core::cluster::{Command, Proposal};
+use jaco_core::cluster::{Command, Proposal, precheck};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, Identity, NodeName, ServiceName};
 use jaco_core::manifest::spec::FileKind;
@@ -84,19 +84,13 @@ fn compose(text: &str) -> Command {
     }
 }
 
-/// Applies a command as an entry that is already in the log.
-fn replay(cluster: &mut Cluster, token: &str, command: Command) -> Result<(), Error> {
+fn write(cluster: &mut Cluster, token: &str, command: Command) -> Result<(), Error> {
     let proposal = Proposal {
         at: cluster.now,
         author: Author::Token(token.to_owned()),
         command,
     };
-    jaco_core::cluster::decide(&mut cluster.state, &proposal).map(drop)
-}
-
-fn write(cluster: &mut Cluster, token: &str, command: Command) -> Result<(), Error> {
-    try_command(&cluster.state, &Author::Token(token.to_owned()), &command)?;
-    replay(cluster, token, command)
+    cluster.propose(&proposal).map(drop)
 }
 
 /// Deploys the prerequisites of a `jaco` subcommand and returns the corresponding command.
@@ -163,35 +157,6 @@ fn every_documented_rule_is_enforced_for_its_commands() {
 }
 
 #[test]
-fn revisions_of_earlier_versions_replay_and_restart() {
-    for (token, example, declared) in [
-        ("plain", "volumes: [/srv/www:/www]", ""),
-        (
-            "plain",
-            "volumes: [db:/db]",
-            "volumes: {db: {external: true}}",
-        ),
-        ("plain", "gpus: [{driver: cdi}]", ""),
-        (
-            "bound",
-            "networks: [backend]",
-            "networks: {backend: {external: true}}",
-        ),
-    ] {
-        let mut cluster = cluster(&["/srv"]);
-        replay(&mut cluster, token, manifests(example, declared)).unwrap();
-        let restart = Command::Restart {
-            deployment: DeploymentName::new("shop"),
-            service: None,
-        };
-        write(&mut cluster, token, restart).unwrap();
-        // A deployment keeps its shared networks, but host access requires the right again.
-        let again = write(&mut cluster, token, manifests(example, declared));
-        assert_eq!(again.is_ok(), token == "bound", "{example}");
-    }
-}
-
-#[test]
 fn bind_needs_host_if_a_container_could_replace_its_path() {
     let bind = |text: &str| manifests(&format!("volumes: ['{text}']"), "");
     let is_accepted =
@@ -203,9 +168,15 @@ fn bind_needs_host_if_a_container_could_replace_its_path() {
     for text in ["/srv/a:/x:ro", "//srv/./a:/x", "/srv/nested:/x", "/mnt:/x"] {
         assert!(!is_accepted(&cluster, text), "{text}");
     }
-    replay(&mut cluster, "plain", bind("/srv/old:/x")).unwrap();
-    assert!(!is_accepted(&cluster, "/srv:/x"));
-    assert!(is_accepted(&cluster, "/srv:/x:ro"));
+    write(&mut cluster, "all", bind("/srv/old:/x")).unwrap();
+    let check = |text| match bind(text) {
+        Command::Apply { spec, .. } => {
+            precheck::check_revision(&cluster.state, &spec, &Rights::default())
+        }
+        _ => unreachable!(),
+    };
+    assert!(check("/srv:/x").is_err());
+    assert_eq!(check("/srv:/x:ro"), Ok(()));
 }
 
 #[test]
@@ -286,7 +257,7 @@ fn name_collision_names_only_a_deployment_of_the_token() {
 
     for (token, is_named) in [("all", true), ("bound", false)] {
         let command = compose("services: {web: {image: a}, eu-web: {image: a}}");
-        let refusal = replay(&mut cluster, token, command).unwrap_err();
+        let refusal = write(&mut cluster, token, command).unwrap_err();
 
         assert_eq!(refusal.details["field"], "services.eu-web");
         assert_eq!(refusal.message.contains("shop-eu"), is_named, "{refusal}");

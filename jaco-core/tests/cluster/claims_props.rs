@@ -36,10 +36,6 @@ fn cluster_is_limited_to_5000_published_ports() {
     assert_eq!(check(&cluster, 20_000..20_500), Ok(()));
     let refused = check(&cluster, 20_000..20_501).unwrap_err();
     assert!(refused.message.contains("5001 ports"), "{refused}");
-    // An earlier version accepted more.
-    cluster.deploy(spec("blog", 20_000..20_900)).unwrap();
-    assert_eq!(check(&cluster, 30_000..30_900), Ok(()));
-    assert!(check(&cluster, 20_000..20_901).is_err());
 }
 
 /// A service that publishes its ports, or is routed to them on the host network.

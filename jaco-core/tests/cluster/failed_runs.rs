@@ -139,7 +139,7 @@ fn why_shows_the_output_of_a_failing_check() {
             "health check: {} correct-horse-battery curl: not found",
             "é".repeat(1000)
         ),
-        is_check: false,
+        is_check: true,
     }];
     cluster.must(Command::Observe {
         node: replica.node.clone(),
@@ -167,7 +167,7 @@ fn failed_revision_shows_the_check_of_a_live_container() {
         at: None,
         stderr: true,
         text: text.to_owned(),
-        is_check: false,
+        is_check: text == check,
     }));
     cluster.must(Command::Observe {
         node: replica.node.clone(),

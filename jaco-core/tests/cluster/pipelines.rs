@@ -25,9 +25,11 @@ fn expecting(revision: u64, image: &str) -> Command {
 }
 
 fn replace_variables(basis: &str, hash: &str) -> Command {
-    Command::FileSet {
-        kind: FileKind::Secret,
-        name: format!("variables/shop@{basis}"),
+    let basis =
+        serde_json::json!({"deployment": "shop", "hash": (!basis.is_empty()).then_some(basis)});
+
+    Command::SetVariables {
+        basis: serde_json::from_value(basis).unwrap(),
         hash: hash.to_owned(),
         size: 10,
     }

@@ -28,6 +28,8 @@ struct WatchedShop {
     files: Command,
     registry: Result<String, String>,
     checks: usize,
+    /// The hash of the token that applies the files, instead of the local socket.
+    token: Option<&'static str>,
 }
 
 impl WatchedShop {
@@ -37,6 +39,7 @@ impl WatchedShop {
             files: shop::command(settings, compose),
             registry: Ok("a".to_owned()),
             checks: 0,
+            token: None,
         };
         set_store(&mut shop.cluster);
         shop.cluster.must(Command::FileSet {
@@ -66,7 +69,11 @@ impl WatchedShop {
         let answers = images.map(|image| (image, lookup())).collect();
         digests::pin(old, Arc::make_mut(spec), pull, &answers);
 
-        self.cluster.must(command);
+        let mut proposal = Proposal::trusted(&self.cluster.state, self.cluster.now, command);
+        if let Some(hash) = self.token {
+            proposal.author = Author::Token(hash.to_owned());
+        }
+        self.cluster.propose(&proposal).unwrap();
         run(&mut self.cluster);
     }
 
@@ -314,6 +321,7 @@ fn revoked_token_holds_updates_until_the_next_apply() {
     };
     let mut shop = WatchedShop::new("", PLAIN);
     shop.cluster.must(issue("stolen"));
+    shop.token = Some("stolen");
     shop.files = shop::command(ROLL, PLAIN);
     shop.apply(false);
     shop.publish("b", 32);
@@ -324,6 +332,7 @@ fn revoked_token_holds_updates_until_the_next_apply() {
         force: true,
     });
     shop.cluster.must(issue("replacement"));
+    shop.token = Some("replacement");
     shop.publish("c", 96);
     assert_eq!(shop.digest("web"), "b");
     assert!(shop.problems().contains("no longer valid"));

@@ -57,14 +57,18 @@ fn error_names_each_exceeded_limit() {
 #[test]
 fn plan_rejects_too_many_replicas_or_bytes() {
     let cluster = Cluster::of(1);
-    let expected = ["at most 20000", "limited to 1048576"];
-    for (sample, expected) in oversized::growing(1_050).iter().zip(expected) {
+    let [replicas, services, _] = oversized::growing(1_050);
+
+    for (sample, padding, expected) in [
+        (replicas, 0, "at most 20000"),
+        (services, 32 << 10, "at most 33554432"),
+    ] {
         let bundle = sample.unchecked_bundle();
-        let apply = Command::Apply {
-            spec: Arc::new(parse(&bundle).unwrap()),
-            bundle: Arc::new(bundle),
-            origin: ApplyOrigin::Files,
-        };
+        let mut spec = parse(&bundle).unwrap();
+        for service in spec.services.values_mut() {
+            service.container.user = Some("u".repeat(padding));
+        }
+        let apply = Command::apply(bundle, spec);
         let scenario = Scenario {
             change: Some(apply),
             loss: None,

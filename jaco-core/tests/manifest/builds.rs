@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use jaco_core::error::ErrorCode;
 use jaco_core::id::NodeName;
+use jaco_core::images::bases::check_bases;
 use jaco_core::images::building::{BuildOptions, rank_architectures};
 use jaco_core::images::push::{self, PushedImage};
 use jaco_core::manifest::spec::PullPolicy;
@@ -246,7 +247,7 @@ fn image_of_another_build_is_refused_as_a_base() {
             false,
         ),
     ] {
-        let checked = all[1].check_bases(dockerfile.as_bytes(), &all);
+        let checked = check_bases(&all[1], dockerfile.as_bytes(), &all);
         assert_eq!(checked.is_err(), is_refused, "{dockerfile}");
     }
 }
@@ -291,7 +292,7 @@ fn other_build_is_found_in_mounts_and_contexts() {
         ));
         let all = service_builds(&request(&sources, Builds::Assumed), &Project::default()).unwrap();
 
-        let checked = all[1].check_bases(dockerfile.as_bytes(), &all);
+        let checked = check_bases(&all[1], dockerfile.as_bytes(), &all);
         assert_eq!(checked.is_err(), is_refused, "{dockerfile}");
     }
 }

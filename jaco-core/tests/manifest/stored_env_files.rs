@@ -1,5 +1,6 @@
 //! Stored variables in place of an `env_file`, and production's secrets in other environments.
 
+use jaco_core::images::build_inputs::check_env_files;
 use jaco_core::manifest::{Builds, ResolveRequest, Source, resolve, service_builds};
 use jaco_testkit::manifests::Sample;
 
@@ -132,7 +133,7 @@ fn build_of_a_preview_gets_no_env_file_of_production() {
             .with_request(|request| service_builds(request, project))
             .unwrap();
 
-        builds[0].check_env_files(&deployment.into(), &[&read.to_owned()])
+        check_env_files(&builds[0], &deployment.into(), &[&read.to_owned()])
     };
 
     let mut project = stored().file(".env", "LIVE=live");

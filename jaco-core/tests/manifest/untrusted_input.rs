@@ -81,6 +81,18 @@ fn mutated_manifests_never_panic() {
     }
 }
 
+/// Returns the log entries that create the state of [`driven`].
+fn logged() -> Vec<u8> {
+    let cluster = driven();
+
+    serde_json::to_vec(&entries(
+        &ClusterState::default(),
+        &cluster.state,
+        cluster.now,
+    ))
+    .unwrap()
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
@@ -121,7 +133,7 @@ proptest! {
 
     #[test]
     fn mutated_log_records_and_snapshots_never_panic(
-        entry in mutated(serde_json::to_vec(&entries(&ClusterState::default(), &driven().state, driven().now)).unwrap()),
+        entry in mutated(logged()),
         state in mutated(serde_json::to_vec(&driven().state).unwrap()),
     ) {
         if let Ok(entries) = serde_json::from_slice::<Vec<Entry>>(&entry) {

@@ -59,7 +59,7 @@ fn command(cluster: &Cluster, name: &str, settings: &str, compose: &str) -> Resu
     let mut bundle = resolved.bundle.unwrap();
     let mut spec = resolved.spec.unwrap();
 
-    prepare(
+    let (origin, _) = prepare(
         &cluster.state,
         &limited_to("previews:shop"),
         &mut bundle,
@@ -68,7 +68,7 @@ fn command(cluster: &Cluster, name: &str, settings: &str, compose: &str) -> Resu
     Ok(Command::Apply {
         bundle: Arc::new(bundle),
         spec: Arc::new(spec),
-        origin: ApplyOrigin::Files,
+        origin,
     })
 }
 

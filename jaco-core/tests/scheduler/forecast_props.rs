@@ -81,8 +81,8 @@ proptest! {
         let mut large = service(now_wanted[0], "large");
         large.reservations.cpu_millis = 1_100;
         let web = service(now_wanted[1], if changed { "new" } else { "web" });
-        let spec = Arc::new(deployment("b", [("large", large), ("web", web)]));
-        let command = Command::Apply { bundle: Arc::new(bundle()), spec, origin: ApplyOrigin::Files };
+        let spec = deployment("b", [("large", large), ("web", web)]);
+        let command = Command::apply(bundle(), spec);
         let change = Some(command.clone());
         let scenario = Scenario { change, loss: None };
         cluster.now.0 += 1;

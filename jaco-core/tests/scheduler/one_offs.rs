@@ -202,11 +202,15 @@ fn run_requires_the_rights_to_deploy_the_service() {
     cluster.deploy(spec).unwrap();
     let deploys = || Rights::of(Role::Deploy);
     let run = |service| begin(service, &["id"], "n1");
-    for (rights, command) in [(deploys(), run("web")), (Rights::of(Role::Read), run("db"))] {
+    for (rights, command) in [
+        (deploys(), run("web")),
+        (deploys(), run("db")),
+        (Rights::of(Role::Read), run("db")),
+    ] {
         let refused = attempt(&mut cluster, rights, command).unwrap_err();
         assert_eq!(refused.code, ErrorCode::PermissionDenied, "{refused}");
     }
-    attempt(&mut cluster, deploys(), run("db")).unwrap();
+    attempt(&mut cluster, Rights::every(), run("db")).unwrap();
     // Entering a one-off that another caller started grants all of its privileges.
     attempt(&mut cluster, Rights::every(), run("web")).unwrap();
     cluster.settle();

@@ -35,7 +35,7 @@ pub fn apply(cluster: &mut Cluster, settings: &str, compose: &str) -> Applied {
 
 /// Returns the message with which an admin's command is refused, or an empty one.
 pub fn refusal(cluster: &Cluster, command: &Command) -> String {
-    let admin = Caller::local("n1".into(), 0, "root".to_owned());
+    let admin = Proposal::trusted(&cluster.state, cluster.now, command.clone());
 
     try_command(&cluster.state, &admin.author, command)
         .err()

@@ -12,6 +12,7 @@ use jaco_core::view::status::{report, status};
 use jaco_core::view::verdict::{ChangeState, DeploymentCondition};
 use jaco_testkit::builders::{Cluster, seen, serving_images};
 
+use super::copies::set_store;
 use super::shop;
 
 /// Runs the cluster for half a minute.
@@ -56,6 +57,9 @@ pub fn update(cluster: &mut Cluster, settings: &str, compose: &str, tag: u32) {
 /// Returns a cluster that runs version 1.
 pub fn deployed(settings: &str, compose: &str) -> Cluster {
     let mut cluster = Cluster::of(3);
+    if settings.contains("on_update") {
+        set_store(&mut cluster);
+    }
     update(&mut cluster, settings, compose, 1);
     while !hooks(&cluster).is_empty() {
         end_hook(&mut cluster, ReplicaState::Completed);

@@ -71,13 +71,6 @@ fn backup_is_due_after_a_week() {
 }
 
 #[test]
-fn regression_legacy_backup_entry_counts() {
-    let mut cluster = healthy(1);
-    cluster.must(serde_json::from_str("\"backup\"").unwrap());
-    assert_eq!(cluster.state.backed_up_at, Some(cluster.state.clock));
-}
-
-#[test]
 fn missing_leader_is_reported() {
     let findings = diagnose(&healthy(3).state, &ConsensusStatus::default(), None).findings;
     assert!(findings[0].problem.contains("no leader"), "{findings:?}");

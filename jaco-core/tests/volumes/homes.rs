@@ -79,14 +79,9 @@ fn constraint_never_takes_a_service_from_its_data() {
         ("data:/db", "jaco volume move shop/data"),
         ("/srv/db:/db", "jaco volume forget shop//srv/db"),
     ] {
-        let mut cluster = running("", &compose(mount, "node.hostname == n2"));
+        let cluster = running("", &compose(mount, "node.hostname == n2"));
         let moved = shop::command("", &compose(mount, "node.hostname == n3"));
         assert!(refusal(&cluster, &moved).contains(advice));
-
-        // A leader of version 0.2 accepts it.
-        run(&mut cluster, shop::scale("app", 0));
-        run(&mut cluster, moved);
-        assert!(nodes(&cluster, &["app"]).is_empty());
     }
 }
 

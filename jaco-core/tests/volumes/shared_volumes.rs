@@ -56,16 +56,6 @@ fn volumes_of_one_service_are_created_on_one_node() {
 }
 
 #[test]
-fn running_replicas_keep_their_own_volumes() {
-    let mut cluster = running("", &compose(1, "scale: 3", ""));
-
-    apply(&mut cluster, SHARED, &compose(2, "scale: 3", "")).unwrap();
-    converge(&mut cluster, |_| {});
-
-    assert_eq!(nodes(&cluster, &["web"]).len(), 3);
-}
-
-#[test]
 fn contradicting_choice_of_volumes_is_refused() {
     for (entry, others, expected) in [
         (

@@ -133,7 +133,8 @@ async fn loop_waits_for_leader_then_follows_state() {
     assert!(rig.passes() == 0 && !rig.misses_a_deadline());
     rig.consensus.set_failure(None);
     rig.until_passes(1).await;
-    rig.member.write(Command::BackupBegun).await;
+    let node = rig.member.name.clone();
+    rig.member.write(Command::Swept { node, index: 1 }).await;
     settle().await;
     assert_eq!(rig.passes(), 2);
 }

@@ -7,9 +7,10 @@ mod deployments;
 mod records;
 mod state;
 
+use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::backup::BackupMeta;
+use jaco_core::cluster::invariants::{self, BrokenInvariant};
 use jaco_core::cluster::state::STATE_FORMAT;
-use jaco_core::cluster::{ClusterState, invariants};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::json::dropped_field;
 use jaco_core::manifest::Bundle;
@@ -89,7 +90,10 @@ pub(crate) fn verified(old: &v3::cluster::ClusterState) -> Result<ClusterState, 
 
     // A fault of an earlier release must not lock an operator out of the data, so `jaco doctor`
     // reports the other violations. Without this revision, nothing could read the deployment.
-    let is_fatal = |found: &invariants::Violation| matches!(found, invariants::Violation::MissingRevision(name, number) if new.deployments[name].current == *number);
+    let is_fatal = |found: &BrokenInvariant| match found {
+        BrokenInvariant::MissingRevision(name, number) => new.deployments[name].current == *number,
+        _ => false,
+    };
     match invariants::check(&new).into_iter().find(is_fatal) {
         Some(violation) => Err(violation.into()),
         None => Ok(new),

@@ -14,6 +14,7 @@ use jaco_client::messages::{AuditRequest, NameRequest, ReadRequest, VolumeReques
 use jaco_client::project::{Manifests, expand_home};
 use jaco_core::cluster::volumes::split_sibling;
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::losses::check_accepted;
 use jaco_core::manifest::{self, Bundle};
 use jaco_core::moving::inbound::{self, MoveIn};
 use jaco_core::moving::stack::ComposeStack;
@@ -135,7 +136,7 @@ impl<'a> StackMove<'a> {
 
         this.check_apply(bundle.clone()).await?;
         if this.plan.has_work() {
-            bundle.accepted.check(&this.plan.losses)?;
+            check_accepted(&bundle.accepted, &this.plan.losses)?;
             context.printer.notices(&this.plan.notices);
             let is_supported =
                 inbound::supports_streams(&nodes) && context.ports.folder_sender().is_some();

@@ -66,7 +66,10 @@ pub(super) fn issue(
             format!("a token must be limited to between 1 and {MAX_DEPLOYMENTS} deployments");
         return invalid("deployment", message);
     }
-    let is_invalid = |scope: &&TokenScope| matches!(scope, TokenScope::Deployment(name) | TokenScope::PreviewsOf(name) if !name.is_ordinary());
+    let is_invalid = |scope: &&TokenScope| match scope {
+        TokenScope::Deployment(name) | TokenScope::PreviewsOf(name) => !name.is_ordinary(),
+        TokenScope::Domain(_) => false,
+    };
     if let Some(wrong) = bound.and_then(|bound| bound.iter().find(is_invalid)) {
         return invalid(
             "deployment",

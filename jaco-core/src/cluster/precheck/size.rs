@@ -29,7 +29,8 @@ pub(super) fn check_size(bundle: &Bundle, spec: &DeploymentSpec) -> Result<(), E
     }
 
     let mut message = format!(
-        "the revision has {bytes} bytes, but at most {MAX_REVISION_BYTES} are allowed; split the deployment"
+        "the revision has {bytes} bytes, but at most {MAX_REVISION_BYTES} are allowed; split \
+         the deployment"
     );
     if let Some((path, files)) = bundle.files.iter().max_by_key(|(_, files)| files.len())
         && files.len() > 1

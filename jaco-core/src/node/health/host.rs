@@ -115,7 +115,8 @@ pub fn problems(limits: &HostLimits) -> BTreeMap<String, HostProblem> {
             HostProblem::new(
                 "programs that watch files may fail",
                 format!(
-                    "run `sysctl -w fs.inotify.max_user_instances={INOTIFY_INSTANCES}`, and persist it in /etc/sysctl.d"
+                    "run `sysctl -w fs.inotify.max_user_instances={INOTIFY_INSTANCES}`, and \
+                     persist it in /etc/sysctl.d"
                 ),
             ),
         ),
@@ -129,7 +130,8 @@ pub fn problems(limits: &HostLimits) -> BTreeMap<String, HostProblem> {
 /// Returns the named problem of a host that lacks `br_netfilter`.
 pub fn missing_bridge_netfilter() -> (String, HostProblem) {
     let text = HostProblem::new(
-        "the kernel module br_netfilter is not loaded, so a container that resolved a name once may lose its service in an update",
+        "the kernel module br_netfilter is not loaded, so a container that resolved a name once \
+         may lose its service in an update",
         "run `modprobe br_netfilter`",
     );
     ("bridge_netfilter".to_owned(), text)

@@ -13,7 +13,7 @@ use crate::cluster::files::bind;
 use crate::cluster::sources::SourceFailure;
 use crate::cluster::{ClusterState, Command, precheck};
 use crate::error::{Error, ErrorCode};
-use crate::losses;
+use crate::losses::{self, accept};
 use crate::manifest::bundle::AcceptedLosses;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{Builds, Bundle, SecretValues, ServiceBuild};
@@ -371,6 +371,6 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
             warnings,
             notices,
         };
-        Ok((spec, plan, AcceptedLosses::of(&losses)))
+        Ok((spec, plan, accept(&losses)))
     }
 }

@@ -38,7 +38,7 @@ fn requests(cluster: &Cluster) -> Vec<ContainerRequest> {
 
 #[test]
 fn compose_file_cannot_set_a_reserved_label() {
-    assert!(RESERVED_LABELS.contains(&"jaco.extras"));
+    assert!(RESERVED_LABELS.contains(&"jaco.replica_id"));
 
     for label in RESERVED_LABELS
         .iter()
