@@ -388,3 +388,31 @@ impl Identity {
 fn could_mislead(letter: char) -> bool {
     crate::text::is_display_control(letter) || matches!(letter, '(' | ')')
 }
+
+/// The keys that run a container during an update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum HookKind {
+    PreStart,
+    Verify,
+}
+
+impl HookKind {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::PreStart => "pre_start",
+            Self::Verify => "verify",
+        }
+    }
+}
+
+impl ServiceName {
+    /// Returns the kind of hook that is placed under this name.
+    pub(crate) fn hook_kind(&self) -> Option<HookKind> {
+        let (_, suffix) = self.as_str().split_once('@')?;
+
+        [HookKind::PreStart, HookKind::Verify]
+            .into_iter()
+            .find(|kind| suffix.starts_with(kind.as_str()))
+    }
+}

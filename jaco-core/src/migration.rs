@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::cluster::volumes::of_service;
+use crate::manifest::managed_volumes::of_service;
 use crate::error::Report;
 use crate::id::ServiceName;
 use crate::manifest::host_access::{Allowed, demands};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use jaco_core::cluster::floating;
+use jaco_core::cluster;
 use jaco_core::ports::ControlPlane;
 use tokio::time::{Instant, timeout};
 
@@ -108,7 +108,7 @@ impl Daemon {
 
             // Moving an address resets its connections, so requests in progress finish first.
             let began_at = Instant::now();
-            if !floating::held_by(&member.member.state(), &member.member.name).is_empty() {
+            if !cluster::queries::floating::held_by(&member.member.state(), &member.member.name).is_empty() {
                 member.ingress.finish_requests(SHUTDOWN_GRACE).await;
             }
             let grace = SHUTDOWN_GRACE.saturating_sub(began_at.elapsed());

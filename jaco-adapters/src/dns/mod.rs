@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use jaco_core::node::network::dns::Zones;
-use jaco_core::node::network::dns::forward::{DNS_PORT, RESPONDER_PORT};
+use jaco_core::node::network::firewall::dns::{DNS_PORT, RESPONDER_PORT};
 use jaco_core::ports::{DnsResponder, Meter};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, LocalOptions};

@@ -24,7 +24,7 @@ pub mod workloads;
 
 use std::collections::BTreeSet;
 
-use crate::cluster::{ClusterState, Command, console_logins};
+use crate::cluster::{ClusterState, Command, self};
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, Identity, IdentityKind, NodeName};
@@ -107,7 +107,7 @@ impl Caller {
     ///
     /// `token_invalid`, `token_revoked`.
     pub fn of_token(state: &ClusterState, hash: &str, now: Timestamp) -> Result<Self, Error> {
-        let token = console_logins::authenticate(state, hash, now)?;
+        let token = cluster::queries::console_logins::authenticate(state, hash, now)?;
         Ok(Self {
             identity: token.identity.clone(),
             author: Author::Token(hash.to_owned()),

@@ -7,7 +7,8 @@ use serde::Deserialize;
 
 use crate::cluster::cert_names::is_host_name;
 use crate::cluster::certs::{Certificate, Order};
-use crate::cluster::dns_zones::{ManagedZone, awaits_records};
+use crate::cluster::dns_zones::ManagedZone;
+use crate::cluster::queries::dns_zones::awaits_records;
 use crate::cluster::state::ClusterState;
 use crate::id::Domain;
 use crate::secret::Secret;

@@ -7,37 +7,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::deployment::Deployment;
-use super::state::ClusterState;
-use super::written_binds::volume_name;
-use crate::id::DeploymentName;
 use crate::manifest::bind_facts::FileOwners;
 
 /// The owners in each bind of a deployment, by its [`volume_name`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct BindOwnerRecord {
     pub(crate) binds: BTreeMap<String, FileOwners>,
-}
-
-/// Returns the recorded owners of one bind.
-pub(crate) fn of(state: &ClusterState, deployment: &DeploymentName, bind: &str) -> FileOwners {
-    state
-        .bind_owners
-        .get(deployment)
-        .and_then(|record| record.binds.get(bind).cloned())
-        .unwrap_or_default()
-}
-
-/// Returns the recorded owners of the binds of the current revision, by the path of each bind.
-pub(crate) fn by_path(
-    state: &ClusterState,
-    deployment: &Deployment,
-) -> BTreeMap<String, FileOwners> {
-    let name = &deployment.name;
-    let mut record = state.bind_owners.get(name).cloned().unwrap_or_default();
-    let paths = deployment.revision().bundle.binds.keys();
-
-    paths
-        .filter_map(|path| Some((path.clone(), record.binds.remove(&volume_name(name, path))?)))
-        .collect()
 }

@@ -9,14 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::builds::BuiltImage;
 use super::changes::Change;
-use super::state::ClusterState;
-use crate::id::DeploymentName;
 use crate::images::registries::RegistryFault;
 use crate::time::Timestamp;
-
-pub(super) const KEPT_COMMITS: usize = 20;
-/// Maximum size of the output of one commit's builds. Its end is kept.
-const MAX_OUTPUT_BYTES: usize = 24 << 10;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct CommitLog {
@@ -101,10 +95,6 @@ pub(crate) enum CommitNews {
 }
 
 impl CommitLog {
-    pub(crate) fn of(state: &ClusterState, name: &DeploymentName) -> Self {
-        state.commits.get(name).cloned().unwrap_or_default()
-    }
-
     pub(crate) fn head(&self) -> Option<&LoggedCommit> {
         self.commits.first()
     }
@@ -120,15 +110,4 @@ impl CommitLog {
         self.head()
             .is_some_and(|head| head.stage == CommitStage::Building { step })
     }
-}
-
-/// Drops the first lines of an output that is too long to keep.
-pub(crate) fn keep_end(lines: &mut Vec<String>) {
-    let mut bytes = 0;
-    let dropped = lines.iter().rposition(|line| {
-        bytes += line.len() + 1;
-        bytes > MAX_OUTPUT_BYTES
-    });
-
-    lines.drain(..dropped.map_or(0, |last| last + 1));
 }

@@ -19,7 +19,6 @@ pub enum MemberProbe {
 
 /// A follower that has not responded for this long may be down, and is not offered leadership.
 const SUCCESSOR_MAX_SILENCE: Duration = Duration::from_secs(1);
-
 /// A voter that has not responded for this long does not count toward the leader's majority.
 const VOTER_MAX_SILENCE: Duration = Duration::from_secs(5);
 
@@ -92,21 +91,6 @@ pub enum ConsensusError {
     /// The log or its disk failed, or the member is stopping.
     #[error("the replicated log failed: {0}")]
     Failed(String),
-}
-
-impl Error {
-    /// Adapts the error of a step that follows a change. `no_leader` and `quorum_lost` would claim
-    /// that nothing has changed.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn after_change(self) -> Self {
-        if !matches!(self.code, ErrorCode::NoLeader | ErrorCode::QuorumLost) {
-            return self;
-        }
-
-        let message = "the leader was lost after the change had begun";
-        Self::new(ErrorCode::OutcomeUnknown, message)
-    }
 }
 
 impl From<ConsensusError> for Error {

@@ -6,11 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::deployment::{Deployment, Revision};
-use super::state::ClusterState;
-use super::volumes::unnamed;
-use crate::error::{Error, ErrorCode};
-use crate::id::DeploymentName;
+use super::deployment::Deployment;
 use crate::images::reference::Digest;
 use crate::time::Timestamp;
 
@@ -40,58 +36,4 @@ impl DeletionRecord {
     pub(crate) fn has_expired(&self, now: Timestamp) -> bool {
         now.since(self.at) >= KEPT_FOR
     }
-}
-
-impl ClusterState {
-    /// Returns a deployment that is being deleted, or was in the last week.
-    pub(crate) fn deleted(&self, name: &DeploymentName) -> Result<Arc<Deployment>, Error> {
-        let record = self
-            .deleted
-            .get(name)
-            .filter(|record| !record.has_expired(self.clock));
-
-        let advice = match self.deployments.get(name) {
-            Some(new) if record.is_some() && !new.has_ever_served() => {
-                format!("run `jaco delete {name}` first, which keeps the earlier releases")
-            }
-            Some(deployment) if deployment.deleting => return Ok(Arc::clone(deployment)),
-            Some(_) => format!("see `jaco history {name}`"),
-            None => {
-                let message = format!("no deployment \"{name:.80}\" was deleted in the last week");
-                return record
-                    .map(|record| Arc::clone(&record.deployment))
-                    .ok_or_else(|| Error::new(ErrorCode::DeploymentNotFound, message));
-            }
-        };
-        Err(Error::invalid(
-            "deployment",
-            format!("{name} exists; {advice}"),
-        ))
-    }
-}
-
-impl Deployment {
-    /// Returns the revision to bring back. An update that was still on trial is left out.
-    pub(crate) fn revision_to_undelete(&self) -> &Arc<Revision> {
-        self.ran_whole
-            .or_else(|| self.served_releases().into_values().next_back())
-            .filter(|_| !self.release().has_served())
-            .and_then(|healthy| self.revisions.get(&healthy))
-            .unwrap_or(self.revision())
-    }
-}
-
-/// Returns the keys of the unnamed volumes that go with a deployment whose deletion has not ended.
-pub(crate) fn unnamed_volumes(state: &ClusterState, deployment: &Deployment) -> BTreeSet<String> {
-    let Some(volumes) = state.volumes.get(&deployment.name) else {
-        return BTreeSet::new();
-    };
-
-    deployment
-        .spec()
-        .services
-        .iter()
-        .flat_map(|(name, service)| unnamed(volumes, name, service))
-        .map(str::to_owned)
-        .collect()
 }

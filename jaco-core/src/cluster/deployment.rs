@@ -20,6 +20,7 @@ use crate::manifest::host_access::Granted;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
+use crate::error::{Error, ErrorCode};
 
 pub(crate) use super::replica::{AWAITED_VOLUME, EXIT_CODE, SILENT_PORTS};
 pub use super::replica::{
@@ -287,4 +288,11 @@ impl Revision {
             .as_ref()
             .filter(|_| now.since(self.at) < TRACED_FOR)
     }
+}
+
+/// Returns the error for an unknown service, listing the services of the deployment.
+pub fn service_not_found(spec: &DeploymentSpec, service: &ServiceName) -> Error {
+    let declared: Vec<&str> = spec.services.keys().map(ServiceName::as_str).collect();
+    let message = format!("deployment \"{}\" has no service \"{service}\"", spec.name);
+    Error::new(ErrorCode::ServiceNotFound, message).with("services", declared.join(", "))
 }

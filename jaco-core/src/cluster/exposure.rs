@@ -3,28 +3,11 @@
 //! Its routes belong to a deployment without services, so that certificates, conflicts of domains,
 //! `allow` and `forward_auth` work as for any other.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::state::ClusterState;
-use crate::cidr::Block;
-use crate::error::Error;
-use crate::id::{DeploymentName, Domain, Identity, ServiceName, is_dns_label, is_domain};
-use crate::manifest::route_rules::{ForwardAuth, RouteRules};
-use crate::manifest::spec::{DeploymentSpec, RouteSpec};
-use crate::web_url::WebUrl;
-
-/// The path whose requests the login server must approve.
-pub const SIGN_ON_PATH: &str = "/sso";
-
-const MAX_ENTRIES: usize = 1_000;
-const MAX_URL: usize = 512;
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
-/// A followed log can be silent for a long time.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(86_400);
+use crate::id::Identity;
 
 /// The settings of `jaco api expose`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -50,111 +33,4 @@ pub struct SingleSignOn {
     pub groups_header: String,
     /// Groups, each with the token whose rights its members get. The first match counts.
     pub groups: Vec<(String, Identity)>,
-}
-
-impl ApiExposure {
-    /// Checks the settings, and returns the deployment with their routes.
-    pub(crate) fn deployment(&self, state: &ClusterState) -> Result<DeploymentSpec, Error> {
-        let allow: Vec<Block> = self
-            .allow
-            .iter()
-            .filter_map(|text| Block::read(text))
-            .collect();
-        let rules = [
-            (
-                is_domain(&self.domain) && self.domain == self.domain.to_lowercase(),
-                "the domain must be a fully qualified name, such as ops.example.com",
-            ),
-            (
-                allow.len() == self.allow.len() && allow.len() <= MAX_ENTRIES,
-                "--allow takes up to 1000 addresses or networks, such as 192.0.2.0/24",
-            ),
-            (
-                self.console || self.sign_on.is_none(),
-                "--sso needs --console",
-            ),
-        ];
-        Error::unless_all_hold("exposure", &rules)?;
-
-        let mut routes = vec![RouteSpec {
-            domain: Domain::new(&self.domain),
-            service: ServiceName::new("jacod"),
-            port: 0,
-            tls: true,
-            path: String::new(),
-            strip_path: false,
-            response_timeout: Some(RESPONSE_TIMEOUT),
-            rules: RouteRules {
-                allow,
-                security_headers: true,
-                idle_timeout: Some(IDLE_TIMEOUT),
-                // Compression would hold back streamed lines.
-                uncompressed: true,
-                ..RouteRules::default()
-            },
-        }];
-        if let Some(sign_on) = &self.sign_on {
-            routes.push(sign_on.route(state, routes[0].clone())?);
-        }
-
-        Ok(DeploymentSpec {
-            name: DeploymentName::of_api(),
-            acme: true,
-            acme_email: None,
-            routes,
-            services: BTreeMap::new(),
-            networks: BTreeMap::new(),
-            volumes: BTreeMap::new(),
-            contents: BTreeMap::new(),
-            policies: BTreeMap::new(),
-            previews: None,
-        })
-    }
-}
-
-impl SingleSignOn {
-    fn route(&self, state: &ClusterState, mut route: RouteSpec) -> Result<RouteSpec, Error> {
-        let (host, path) =
-            WebUrl::split(&self.url).map_or(("", ""), |url| (url.authority, url.path));
-        let owner = state.deployments.values().find(|deployment| {
-            let mut routes = deployment.spec().routes.iter();
-            deployment.name.is_ordinary() && routes.any(|route| route.domain.as_str() == host)
-        });
-        let headers = [&self.user_header, &self.groups_header].map(|name| name.to_lowercase());
-        let has_token = |(_, name): &(String, Identity)| state.active_token(name).is_some();
-
-        let rules = [
-            (
-                owner.is_some()
-                    && path.len() <= MAX_URL
-                    && path.bytes().all(|byte| byte.is_ascii_graphic()),
-                "--sso must be a URL on a domain that a deployment routes",
-            ),
-            (
-                self.login_url
-                    .as_ref()
-                    .is_none_or(|url| url.starts_with("https://") && url.len() <= MAX_URL),
-                "--sso-login must be an https:// URL of at most 512 characters",
-            ),
-            (
-                headers.iter().all(|name| is_dns_label(name, 63)),
-                "the name of a header must be letters, digits and hyphens",
-            ),
-            (
-                (1..=MAX_ENTRIES).contains(&self.groups.len()) && self.groups.iter().all(has_token),
-                "each --group must name an active token; see `jaco token list`",
-            ),
-        ];
-        Error::unless_all_hold("sso", &rules)?;
-
-        route.path = SIGN_ON_PATH.to_owned();
-        route.rules.auth_owner = owner.map(|owner| owner.name.clone());
-        route.rules.forward_auth = Some(ForwardAuth {
-            host: host.to_owned(),
-            port: None,
-            path: format!("/{}", path.trim_start_matches('/')),
-            headers: headers.into(),
-        });
-        Ok(route)
-    }
 }

@@ -7,9 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{ServiceName, SpecHash};
 use crate::images::reference::Digest;
-use crate::manifest::extras::ImageUpdatePolicy;
-use crate::manifest::spec::DeploymentSpec;
 use crate::time::Timestamp;
+use crate::manifest::used_tags::UsedTag;
 
 /// The record of one deployment. Each revision inherits it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,14 +31,6 @@ pub(crate) struct TagRecord {
     pub(crate) outdated_since: Option<Timestamp>,
     /// The first of the consecutive checks that failed, and the reason of the last.
     pub(crate) failure: Option<(Timestamp, String)>,
-}
-
-/// An image of a deployment.
-pub(crate) struct UsedTag<'a> {
-    pub(crate) image: &'a str,
-    /// `None` unless it is pinned to a digest of its registry.
-    pub(crate) running: Option<&'a str>,
-    pub(crate) policy: Option<ImageUpdatePolicy>,
 }
 
 /// A command of the leader. It is rejected unless `revision` is still current.
@@ -101,32 +92,5 @@ impl TagRecords {
         let is_outdated = record.latest != running && !self.skipped.contains(&record.latest);
         record.outdated_since = is_outdated.then(|| record.outdated_since.unwrap_or(now));
         self.tags.insert(tag.image.to_owned(), record);
-    }
-}
-
-impl DeploymentSpec {
-    /// Returns each image once. A service with `update` stands for the others with its image.
-    pub(crate) fn used_tags(&self) -> impl Iterator<Item = UsedTag<'_>> {
-        let mut tags = BTreeMap::new();
-
-        for service in self.services.values() {
-            let tag = UsedTag {
-                image: &service.container.image,
-                running: match &service.container.digest {
-                    Some(Digest::Index(digest)) => Some(digest),
-                    _ => None,
-                },
-                policy: service.image_update.clone(),
-            };
-            if tag.policy.is_some() || !tags.contains_key(tag.image) {
-                tags.insert(tag.image, tag);
-            }
-        }
-
-        tags.into_values()
-    }
-
-    pub(crate) fn watched_tags(&self) -> impl Iterator<Item = UsedTag<'_>> {
-        self.used_tags().filter(|tag| tag.policy.is_some())
     }
 }

@@ -9,17 +9,12 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
-use super::deployment::{Deployment, Replica};
-use super::kept_data::keeps_data;
-use super::state::ClusterState;
-use super::volumes::unnamed;
+use super::deployment::Replica;
 use crate::id::{DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::bind_facts::ComposeOrigin;
-use crate::manifest::spec::{Placement, ServiceKind};
 
 /// Maximum length of a host name.
 const MAX_HOSTNAME: usize = 63;
-
 /// Maximum number of vacant identities of a deployment. The oldest are dropped.
 const MAX_VACANT: usize = 256;
 
@@ -44,10 +39,6 @@ pub(crate) struct VacantIdentity {
 }
 
 impl LineageRecord {
-    pub(crate) fn of(state: &ClusterState, name: &DeploymentName) -> Self {
-        state.lineage.get(name).cloned().unwrap_or_default()
-    }
-
     pub(crate) fn add_vacant(&mut self, identity: VacantIdentity) {
         self.vacant.push(identity);
         self.vacant
@@ -85,41 +76,7 @@ impl LineageRecord {
         }
     }
 
-    /// Returns the lasting name of each service's first replica, also of a stopped one.
-    pub(crate) fn hostnames(
-        &self,
-        state: &ClusterState,
-        deployment: &Deployment,
-    ) -> BTreeMap<ServiceName, String> {
-        let stopped = self.vacant.iter().map(|vacant| {
-            let name = self.name_of(&deployment.name, &vacant.service, vacant.origin);
-            (vacant.service.clone(), name)
-        });
-        let placed = deployment
-            .replicas
-            .values()
-            .rev()
-            .filter(|replica| has_identity(state, deployment, replica))
-            .map(|replica| (replica.service.clone(), self.hostname(replica)));
-
-        stopped.chain(placed).collect()
-    }
-
-    /// Returns the lasting name of each replica that has one.
-    pub(crate) fn replica_hostnames(
-        &self,
-        state: &ClusterState,
-        deployment: &Deployment,
-    ) -> BTreeMap<ReplicaId, String> {
-        deployment
-            .replicas
-            .values()
-            .filter(|replica| has_identity(state, deployment, replica))
-            .map(|replica| (replica.id.clone(), self.hostname(replica)))
-            .collect()
-    }
-
-    fn name_of(&self, deployment: &DeploymentName, service: &ServiceName, origin: u64) -> String {
+    pub(crate) fn name_of(&self, deployment: &DeploymentName, service: &ServiceName, origin: u64) -> String {
         let adopted = match origin.checked_sub(2) {
             None => self.compose.hostnames.get(service),
             Some(position) => self
@@ -145,40 +102,4 @@ fn valid_hostname(name: &str) -> String {
     name[name.len().saturating_sub(MAX_HOSTNAME)..]
         .trim_matches('-')
         .to_ascii_lowercase()
-}
-
-/// Returns true for a service with several replicas, of which each has its own data.
-pub(crate) fn has_distinct_replicas(
-    state: &ClusterState,
-    deployment: &Deployment,
-    name: &ServiceName,
-) -> bool {
-    let spec = deployment.spec();
-
-    spec.services.get(name).is_some_and(|service| {
-        let has_unnamed = state
-            .volumes
-            .get(&deployment.name)
-            .is_some_and(|volumes| unnamed(volumes, name, service).next().is_some());
-
-        service.replicas > 1
-            && service.placement != Placement::Global
-            && service
-                .stop_first_reason(service.update.order, has_unnamed)
-                .is_some()
-            && (has_unnamed || spec.has_data_per_replica(service))
-    })
-}
-
-/// Returns true for a replica whose identity outlives it.
-pub(crate) fn has_identity(
-    state: &ClusterState,
-    deployment: &Deployment,
-    replica: &Replica,
-) -> bool {
-    !replica.service.is_one_off()
-        && deployment.service_of(replica).is_some_and(|service| {
-            service.kind == ServiceKind::Service
-                && keeps_data(state, &deployment.name, &replica.service, service)
-        })
 }

@@ -6,12 +6,14 @@ use std::collections::BTreeMap;
 use super::deployment::{Deployment, Replica};
 use super::state::ClusterState;
 use super::volume_copies::CopyRecord;
-use super::volumes::{is_unnamed, of_service, unnamed, unnamed_key};
-use super::{generations, written_binds};
+use super::volumes::{is_unnamed, unnamed, unnamed_key};
+use crate::manifest::managed_volumes::of_service;
+use super::written_binds;
 use crate::cluster::volume_users::mounts_volume;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::shell::Suggestion;
+use crate::cluster;
 
 /// Returns the lost volumes of a deployment, by their keys in [`super::volumes::VolumeNodes`], each
 /// with the node that had it. A volume that is being restored or is in use does not count.
@@ -120,7 +122,7 @@ pub(crate) fn describe(
 
     let mut remedies = Vec::new();
     let is_on_member = is_missing(state, &deployment.name, volume);
-    let is_outdated = is_on_member && generations::was_outdated(state, &deployment.name, volume);
+    let is_outdated = is_on_member && cluster::queries::generations::was_outdated(state, &deployment.name, volume);
     let problem = if is_outdated {
         format!("volume {target} on {node} is older than its last copy, as after a VM snapshot")
     } else if is_on_member {

@@ -36,7 +36,6 @@ pub(crate) mod commit_log;
 pub(crate) mod consensus;
 #[doc(hidden)]
 pub mod console_logins;
-pub mod copy_findings;
 pub mod crash;
 pub(crate) mod deleted;
 pub mod deployment;
@@ -79,6 +78,7 @@ pub mod precheck;
 pub(crate) mod previews;
 pub(crate) mod project_secrets;
 pub mod public_addresses;
+pub mod queries;
 pub mod recover;
 pub(crate) mod releases;
 mod replica;

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{NodeName, ReplicaId, ServiceName};
+use crate::id::{NodeName, ReplicaId, ServiceName, HookKind};
 use crate::manifest::spec::{Healthcheck, Placement, ServiceKind, ServiceSpec};
 
 /// Maximum number of concurrent one-off containers per deployment. Scheduled and attached ones are
@@ -67,23 +67,6 @@ pub(crate) enum RunKind<'a> {
     Hook(HookKind),
 }
 
-/// The keys that run a container during an update.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum HookKind {
-    PreStart,
-    Verify,
-}
-
-impl HookKind {
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::PreStart => "pre_start",
-            Self::Verify => "verify",
-        }
-    }
-}
-
 impl OneOffRequest {
     /// Derives the spec of a one-off container from that of its service.
     ///
@@ -127,16 +110,5 @@ impl OneOff {
             (None, Some(hook)) => RunKind::Hook(hook),
             (None, None) => RunKind::Scheduled,
         }
-    }
-}
-
-impl ServiceName {
-    /// Returns the kind of hook that is placed under this name.
-    pub(crate) fn hook_kind(&self) -> Option<HookKind> {
-        let (_, suffix) = self.as_str().split_once('@')?;
-
-        [HookKind::PreStart, HookKind::Verify]
-            .into_iter()
-            .find(|kind| suffix.starts_with(kind.as_str()))
     }
 }

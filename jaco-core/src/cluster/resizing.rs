@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::deployment::{Deployment, Revision};
 use super::releases::{ServiceSize, ServiceSizes, resize};
-use crate::manifest::spec::{DeploymentSpec, Placement, ServiceSpec};
+use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 
 /// The spec of a release with operations laid over it.
 pub(crate) struct ResizedSpec {
@@ -22,32 +22,6 @@ pub enum RollbackScope {
     Release,
     /// Its release and its data. The current scales and stops stay.
     Data,
-}
-
-impl ServiceSpec {
-    /// Returns true if the files make the service global, even while it is stopped.
-    pub(super) fn is_declared_global(&self) -> bool {
-        self.placement == Placement::Global || self.stopped_global
-    }
-
-    /// Sets the number of replicas. A global placement ignores that number, so a stop replaces the
-    /// placement until the next start. A scheduled service only stops or starts.
-    pub(super) fn set_replicas(&mut self, replicas: u32) {
-        if self.schedule.is_some() {
-            self.stopped_schedule = replicas == 0;
-            return;
-        }
-
-        if self.is_declared_global() {
-            self.stopped_global = replicas == 0;
-
-            self.placement = match replicas {
-                0 => Placement::Spread,
-                _ => Placement::Global,
-            };
-        }
-        self.replicas = replicas;
-    }
 }
 
 impl RollbackScope {

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use super::builds::SourceBuilder;
 use super::files::FileVersion;
 use super::revision_cause::RevisionCause;
-use super::state::ClusterState;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity, MAX_DEPLOYMENT_NAME, is_dns_label};
 use crate::manifest::starter::is_private;
@@ -120,17 +119,6 @@ pub struct SourceApply {
     pub(crate) fingerprint: String,
     #[serde(default)]
     pub(crate) notices: Vec<String>,
-}
-
-impl SourceRecord {
-    pub(crate) fn find(state: &ClusterState, name: &DeploymentName) -> Result<Self, Error> {
-        state.sources.get(name).cloned().ok_or_else(|| {
-            Error::invalid(
-                "source",
-                format!("\"{name:.80}\" has no source; see `jaco source list`"),
-            )
-        })
-    }
 }
 
 impl GitSource {

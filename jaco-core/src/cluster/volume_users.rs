@@ -3,7 +3,8 @@
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::lineage::LineageRecord;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::{VolumeId, of_service, split_sibling, unnamed_key};
+use crate::cluster::volumes::{VolumeId, split_sibling, unnamed_key};
+use crate::manifest::managed_volumes::of_service;
 use crate::cluster::written_binds;
 use crate::id::ReplicaId;
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::audit::EventType;
 use crate::id::{DeploymentName, NodeName, ServiceName};
-use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
+use crate::manifest::spec::ServiceSpec;
 
 /// The nodes that hold a deployment's volumes, by Docker volume name. Each node maps to the log
 /// index at which the volume was last used there.
@@ -41,16 +41,6 @@ pub struct VolumeId {
     /// The Docker name of the volume.
     pub volume: String,
     pub node: NodeName,
-}
-
-/// Returns the Docker names of the managed volumes that a service mounts.
-pub fn of_service<'a>(
-    spec: &'a DeploymentSpec,
-    service: &'a ServiceSpec,
-) -> impl Iterator<Item = &'a str> {
-    let mounted = (service.volume_keys()).filter_map(|key| spec.volumes.get(key));
-    let managed = mounted.filter(|volume| !volume.external);
-    managed.map(|volume| volume.engine_name.as_str())
 }
 
 /// Returns the key of an anonymous volume, such as `db:/var/lib/db`. It cannot collide with a

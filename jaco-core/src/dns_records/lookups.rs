@@ -5,9 +5,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::certs::dns::DEFAULT_WAIT;
-use crate::cluster::dns_zones::{
-    DnsReport, DomainTargets, ManagedZone, awaits_records, served_domains,
-};
+use crate::cluster::dns_zones::{DnsReport, DomainTargets, ManagedZone};
+use crate::cluster::queries::dns_zones::{awaits_records, served_domains};
 use crate::cluster::{ClusterState, Command};
 use crate::id::{Domain, NodeName, is_address};
 use crate::time::Timestamp;

@@ -8,7 +8,7 @@ use super::goal::ZoneGoal;
 use super::record_set::{RecordSet, RecordSetChange, RecordSetKind};
 use crate::certs::dns::RECORD_TTL;
 use crate::cluster::dns_zones::{DnsNameState, NameChoice, NameStatus, ZoneAddresses, ZoneStatus};
-use crate::cluster::floating::floating_addresses;
+use crate::cluster::queries::floating::floating_addresses;
 use crate::cluster::{ClusterState, Command, public_addresses};
 use crate::hash::sha256_hex;
 use crate::id::Domain;

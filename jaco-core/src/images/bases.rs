@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::reference::Reference;
 use crate::error::Error;
-use crate::manifest::ServiceBuild;
+use crate::manifest::{ServiceBuild, decode_text_lossy};
 use crate::manifest::interpolate::interpolate;
 
 /// More bytes than the reference of an image has. It bounds arguments that repeat one another.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::route_rules::BasicAuth;
 use super::schedule::Schedule;
-use super::spec::{DeploymentSpec, Hook, ServiceSpec};
+use super::spec::Hook;
 use crate::id::ServiceName;
 use crate::images::reference::Digest;
 
@@ -52,37 +52,6 @@ pub struct PreviewData {
     /// A command without it can only come from an earlier version, and is refused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scrub_from: Option<String>,
-}
-
-impl PreviewData {
-    pub(crate) fn scrub_service<'a>(
-        &self,
-        spec: &'a DeploymentSpec,
-        key: &'a str,
-    ) -> Option<&'a ServiceSpec> {
-        let mut users = spec
-            .mounting(key)
-            .filter(|(name, _)| self.service.as_ref().is_none_or(|wanted| wanted == *name));
-        let (_, first) = users.next()?;
-
-        users.next().is_none().then_some(first)
-    }
-}
-
-impl ServiceSpec {
-    /// Returns the number that a scale sets: the replicas, or 1 for a schedule that is not stopped.
-    pub(crate) fn size(&self) -> u32 {
-        if self.schedule.is_some() {
-            u32::from(!self.stopped_schedule)
-        } else {
-            self.replicas
-        }
-    }
-
-    /// Returns true if the service has a container for each run, and no replicas.
-    pub(crate) fn is_triggered(&self) -> bool {
-        self.schedule.is_some() || self.triggers.is_some()
-    }
 }
 
 /// The `update` key of a service. It covers all services with the same image.

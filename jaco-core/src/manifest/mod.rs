@@ -19,6 +19,10 @@
 //! | `schedule` | cron expressions |
 //! | `redact` | hiding secret values |
 
+pub mod managed_volumes;
+pub mod migrations;
+pub mod used_tags;
+pub mod sizes;
 pub mod annotations;
 mod assemble;
 pub mod bind_facts;

@@ -19,6 +19,7 @@ use super::size::Size;
 use super::yaml::{self, At, Value, YamlNode};
 use crate::hash::sha256_hex;
 use crate::notice::Notice;
+use crate::manifest::variable_uses::is_opaque;
 
 const PREFIX: &str = "__jaco_variable.";
 
@@ -115,19 +116,6 @@ fn opaque_from(path: &[&str], text: &str) -> usize {
         }
         _ if is_opaque(path) => 0,
         _ => text.len(),
-    }
-}
-
-pub(super) fn is_opaque(path: &[&str]) -> bool {
-    const OF_SERVICES: [&str; 5] = ["environment", "labels", "command", "entrypoint", "build"];
-    const HOOKS: [&str; 3] = ["pre_start", "post_start", "pre_stop"];
-
-    match path {
-        ["services", _, "healthcheck", "test", ..] | ["configs", _, "content"] => true,
-        ["services", _, hook, _, "command" | "environment", ..] if HOOKS.contains(hook) => true,
-        ["services", _, key, ..] => OF_SERVICES.contains(key) || key.starts_with("x-"),
-        [key, ..] => key.starts_with("x-"),
-        [] => false,
     }
 }
 

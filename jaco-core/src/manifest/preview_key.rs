@@ -7,7 +7,7 @@ use super::extras::{PreviewData, PreviewPolicy};
 use super::findings::Findings;
 use super::host_access::{is_below, normal};
 use super::read::{Located, View, boolean, bytes, integer, located, map, non_empty, string};
-use super::spec::{DeploymentSpec, MountSource};
+use super::spec::{DeploymentSpec, MountSource, ServiceSpec};
 use super::volume_keys::{at_least, command};
 use super::{route_keys, variable_sources};
 use crate::error::Error;
@@ -192,5 +192,20 @@ fn mistake(spec: &DeploymentSpec, key: &str, data: &PreviewData) -> Option<Strin
         Some(format!(
             "`scrub_from` overlaps the mount at {target}; choose a separate path"
         ))
+    }
+}
+
+impl PreviewData {
+    pub(crate) fn scrub_service<'a>(
+        &self,
+        spec: &'a DeploymentSpec,
+        key: &'a str,
+    ) -> Option<&'a ServiceSpec> {
+        let mut users = spec
+            .mounting(key)
+            .filter(|(name, _)| self.service.as_ref().is_none_or(|wanted| wanted == *name));
+        let (_, first) = users.next()?;
+
+        users.next().is_none().then_some(first)
     }
 }

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::interpolate::interpolate;
-use super::placeholders::is_opaque;
 use super::spec::ServiceSpec;
 use crate::error::Error;
 use crate::hash::sha256_hex;
@@ -227,4 +226,17 @@ pub(super) fn needs_files(name: &str) -> Error {
     );
 
     Error::invalid("variables", message)
+}
+
+pub(super) fn is_opaque(path: &[&str]) -> bool {
+    const OF_SERVICES: [&str; 5] = ["environment", "labels", "command", "entrypoint", "build"];
+    const HOOKS: [&str; 3] = ["pre_start", "post_start", "pre_stop"];
+
+    match path {
+        ["services", _, "healthcheck", "test", ..] | ["configs", _, "content"] => true,
+        ["services", _, hook, _, "command" | "environment", ..] if HOOKS.contains(hook) => true,
+        ["services", _, key, ..] => OF_SERVICES.contains(key) || key.starts_with("x-"),
+        [key, ..] => key.starts_with("x-"),
+        [] => false,
+    }
 }

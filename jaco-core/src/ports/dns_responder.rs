@@ -18,7 +18,7 @@ pub trait DnsResponder: Send + Sync + 'static {
     }
 
     /// Returns true if the firewall must lead queries to
-    /// [`RESPONDER_PORT`](crate::node::network::dns::forward::RESPONDER_PORT).
+    /// [`RESPONDER_PORT`](crate::node::network::firewall::dns::RESPONDER_PORT).
     fn needs_redirect(&self) -> bool {
         false
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::volume_copies::{CopyKind, CopyStep, Transfer, VolumeSnapshot};
-use crate::cluster::{ClusterState, previews};
+use crate::cluster::{ClusterState, self};
 use crate::engine::{LocalVolume, VolumeCheck};
 use crate::error::Error;
 use crate::id::DeploymentKind;
@@ -147,7 +147,7 @@ pub fn scrubs(
     }
 
     let withdrawn = || Error::invalid("data", "`previews.data` no longer lists the volume");
-    let parent = previews::parent(state, name).ok_or_else(withdrawn)?.spec();
+    let parent = cluster::queries::previews::parent(state, name).ok_or_else(withdrawn)?.spec();
     let policy = parent.previews.as_ref().ok_or_else(withdrawn)?;
 
     let mut scrubs = Vec::new();
@@ -173,7 +173,7 @@ pub fn scrubs(
 /// must not get their snapshot: it goes to a scratch volume, which only the scrub mounts.
 pub fn scrub_sources(state: &ClusterState, transfer: &Transfer) -> BTreeMap<String, String> {
     let name = &transfer.deployment;
-    let Some(policy) = previews::parent(state, name)
+    let Some(policy) = cluster::queries::previews::parent(state, name)
         .filter(|_| name.kind() == DeploymentKind::Preview)
         .and_then(|parent| parent.spec().previews.as_ref())
     else {
@@ -198,7 +198,7 @@ pub fn is_orphan(state: &ClusterState, volume: &LocalVolume) -> bool {
     let own = volume.name.rsplit_once(INSTANCE_MARK);
     let own: Option<u64> = own.and_then(|(_, instance)| instance.parse().ok());
     let is_of_earlier = own
-        .zip(previews::instance(state, name))
+        .zip(cluster::queries::previews::instance(state, name))
         .is_some_and(|(own, current)| own != current);
 
     name.is_preview() && (is_of_earlier || !state.deployments.contains_key(name))

@@ -24,8 +24,8 @@ use std::time::Duration;
 
 use crate::access::Rights;
 use crate::cluster::command::ApplyOrigin;
-use crate::cluster::previews::{self, PreviewOpening, PreviewRecord};
-use crate::cluster::{ClusterState, Command, files};
+use crate::cluster::previews::{PreviewOpening, PreviewRecord};
+use crate::cluster::{ClusterState, Command, files, self};
 use crate::error::Error;
 use crate::id::{DeploymentName, REHEARSAL_PREFIX};
 use crate::manifest::Bundle;
@@ -52,7 +52,7 @@ pub fn prepare(
 ) -> Result<(ApplyOrigin, Vec<Notice>), Error> {
     let name = spec.name.clone();
     let parent = state.deployment(&name.check_preview()?)?.spec();
-    let policy = previews::policy(state, &name);
+    let policy = cluster::queries::previews::policy(state, &name);
     if policy.is_none() && !name.is_rehearsal() {
         let message = format!(
             "the current revision of {} allows no previews; add `previews` to its jaco.yaml, and \
@@ -69,7 +69,7 @@ pub fn prepare(
         mistakes.extend(rehearsal::renamed_volumes(spec, parent));
     }
 
-    let existing = previews::instance(state, &name);
+    let existing = cluster::queries::previews::instance(state, &name);
     let instance = existing.unwrap_or(state.index);
     data::rename_volumes(spec, instance);
 
@@ -89,7 +89,7 @@ pub fn prepare(
     let mut opening = PreviewOpening {
         instance,
         is_new: existing.is_none(),
-        terms: previews::current_terms(state, &name),
+        terms: cluster::queries::previews::current_terms(state, &name),
         transfers: Vec::new(),
     };
     if opening.is_new {
@@ -106,7 +106,7 @@ pub fn prepare(
 /// Returns the notices about previews for a new revision of their parent.
 pub fn parent_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Notice> {
     let policy = spec.previews.as_ref();
-    let new_terms = previews::terms(spec);
+    let new_terms = cluster::queries::previews::terms(spec);
     let mut notices = Vec::new();
 
     for (name, record) in &state.previews {

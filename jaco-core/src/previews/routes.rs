@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::ClusterState;
-use crate::cluster::previews::{needs_login, uses_tls};
+use crate::cluster::queries::previews::{needs_login, uses_tls};
 use crate::hash::sha256_hex;
 use crate::id::{Domain, is_dns_label};
 use crate::manifest::extras::PreviewPolicy;

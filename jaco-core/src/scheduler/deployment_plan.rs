@@ -7,10 +7,10 @@ use super::placement::{Occupancy, PlacementRequest};
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes;
 use crate::id::{NetworkName, NodeName, ServiceName};
 use crate::manifest::spec::ServiceSpec;
 use crate::time::Timestamp;
+use crate::manifest::managed_volumes;
 
 pub(super) struct DeploymentPlan<'a, 'p> {
     pub(super) state: &'a ClusterState,
@@ -136,7 +136,7 @@ impl<'a, 'p> DeploymentPlan<'a, 'p> {
         node: NodeName,
     ) {
         self.take_addresses(service);
-        let volumes = volumes::of_service(self.deployment.spec(), service);
+        let volumes = managed_volumes::of_service(self.deployment.spec(), service);
         self.steps.push(Step::Place {
             deployment: self.deployment.name.clone(),
             service: name.clone(),

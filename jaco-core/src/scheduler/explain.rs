@@ -8,7 +8,7 @@ use crate::cluster::deployment::{Cause, Deployment, Phase, Replica};
 use crate::cluster::kept_data::keeps_data;
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::is_stranded;
-use crate::cluster::{host_data, per_node_losses};
+use crate::cluster;
 use crate::error::ErrorCode;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{NetworkMode, Placement, ServiceSpec};
@@ -52,8 +52,8 @@ pub fn pending(
         return None;
     }
 
-    if let Some(message) = per_node_losses::obstacle(state, deployment, (name, service))
-        .or_else(|| host_data::obstacle(state, deployment.spec(), service))
+    if let Some(message) = cluster::queries::per_node_losses::obstacle(state, deployment, (name, service))
+        .or_else(|| cluster::queries::host_data::obstacle(state, deployment.spec(), service))
     {
         return Some(Cause {
             code: None,

@@ -6,9 +6,9 @@ use super::deployment_plan::DeploymentPlan;
 use super::placement::{place, place_despite_drain};
 use super::waiting::{Dependencies, moving_dependency};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
-use crate::cluster::one_off::{HookKind, OneOff};
+use crate::id::{HookKind, NodeName, ServiceName};
+use crate::cluster::one_off::OneOff;
 use crate::cluster::update::{HookRun, UpdateRecord};
-use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{ServiceKind, ServiceSpec};
 
 /// Places the next hook that is ready. One per plan, so that the next plan sees it running.

@@ -11,9 +11,9 @@ use super::doctor;
 use super::keys::{self, Rotation};
 use crate::access::Rights;
 use crate::cluster::consensus::ConsensusStatus;
-use crate::cluster::console_logins::LINK_TTL;
+use crate::cluster::queries::console_logins::LINK_TTL;
 use crate::cluster::deployment::Replica;
-use crate::cluster::floating;
+use crate::cluster;
 use crate::cluster::node::{Isolation, MeshBackend, Node, NodeStatus};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
@@ -297,8 +297,8 @@ pub fn nodes(state: &ClusterState) -> NodeList {
             drain: drain_row(state, node),
             version: node.report.as_ref().map(|report| report.version.clone()),
             arch: node.engine().map(|engine| engine.arch.clone()),
-            floating_addresses: floating::held_by(state, &node.name),
-            handing_over: floating::is_handing_over(state, &node.name),
+            floating_addresses: cluster::queries::floating::held_by(state, &node.name),
+            handing_over: cluster::queries::floating::is_handing_over(state, &node.name),
         }
     });
     NodeList {

@@ -7,13 +7,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::ClusterState;
-use crate::cluster::dns_zones::{
-    DnsNameState, DomainTargets, ManagedZone, NameChoice, ZoneAddresses, served_domains,
-};
+use crate::cluster::dns_zones::{DnsNameState, DomainTargets, ManagedZone, NameChoice, ZoneAddresses};
+use crate::cluster::queries::dns_zones::served_domains;
 use crate::cluster::entrances::should_get_clients;
-use crate::cluster::floating::held_by;
-use crate::cluster::incidents::ProblemKind;
-use crate::cluster::incidents::Topic;
+use crate::cluster::queries::floating::held_by;
+use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::node::Node;
 use crate::cluster::port_reach::PortReach;
 use crate::id::{Domain, NodeName};

@@ -13,7 +13,7 @@ use super::{cert, node_loss};
 use crate::cluster::backup::{catalog, conflicts};
 use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::deployment::Deployment;
-use crate::cluster::floating::floating_addresses;
+use crate::cluster::queries::floating::floating_addresses;
 use crate::cluster::fork::ClusterFork;
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::invariants;

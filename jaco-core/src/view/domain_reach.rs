@@ -7,13 +7,11 @@ use std::time::Duration;
 
 use crate::certs::dns::RECORD_TTL;
 use crate::cluster::consensus::ConsensusStatus;
-use crate::cluster::dns_zones::{
-    DnsNameState, DomainTargets, ManagedZone, adopted_names, served_domains,
-};
+use crate::cluster::dns_zones::{DnsNameState, DomainTargets, ManagedZone};
+use crate::cluster::queries::dns_zones::{adopted_names, served_domains};
 use crate::cluster::entrances::should_get_clients;
-use crate::cluster::floating::{held_by, possible_holders};
-use crate::cluster::incidents::ProblemKind;
-use crate::cluster::incidents::Topic;
+use crate::cluster::queries::floating::{held_by, possible_holders};
+use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::node::NodeCondition;
 use crate::cluster::port_reach::PortReach;
 use crate::cluster::{ClusterState, public_addresses};

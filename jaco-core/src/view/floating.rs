@@ -6,9 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::entrances::{absent_host_services, has_ingress};
-use crate::cluster::floating::{FloatingOffer, FloatingRecord, possible_holders};
-use crate::cluster::incidents::ProblemKind;
-use crate::cluster::incidents::Topic;
+use crate::cluster::floating::{FloatingOffer, FloatingRecord};
+use crate::cluster::queries::floating::possible_holders;
+use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
 

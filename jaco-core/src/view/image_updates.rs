@@ -7,9 +7,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::deployment::Deployment;
-use crate::cluster::image_updates::{TagRecords, UsedTag};
-use crate::cluster::incidents::ProblemKind;
-use crate::cluster::incidents::Topic;
+use crate::cluster::image_updates::TagRecords;
+use crate::manifest::used_tags::UsedTag;
+use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, ServiceName};
 use crate::images::updates::{delay, next_window, service_obstacle};

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::apply::service_not_found;
-use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::deployment::{service_not_found, Deployment, Replica};
 use crate::cluster::failed_run::FailedRun;
 use crate::cluster::state::ClusterState;
 use crate::error::Error;

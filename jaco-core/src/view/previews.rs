@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::verdict::{Headline, Severity, verdict};
 use crate::access::Rights;
-use crate::cluster::ClusterState;
+use crate::cluster::{ClusterState, self};
 use crate::cluster::deployment::Deployment;
-use crate::cluster::previews::{self, PreviewRecord};
+use crate::cluster::previews::PreviewRecord;
 use crate::id::{DeploymentName, Identity};
 use crate::time::Timestamp;
 
@@ -75,7 +75,7 @@ pub fn list(state: &ClusterState, rights: &Rights, parent: Option<&DeploymentNam
 fn url_pattern(state: &ClusterState, rights: &Rights, parent: &DeploymentName) -> Option<String> {
     let spec = state.deployments.get(parent)?.spec();
     let zone = &spec.previews.as_ref()?.zone;
-    let scheme = if previews::uses_tls(spec) {
+    let scheme = if cluster::queries::previews::uses_tls(spec) {
         "https"
     } else {
         "http"
@@ -91,14 +91,14 @@ fn row(state: &ClusterState, name: DeploymentName) -> Option<PreviewRow> {
     let record = state.previews.get(&name);
     let failure = match &record {
         Some(PreviewRecord::Failed { reason, .. }) => Some(reason.clone()),
-        _ => previews::data_failure(state, &name),
+        _ => cluster::queries::previews::data_failure(state, &name),
     };
 
     let mut transfers = state.volume_copies.transfers.values();
     let stage = match deployment {
         None => failure.as_ref().map(|_| PreviewState::Failed)?,
         Some(deployment) if deployment.deleting || failure.is_some() => PreviewState::Removing,
-        Some(_) if previews::has_outdated_terms(state, &name) => PreviewState::Removing,
+        Some(_) if cluster::queries::previews::has_outdated_terms(state, &name) => PreviewState::Removing,
         Some(_) if transfers.any(|transfer| transfer.deployment == name) => PreviewState::Copying,
         Some(_) => PreviewState::Open,
     };

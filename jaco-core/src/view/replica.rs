@@ -8,9 +8,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::node_loss;
-use crate::cluster::apply::service_not_found;
+use crate::cluster::deployment::{service_not_found, Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::crash::ReplicaCrash;
-use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::kept_data::keeps_data;
 use crate::cluster::node::NodeCondition;
 use crate::cluster::state::ClusterState;

@@ -9,7 +9,7 @@ use crate::cluster::deployment::Deployment;
 use crate::cluster::lineage::LineageRecord;
 use crate::cluster::node::NodeStatus;
 use crate::cluster::state::ClusterState;
-use crate::cluster::{bind_owners, written_binds};
+use crate::cluster::{written_binds, self};
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::ServiceKind;
@@ -83,7 +83,7 @@ fn parts(state: &ClusterState, name: &DeploymentName) -> Option<DeployedParts> {
 
     Some(DeployedParts {
         bind_owners: if is_stopped {
-            bind_owners::by_path(state, deployment)
+            cluster::queries::bind_owners::by_path(state, deployment)
         } else {
             BTreeMap::new()
         },
@@ -134,7 +134,7 @@ fn collect(
     if let (Some(service), Some(deployment)) = (service, chosen.first())
         && !deployment.spec().services.contains_key(service)
     {
-        return Err(crate::cluster::apply::service_not_found(
+        return Err(crate::cluster::deployment::service_not_found(
             deployment.spec(),
             service,
         ));

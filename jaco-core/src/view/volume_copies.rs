@@ -8,15 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::Deployment;
-use crate::cluster::generations::was_outdated;
-use crate::cluster::incidents::ProblemKind;
-use crate::cluster::incidents::Topic;
+use crate::cluster::queries::generations::was_outdated;
+use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::lost_volumes;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volume_copies::{
-    Arrival, CopyKind, CopyRecord, FormerCopy, SnapshotStore, TransferKind, TransferStage,
-    VolumeSnapshot,
-};
+use crate::cluster::volume_copies::{Arrival, CopyKind, CopyRecord, FormerCopy, SnapshotStore, TransferKind, TransferStage, VolumeSnapshot};
 use crate::cluster::volume_users::mounts_volume;
 use crate::id::{DeploymentName, NodeName};
 use crate::notice::Notice;

@@ -14,13 +14,11 @@ use serde::{Deserialize, Serialize};
 
 use super::OwnedVolume;
 use super::places::{PlaceHistory, VolumePlace};
-use crate::cluster::ClusterState;
-use crate::cluster::copy_findings::CopyFinding;
+use crate::cluster::{ClusterState, self};
+use crate::cluster::volume_copies::{CopyFinding, TransferKind, TransferStage, VolumeSnapshot};
 use crate::cluster::lost_volumes::{is_missing, is_needed_on, is_only_copy};
-use crate::cluster::volume_copies::{TransferKind, TransferStage, VolumeSnapshot};
 use crate::cluster::volume_grants::is_just_adopted;
 use crate::cluster::volumes::{VolumeId, is_unnamed};
-use crate::cluster::{generations, per_node_losses};
 use crate::id::{ClusterId, DeploymentName, NodeName};
 use crate::manifest::labels::TRANSFER_LABEL;
 use crate::manifest::spec::VolumeSpec;
@@ -160,7 +158,7 @@ impl VolumeLedger {
 
         let seen = self.seen(id);
         if is_missing_on(state, node, id) {
-            if generations::was_outdated(state, deployment, volume) && presence != Presence::Absent
+            if cluster::queries::generations::was_outdated(state, deployment, volume) && presence != Presence::Absent
             {
                 return None;
             }
@@ -187,7 +185,7 @@ impl VolumeLedger {
             volumes.insert(volume.clone(), presence);
 
             if holders.len() == 1 {
-                let newest = generations::newest(state, deployment, volume);
+                let newest = cluster::queries::generations::newest(state, deployment, volume);
                 self.generations.entry(volume.clone()).or_insert(newest);
             }
             return self
@@ -201,7 +199,7 @@ impl VolumeLedger {
         let has_existed = seen.is_some()
             || copy.is_some_and(|copy| copy.from == *node)
             || !self.marked.contains_key(volume)
-                && generations::is_marked(state, deployment, volume, node);
+                && cluster::queries::generations::is_marked(state, deployment, volume, node);
 
         let owner = state.deployments.get(deployment).filter(|_| has_existed)?;
         if is_only_copy(owner, volume, holders, node) && !is_missing(state, deployment, volume) {
@@ -222,7 +220,7 @@ impl VolumeLedger {
     ) -> Option<Timestamp> {
         let own = self.marked.get(volume).copied();
 
-        own.unwrap_or_else(|| generations::is_marked(state, deployment, volume, node))
+        own.unwrap_or_else(|| cluster::queries::generations::is_marked(state, deployment, volume, node))
             .then(Timestamp::default)
     }
 
@@ -236,7 +234,7 @@ impl VolumeLedger {
     ) {
         let generation = self.generations.entry(volume.clone()).or_insert(mark);
 
-        if generations::is_behind(before, deployment, volume, mark) {
+        if cluster::queries::generations::is_behind(before, deployment, volume, mark) {
             *generation = mark.min(*generation);
         }
     }
@@ -248,12 +246,12 @@ impl VolumeLedger {
         (deployment, volume): &OwnedVolume,
         receipt: &VolumeSnapshot,
     ) -> Option<CopyFinding> {
-        if !generations::is_forgotten(state, deployment, volume, receipt) {
+        if !cluster::queries::generations::is_forgotten(state, deployment, volume, receipt) {
             return None;
         }
 
         // Data of unknown age must not pass for that of this backup.
-        let known = generations::newest(state, deployment, volume);
+        let known = cluster::queries::generations::newest(state, deployment, volume);
         self.generations.entry(volume.clone()).or_insert(known);
         Some(CopyFinding::BackupFound(receipt.clone()))
     }
@@ -265,7 +263,7 @@ impl VolumeLedger {
         (deployment, volume): &OwnedVolume,
         receipt: &VolumeSnapshot,
     ) -> bool {
-        generations::is_forgotten(state, deployment, volume, receipt)
+        cluster::queries::generations::is_forgotten(state, deployment, volume, receipt)
             && self.generations.get(volume) < Some(&receipt.at)
     }
 
@@ -282,7 +280,7 @@ impl VolumeLedger {
         *generation = at.max(*generation);
         self.marked.insert(volume.clone(), true);
 
-        (!generations::is_marked(state, deployment, volume, node))
+        (!cluster::queries::generations::is_marked(state, deployment, volume, node))
             .then_some(CopyFinding::VolumeMarked)
     }
 
@@ -290,7 +288,7 @@ impl VolumeLedger {
     pub fn is_behind(&self, state: &ClusterState, (deployment, volume): &OwnedVolume) -> bool {
         self.generations
             .get(volume)
-            .is_some_and(|own| generations::is_behind(state, deployment, volume, *own))
+            .is_some_and(|own| cluster::queries::generations::is_behind(state, deployment, volume, *own))
     }
 
     /// Returns true if a volume was lost with an earlier member of this name. Without its
@@ -307,7 +305,7 @@ impl VolumeLedger {
             .is_some_and(|record| {
                 record.lost_with.as_ref() == Some(node)
                     && !is_missing(state, deployment, volume)
-                    && !generations::was_outdated(state, deployment, volume)
+                    && !cluster::queries::generations::was_outdated(state, deployment, volume)
                     && (record.standby.is_none() && record.backup.is_none()
                         || self.generations.contains_key(volume))
             })
@@ -383,7 +381,7 @@ pub fn is_comparable(
             transfer.kind == TransferKind::Move && transfer.stage < TransferStage::Finishing
         });
 
-    generations::newest(state, deployment, volume) > Timestamp::default()
+    cluster::queries::generations::newest(state, deployment, volume) > Timestamp::default()
         && state.holders(deployment, volume).eq([node])
         && is_source
 }
@@ -442,7 +440,7 @@ pub fn is_missing_on(
     let is_home = record.is_some_and(|record| record.lost_with.as_ref() == Some(node));
 
     is_home && is_missing(state, deployment, volume)
-        || per_node_losses::is_missing(state, deployment, volume, node)
+        || cluster::queries::per_node_losses::is_missing(state, deployment, volume, node)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::{Wanted, ambiguous, find, lost, only_recorded};
 use crate::cluster::volumes::split_sibling;
-use crate::cluster::{ClusterState, lost_volumes, per_node_losses};
+use crate::cluster::{ClusterState, lost_volumes, self};
 use crate::error::Error;
 use crate::id::NodeName;
 use crate::manifest::is_same_path;
@@ -66,7 +66,7 @@ fn missing_on(state: &ClusterState, wanted: &Wanted) -> BTreeSet<NodeName> {
 
     lost_volumes::all(state, deployment)
         .map(|(volume, node)| (volume.to_owned(), node.clone()))
-        .chain(per_node_losses::all(state, &wanted.deployment))
+        .chain(cluster::queries::per_node_losses::all(state, &wanted.deployment))
         .filter(|(volume, _)| is_same_path(lost_volumes::key_of(deployment, volume), &wanted.key))
         .map(|(_, node)| node)
         .collect()

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::ClusterState;
+use crate::cluster::{ClusterState, files};
 use crate::cluster::deployment::{Deployment, Revision};
-use crate::cluster::files;
-use crate::cluster::images::ClusterImage;
+use crate::cluster::queries::images::ClusterImage;
 use crate::cluster::volume_copies::VolumeSnapshot;
 use crate::error::{Error, ErrorCode};
 use crate::hash::{hex, unhex};

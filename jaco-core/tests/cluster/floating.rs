@@ -3,15 +3,13 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use jaco_core::cluster::Command;
+use jaco_core::cluster::{Command, self};
 use jaco_core::cluster::deployment::{Cause, Phase, ReplicaState};
 use jaco_core::cluster::floating::{self, FloatingOffer, FloatingStep};
 use jaco_core::cluster::node_findings::NodeFinding;
 use jaco_core::error::ErrorCode;
 use jaco_core::id::NodeName;
-use jaco_core::node::network::floating::{
-    FloatingClaim, FloatingSettings, FloatingWork, QuorumContact,
-};
+use jaco_core::node::network::floating::{FloatingClaim, FloatingSettings, FloatingWork, QuorumContact};
 use jaco_core::ports::consensus::{ConsensusStatus, Follower};
 use jaco_core::view::verdict::Severity;
 use jaco_core::view::{doctor, status};
@@ -62,7 +60,7 @@ fn assign_after(cluster: &mut Cluster, silent: &str, seconds: u64) -> String {
             .followers
             .insert(node.member, Follower { lag: 0, silent_for });
     }
-    for (_, step) in floating::plan(&cluster.state, &status) {
+    for (_, step) in cluster::queries::floating::plan(&cluster.state, &status) {
         report(cluster, "n1", step);
     }
 
@@ -70,7 +68,7 @@ fn assign_after(cluster: &mut Cluster, silent: &str, seconds: u64) -> String {
         .state
         .nodes
         .keys()
-        .filter(|node| !floating::held_by(&cluster.state, node).is_empty());
+        .filter(|node| !cluster::queries::floating::held_by(&cluster.state, node).is_empty());
     Vec::from_iter(holders.map(NodeName::as_str)).join(" ")
 }
 
@@ -158,12 +156,12 @@ fn silence(cluster: &mut Cluster, ports: &str) {
 fn drained_node_serves_until_its_successor_does() {
     let mut cluster = settled(3);
     drain(&mut cluster, true);
-    assert!(floating::is_handing_over(&cluster.state, &"n1".into()));
+    assert!(cluster::queries::floating::is_handing_over(&cluster.state, &"n1".into()));
     assert_eq!(assign(&mut cluster, ""), "n1 n2");
     assert_eq!(trouble(&cluster), None);
 
     report(&mut cluster, "n2", FloatingStep::Announced { turn: 2 });
-    assert!(!floating::is_handing_over(&cluster.state, &"n1".into()));
+    assert!(!cluster::queries::floating::is_handing_over(&cluster.state, &"n1".into()));
 
     drain(&mut cluster, false);
     assert_eq!(assign(&mut cluster, ""), "n2");
@@ -224,7 +222,7 @@ fn drained_node_keeps_an_address_that_cannot_move() {
     );
 
     assert_eq!(assign(&mut cluster, ""), "n1");
-    assert!(!floating::is_handing_over(&cluster.state, &"n1".into()));
+    assert!(!cluster::queries::floating::is_handing_over(&cluster.state, &"n1".into()));
     assert_eq!(trouble(&cluster).unwrap().0, Severity::Warning);
 }
 
@@ -254,7 +252,7 @@ fn last_withdrawn_offer_removes_the_address() {
     );
 
     report(&mut cluster, "n1", FloatingStep::Offer(None));
-    assert!(floating::floating_addresses(&cluster.state).is_empty());
+    assert!(cluster::queries::floating::floating_addresses(&cluster.state).is_empty());
 }
 
 #[test]
@@ -391,7 +389,7 @@ fn address_waits_for_a_restart_next_to_a_host_port() {
     deploy(&mut cluster, "mail", &[SMTP]);
     offer(&mut cluster, "n1", FloatingOffer::Leaving);
 
-    assert!(!floating::is_handing_over(&cluster.state, &"n1".into()));
+    assert!(!cluster::queries::floating::is_handing_over(&cluster.state, &"n1".into()));
     let lease = work(&mut claim(), &cluster, QuorumContact::Current, 0).lease;
     assert_eq!(lease, Some(Duration::from_secs(6)));
     assert_eq!(assign_after(&mut cluster, "n1", 4), "n1");

@@ -4,11 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jaco_core::cluster::backup::destination::Destination;
-use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::volume_copies::{CopyFinding, CopyEvent, CopyStep, SnapshotStore, StandbyCopy, Transfer, VolumeSnapshot};
 use jaco_core::cluster::node::NodeReport;
-use jaco_core::cluster::volume_copies::{
-    CopyEvent, CopyStep, SnapshotStore, StandbyCopy, Transfer, VolumeSnapshot,
-};
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::cluster::{Applied, Command};
 use jaco_core::id::NodeName;

@@ -1,8 +1,7 @@
 //! A volume that has gone backwards is found by its mark or by the store, and no other is.
 
 use jaco_core::cluster::Command;
-use jaco_core::cluster::copy_findings::CopyFinding;
-use jaco_core::cluster::volume_copies::VolumeSnapshot;
+use jaco_core::cluster::volume_copies::{CopyFinding, VolumeSnapshot};
 use jaco_core::id::NodeName;
 use jaco_core::time::Timestamp;
 use jaco_core::volumes::presence::{Presence, VolumeLedger};
@@ -10,10 +9,7 @@ use jaco_core::volumes::tasks::{CopyWork, due};
 use jaco_core::volumes::transfers::plan_restore;
 use jaco_testkit::builders::Cluster;
 
-use crate::support::copies::{
-    COMPOSE, VOLUME, adopt, adopt_elsewhere, back_up, complete, find, snapshot, volume, wait,
-    with_store,
-};
+use crate::support::copies::{COMPOSE, VOLUME, adopt, adopt_elsewhere, back_up, complete, find, snapshot, volume, wait, with_store};
 
 const YEARLY: &str = "backup: '0 0 1 1 *'\n";
 

@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use jaco_core::cluster::Command;
+use jaco_core::cluster::{Command, recover};
 use jaco_core::cluster::command::Step;
-use jaco_core::cluster::copy_findings::CopyFinding;
-use jaco_core::cluster::recover;
-use jaco_core::cluster::volume_copies::{CopyEvent, CopyKind};
+use jaco_core::cluster::volume_copies::{CopyFinding, CopyEvent, CopyKind};
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::id::NodeName;
 use jaco_core::node::containers::{data, desired};
@@ -20,10 +18,7 @@ use jaco_core::volumes::transfers::{plan_backup, plan_cancel, plan_move, plan_pr
 use jaco_core::volumes::{Wanted, is_leftover};
 use jaco_testkit::builders::{Cluster, capacity};
 
-use crate::support::copies::{
-    COMPOSE, VOLUME, back_up, complete, find, notices, report, stop_docker, transfer, volume, wait,
-    wanted, with_standby, with_store,
-};
+use crate::support::copies::{COMPOSE, VOLUME, back_up, complete, find, notices, report, stop_docker, transfer, volume, wait, wanted, with_standby, with_store};
 use crate::support::shop::{self, converge, lose, only, replicas, running};
 
 const LATER: Duration = Duration::from_secs(31);

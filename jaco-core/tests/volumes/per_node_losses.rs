@@ -1,7 +1,7 @@
 //! A replica never starts on an empty volume in place of its own, even if the others have theirs.
 
 use jaco_core::cluster::Command;
-use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::volume_copies::CopyFinding;
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
 use jaco_core::id::NodeName;
 use jaco_core::view::verdict::verdict;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use jaco_core::access::Caller;
 use jaco_core::cluster::Command;
-use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::volume_copies::CopyFinding;
 use jaco_core::id::NodeName;
 use jaco_core::view::replica::why_target;
 use jaco_core::volumes::places::VolumePlace;

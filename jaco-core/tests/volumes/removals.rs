@@ -1,7 +1,7 @@
 //! The advice for a lost volume never deletes the data of another node.
 
 use jaco_core::cluster::Command;
-use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::volume_copies::CopyFinding;
 use jaco_core::id::NodeName;
 use jaco_core::view::volume::{VolumeList, VolumeRow};
 use jaco_core::volumes::{Wanted, removal};

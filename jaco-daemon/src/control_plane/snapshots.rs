@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use jaco_core::access::Caller;
 use jaco_core::cluster::backup::destination::{Destination, SECRET_KEY};
-use jaco_core::cluster::copy_findings::CopyFinding;
-use jaco_core::cluster::volume_copies::{CopyStep, STORE_PASSWORD, SnapshotStore};
+use jaco_core::cluster::volume_copies::{CopyFinding, CopyStep, STORE_PASSWORD, SnapshotStore};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::hex;

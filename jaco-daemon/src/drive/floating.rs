@@ -11,13 +11,11 @@ use futures::future::{BoxFuture, join_all};
 use jaco_core::cluster::failure_detection::LEADER_PROBE_TIMEOUT;
 use jaco_core::cluster::floating::{self, FloatingOffer, FloatingStep};
 use jaco_core::cluster::node_findings::NodeFinding;
-use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::cluster::{ClusterState, Command, self};
 use jaco_core::id::NodeName;
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
 use jaco_core::node::health::supervision::COMPUTE_DEADLINE;
-use jaco_core::node::network::floating::{
-    FloatingClaim, FloatingWork, LINGER, QuorumContact, RENEW_INTERVAL,
-};
+use jaco_core::node::network::floating::{FloatingClaim, FloatingWork, LINGER, QuorumContact, RENEW_INTERVAL};
 use jaco_core::ports::HostError;
 use jaco_core::ports::consensus::MemberProbe;
 use jaco_core::ports::floating_address::FloatingAddress;
@@ -51,7 +49,7 @@ impl Reconciler for FloatingAssignLoop {
 
     async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
         let earlier = std::mem::take(&mut self.planned);
-        if floating::floating_addresses(state).is_empty() {
+        if cluster::queries::floating::floating_addresses(state).is_empty() {
             return Ok(RESYNC_INTERVAL);
         }
         let status = self.member.consensus.status();
@@ -60,7 +58,7 @@ impl Reconciler for FloatingAssignLoop {
         }
 
         // A step must be planned twice, since all followers seem silent to a stalled leader.
-        self.planned = floating::plan(state, &status);
+        self.planned = cluster::queries::floating::plan(state, &status);
         for (address, step) in self.planned.iter().filter(|step| earlier.contains(step)) {
             let finding = NodeFinding::Floating(*address, step.clone());
             self.member
@@ -146,7 +144,7 @@ impl Reconciler for FloatingLoop {
 
     async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Self::Error> {
         let node = self.member.name.clone();
-        for address in floating::offered_by(state, &node) {
+        for address in cluster::queries::floating::offered_by(state, &node) {
             if !self
                 .addresses
                 .iter()
@@ -159,7 +157,7 @@ impl Reconciler for FloatingLoop {
             return Ok(RESYNC_INTERVAL);
         }
 
-        let holds_any = !floating::held_by(state, &node).is_empty();
+        let holds_any = !cluster::queries::floating::held_by(state, &node).is_empty();
         let contact = if holds_any {
             ask_leader(&self.member).await
         } else {
@@ -286,18 +284,18 @@ async fn reaches_leader(member: &LocalMember) -> bool {
 /// Reports that this daemon is stopping, and waits until other nodes have its addresses. Returns at
 /// once if none can take them.
 pub(crate) async fn hand_over(member: &LocalMember, signals: &Signals) {
-    let held = || floating::held_by(&member.state(), &member.name);
+    let held = || cluster::queries::floating::held_by(&member.state(), &member.name);
     let before = held();
 
     // The loop would report this too, but its crash can be the reason for the stop.
     signals.is_leaving.store(true, Ordering::Relaxed);
-    for address in floating::offered_by(&member.state(), &member.name) {
+    for address in cluster::queries::floating::offered_by(&member.state(), &member.name) {
         let step = FloatingStep::Offer(Some(FloatingOffer::Leaving));
         member.report(NodeFinding::Floating(address, step)).await;
     }
 
     let mut led_at = Instant::now();
-    while floating::is_handing_over(&member.state(), &member.name)
+    while cluster::queries::floating::is_handing_over(&member.state(), &member.name)
         && led_at.elapsed() < ELECTION_WAIT
     {
         if !member.consensus.status().is_cut_off() {
@@ -307,7 +305,7 @@ pub(crate) async fn hand_over(member: &LocalMember, signals: &Signals) {
     }
 
     // The loop needs a pass to release an address, or to lengthen its lease.
-    let is_kept = floating::is_kept_for_restart(&member.state(), &member.name);
+    let is_kept = cluster::queries::floating::is_kept_for_restart(&member.state(), &member.name);
     if is_kept || held() != before {
         sleep(LINGER + RENEW_INTERVAL).await;
     }

@@ -9,12 +9,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::node::{HostProblem, NodeReport};
-use jaco_core::cluster::{ClusterState, Command, occupied_ports};
+use jaco_core::cluster::{ClusterState, Command, self};
 use jaco_core::node::health::engine_watch::EngineWatch;
 use jaco_core::node::health::host::{self, HostLimits};
-use jaco_core::node::health::intervals::{
-    FIRST_REPORT_INTERVAL, HOST_INTERVAL, LISTENERS_INTERVAL, REPORT_INTERVAL,
-};
+use jaco_core::node::health::intervals::{FIRST_REPORT_INTERVAL, HOST_INTERVAL, LISTENERS_INTERVAL, REPORT_INTERVAL};
 use jaco_core::node::network::advertise::egress_addresses;
 use jaco_core::ports::{ContainerRuntime, IngressProxy};
 use tokio::sync::watch;
@@ -144,7 +142,7 @@ impl HeartbeatLoop {
 
         let member = &self.member;
         let finding =
-            occupied_ports::finding(&member.state(), &member.name, open, member.clock.now());
+            cluster::queries::occupied_ports::finding(&member.state(), &member.name, open, member.clock.now());
         if let Some(finding) = finding {
             member.report(finding).await;
         }

@@ -7,16 +7,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
-use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::volume_copies::CopyFinding;
 use jaco_core::node::health::intervals::{LOCK_INTERVAL, RESYNC_INTERVAL};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_copies::VolumeHelpers;
 use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::failover::container_ids;
-use jaco_core::volumes::standby::{
-    GUARD_GRACE, RENEW_INTERVAL, is_relied_on, may_renew, owned_leases,
-};
+use jaco_core::volumes::standby::{GUARD_GRACE, RENEW_INTERVAL, is_relied_on, may_renew, owned_leases};
 use tokio::time::Instant;
 
 use crate::member::LocalMember;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::{join, join_all};
-use jaco_core::cluster::images::ClusterImage;
+use jaco_core::cluster::queries::images::ClusterImage;
 use jaco_core::id::NodeName;
 use jaco_core::images::LocalImage;
 use jaco_core::images::contents::layers_of_config;

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
-use jaco_core::cluster::copy_findings::CopyFinding;
-use jaco_core::cluster::volume_copies::CopyKind;
+use jaco_core::cluster::volume_copies::{CopyFinding, CopyKind};
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::DeploymentName;
 use jaco_core::ports::volume_copies::{FileCall, FileListing, RepositoryFiles};

@@ -27,14 +27,12 @@ use jaco_adapters::webhook::HttpWebhook;
 use jaco_adapters::wireguard::WireGuardMesh;
 use jaco_core::certs::Probed;
 use jaco_core::id::Domain;
-use jaco_core::node::network::dns::forward;
 use jaco_core::ports::node_api::Dial;
 use jaco_core::ports::{DnsProvider, Keyring, LogArchive, NodeApi, NodeError, WebProbe};
 use jaco_daemon::config::Config;
 use jaco_daemon::identity;
-use jaco_daemon::ports::{
-    ContainerPorts, HealthPorts, IngressPorts, NetworkPorts, NodeAdapters, NodePorts, VolumePorts,
-};
+use jaco_daemon::ports::{ContainerPorts, HealthPorts, IngressPorts, NetworkPorts, NodeAdapters, NodePorts, VolumePorts};
+use jaco_core::node::network::firewall;
 
 use super::host::{FD_STORE, connection_limits};
 use super::telemetry::OpenTelemetryTracer;
@@ -212,7 +210,7 @@ impl WebProbe for PageFetcher {
 
 fn responder(config: &Config, node: &DockerNode) -> anyhow::Result<HickoryDns> {
     let settings = dns::DnsSettings {
-        port: forward::RESPONDER_PORT,
+        port: firewall::dns::RESPONDER_PORT,
         upstreams: config.dns_upstreams.servers.clone(),
         timeout: config.dns_timeout,
         meter: Arc::clone(&node.metrics) as _,

@@ -7,8 +7,8 @@ use super::events::record;
 use super::{lost_volumes, replaced_data, volumes};
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::generations::{self, GenerationRecord};
-use crate::cluster::per_node_losses;
+use crate::cluster::generations::GenerationRecord;
+use crate::cluster;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{Transfer, TransferKind};
 use crate::cluster::volumes::VolumeId;
@@ -18,14 +18,14 @@ use crate::id::{DeploymentName, Identity};
 /// Accepts a node's volume. The operator abandons newer copies only if the volume was reported as
 /// outdated. Otherwise its age is unknown, and the node compares it before a container starts.
 pub(super) fn adopt(state: &mut ClusterState, by: &Identity, id: &VolumeId) -> Applied {
-    if per_node_losses::is_missing(state, &id.deployment, &id.volume, &id.node) {
+    if cluster::queries::per_node_losses::is_missing(state, &id.deployment, &id.volume, &id.node) {
         lost_volumes::end_per_node(state, id);
     } else {
         take_back(state, id)?;
     }
     replaced_data::after_hold(state, id, true);
 
-    let newest = generations::newest(state, &id.deployment, &id.volume);
+    let newest = cluster::queries::generations::newest(state, &id.deployment, &id.volume);
     change_generations(state, &id.deployment, |generations| {
         if generations.outdated.remove(&id.volume) {
             generations.adopted.insert(id.volume.clone(), newest);

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::commit_log::{
-    CommitApply, CommitLog, CommitNews, CommitStage, KEPT_COMMITS, LoggedCommit, keep_end,
-};
+use crate::cluster::commit_log::{CommitApply, CommitLog, CommitNews, CommitStage, LoggedCommit};
+use crate::cluster::queries::commit_log::{KEPT_COMMITS, keep_end};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::sources::{SourceFailure, SourceRecord};
 use crate::cluster::state::ClusterState;

@@ -8,9 +8,8 @@ use crate::access::entry::EntryCaller;
 use crate::access::{Rights, Role};
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::console_logins::{
-    ConsoleLogin, ConsoleSession, LINK_TTL, LoginProof, SESSION_TTL,
-};
+use crate::cluster::console_logins::{ConsoleLogin, ConsoleSession, LoginProof};
+use crate::cluster::queries::console_logins::{LINK_TTL, SESSION_TTL};
 use crate::cluster::state::ClusterState;
 use crate::cluster::token::OperatorToken;
 use crate::error::{Error, ErrorCode};

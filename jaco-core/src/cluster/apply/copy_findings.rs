@@ -9,12 +9,11 @@ use super::volumes::{record_bind_owners, record_written_bind};
 use super::{adoption, lost_volumes};
 use crate::cluster::audit::EventType;
 use crate::cluster::backup::schedule::BackupFailure;
-use crate::cluster::copy_findings::CopyFinding;
-use crate::cluster::generations::is_forgotten;
+use crate::cluster::volume_copies::{CopyFinding, CopyKind, FormerCopy};
+use crate::cluster::queries::generations::is_forgotten;
 use crate::cluster::lost_volumes::{display_key, is_missing};
-use crate::cluster::per_node_losses;
+use crate::cluster;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volume_copies::{CopyKind, FormerCopy};
 use crate::cluster::volumes::VolumeId;
 use crate::error::Error;
 use crate::id::Identity;
@@ -53,7 +52,7 @@ pub(super) fn apply(
             audit(state, id, EventType::VolumeMissing, &[]);
         }
         CopyFinding::VolumeReturned
-            if per_node_losses::is_missing(state, deployment, volume, node) =>
+            if cluster::queries::per_node_losses::is_missing(state, deployment, volume, node) =>
         {
             lost_volumes::end_per_node(state, id);
             audit(state, id, EventType::VolumeFound, &[]);

@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use super::records::retire_replica;
-use crate::cluster::deleted::{DeletionRecord, unnamed_volumes};
+use crate::cluster::deleted::DeletionRecord;
+use crate::cluster::queries::deleted::unnamed_volumes;
 use crate::cluster::deployment::{Deployment, Phase};
 use crate::cluster::state::ClusterState;
 use crate::id::DeploymentName;

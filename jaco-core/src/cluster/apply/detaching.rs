@@ -10,7 +10,7 @@ use super::copy_records::change;
 use super::records::forget_replica;
 use super::{deploy, previews};
 use crate::cluster::deployment::Deployment;
-use crate::cluster::dns_zones;
+use crate::cluster;
 use crate::cluster::state::ClusterState;
 use crate::cluster::store_record::StoreRecord;
 use crate::cluster::volume_copies::CopyRecord;
@@ -34,7 +34,7 @@ pub(crate) fn detach(state: &mut ClusterState) -> Result<(), Error> {
         state.certs.insert(domain, certificate);
     }
 
-    dns_zones::pause_after_restore(state);
+    cluster::queries::dns_zones::pause_after_restore(state);
     lose_volumes(state);
     lose_host_data(state);
     state.logins.clear();

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use super::update_data::changed_services;
 use crate::cluster::deployment::{Deployment, Replica, ReplicaState, RevisionCause};
-use crate::cluster::one_off::{HookKind, OneOff, OneOffRequest};
+use crate::id::{HookKind, ServiceName};
+use crate::cluster::one_off::{OneOff, OneOffRequest};
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{HookRun, OpenStage};
 use crate::error::ErrorCode;
-use crate::id::ServiceName;
 use crate::manifest::spec::{Resources, ServiceSpec};
 
 /// The time after which a hook fails if its image cannot be pulled.

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use crate::cluster::deployment::{Deployment, Replica};
-use crate::cluster::lineage::{LineageRecord, VacantIdentity, has_distinct_replicas, has_identity};
+use crate::cluster::lineage::{LineageRecord, VacantIdentity};
+use crate::cluster::queries::lineage::{has_distinct_replicas, has_identity};
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, NetworkName, NodeName, ServiceName};
 

@@ -79,7 +79,7 @@ mod replaced_data;
 mod retries;
 mod reverts;
 mod rollbacks;
-mod rollouts;
+pub(crate) mod rollouts;
 mod schedule;
 mod settings;
 mod source_drift;
@@ -113,7 +113,7 @@ use crate::manifest::spec::DeploymentSpec;
 
 pub use super::volume_grants::is_granted;
 pub use super::volume_users::{external_users, volume_users};
-pub use deploy::{admits, service_not_found};
+pub use deploy::admits;
 pub(crate) use detaching::{detach, make_drill};
 pub(crate) use imports::require_unused;
 pub(crate) use keys::reseal;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::deploy::{live, may_run, service_not_found};
+use super::deploy::{live, may_run};
+use crate::cluster::deployment::{service_not_found, Deployment};
 use super::events::record;
 use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::deployment::Deployment;
 use crate::cluster::one_off::{MAX_ONE_OFFS, OneOff, OneOffRequest};
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::runs_behind_slow_engine;

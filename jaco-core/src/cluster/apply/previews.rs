@@ -5,12 +5,14 @@ use std::sync::Arc;
 use super::{deploy, transfers};
 use crate::access::entry::EntryCaller;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::previews::{self, BLOCKED_FOR, PreviewOpening, PreviewRecord};
+use crate::cluster::previews::{PreviewOpening, PreviewRecord};
+use crate::cluster::queries::previews::BLOCKED_FOR;
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorKind};
 use crate::id::{DeploymentName, Identity};
 use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
+use crate::cluster;
 
 /// Maximum number of rehearsals of one deployment at a time.
 const MAX_REHEARSALS: usize = 2;
@@ -28,7 +30,7 @@ pub(super) fn apply(
     opening: &PreviewOpening,
 ) -> Applied {
     let name = &spec.name;
-    let is_outdated = match previews::instance(state, name) {
+    let is_outdated = match cluster::queries::previews::instance(state, name) {
         Some(instance) => instance != opening.instance || opening.is_new,
         None => {
             check_name(state, name, bundle.facts.reopens)?;
@@ -36,8 +38,8 @@ pub(super) fn apply(
             !opening.is_new
         }
     };
-    let terms = previews::current_terms(state, name);
-    if is_outdated || terms != opening.terms || previews::has_outdated_terms(state, name) {
+    let terms = cluster::queries::previews::current_terms(state, name);
+    if is_outdated || terms != opening.terms || cluster::queries::previews::has_outdated_terms(state, name) {
         return Err(refused(format!("{name} has just changed; try again"))
             .of_kind(ErrorKind::PreviewChanged));
     }
@@ -77,7 +79,7 @@ fn check_name(state: &ClusterState, name: &DeploymentName, reopens: bool) -> Res
 }
 
 fn check_count(state: &ClusterState, name: &DeploymentName) -> Result<(), Error> {
-    let max = match previews::policy(state, name) {
+    let max = match cluster::queries::previews::policy(state, name) {
         Some(policy) => policy.max,
         None if name.is_rehearsal() => MAX_REHEARSALS,
         None => 0,
@@ -113,7 +115,7 @@ fn check_subnets(state: &ClusterState) -> Result<(), Error> {
 pub(super) fn close(state: &mut ClusterState, by: &Identity, name: &DeploymentName) -> Applied {
     let parent = name.check_preview()?;
 
-    if previews::instance(state, name).is_some() {
+    if cluster::queries::previews::instance(state, name).is_some() {
         deploy::delete(state, by, name)?;
     } else {
         state.deployment(&parent)?;
@@ -150,7 +152,7 @@ pub(super) fn expire(state: &mut ClusterState) -> Applied {
 
         state.previews.remove(&name);
         if matches!(record, PreviewRecord::Open { .. }) {
-            if let Some(reason) = previews::data_failure(state, &name) {
+            if let Some(reason) = cluster::queries::previews::data_failure(state, &name) {
                 let at = state.clock;
                 state
                     .previews

@@ -12,11 +12,10 @@ use std::sync::Arc;
 use super::records::retire_replica;
 use super::{hooks, retries, update_data};
 use crate::cluster::deployment::Deployment;
-use crate::cluster::one_off::HookKind;
+use crate::id::{HookKind, DeploymentName, ServiceName};
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{Transfer, TransferKind};
 use crate::cluster::volumes::VolumeId;
-use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceKind};
 use crate::time::Timestamp;
 

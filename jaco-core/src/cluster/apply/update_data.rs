@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use super::copy_records::change;
 use crate::cluster::deployment::{Deployment, Replica};
-use crate::cluster::one_off::HookKind;
+use crate::id::{HookKind, DeploymentName, ServiceName};
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{DataStage, HookRun};
 use crate::cluster::volume_copies::{CopyKind, Transfer, TransferStage, VolumeSnapshot};
 use crate::cluster::volume_users::mounts_volume;
 use crate::error::{Error, ErrorCode, ErrorKind};
-use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceKind, ServiceSpec};
 
 /// Number of snapshots of updates that retention distinguishes from scheduled backups.

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use super::{hooks, rollouts, source_drift, tag_records, update_data};
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::{Deployment, RevisionCause};
-use crate::cluster::one_off::HookKind;
+use crate::id::{HookKind, DeploymentKind, DeploymentName, ServiceName};
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{HookRun, OpenStage, UpdateRecord};
 use crate::error::{Error, ErrorCode, ErrorKind};
-use crate::id::{DeploymentKind, DeploymentName, ServiceName};
 use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::spec::ServiceKind;
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::BackupMeta;
 use crate::cluster::audit::AuditTrail;
 use crate::cluster::deleted::DeletionRecord;
-use crate::cluster::images::{ClusterImage, in_use};
+use crate::cluster::queries::images::{ClusterImage, in_use};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;

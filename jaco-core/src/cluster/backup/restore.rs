@@ -1,10 +1,8 @@
 //! Derives the first state of a restored cluster from the state in a backup.
 
-use crate::cluster::apply::{
-    end_previews, pause_sources, replace_members, reseal, revoke_all_tokens,
-};
+use crate::cluster::apply::{end_previews, pause_sources, replace_members, reseal, revoke_all_tokens};
 use crate::cluster::command::NewNode;
-use crate::cluster::dns_zones;
+use crate::cluster;
 use crate::cluster::keys::{Resealed, sealed_values};
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
@@ -35,7 +33,7 @@ pub fn restored(
 
     pause_sources(&mut state);
     end_previews(&mut state)?;
-    dns_zones::pause_after_restore(&mut state);
+    cluster::queries::dns_zones::pause_after_restore(&mut state);
     Ok((state, member))
 }
 

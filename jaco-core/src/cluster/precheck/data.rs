@@ -2,11 +2,11 @@
 
 use super::sharing;
 use crate::cluster::deployment::Deployment;
-use crate::cluster::host_data::{self, HostDataRecord};
+use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::lost_volumes::display_key;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::unnamed;
-use crate::cluster::written_binds;
+use crate::cluster::{written_binds, self};
 use crate::error::Error;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, MountSource, Placement, ServiceSpec};
@@ -170,7 +170,7 @@ fn excluded_home(
         let homes = host_data.homes(spec, service);
         homes
             .iter()
-            .find_map(|(path, node)| describe(path, node, host_data::advice(deployment, path)))
+            .find_map(|(path, node)| describe(path, node, cluster::queries::host_data::advice(deployment, path)))
     })
 }
 

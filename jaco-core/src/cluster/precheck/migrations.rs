@@ -2,14 +2,13 @@
 
 use crate::cluster::command::Command;
 use crate::cluster::deployment::{Deployment, ReplicaState};
-use crate::cluster::one_off::HookKind;
+use crate::id::{HookKind, DeploymentName, ServiceName};
 use crate::cluster::rollout::Rollout;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update_action::UpdateAction;
 use crate::cluster::volume_copies::{CopyStep, TransferKind};
-use crate::cluster::volumes::of_service;
+use crate::manifest::managed_volumes::of_service;
 use crate::error::{Error, ErrorKind};
-use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::DeploymentSpec;
 
 pub(super) fn check(

@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::blob::Content;
 use super::bundle::Bundle;
 use super::document::{carried, escape, parsed};
-use super::placeholders::is_opaque;
+use super::variable_uses::is_opaque;
 use super::variable_sources::reads_cluster;
 use values::SecretIndex;
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Rules, service_path};
+use super::Rules;
+use crate::manifest::compose::service_path;
 use crate::manifest::jaco::{Override, PlacementValue};
 use crate::manifest::spec::NetworkMode;
 

@@ -2,14 +2,16 @@
 
 use super::DesiredReplica;
 use crate::cluster::deployment::Replica;
-use crate::cluster::host_data::{self, HostDataRecord};
-use crate::cluster::lineage::{LineageRecord, has_identity};
+use crate::cluster::host_data::HostDataRecord;
+use crate::cluster::lineage::LineageRecord;
+use crate::cluster::queries::lineage::has_identity;
 use crate::cluster::lost_volumes::display_key;
 use crate::cluster::state::ClusterState;
 use crate::engine::{ContainerNetwork, ContainerRequest, RuntimeError};
 use crate::manifest::host_access::normal;
 use crate::manifest::spec::MountSource;
 use crate::manifest::storage::{is_inside, is_socket};
+use crate::cluster;
 
 /// Gives the container its lasting host name, and keeps Docker from replacing a missing path of the
 /// host by an empty one. `state` must have the replica's volumes without a name.
@@ -93,7 +95,7 @@ fn check_node(record: &HostDataRecord, wanted: &DesiredReplica) -> Result<(), Ru
     match homes.find(|(path, _)| !record.holders(path).contains_key(&replica.node)) {
         Some((path, node)) => Err(RuntimeError::Refused(format!(
             "its data {path} is on {node}; {}",
-            host_data::advice(&spec.name, &path)
+            cluster::queries::host_data::advice(&spec.name, &path)
         ))),
         None => Ok(()),
     }

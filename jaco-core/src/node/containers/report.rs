@@ -8,14 +8,10 @@ use super::pulls::{PullFailure, PullFailures};
 use super::readiness::{self, Probes};
 use super::{DesiredReplica, gates, replacement};
 use crate::cluster::command::Observed;
-use crate::cluster::deployment::CauseKind;
-use crate::cluster::deployment::{
-    AWAITED_VOLUME, Cause, Observation, Phase, Replacement, Replica, ReplicaState,
-};
-use crate::cluster::one_off::HookKind;
+use crate::cluster::deployment::{CauseKind, AWAITED_VOLUME, Cause, Observation, Phase, Replacement, Replica, ReplicaState};
+use crate::id::{HookKind, ReplicaId};
 use crate::engine::{ContainerStatus, ObservedContainer, PullProgress, RuntimeError};
 use crate::error::ErrorCode;
-use crate::id::ReplicaId;
 use crate::manifest::spec::{RestartCondition, ServiceKind, ServiceSpec};
 use crate::node::health::intervals::RESYNC_INTERVAL;
 use crate::time::Timestamp;

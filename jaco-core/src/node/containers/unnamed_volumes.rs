@@ -12,7 +12,7 @@ use crate::cluster::audit::EventType;
 use crate::cluster::deployment::Replica;
 use crate::cluster::lineage::LineageRecord;
 use crate::cluster::lost_volumes::display_key;
-use crate::cluster::per_node_losses;
+use crate::cluster;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::{VolumeId, sibling_key, split_sibling, unnamed_key};
 use crate::engine::{ContainerRequest, EngineVolume, LocalVolume, RuntimeError};
@@ -280,7 +280,7 @@ impl UnnamedVolumes {
     ) -> Vec<UnnamedVolume> {
         let record = state.volume_copies.record(name, volume);
         let is_lacking = record.is_some_and(|record| record.lost_with.is_some())
-            || per_node_losses::is_missing(state, name, volume, node)
+            || cluster::queries::per_node_losses::is_missing(state, name, volume, node)
             || state.holders(name, volume).all(|holder| holder != node);
         let Some(deployment) = state.deployments.get(name).filter(|_| is_lacking) else {
             return Vec::new();

@@ -24,7 +24,6 @@ use std::time::Duration;
 
 use route_rules::RoutePolicy;
 use upstreams::{DeploymentUpstreams, Frontend};
-
 use self::previews::PreviewLogin;
 use self::versions::RouteVersions;
 use crate::certs;
@@ -32,10 +31,8 @@ use crate::cluster::certs::{Challenge, Issued};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{TransferKind, TransferStage};
-use crate::cluster::volumes::of_service;
-use crate::id::{
-    ANY_DOMAIN, DeploymentName, Domain, NodeName, ServiceName, find_by_host, is_address, is_domain,
-};
+use crate::manifest::managed_volumes::of_service;
+use crate::id::{ANY_DOMAIN, DeploymentName, Domain, NodeName, ServiceName, find_by_host, is_address, is_domain};
 use crate::manifest::openings::Opening;
 use crate::manifest::route_rules::{ForwardAuth, RouteRules, covers};
 use crate::manifest::spec::{Content, Protocol, RouteSpec};

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::cluster::floating::{FloatingOffer, FloatingRecord, FloatingStep, RESTART_GRACE};
+use crate::cluster::floating::{FloatingOffer, FloatingRecord, FloatingStep};
+use crate::cluster::queries::floating::RESTART_GRACE;
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
 

@@ -19,7 +19,7 @@ use std::net::Ipv4Addr;
 use super::bridges;
 use crate::cluster::addresses::{Pool, Scope};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
-use crate::cluster::lineage::has_distinct_replicas;
+use crate::cluster::queries::lineage::has_distinct_replicas;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::ServiceKind;

@@ -6,22 +6,21 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use indexmap::IndexMap;
-use sha2::Digest;
-use sha2::Sha256;
+use sha2::{Digest, Sha256};
 
 use super::{common_copy, sidecars};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
-use crate::cluster::floating::homes_for_host_ports;
-use crate::cluster::host_data::{self, HostDataRecord};
+use crate::cluster::queries::floating::homes_for_host_ports;
+use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::lineage::{LineageRecord, VacantIdentity};
-use crate::cluster::lost_volumes;
+use crate::cluster::{lost_volumes, self};
 use crate::cluster::node::Node;
-use crate::cluster::per_node_losses;
 use crate::cluster::state::ClusterState;
 use crate::cluster::succession::successor;
-use crate::cluster::volumes::{self, VolumeNodes};
+use crate::cluster::volumes::VolumeNodes;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{Resources, ServiceSpec};
+use crate::manifest::managed_volumes;
 
 /// The nodes in name order with their current load. Updated incrementally, both within a plan and
 /// between plans.
@@ -161,7 +160,7 @@ impl Occupancy {
         self.volumes = volumes.cloned().unwrap_or_default();
         let lost = lost_volumes::all(state, deployment);
         self.lost = lost.map(|(volume, _)| volume.to_owned()).collect();
-        self.missing = per_node_losses::all(state, &deployment.name);
+        self.missing = cluster::queries::per_node_losses::all(state, &deployment.name);
         self.select_host_data(state, deployment);
         self.select_common_copies(state, deployment);
         self.vacant = LineageRecord::of(state, &deployment.name).vacant;
@@ -212,7 +211,7 @@ impl Occupancy {
         self.homeless = spec
             .services
             .iter()
-            .filter(|(_, service)| host_data::obstacle(state, spec, service).is_some())
+            .filter(|(_, service)| cluster::queries::host_data::obstacle(state, spec, service).is_some())
             .map(|(name, _)| name.clone())
             .collect();
 
@@ -223,7 +222,7 @@ impl Occupancy {
                 replica.state(),
                 ReplicaState::Pending | ReplicaState::Pulling
             ) {
-                let mut paths = host_data::of_replica(deployment, replica);
+                let mut paths = cluster::queries::host_data::of_replica(deployment, replica);
                 paths.retain(|path| self.host_data.holders(path).is_empty());
                 self.host_data.add(paths, &replica.node, 0);
             }
@@ -322,7 +321,7 @@ impl Occupancy {
         }
 
         let node = &self.nodes[i].node.name;
-        for name in volumes::of_service(demand.deployment.spec(), demand.service) {
+        for name in managed_volumes::of_service(demand.deployment.spec(), demand.service) {
             let nodes = self.volumes.entry(name.to_owned()).or_default();
             nodes.insert(node.clone(), u64::MAX);
         }

@@ -12,6 +12,7 @@ use crate::cluster::volumes::{self, VolumeNodes};
 use crate::cluster::written_binds;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{NetworkMode, Placement};
+use crate::manifest::managed_volumes;
 
 /// Returns the node for each service with one replica whose sidecar has data. While that node
 /// cannot run the service, it has no entry and runs elsewhere.
@@ -27,7 +28,7 @@ pub(super) fn required_nodes<'a>(
         };
         let service = spec.services.get(with)?;
 
-        let named = volumes::of_service(spec, sidecar);
+        let named = managed_volumes::of_service(spec, sidecar);
         let all = named.chain(volumes::unnamed(held, name, sidecar));
         let uses = all.filter_map(|volume| held.get(volume)).flatten();
         let node = match uses.max_by_key(|(_, index)| **index) {

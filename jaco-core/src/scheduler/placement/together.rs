@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::bind_home;
 use super::occupancy::{Occupancy, PlacementRequest};
-use crate::cluster::volumes::of_service;
+use crate::manifest::managed_volumes::of_service;
 use crate::manifest::spec::ServiceSpec;
 use crate::volumes::group::VolumeGroup;
 

@@ -13,7 +13,7 @@ use super::waiting::moving_dependency;
 use super::{barrier, canary, relocate, restart};
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Replica, ReplicaState};
-use crate::cluster::floating::needs_host_ports;
+use crate::cluster::queries::floating::needs_host_ports;
 use crate::cluster::node::NodeStatus;
 use crate::cluster::stranded::{is_last_resort, is_stranded, runs_behind_slow_engine};
 use crate::manifest::spec::{Placement, ServiceKind};

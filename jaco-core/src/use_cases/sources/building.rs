@@ -10,7 +10,8 @@ use async_trait::async_trait;
 
 use super::attempt::{CommitAttempt, PollHost, SourceAccess, interrupted};
 use crate::cluster::builds::{BuildTrace, BuiltImage};
-use crate::cluster::commit_log::{CommitNews, CommitStage, keep_end};
+use crate::cluster::commit_log::{CommitNews, CommitStage};
+use crate::cluster::queries::commit_log::keep_end;
 use crate::cluster::sources::SourceRecord;
 use crate::error::{Error, ErrorCode};
 use crate::id::NodeName;

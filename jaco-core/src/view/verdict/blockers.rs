@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::model::{ConditionKind, DeploymentCondition};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::node::NodeStatus;
-use crate::cluster::per_node_losses;
+use crate::cluster;
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::runs_behind_slow_engine;
 use crate::cluster::update::OpenStage;
@@ -181,7 +181,7 @@ fn canary(deployment: &Deployment, name: &ServiceName, share: u8) -> Description
 fn no_node(state: &ClusterState, deployment: &Deployment, name: &ServiceName) -> Description {
     let service = &deployment.spec().services[name];
 
-    match per_node_losses::obstacle(state, deployment, (name, service)) {
+    match cluster::queries::per_node_losses::obstacle(state, deployment, (name, service)) {
         Some(message) => (ConditionKind::VolumeLost, message),
         None if let Some(node) = node_without_docker(state, deployment, name) => {
             let reason = explain::no_node(state, deployment, name, service);

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use super::model::{ConditionKind, DataProtection, DeploymentCondition, Severity};
 use crate::cluster::deployment::Deployment;
-use crate::cluster::incidents::ProblemKind;
-use crate::cluster::incidents::Topic;
+use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::state::ClusterState;
 use crate::cluster::written_binds::{self, WrittenBind};
-use crate::cluster::{lost_volumes, per_node_losses};
+use crate::cluster::{lost_volumes, self};
 use crate::id::ServiceName;
 use crate::manifest::spec::{ServiceKind, ServiceSpec};
 use crate::scheduler::placement::bind_home;
@@ -60,8 +59,8 @@ fn missing_on_nodes(state: &ClusterState, deployment: &Deployment) -> Vec<Deploy
     let mut conditions = BTreeMap::new();
 
     for (name, service) in &deployment.spec().services {
-        for (volume, node) in per_node_losses::awaited(state, deployment, (name, service)) {
-            let (problem, advice) = per_node_losses::describe(state, deployment, &volume, &node);
+        for (volume, node) in cluster::queries::per_node_losses::awaited(state, deployment, (name, service)) {
+            let (problem, advice) = cluster::queries::per_node_losses::describe(state, deployment, &volume, &node);
             let subject = format!("{}/{volume}@{node}", deployment.name);
             let topic = Topic::of(ProblemKind::VolumeLost, &subject);
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use jaco_core::cluster::addresses::Scope;
 use jaco_core::cluster::command::Observed;
 use jaco_core::cluster::deployment::{Phase, Replica};
-use jaco_core::cluster::images::ClusterImage;
+use jaco_core::cluster::queries::images::ClusterImage;
 use jaco_core::id::ReplicaId;
 use jaco_core::images::Digest;
 use jaco_core::manifest::host_access::{self, RESERVED_PATHS};
@@ -21,9 +21,7 @@ use jaco_core::node::health::intervals::{ENGINE_RETRY_AFTER, LOCK_INTERVAL, REPO
 use jaco_core::node::network::bridges;
 use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest, PullProgress};
 use jaco_core::ports::volume_guard::VolumeGuard;
-use jaco_core::ports::{
-    ContainerLogs, ContainerRuntime, Measured, Meter, RuntimeError, SystemProbe,
-};
+use jaco_core::ports::{ContainerLogs, ContainerRuntime, Measured, Meter, RuntimeError, SystemProbe};
 use jaco_core::volumes::OwnedVolume;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};

@@ -7,17 +7,14 @@ use imbl::OrdMap;
 
 use super::events::record;
 use super::records::{prune_revisions, release_unused_subnets};
-use super::{
-    addresses, certs, deleted, hooks, releases, replaced_data, retries, rollouts, update_data,
-    updates,
-};
+use super::{addresses, certs, deleted, hooks, releases, replaced_data, retries, rollouts, update_data, updates};
 use crate::access::Rights;
 use crate::access::entry::EntryCaller;
 use crate::cluster::addresses::Scope;
 use crate::cluster::audit::EventType;
 use crate::cluster::bind_kinds::check_bind_kinds;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::deployment::{Deployment, Replica, Revision, RevisionCause};
+use crate::cluster::deployment::{Deployment, Replica, Revision, RevisionCause, service_not_found};
 use crate::cluster::expected_revision;
 use crate::cluster::files::bind;
 use crate::cluster::image_updates::TagRecords;
@@ -320,13 +317,6 @@ pub(super) fn live<'a>(
         return Err(Error::new(ErrorCode::DeploymentNotFound, message));
     }
     Ok(deployment)
-}
-
-/// Returns the error for an unknown service, listing the services of the deployment.
-pub fn service_not_found(spec: &DeploymentSpec, service: &ServiceName) -> Error {
-    let declared: Vec<&str> = spec.services.keys().map(ServiceName::as_str).collect();
-    let message = format!("deployment \"{}\" has no service \"{service}\"", spec.name);
-    Error::new(ErrorCode::ServiceNotFound, message).with("services", declared.join(", "))
 }
 
 /// Creates a revision and sets it as current. Without `sizes`, they follow from its cause.

@@ -7,24 +7,16 @@ use resolv_conf::{Config, ParseError, ScopedIp};
 
 use crate::cluster::addresses::Pool;
 use crate::error::{Error, ErrorCode};
+use crate::node::network::firewall::dns::DNS_PORT;
 
 /// Time for which an upstream is tried last after it fails.
 pub const FAILED_UPSTREAM_PENALTY: Duration = Duration::from_secs(5);
-
 /// Maximum time for which an answer is cached, in seconds.
 pub const MAX_CACHE_TTL_SECONDS: u32 = 300;
-
 /// Maximum number of cached answers.
 pub const MAX_CACHED_ANSWERS: usize = 10_000;
-
 /// The explanation for rejecting an upstream that forwards back to this resolver.
 const FORWARDING_LOOP: &str = "configuring it as an upstream would create a forwarding loop";
-
-/// The default port of DNS servers.
-pub const DNS_PORT: u16 = 53;
-/// The port to which the firewall leads the queries of containers. IANA assigns it to no service.
-pub const RESPONDER_PORT: u16 = 253;
-
 /// Docker's embedded resolver, which forwards queries to this one.
 const DOCKER_RESOLVER: [u8; 4] = [127, 0, 0, 11];
 

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use crate::cidr::Block;
 use crate::cluster::addresses::{Pool, gateway};
 use crate::cluster::deployment::{Deployment, Replica};
-use crate::cluster::lineage::{LineageRecord, has_distinct_replicas, has_identity};
-use crate::cluster::previews;
+use crate::cluster::lineage::LineageRecord;
+use crate::cluster::queries::lineage::{has_distinct_replicas, has_identity};
+use crate::cluster;
 use crate::cluster::service_names::{DOMAIN, is_on, offered_now, short_name};
 use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::is_avoided;
@@ -115,7 +116,7 @@ impl Zones {
 
             // If TLS ends at a balancer that the preview can reach, only that serves its HTTPS.
             let reaches_balancer = !balancers.is_empty()
-                && previews::policy(state, &name).is_some_and(|policy| policy.egress);
+                && cluster::queries::previews::policy(state, &name).is_some_and(|policy| policy.egress);
             for route in preview
                 .spec()
                 .routes
@@ -470,7 +471,7 @@ fn may_query(
 
 /// Returns true if the containers of a deployment may reach nothing outside the cluster.
 fn is_confined(state: &ClusterState, name: &DeploymentName) -> bool {
-    let has_egress = || previews::policy(state, name).is_some_and(|policy| policy.egress);
+    let has_egress = || cluster::queries::previews::policy(state, name).is_some_and(|policy| policy.egress);
 
     state.is_drill() || name.is_preview() && !has_egress()
 }

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 use super::POOL;
 use super::expression::{equal, from, payload, to};
 use super::ruleset::Ruleset;
-use crate::node::network::dns::forward::{DNS_PORT, RESPONDER_PORT};
 
 const QUERIES: &str = "dns_queries";
 const ANSWERS: &str = "dns_answers";
@@ -75,3 +74,8 @@ fn replace(address: Value, field: &Value, old: u16, new: u16) -> Vec<Value> {
         json!({"mangle": {"key": field, "value": new}}),
     ]
 }
+
+/// The default port of DNS servers.
+pub const DNS_PORT: u16 = 53;
+/// The port to which the firewall leads the queries of containers. IANA assigns it to no service.
+pub const RESPONDER_PORT: u16 = 253;

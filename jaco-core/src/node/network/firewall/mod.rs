@@ -7,7 +7,7 @@
 //! round-trips through a listing; no scope's rule accepts an address of another scope.
 
 mod control;
-mod dns;
+pub(crate) mod dns;
 mod expression;
 mod forwards;
 mod previews;

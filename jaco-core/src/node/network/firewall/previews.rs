@@ -11,8 +11,8 @@ use serde_json::json;
 use super::expression::{equal, from, payload, prefix, to};
 use super::ruleset::Ruleset;
 use crate::cluster::addresses::Scope;
-use crate::cluster::floating::floating_addresses;
-use crate::cluster::{ClusterState, previews};
+use crate::cluster::queries::floating::floating_addresses;
+use crate::cluster::{ClusterState, self};
 
 /// The set of the nodes' addresses.
 const HOSTS: &str = "jaco_hosts";
@@ -35,7 +35,7 @@ impl PreviewNetworks {
         let is_drill = state.is_drill();
         let has_egress = |scope: &Scope| {
             !is_drill
-                && previews::policy(state, &scope.deployment).is_some_and(|policy| policy.egress)
+                && cluster::queries::previews::policy(state, &scope.deployment).is_some_and(|policy| policy.egress)
         };
         let egress: BTreeMap<Scope, bool> = state
             .subnets
