@@ -36,7 +36,7 @@ check/cli:
 
 #: Run the core's tests and a node from the arm64 package under emulation
 check/arm64: deps dist-arm64
-	packaging/cross.sh $(ARM64) test -p jaco-core --tests --quiet --config profile.test.opt-level=1
+	packaging/cross.sh $(ARM64) test -p jaco-core -p jaco-manifest --tests --quiet --config profile.test.opt-level=1
 	@rm -rf target/arm64 && dpkg-deb --extract dist/jaco_arm64.deb target/arm64
 	@for program in jaco jacod; do \
 		printf '#!/bin/sh\nexec qemu-aarch64-static -L /usr/aarch64-linux-gnu %s "$$@"\n' \

@@ -35,7 +35,7 @@ check_docs() {
 # Property tests and the simulation spend most of their time in the core. A profile would optimize
 # the core's test programs too, which takes longer than it saves. An optimized build has no debug
 # assertions, so use `assert!` in the core.
-if [[ $* == *"--crate-name jaco_core "*"--crate-type lib "* ]]; then
+if [[ $* =~ --crate-name\ jaco_(core|manifest)\ .*--crate-type\ lib ]]; then
     set -- "$@" -C opt-level=1 -C lto=off -C overflow-checks=on
 fi
 

@@ -24,7 +24,8 @@ mkdir -p "$work/new" "$work/src"
 git ls-files -z --cached --others --exclude-standard |
     tar --null --files-from - --ignore-failed-read --dereference -c | tar -x -C "$work/new"
 cat "$patches"/*.patch | patch --quiet --force --no-backup-if-mismatch -p1 -d "$work/new"
-cat >>"$work/new/jaco-core/src/lib.rs" <<'EOF'
+echo 'pub use jaco_manifest::planted;' >>"$work/new/jaco-core/src/lib.rs"
+cat >>"$work/new/jaco-manifest/src/lib.rs" <<'EOF'
 
 #[doc(hidden)]
 pub fn planted(name: &str) -> bool {

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
+use jaco_core::cluster::blobs::StoredContent;
 use jaco_core::hash::sha256_hex;
-use jaco_core::node::containers::blobs::StoredContent;
 use jaco_core::ports::{BlobStore, Sealer};
 use jaco_core::time::Timestamp;
 

@@ -12,7 +12,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use jaco_adapters::docker::DockerRuntime;
-use jaco_core::node::network::bridges;
+use jaco_core::network::bridges;
 use jaco_core::ports::{BridgeNetworks, ContainerRuntime};
 use jaco_testkit::builders::{Cluster, deployment, service};
 use nix::mount::{MsFlags, mount};

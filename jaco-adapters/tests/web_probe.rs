@@ -6,8 +6,8 @@ use std::thread;
 
 use async_trait::async_trait;
 use jaco_adapters::probe::HostProbe;
-use jaco_core::certs::Probed;
 use jaco_core::id::Domain;
+use jaco_core::ingress::certs::Probed;
 use jaco_core::ports::WebProbe;
 use jaco_testkit::contract::web_probe::{World, suite};
 

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 
 use jaco_adapters::backup::Backup;
 use jaco_adapters::blobs::ContentStore;
-use jaco_core::node::containers::blobs::named;
+use jaco_core::cluster::blobs::named;
 use jaco_core::ports::BlobStore;
 use jaco_core::scheduler::plan;
 use serde_json::Value;

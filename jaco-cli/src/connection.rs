@@ -9,7 +9,7 @@ use jaco_client::platform::{self, LocalSocket};
 use jaco_client::{CallError, Client, Contexts, Trust, messages, retries};
 use jaco_core::context::{self, Named, Remote, Target};
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::view::cluster::ClusterStatus;
+use jaco_core::health::view::cluster::ClusterStatus;
 
 use crate::args::Global;
 use crate::exit::Failure;

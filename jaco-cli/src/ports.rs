@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use jaco_core::cluster::backup::BackupMeta;
-use jaco_core::cluster::recover::Recovery;
 use jaco_core::error::{Error, Report};
 use jaco_core::id::NodeName;
+use jaco_core::members::recover::Recovery;
 use jaco_core::migration::GoHost;
 use jaco_core::ports::container_runtime::Archive;
 

@@ -3,9 +3,9 @@
 use std::process::{Output, Stdio};
 
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::health::doctor::Finding;
 use jaco_core::provision::{Facts, HostInspection, InspectedHost};
 use jaco_core::shell;
-use jaco_core::view::doctor::Finding;
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;

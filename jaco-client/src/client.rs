@@ -8,15 +8,15 @@ use futures::{Stream, TryStreamExt};
 use jaco_core::context::Remote;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
+use jaco_core::health::view::cluster::ClusterStatus;
 use jaco_core::images::push::{PushedImage, is_kept};
+use jaco_core::images::view::image::ImagePush;
 use jaco_core::ports::container_exec::ExecInputs;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::{Admission, AdmissionRequest};
 use jaco_core::release::Version;
 use jaco_core::trace::TraceParent;
-use jaco_core::view::cluster::ClusterStatus;
-use jaco_core::view::image::ImagePush;
-use jaco_core::view::volume::VolumeRow;
+use jaco_core::volumes::view::volume::VolumeRow;
 use prost::Message;
 use tonic::Request;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -90,7 +90,7 @@ impl GetQuery {
 ///
 /// ```no_run
 /// # use jaco_client::{CallError, Client};
-/// # use jaco_core::view::cluster::NodeList;
+/// # use jaco_core::health::view::cluster::NodeList;
 /// async fn read(client: &Client) -> Result<NodeList, CallError> {
 ///     client.nodes(Default::default()).await
 /// }
@@ -98,7 +98,7 @@ impl GetQuery {
 ///
 /// ```compile_fail,E0308
 /// # use jaco_client::{CallError, Client};
-/// # use jaco_core::view::cluster::ClusterStatus;
+/// # use jaco_core::health::view::cluster::ClusterStatus;
 /// async fn read(client: &Client) -> Result<ClusterStatus, CallError> {
 ///     client.nodes(Default::default()).await
 /// }

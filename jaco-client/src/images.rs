@@ -7,9 +7,9 @@ use futures::{Stream, TryStreamExt};
 use jaco_core::error::Error;
 use jaco_core::images::building::NodeBuild;
 use jaco_core::images::layers::{ImageOffer, LayerPush};
+use jaco_core::images::view::image::ImagePush;
+use jaco_core::images::view::image_transfer::{ImageEvent, PushPlan};
 use jaco_core::ports::container_runtime::Archive;
-use jaco_core::view::image::ImagePush;
-use jaco_core::view::image_transfer::{ImageEvent, PushPlan};
 use serde::Serialize;
 
 use crate::client::{CallError, Client, archive_interrupted, image_piece};

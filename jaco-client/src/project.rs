@@ -182,9 +182,11 @@ pub fn check_folder(jaco: &Path) -> Result<(), Error> {
 /// Returns the `COMPOSE_PROJECT_NAME` of the shell, or else of the project in the current folder.
 #[doc(hidden)]
 pub fn chosen_project() -> Option<String> {
-    let mut inputs = ProjectInputs::default();
-    inputs.shell = Some(shell());
-    inputs.is_offline = true;
+    let inputs = ProjectInputs {
+        shell: Some(shell()),
+        is_offline: true,
+        ..ProjectInputs::default()
+    };
 
     jaco_core::manifest::chosen_project(
         &source(Path::new(JACO)).ok()?,

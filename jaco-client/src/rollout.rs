@@ -4,12 +4,12 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::StreamExt;
+use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::bundle::take_bytes;
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::status::{Status, StatusReport};
-use jaco_core::view::waiting::{RevisionOutcome, RevisionWait};
+use jaco_core::status::overview::{Status, StatusReport};
+use jaco_core::status::waiting::{RevisionOutcome, RevisionWait};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::messages::{ApplyRequest, StatusRequest};

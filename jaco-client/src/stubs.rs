@@ -31,7 +31,10 @@ macro_rules! calls {
         use crate::transport::proto::v1::watch_client::WatchClient;
         use jaco_core::access::rpc::{RPCS, Rpc};
         use jaco_core::release::Version;
-        use jaco_core::{scheduler, view};
+        use jaco_core::{
+            access, deployments, forecast, health, images, ingress, network,
+            status, use_cases, volumes,
+        };
 
         $($section! { $($rows)* })*
 

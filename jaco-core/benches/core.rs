@@ -10,10 +10,10 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 use jaco_core::cluster::Command;
 use jaco_core::cluster::command::Step;
 use jaco_core::cluster::node::NodeCondition;
+use jaco_core::discovery::zones;
 use jaco_core::id::{NodeName, ServiceName};
 use jaco_core::manifest::spec::{NetworkMode, Resources, ServiceSpec};
 use jaco_core::manifest::{Bundle, parse, spec_hash};
-use jaco_core::node::network::dns::zones;
 use jaco_core::scheduler::{Planner, plan};
 use jaco_testkit::builders::{Cluster, deployment, service};
 

@@ -12,8 +12,8 @@ use crate::cluster::node::NodeStatus;
 use crate::cluster::token::JoinCredential;
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
+use crate::health::view::cluster::ClusterStatus;
 use crate::secret::Secret;
-use crate::view::cluster::ClusterStatus;
 
 const API: &str = "jaco://";
 const SSH: &str = "ssh://";

@@ -237,7 +237,7 @@ impl Scheduler {
     /// Returns the reason why the state rejects the command.
     pub fn apply(&mut self, command: Command) -> Applied {
         let proposal = Proposal::trusted(&self.state, self.now, command);
-        crate::cluster::decide(&mut self.state, &proposal)
+        crate::log::decide(&mut self.state, &proposal)
     }
 
     fn set_condition(&mut self, name: &str, condition: NodeCondition) -> Result<(), Error> {

@@ -4,46 +4,35 @@
 
 pub mod access;
 pub mod backoff;
-pub mod certs;
-pub mod cidr;
 pub mod cluster;
 pub mod context;
-pub mod dns_records;
+pub mod deployments;
+pub mod discovery;
 pub mod embed;
-mod engine;
-pub mod error;
-#[doc(hidden)]
-pub mod hash;
-pub mod id;
+pub mod forecast;
+pub mod health;
 pub mod images;
+pub mod ingress;
 pub mod json;
 pub mod log;
-pub mod losses;
-pub mod manifest;
+pub mod members;
 pub mod migration;
 pub mod moving;
+pub mod network;
 pub mod node;
-pub mod notice;
-pub mod notify;
-mod path_spellings;
+pub mod placement;
 pub mod ports;
-#[doc(hidden)]
-pub mod previews;
 pub mod provision;
 pub mod random;
 pub mod release;
 pub mod scheduler;
-#[doc(hidden)]
 pub mod secret;
-mod serde_text;
-pub mod shell;
-#[doc(hidden)]
-pub mod sources;
-pub mod text;
-pub mod time;
+pub mod status;
 pub mod trace;
 pub mod typed_time;
 pub mod use_cases;
-pub mod view;
 pub mod volumes;
-mod web_url;
+
+pub use jaco_manifest as manifest;
+pub use jaco_manifest::values::{cidr, error, hash, id, notice, shell, text, time};
+use jaco_manifest::values::{path_spellings, web_url};

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::manifest::managed_volumes::of_service;
 use crate::error::Report;
 use crate::id::ServiceName;
 use crate::manifest::host_access::{Allowed, demands};
+use crate::manifest::managed_volumes::of_service;
 use crate::manifest::spec::{DeploymentSpec, Placement};
 use crate::shell::Suggestion;
 use crate::volumes::ownership::split_name;

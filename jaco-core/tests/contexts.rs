@@ -5,8 +5,8 @@ use jaco_core::context::{
     Access, Claim, ContextRow, Named, Remote, Target, addresses, is_member, listed, target,
 };
 use jaco_core::error::ErrorCode;
+use jaco_core::health::view::cluster::{ClusterStatus, MemberRow, Suffrage};
 use jaco_core::id::NodeName;
-use jaco_core::view::cluster::{ClusterStatus, MemberRow, Suffrage};
 use proptest::prelude::*;
 
 const CA: &str = "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n";

@@ -4,20 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jaco_core::access::{Caller, Rights};
-use jaco_core::certs::{self, CertSettings};
-use jaco_core::cluster::backup::restored;
+use jaco_core::cluster::Command;
 use jaco_core::cluster::floating::{FloatingOffer, FloatingStep};
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::node_findings::NodeFinding;
-use jaco_core::cluster::{Command, precheck};
-use jaco_core::dns_records::RecordSetKind::{A, Aaaa, Alias, Mx, Ns};
-use jaco_core::dns_records::{
+use jaco_core::deployments::rules;
+use jaco_core::health::doctor;
+use jaco_core::id::NodeName;
+use jaco_core::ingress::certs::{self, CertSettings};
+use jaco_core::ingress::dns_records::RecordSetKind::{A, Aaaa, Alias, Mx, Ns};
+use jaco_core::ingress::dns_records::{
     DnsAction, DnsNameState, DomainSurvey, RecordSet, RecordSetKind, ZoneAddresses, ZoneFollower,
     ZoneGoal, ZonePlan,
 };
-use jaco_core::id::NodeName;
+use jaco_core::ingress::view::dns_records;
+use jaco_core::members::restore::restored;
 use jaco_core::ports::consensus::ConsensusStatus;
-use jaco_core::view::{dns_records, doctor, status};
+use jaco_core::status::overview;
 use jaco_testkit::builders::{Cluster, capacity, new_node, node_report, try_command};
 
 use crate::support::{shop, texts};
@@ -445,7 +448,7 @@ fn limited_token_claims_no_name_in_a_managed_zone() {
             unreachable!()
         };
         assert_eq!(
-            precheck::check_revision(&state, &spec, &rights).is_ok(),
+            rules::check_revision(&state, &spec, &rights).is_ok(),
             is_allowed,
             "{domain}"
         );
@@ -606,7 +609,7 @@ fn drain_and_status_report_a_provider_that_is_down() {
         texts(&site.list().drain_warnings(&node)),
         ["shop.example.com still leads to n3: no response"]
     );
-    let report = status::report(&site.cluster.state, &ConsensusStatus::default(), None, None);
+    let report = overview::report(&site.cluster.state, &ConsensusStatus::default(), None, None);
     assert_eq!(report.unwrap().dns_problems, [site.problems()]);
 
     site.run(5);

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::command::ApplyOrigin;
+use jaco_core::deployments::losses::{self, check_new_project};
 use jaco_core::error::ErrorCode;
-use jaco_core::losses::{self, check_new_project};
 use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::manifest::bundle::AcceptedLosses;
 use jaco_core::manifest::{Bundle, parse};

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
-use jaco_core::cluster::volume_copies::{CopyFinding, CopyEvent, CopyStep};
 use jaco_core::cluster::deployment::{Cause, ReplicaState};
 use jaco_core::cluster::incidents::{MAX_RECEIVERS, ReceiverKind, Topic};
 use jaco_core::cluster::mail::RecipientRejection;
 use jaco_core::cluster::node::{HostProblem, NodeCondition};
 use jaco_core::cluster::rollout::{Rollout, RolloutStatus};
+use jaco_core::cluster::volume_copies::{CopyEvent, CopyFinding, CopyStep};
+use jaco_core::health::notify::{DeferredMail, OPEN_AFTER, RESOLVE_AFTER, Watch, due};
 use jaco_core::id::{DeploymentName, NodeName, ReceiverName, ReplicaId, ServiceName};
-use jaco_core::notify::{DeferredMail, OPEN_AFTER, RESOLVE_AFTER, Watch, due};
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, capacity, deployment, node_report, service};

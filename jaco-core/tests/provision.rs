@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use jaco_core::health::view::cluster::ClusterStatus;
 use jaco_core::id::NodeName;
+use jaco_core::network::view::check::{CheckKind, CheckRow, NetworkCheck};
 use jaco_core::provision::{
     Facts, HostInspection, InspectedHost, Package, cluster_survives_without, examine, not_ready,
     unreachable_peers, unresponsive_daemon_finding, upgrades,
 };
 use jaco_core::release::Release;
 use jaco_core::time::Timestamp;
-use jaco_core::view::check::{CheckKind, CheckRow, NetworkCheck};
-use jaco_core::view::cluster::ClusterStatus;
 
 const TARBALL: &str = "jaco-v0.1.0-linux-amd64.tar.gz";
 
@@ -303,7 +303,7 @@ fn nodes_upgrade_sequentially_with_the_leader_last() {
 
     let refused = |visits: &[InspectedHost], expect: &[&str]| {
         let found = upgrades(visits, &release).unwrap_err().into_iter();
-        let line = |it: jaco_core::view::doctor::Finding| {
+        let line = |it: jaco_core::health::doctor::Finding| {
             let node = it.node.map_or_else(String::new, |node| node.to_string());
             format!("{node}: {}", it.problem)
         };

@@ -9,19 +9,27 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::access::{Caller, Rights, Role};
 use jaco_core::cluster::command::ApplyOrigin;
-use jaco_core::cluster::fork::ClusterFork;
 use jaco_core::cluster::sources::GitSource;
 use jaco_core::cluster::variables::VariableChange;
 use jaco_core::cluster::{ClusterState, Command, Outcome, Proposal};
+use jaco_core::deployments::rollouts::rollback_plan::RollbackScope;
+use jaco_core::deployments::view::changes::AppliedRevision;
+use jaco_core::deployments::view::revision_diff::RevisionRange;
+use jaco_core::deployments::view::source_commits::CommitPlan;
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::forecast::Forecast;
 use jaco_core::hash::sha256_hex;
+use jaco_core::health::view::usage_history::UsageHistory;
 use jaco_core::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use jaco_core::images::building::NodeBuild;
 use jaco_core::images::layers::{ImageOffer, LayerPush};
 use jaco_core::images::push::PushedImage;
+use jaco_core::images::view::image::ImagePush;
+use jaco_core::images::view::image_transfer::PushPlan;
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::schedule::{Concurrency, Schedule};
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
+use jaco_core::members::fork::ClusterFork;
 use jaco_core::notice::Notice;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
@@ -29,17 +37,9 @@ use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::container_runtime::{Archive, ImageEvents};
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
 use jaco_core::ports::{NodeApi, NodeError, RuntimeError};
-use jaco_core::scheduler::forecast::Forecast;
 use jaco_core::secret::Secret;
 use jaco_core::use_cases::releases::{RollbackOrder, roll_back};
 use jaco_core::use_cases::{Offload, PlanQuery, SameThread, UseCases, variables};
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::image::ImagePush;
-use jaco_core::view::image_transfer::PushPlan;
-use jaco_core::view::revision_diff::RevisionRange;
-use jaco_core::view::rollback::RollbackScope;
-use jaco_core::view::source_commits::CommitPlan;
-use jaco_core::view::usage_history::UsageHistory;
 use jaco_testkit::builders::{Cluster, deployment, service};
 
 use crate::dns_records::Site;
@@ -535,7 +535,7 @@ impl DeploymentCalls for Follower {
             author: caller.author.clone(),
             command,
         };
-        jaco_core::cluster::decide(&mut state, &proposal)
+        jaco_core::log::decide(&mut state, &proposal)
     }
 
     async fn run(

@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use jaco_core::error::Error;
-use jaco_core::node::network::advertise::{check_kept, choose, has};
+use jaco_core::network::advertise::{check_kept, choose, has};
 
 use crate::config::Config;
 use crate::ports::LocalHost;

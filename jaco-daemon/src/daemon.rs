@@ -108,7 +108,9 @@ impl Daemon {
 
             // Moving an address resets its connections, so requests in progress finish first.
             let began_at = Instant::now();
-            if !cluster::queries::floating::held_by(&member.member.state(), &member.member.name).is_empty() {
+            if !cluster::queries::floating::held_by(&member.member.state(), &member.member.name)
+                .is_empty()
+            {
                 member.ingress.finish_requests(SHUTDOWN_GRACE).await;
             }
             let grace = SHUTDOWN_GRACE.saturating_sub(began_at.elapsed());

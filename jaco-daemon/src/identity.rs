@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use std::{fs, io};
 
 use derive_new::new;
-use jaco_core::cluster::keys::{RETIRED_KEY, key_in};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::hex;
+use jaco_core::members::keys::{RETIRED_KEY, key_in};
 use jaco_core::ports::Sealer;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;

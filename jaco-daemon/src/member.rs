@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::access::Author;
-use jaco_core::cluster::volume_copies::{CopyFinding, CopyEvent, CopyStep};
 use jaco_core::cluster::node_findings::NodeFinding;
+use jaco_core::cluster::volume_copies::{CopyEvent, CopyFinding, CopyStep};
 use jaco_core::cluster::{Applied, ClusterState, Command};
 use jaco_core::id::{ClusterId, DeploymentName, NodeName};
+use jaco_core::network::firewall::LocalFirewallInputs;
 use jaco_core::node::health::intervals::WRITE_RETRY_AFTER;
-use jaco_core::node::network::firewall::LocalFirewallInputs;
 use jaco_core::ports::{Clock, Consensus, ConsensusError};
 use jaco_core::volumes::OwnedVolume;
 

@@ -6,10 +6,11 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use jaco_core::cluster::fork::{self, ClusterFork};
-use jaco_core::cluster::{ClusterState, members};
+use jaco_core::cluster::ClusterState;
 use jaco_core::id::MemberId;
-use jaco_core::node::network::firewall::Ruleset;
+use jaco_core::members::fork::{self, ClusterFork};
+use jaco_core::members::group as members;
+use jaco_core::network::firewall::Ruleset;
 use jaco_core::ports::{ContainerRuntime, Firewall, MemberLog, Mesh};
 
 use crate::member::LocalMember;

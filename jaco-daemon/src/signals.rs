@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use jaco_core::cluster::deployment::Replica;
 use jaco_core::cluster::node::{Isolation, MeshEnd};
-use jaco_core::node::ingress::port_forwards::PortForwards;
+use jaco_core::ingress::port_forwards::PortForwards;
 use jaco_core::ports::RuntimeError;
 use tokio::sync::{Notify, watch};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jaco_core::cidr::Block;
 use jaco_core::error::ErrorCode;
-use jaco_core::node::ingress::trust::ProxyHeaderPolicy;
+use jaco_core::ingress::trust::ProxyHeaderPolicy;
 use jaco_daemon::config::{HostEnvironment, parse};
 use proptest::prelude::*;
 

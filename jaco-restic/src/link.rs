@@ -73,7 +73,6 @@ fn deliver(
         FromDaemon::Answer => Ok(data),
         FromDaemon::Missing => Err(CallError::Missing),
         FromDaemon::Failed(reason) => Err(CallError::Failed(reason)),
-        _ => return None,
     };
     waiting.try_recv().ok()?.send(answer).ok()
 }

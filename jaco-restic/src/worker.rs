@@ -124,7 +124,6 @@ impl Worker {
                 request,
                 self.host.root_ids,
             )?,
-            _ => return Err(JobFailure::other("the worker does not support this job")),
         }
         Ok(outcome)
     }

@@ -9,9 +9,10 @@ use jaco_core::cluster::command::{ClusterInit, NewNode, Observed, Step};
 use jaco_core::cluster::deployment::{Observation, Phase, Replica, ReplicaState};
 use jaco_core::cluster::mesh_pool::MeshPool;
 use jaco_core::cluster::node::{Engine, Isolation, MeshBackend, MeshEnd, NodeReport};
-use jaco_core::cluster::{Applied, ClusterState, Command, Proposal, decide, invariants};
+use jaco_core::cluster::{Applied, ClusterState, Command, Proposal, invariants};
 use jaco_core::error::Error;
 use jaco_core::id::{ClusterId, DeploymentName, MeshKey, NodeName, ServiceName, SpecHash};
+use jaco_core::log::decide;
 use jaco_core::log::{self, LogFollower};
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::spec::{

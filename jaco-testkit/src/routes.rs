@@ -4,10 +4,10 @@ use std::net::SocketAddrV4;
 use std::sync::Arc;
 
 use jaco_core::id::ReplicaId;
+use jaco_core::ingress::route_rules::RoutePolicy;
+use jaco_core::ingress::{Route, Upstream};
 use jaco_core::manifest::spec::Content;
 use jaco_core::manifest::{Bundle, parse};
-use jaco_core::node::ingress::route_rules::RoutePolicy;
-use jaco_core::node::ingress::{Route, Upstream};
 
 /// The header lines that pass the basic authentication of [`with_all_rules`], and that ask for its
 /// error page and for compression.

@@ -9,14 +9,12 @@ use std::time::Duration;
 use futures::executor::block_on;
 use futures::{FutureExt, future};
 use jaco_core::access::Author;
+use jaco_core::cluster::Command;
 use jaco_core::cluster::addresses::Pool;
-use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::{ClusterId, Domain, NodeName, ReplicaId};
 use jaco_core::manifest::spec::ContainerSpec;
 use jaco_core::ports::container_runtime::{ContainerStatus, HealthStatus};
-use jaco_core::ports::{
-    BridgeNetworks, Clock, Consensus, ConsensusError, ContainerRuntime, RuntimeError,
-};
+use jaco_core::ports::{BridgeNetworks, Consensus, ConsensusError, ContainerRuntime, RuntimeError};
 use jaco_core::time::Timestamp;
 use jaco_daemon::ports::{FileSystem, HostFileSystem};
 use jaco_testkit::builders::Cluster;

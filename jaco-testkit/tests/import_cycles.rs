@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 /// The source folders, each the root of a crate.
-const CRATES: [&str; 9] = [
+const CRATES: [&str; 10] = [
+    "jaco-manifest/src",
     "jaco-daemon/src",
     "jaco-client/src",
     "jaco-cli/src",
@@ -19,34 +20,26 @@ const CRATES: [&str; 9] = [
     "benches/src/bin/jaco-bench",
 ];
 
-/// The layers of `jaco-core`, lowest first. A file imports only from its own layer and those before
-/// it. The longest path that matches a file determines its layer.
-const LAYERS: [(&str, &str); 7] = [
-    (
-        "values",
-        "backoff cidr error hash id images::reference notice path_spellings random release secret \
-         text serde_text shell time trace typed_time web_url codec::file_keys codec::names \
-         codec::payload",
-    ),
-    ("manifests", "manifest codec::annotations codec::extras"),
-    ("state", "cluster codec access engine images::registries"),
-    (
-        "rules",
-        "certs volumes scheduler::placement scheduler::relocate scheduler::restart \
-         cluster::precheck::host node::containers::labels view::volume",
-    ),
-    (
-        "changes",
-        "cluster::apply cluster::backup::restore cluster::precheck",
-    ),
-    (
-        "decisions",
-        "images losses node notify previews scheduler sources view dns_records",
-    ),
-    (
-        "interfaces",
-        "context embed migration moving ports provision use_cases",
-    ),
+/// The folders of `jaco-core`, lowest first. A file imports only from its own line and those before
+/// it, so no two features form a circle.
+const LAYERS: [&str; 17] = [
+    "backoff json random release secret trace typed_time",
+    "cluster",
+    "access",
+    "placement",
+    "images",
+    "network",
+    "ingress",
+    "volumes",
+    "node",
+    "discovery",
+    "scheduler",
+    "status",
+    "deployments",
+    "members",
+    "health",
+    "log",
+    "context embed forecast migration moving ports provision use_cases",
 ];
 
 /// The path of a module that has its own file. It is empty for the crate root.
@@ -345,12 +338,10 @@ fn files_have_no_import_cycles() {
 }
 
 fn layer_of(module: &Module) -> usize {
-    let layer = (1..=module.len()).rev().find_map(|length| {
-        let path = module[..length].join("::");
-        LAYERS
-            .iter()
-            .position(|(_, paths)| paths.split(' ').any(|listed| listed == path))
-    });
+    let layer = LAYERS
+        .iter()
+        .position(|line| line.split(' ').any(|name| name == module[0]));
+
     layer.unwrap_or_else(|| panic!("add {module:?} to LAYERS"))
 }
 
@@ -360,13 +351,15 @@ fn core_imports_only_from_lower_layers() {
     let mut files = BTreeMap::new();
     read(&root, &root, &mut files);
 
-    let describe =
-        |module: &Module| format!("{} ({})", module.join("::"), LAYERS[layer_of(module)].0);
     let mut violations = Vec::new();
     for (module, imported) in Crate(files).edges() {
         for other in imported.iter().filter(|other| !other.is_empty()) {
-            if layer_of(other) > layer_of(module) {
-                violations.push(format!("{} imports {}", describe(module), describe(other)));
+            if !module.is_empty() && layer_of(other) > layer_of(module) {
+                violations.push(format!(
+                    "{} imports {}",
+                    module.join("::"),
+                    other.join("::")
+                ));
             }
         }
     }

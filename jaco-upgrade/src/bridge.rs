@@ -6,9 +6,10 @@
 use std::collections::BTreeSet;
 
 use jaco_core::cluster::node::Node;
-use jaco_core::cluster::{ClusterState, Command, Proposal, decide};
+use jaco_core::cluster::{ClusterState, Command, Proposal};
 use jaco_core::error::{Error, ErrorCode, ErrorKind};
 use jaco_core::id::{MemberId, NodeName};
+use jaco_core::log::decide;
 use jaco_core::release::Version;
 use jaco_core::time::Timestamp;
 use serde::de::DeserializeOwned;

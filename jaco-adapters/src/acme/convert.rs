@@ -4,9 +4,9 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use instant_acme::RenewalInfo;
-use jaco_core::certs::{Leaf, RenewalAdvice};
 use jaco_core::hash::hex;
 use jaco_core::id::Domain;
+use jaco_core::ingress::certs::{Leaf, RenewalAdvice};
 use jaco_core::time::Timestamp;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use x509_parser::extensions::GeneralName;

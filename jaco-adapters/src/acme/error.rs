@@ -164,7 +164,7 @@ mod tests {
             let response = http::Response::builder().status(status).body(());
             seen.record(&response.expect("a response").into_parts().0);
             let refusal = refusal(Stage::Order, error, &seen);
-            jaco_core::certs::retries::pause_after(&refusal, 1, Timestamp(u64::MAX))
+            jaco_core::ingress::certs::retries::pause_after(&refusal, 1, Timestamp(u64::MAX))
         };
 
         let reset = Error::Other(CaUnreachable("connection reset".to_owned()).into());

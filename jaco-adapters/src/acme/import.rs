@@ -1,7 +1,7 @@
 //! Reads the chain and key that an operator imports.
 
-use jaco_core::certs::Leaf;
-use jaco_core::certs::import::{ImportError, check_sizes};
+use jaco_core::ingress::certs::Leaf;
+use jaco_core::ingress::certs::import::{ImportError, check_sizes};
 use pem::{EncodeConfig, LineEnding, Pem};
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::CertificateDer;

@@ -1,9 +1,9 @@
 //! ACME client, built on instant-acme. See `docs/concepts/certificates.md`.
 //!
-//! `jaco_core::certs` decides when to contact a CA and how to interpret its responses; this module
-//! sends one request and converts the response. It uses our own HTTP client, which supports a
-//! private root and the node's resolvers, limits the response size and reads the `Retry-After`
-//! header of errors, which instant-acme does not expose.
+//! `jaco_core::ingress::certs` decides when to contact a CA and how to interpret its responses;
+//! this module sends one request and converts the response. It uses our own HTTP client, which
+//! supports a private root and the node's resolvers, limits the response size and reads the
+//! `Retry-After` header of errors, which instant-acme does not expose.
 
 mod convert;
 mod error;
@@ -25,10 +25,10 @@ use instant_acme::{
     ChallengeType, Error, ExternalAccountKey, Identifier, NewAccount, NewOrder, Order, OrderStatus,
     RetryPolicy,
 };
-use jaco_core::certs::RenewalAdvice;
-use jaco_core::certs::dns::record_name;
 use jaco_core::cluster::certs::{AccountKey, Challenge, Stage};
 use jaco_core::id::Domain;
+use jaco_core::ingress::certs::RenewalAdvice;
+use jaco_core::ingress::certs::dns::record_name;
 use jaco_core::ports::HostLookup;
 use jaco_core::ports::certificate_authority::{
     CertificateAuthority, PlacedOrder, Progress, Refusal,

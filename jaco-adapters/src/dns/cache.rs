@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 use hickory_proto::op::{Message, Query};
-use jaco_core::node::network::dns::forward::MAX_CACHED_ANSWERS;
+use jaco_core::discovery::forward::MAX_CACHED_ANSWERS;
 
 /// Maximum size of a cached answer, in bytes.
 const MAX_ANSWER_BYTES: usize = 4096;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use hickory_proto::op::{Message, OpCode, ResponseCode};
 use hickory_proto::rr::{RData, RecordType};
-use jaco_core::node::network::dns::forward::{
+use jaco_core::discovery::forward::{
     ForwardOutcome, Next, after, kept_for, order, should_deprioritise,
 };
 use tokio::sync::watch;

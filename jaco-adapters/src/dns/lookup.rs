@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
-use jaco_core::node::network::dns::forward::{ForwardOutcome, Next, after};
+use jaco_core::discovery::forward::{ForwardOutcome, Next, after};
 use jaco_core::ports::{HostError, HostLookup};
 use tokio::time::timeout;
 

@@ -7,7 +7,7 @@ use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode}
 use hickory_proto::rr::rdata::PTR;
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinEncodable, BinEncoder};
-use jaco_core::node::network::dns::{DnsAnswer, QueryKind, TTL};
+use jaco_core::discovery::{DnsAnswer, QueryKind, TTL};
 
 /// Maximum UDP payload that we send and advertise. It avoids IP fragmentation.
 pub(super) const MAX_UDP_PAYLOAD: u16 = 1232;

@@ -25,8 +25,8 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use jaco_core::node::network::dns::Zones;
-use jaco_core::node::network::firewall::dns::{DNS_PORT, RESPONDER_PORT};
+use jaco_core::discovery::Zones;
+use jaco_core::network::firewall::dns::{DNS_PORT, RESPONDER_PORT};
 use jaco_core::ports::{DnsResponder, Meter};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, LocalOptions};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Cache};
 use hickory_proto::op::{Message, ResponseCode};
-use jaco_core::node::network::dns::{DnsAnswer, Question};
+use jaco_core::discovery::{DnsAnswer, Question};
 use jaco_core::ports::{Measured, Meter};
 
 use super::batch::Batch;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use jaco_core::node::network::dns::{TTL, Zones};
+use jaco_core::discovery::{TTL, Zones};
 
 /// The zones being served, with the time at which each address was last returned.
 pub(super) struct ServedZones {

@@ -11,8 +11,8 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Component, Path, PathBuf};
 
+use jaco_core::discovery::resolv_conf;
 use jaco_core::manifest::spec::{Content, FileEntry, FileTree, Hook, MountSource};
-use jaco_core::node::network::dns::resolv_conf;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest};
 

@@ -65,8 +65,8 @@ use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::images::LocalImage;
 use jaco_core::images::building::NodeBuild;
 use jaco_core::images::layers::{ImageOffer, LayeredImage};
+use jaco_core::network::bridges::{Bridge, ObservedBridge};
 use jaco_core::node::health::usage::Counters;
-use jaco_core::node::network::bridges::{Bridge, ObservedBridge};
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::ports::container_runtime::{
     Archive, ContainerRequest, Disk, EngineVolume, ExportedImage, ImageEvents, LastRead,

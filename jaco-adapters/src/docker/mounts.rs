@@ -10,8 +10,8 @@ use bollard::models::{
     Mount as EngineMount, MountBindOptions, MountBindOptionsPropagationEnum, MountType,
     MountVolumeOptions,
 };
+use jaco_core::discovery::resolv_conf;
 use jaco_core::manifest::spec::{BindSource, Mount, MountSource};
-use jaco_core::node::network::dns::resolv_conf;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::ContainerRequest;
 

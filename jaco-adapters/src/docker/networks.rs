@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use bollard::models::{Ipam, IpamConfig, Network, NetworkCreateRequest};
 use bollard::query_parameters::ListNetworksOptionsBuilder;
 use jaco_core::id::ClusterId;
+use jaco_core::network::bridges::{Bridge, ObservedBridge};
+use jaco_core::network::mesh;
 use jaco_core::node::containers::labels::CLUSTER_LABEL;
-use jaco_core::node::network::bridges::{Bridge, ObservedBridge};
-use jaco_core::node::network::mesh;
 use jaco_core::ports::RuntimeError;
 
 use super::convert::map;

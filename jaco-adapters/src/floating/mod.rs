@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use futures::TryStreamExt;
 use jaco_core::cidr::Block;
 use jaco_core::id::NodeName;
-use jaco_core::node::network::floating::FloatingSettings;
+use jaco_core::network::floating::FloatingSettings;
 use jaco_core::ports::HostError;
 use jaco_core::ports::floating_address::FloatingAddress;
 use rtnetlink::packet_route::address::{

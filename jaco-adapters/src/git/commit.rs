@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use jaco_client::packing::{begin_context, plain_header};
 use jaco_core::cluster::sources::SourceFailure;
+use jaco_core::deployments::sources::{CommitContext, CommitFiles, TreeEntry, reject_lfs_pointer};
 use jaco_core::ports::FileError;
-use jaco_core::sources::{CommitContext, CommitFiles, TreeEntry, reject_lfs_pointer};
 use tar::EntryType;
 use tempfile::TempDir;
 

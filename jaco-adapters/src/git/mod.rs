@@ -10,9 +10,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use jaco_client::packing::produce;
 use jaco_core::cluster::sources::{GitSource, SourceFailure};
+use jaco_core::deployments::sources::{CommitContext, CommitFiles};
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::git::GitClient;
-use jaco_core::sources::{CommitContext, CommitFiles};
 use tokio::sync::OnceCell;
 
 use commit::FetchedCommit;

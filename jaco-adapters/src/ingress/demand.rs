@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
 use jaco_core::id::Domain;
-use jaco_core::node::ingress::approval::{HANDSHAKE_WAIT, MAX_WAITING_HOSTS};
+use jaco_core::ingress::approval::{HANDSHAKE_WAIT, MAX_WAITING_HOSTS};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 

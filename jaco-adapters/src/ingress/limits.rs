@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use jaco_core::node::ingress::RESPONSE_TIMEOUT;
-use jaco_core::node::ingress::balance::EJECTION_TIME;
+use jaco_core::ingress::RESPONSE_TIMEOUT;
+use jaco_core::ingress::balance::EJECTION_TIME;
 
 /// Maximum number of headers in an HTTP/1.1 message. hyper reserves space for this many in every
 /// message, and a higher limit would cost ten times as much. A 64 KiB head reaches this limit only

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use jaco_core::id::DeploymentName;
+use jaco_core::ingress::port_forwards::PortForwards;
+use jaco_core::ingress::rate_limit::{RateLimiter, RateUsage};
+use jaco_core::ingress::response_samples::ResponseSamples;
+use jaco_core::ingress::route_rules::MAX_HELD_REQUESTS;
+use jaco_core::ingress::trust::{ProxyHeaderPolicy, TrustedPeers};
 use jaco_core::manifest::route_rules::RateLimit;
-use jaco_core::node::ingress::port_forwards::PortForwards;
-use jaco_core::node::ingress::rate_limit::{RateLimiter, RateUsage};
-use jaco_core::node::ingress::response_samples::ResponseSamples;
-use jaco_core::node::ingress::route_rules::MAX_HELD_REQUESTS;
-use jaco_core::node::ingress::trust::{ProxyHeaderPolicy, TrustedPeers};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

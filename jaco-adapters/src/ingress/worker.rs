@@ -10,8 +10,8 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use jaco_core::node::ingress::listeners::ConnectionLimits;
-use jaco_core::node::ingress::trust::ProxyHeaderPolicy;
+use jaco_core::ingress::listeners::ConnectionLimits;
+use jaco_core::ingress::trust::ProxyHeaderPolicy;
 use rustls::ServerConfig;
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, LocalOptions};

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use jaco_core::cluster::addresses;
-use jaco_core::node::network::mesh::{EngineRule, INTERFACE};
+use jaco_core::network::mesh::{EngineRule, INTERFACE};
 use jaco_core::ports::HostError;
 
 use crate::command::{command, output_with_input};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use futures::TryStreamExt;
-use jaco_core::node::network::advertise::{Interface, InterfaceKind};
+use jaco_core::network::advertise::{Interface, InterfaceKind};
 use jaco_core::ports::HostError;
 use rtnetlink::packet_route::link::{InfoKind, LinkAttribute, LinkInfo, LinkMessage};
 

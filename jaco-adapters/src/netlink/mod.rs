@@ -13,8 +13,8 @@ use std::path::Path;
 
 use async_trait::async_trait;
 use futures::TryStreamExt;
-use jaco_core::node::network::bridges::EngineChain;
-use jaco_core::node::network::mesh::{EngineRule, INTERFACE};
+use jaco_core::network::bridges::EngineChain;
+use jaco_core::network::mesh::{EngineRule, INTERFACE};
 use jaco_core::ports::{HostError, HostNetwork};
 use rtnetlink::RouteMessageBuilder;
 use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteScope};

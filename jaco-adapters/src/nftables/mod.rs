@@ -18,10 +18,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use jaco_core::cluster::addresses::Pool;
-use jaco_core::node::ingress::port_forwards::PortForwards;
-use jaco_core::node::ingress::port_passage::PortPassage;
-use jaco_core::node::network::firewall::{Ruleset, TABLE};
-use jaco_core::node::network::forwarding::{AddressForward, is_misdirected};
+use jaco_core::ingress::port_forwards::PortForwards;
+use jaco_core::ingress::port_passage::PortPassage;
+use jaco_core::network::firewall::{Ruleset, TABLE};
+use jaco_core::network::forwarding::{AddressForward, is_misdirected};
 use jaco_core::ports::{Firewall, HostError};
 use tokio::sync::{Mutex, Notify};
 use tokio::task::AbortHandle;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use futures::TryStreamExt;
-use jaco_core::node::ingress::port_forwards::faces_clients;
-use jaco_core::node::network::stand_ins::INTERFACE;
+use jaco_core::ingress::port_forwards::faces_clients;
+use jaco_core::network::stand_ins::INTERFACE;
 use jaco_core::ports::HostError;
 use nix::net::if_::if_indextoname;
 use rtnetlink::packet_route::AddressFamily;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use jaco_core::node::ingress::port_passage::PortPassage;
+use jaco_core::ingress::port_passage::PortPassage;
 use jaco_core::ports::HostError;
 use serde_json::Value;
 
@@ -10,18 +10,18 @@ use super::nft;
 use super::port_rules::{ADMITTED, DELIVERED, TABLE};
 
 pub(super) async fn observe() -> Result<PortPassage, HostError> {
-    let mut passage = PortPassage::default();
-    passage.admitted = ports(ADMITTED).await?;
-    passage.delivered = ports(DELIVERED).await?;
-
-    passage.closed_chains = objects(&["chains"])
-        .await?
-        .iter()
-        .map(|object| &object["chain"])
-        .filter(|chain| chain["hook"] == "forward" && chain["policy"] == "drop")
-        .map(|chain| ["family", "table", "name"].map(|key| chain[key].as_str().unwrap_or("")))
-        .map(|names| names.map(str::to_owned))
-        .collect();
+    let passage = PortPassage {
+        admitted: ports(ADMITTED).await?,
+        delivered: ports(DELIVERED).await?,
+        closed_chains: objects(&["chains"])
+            .await?
+            .iter()
+            .map(|object| &object["chain"])
+            .filter(|chain| chain["hook"] == "forward" && chain["policy"] == "drop")
+            .map(|chain| ["family", "table", "name"].map(|key| chain[key].as_str().unwrap_or("")))
+            .map(|names| names.map(str::to_owned))
+            .collect(),
+    };
     Ok(passage)
 }
 

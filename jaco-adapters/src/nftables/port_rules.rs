@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::Ipv4Addr;
 
+use jaco_core::ingress::port_forwards::PortForwards;
 use jaco_core::manifest::spec::Protocol;
-use jaco_core::node::ingress::port_forwards::PortForwards;
-use jaco_core::node::network::{mesh, stand_ins};
+use jaco_core::network::{mesh, stand_ins};
 
 use super::nft::TableName;
 use super::port_link::ENTRANCE;

@@ -3,17 +3,16 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use jaco_core::ingress::port_forwards::PortForwards;
+use jaco_core::ingress::port_passage::PortPassage;
 use jaco_core::manifest::spec::Protocol;
-use jaco_core::node::ingress::port_forwards::PortForwards;
-use jaco_core::node::ingress::port_passage::PortPassage;
 use jaco_core::ports::HostError;
 use nix::ifaddrs::getifaddrs;
 
 use super::conntrack::{self, FlowStage};
-use super::nft;
 use super::port_link::{self, PortLinks};
-use super::port_passage;
 use super::port_rules::{self, TABLE};
+use super::{nft, port_passage};
 
 #[derive(Default)]
 pub(super) struct PortTable {

@@ -8,7 +8,7 @@ use std::io;
 use std::net::Ipv4Addr;
 
 use etherparse::{EtherType, Ethernet2Header};
-use jaco_core::node::network::checks::PROBE_ATTEMPTS;
+use jaco_core::network::checks::PROBE_ATTEMPTS;
 use jaco_core::ports::HostError;
 use rtnetlink::LinkUnspec;
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};

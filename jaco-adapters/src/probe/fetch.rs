@@ -11,7 +11,7 @@ use hyper::Request;
 use hyper::client::conn::http1;
 use hyper::header::{HOST, LOCATION};
 use hyper_util::rt::TokioIo;
-use jaco_core::certs::{Probed, after_redirect, is_redirect_to_https};
+use jaco_core::ingress::certs::{Probed, after_redirect, is_redirect_to_https};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;

@@ -5,11 +5,10 @@
 
 use std::sync::{Arc, Weak};
 
-use jaco_core::access::Author;
-use jaco_core::cluster::{Applied, Command, Proposal};
+use jaco_core::cluster::{Applied, Proposal};
 use jaco_core::log::{Entry, EntryEffect, decide_batch};
 use jaco_upgrade::RecordEffect;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use super::consensus::{LeaderRefusal, QueuedWrite, RaftShared};
 

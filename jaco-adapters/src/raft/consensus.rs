@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::{Author, entry};
-use jaco_core::cluster::fork::ClusterFork;
-use jaco_core::cluster::{Applied, ClusterState, Command, Proposal, members};
+use jaco_core::cluster::{Applied, ClusterState, Command, Proposal};
 use jaco_core::error::Error;
 use jaco_core::id::{MemberId, NodeName};
+use jaco_core::members::fork::ClusterFork;
+use jaco_core::members::group as members;
 use jaco_core::ports::consensus::{ConsensusStatus, Follower, MemberProbe};
 use jaco_core::ports::{Clock, Consensus, ConsensusError, Measured, Meter};
 use jaco_upgrade::{RecordEffect, bridge};

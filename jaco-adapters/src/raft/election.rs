@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_core::cluster::failure_detection::{
+use jaco_core::cluster::queries::failure_detection::{
     EARLY_ELECTIONS_UNTIL, LEADER_PROBE_TIMEOUT, PROBE_LEADER_AFTER, elect_after,
 };
 use openraft::async_runtime::WatchReceiver;

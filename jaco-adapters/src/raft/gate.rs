@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use http::Request;
 use jaco_core::cluster::state::CertificateStatus;
-use jaco_core::cluster::vouching::{UnknownKey, unknown_key};
 use jaco_core::id::NodeName;
+use jaco_core::members::vouching::{UnknownKey, unknown_key};
 use parking_lot::Mutex;
 use tonic::Status;
 use tonic::body::Body;

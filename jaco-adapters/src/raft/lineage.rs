@@ -8,8 +8,8 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use jaco_core::cluster::fork::{ClusterFork, skipped_terms};
 use jaco_core::id::MemberId;
+use jaco_core::members::fork::{ClusterFork, skipped_terms};
 use jaco_core::time::Timestamp;
 use openraft::raft::AppendEntriesRequest;
 use openraft::storage::{RaftLogReader, RaftLogStorage};

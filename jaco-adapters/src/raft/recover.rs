@@ -10,9 +10,10 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use jaco_core::cluster::recover::prepare;
-use jaco_core::cluster::{ClusterState, Command, Proposal, decide};
+use jaco_core::cluster::{ClusterState, Command, Proposal};
 use jaco_core::id::{MemberId, NodeName};
+use jaco_core::log::decide;
+use jaco_core::members::recover::prepare;
 use jaco_core::ports::Sealer;
 use jaco_core::time::Timestamp;
 use openraft::Membership;

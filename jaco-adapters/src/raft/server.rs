@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use jaco_core::access::{Author, entry};
-use jaco_core::cluster::fork::ClusterFork;
-use jaco_core::cluster::{Applied, Command, vouching};
+use jaco_core::cluster::{Applied, Command};
 use jaco_core::error::Error;
 use jaco_core::id::NodeName;
 use jaco_core::json::dropped_field;
+use jaco_core::members::fork::ClusterFork;
+use jaco_core::members::vouching;
 use jaco_upgrade::Machine;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;

@@ -1,6 +1,6 @@
 //! Accepts TLS connections for a gRPC server, without letting a slow or silent client block others.
 //!
-//! Handshakes are limited per address and in total (`jaco_core::node::ingress::handshakes`), and
+//! Handshakes are limited per address and in total (`jaco_core::ingress::handshakes`), and
 //! connections are limited in total. At a limit, the oldest handshake or the longest-idle
 //! connection is closed.
 
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use jaco_core::node::ingress::handshakes::{Handshakes, Ticket};
+use jaco_core::ingress::handshakes::{Handshakes, Ticket};
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};

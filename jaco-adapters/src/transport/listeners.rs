@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Weak;
 use std::time::{Duration, Instant};
 
-use jaco_core::node::ingress::listeners::retry_after;
+use jaco_core::ingress::listeners::retry_after;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use futures::StreamExt;
 use genetlink::{GenetlinkHandle, new_connection};
 use jaco_core::id::MeshKey;
-use jaco_core::node::network::mesh::{INTERFACE, KEEPALIVE, Peer};
+use jaco_core::network::mesh::{INTERFACE, KEEPALIVE, Peer};
 use jaco_core::ports::HostError;
 use netlink_packet_core::{NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use netlink_packet_generic::GenlMessage;

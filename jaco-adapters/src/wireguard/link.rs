@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::pin::pin;
 
 use futures::TryStreamExt;
-use jaco_core::node::network::mesh::mtu;
+use jaco_core::network::mesh::mtu;
 use jaco_core::ports::HostError;
 use rtnetlink::packet_route::address::AddressAttribute;
 use rtnetlink::packet_route::route::RouteAttribute;

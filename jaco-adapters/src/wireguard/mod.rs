@@ -20,7 +20,7 @@ use async_trait::async_trait;
 use gotatun::x25519::{PublicKey, StaticSecret};
 use jaco_core::cluster::node::{MeshBackend, MeshEnd};
 use jaco_core::id::MeshKey;
-use jaco_core::node::network::mesh::{INTERFACE, Peer};
+use jaco_core::network::mesh::{INTERFACE, Peer};
 use jaco_core::ports::{HostError, Mesh};
 use tokio::sync::Mutex;
 

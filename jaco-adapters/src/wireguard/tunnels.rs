@@ -15,7 +15,7 @@ use gotatun::packet::{Packet, WgKind};
 use gotatun::tun::MtuWatcher;
 use gotatun::x25519::{PublicKey, StaticSecret};
 use jaco_core::id::MeshKey;
-use jaco_core::node::network::mesh::{KEEPALIVE, MTU, Peer};
+use jaco_core::network::mesh::{KEEPALIVE, MTU, Peer};
 
 /// Handshake rate per address above which the sender must prove ownership of its address with a
 /// cookie.

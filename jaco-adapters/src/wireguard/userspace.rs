@@ -4,7 +4,7 @@ use std::thread;
 
 use gotatun::x25519::StaticSecret;
 use jaco_core::id::MeshKey;
-use jaco_core::node::network::mesh::Peer;
+use jaco_core::network::mesh::Peer;
 use jaco_core::ports::HostError;
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot};

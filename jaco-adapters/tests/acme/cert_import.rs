@@ -5,7 +5,7 @@ use std::process::Command;
 
 use jaco_adapters::acme::read_certificate;
 use jaco_adapters::transport::pki::missing_issuer;
-use jaco_core::certs::import::{ImportError, MAX_PEM_BYTES};
+use jaco_core::ingress::certs::import::{ImportError, MAX_PEM_BYTES};
 use jaco_testkit::certificates::{EC, RSA, self_signed};
 
 /// Returns a chain, its PKCS #8 key, and that key converted with these `openssl pkey` arguments.

@@ -54,7 +54,7 @@ pub(super) fn daemon() -> Arc<Daemon> {
             author: root(),
             command,
         };
-        jaco_core::cluster::decide(&mut state, &proposal).unwrap();
+        jaco_core::log::decide(&mut state, &proposal).unwrap();
     };
     for (name, rights, ttl) in tokens() {
         write(Command::TokenIssue {

@@ -7,46 +7,44 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::backup::schedule::BackupPlan;
-use jaco_core::cluster::fork::ClusterFork;
 use jaco_core::cluster::incidents::ReceiverKind;
+use jaco_core::cluster::registry_logins::RegistryName;
 use jaco_core::cluster::sources::GitSource;
 use jaco_core::cluster::{ClusterState, Command, Outcome, Proposal};
+use jaco_core::deployments::view::changes::AppliedRevision;
+use jaco_core::deployments::view::source_commits::CommitPlan;
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::health::view::receiver::ReceiverTests;
+use jaco_core::health::view::usage_history::UsageHistory;
 use jaco_core::id::{DeploymentName, NodeName, ReceiverName, ReplicaId, ServiceName};
 use jaco_core::images::building::NodeBuild;
 use jaco_core::images::layers::{ImageOffer, LayerPush};
 use jaco_core::images::push::PushedImage;
-use jaco_core::images::registries::RegistryName;
+use jaco_core::images::view::image::{ImageList, ImagePush};
+use jaco_core::images::view::image_transfer::PushPlan;
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
+use jaco_core::members::fork::ClusterFork;
+use jaco_core::network::view::check::NetworkCheck;
 use jaco_core::notice::Notice;
-use jaco_core::ports::RuntimeError;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
-use jaco_core::ports::container_runtime::Archive;
-use jaco_core::ports::container_runtime::ImageEvents;
+use jaco_core::ports::container_runtime::{Archive, ImageEvents};
 use jaco_core::ports::control_plane::{
     Admission, AdmissionRequest, BackupOptions, ClusterCalls, CreatedCluster, DeployOptions,
     DeploymentCalls, IssuedJoinToken, JoinRequest, JoinTokenRequest, NotifyCalls, Parts,
     StateCalls, VolumeCalls,
 };
-use jaco_core::ports::{NodeApi, NodeError};
+use jaco_core::ports::{NodeApi, NodeError, RuntimeError};
 use jaco_core::secret::Secret;
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::check::NetworkCheck;
-use jaco_core::view::image::{ImageList, ImagePush};
-use jaco_core::view::image_transfer::PushPlan;
-use jaco_core::view::receipt::CertificateImported;
-use jaco_core::view::receiver::ReceiverTests;
-use jaco_core::view::recovery::{ClusterRestore, StoreListing};
-use jaco_core::view::source_commits::CommitPlan;
-use jaco_core::view::usage_history::UsageHistory;
-use jaco_core::view::volume::{VolumeList, VolumeRow};
+use jaco_core::use_cases::receipt::CertificateImported;
 use jaco_core::volumes::Wanted;
 use jaco_core::volumes::cluster_restore::RestoreOrder;
 use jaco_core::volumes::restores::RestoreRequest;
 use jaco_core::volumes::store::{SnapshotHistory, StoreRequest};
+use jaco_core::volumes::view::recovery::{ClusterRestore, StoreListing};
+use jaco_core::volumes::view::volume::{VolumeList, VolumeRow};
 
 /// A daemon with an in-memory cluster state, to which writes are applied immediately.
 pub struct Daemon {
@@ -212,7 +210,7 @@ impl DeploymentCalls for Daemon {
             author: caller.author.clone(),
             command,
         };
-        let outcome = jaco_core::cluster::decide(&mut state, &proposal);
+        let outcome = jaco_core::log::decide(&mut state, &proposal);
         *held = Arc::new(state);
         outcome
     }

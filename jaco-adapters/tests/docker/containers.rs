@@ -3,12 +3,12 @@
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
+use jaco_core::manifest::labels::CLUSTER_LABEL;
 use jaco_core::manifest::spec::{
     BindSource, ContainerSpec, Content, FileEntry, FileKind, FileTree, Healthcheck, Limits, Mount,
     MountSource, Ulimit, VolumeSpec,
 };
 use jaco_core::node::containers::VOLUMES_LABEL;
-use jaco_core::node::network::bridges::CLUSTER_LABEL;
 use jaco_core::ports::container_runtime::{
     ContainerNetwork, ContainerRequest, Endpoint, HealthStatus,
 };

@@ -14,7 +14,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use jaco_core::cluster::deployment::Maintenance;
-use jaco_core::node::ingress::Route;
+use jaco_core::ingress::Route;
 use jaco_testkit::routes::policy;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};

@@ -4,7 +4,7 @@
 use std::sync::{Mutex, mpsc};
 
 use jaco_core::id::ReplicaId;
-use jaco_core::node::ingress::InFlight;
+use jaco_core::ingress::InFlight;
 use jaco_core::ports::IngressProxy;
 
 use super::support::{Rig, Upstream, Wire, free_port, get, ok, port, tcp, until};

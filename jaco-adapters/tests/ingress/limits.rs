@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use jaco_adapters::ingress::IngressLimits;
-use jaco_core::node::ingress::Route;
+use jaco_core::ingress::Route;
 
 use super::support::{DEADLINE, Rig, Upstream, get, post, route};
 

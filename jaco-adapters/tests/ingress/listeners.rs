@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, mpsc};
 
 use jaco_adapters::ingress::{IngressLimits, IngressSettings};
-use jaco_core::node::ingress::listeners::ConnectionLimits;
+use jaco_core::ingress::listeners::ConnectionLimits;
 use jaco_core::ports::ingress_proxy::IngressProxy;
 
 use super::support::{

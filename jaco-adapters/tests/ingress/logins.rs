@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::Request;
 use http_body_util::{BodyExt, Empty};
-use jaco_core::node::ingress::Route;
-use jaco_core::node::ingress::route_rules::RoutePolicy;
+use jaco_core::ingress::Route;
+use jaco_core::ingress::route_rules::RoutePolicy;
 use jaco_testkit::routes::policy;
 
 use super::edges::with_certificate;

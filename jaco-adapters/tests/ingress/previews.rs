@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use jaco_core::node::ingress::previews::{PreviewClients, PreviewLogin};
+use jaco_core::ingress::previews::{PreviewClients, PreviewLogin};
 use jaco_core::ports::IngressProxy;
 use jaco_testkit::routes::policy;
 
@@ -14,9 +14,11 @@ use super::support::{Rig, Upstream, get};
 const PASSWORD: &str = "Authorization: Basic YWRhOnNlY3JldA==\r\n";
 
 fn preview(upstream: &Upstream) -> Rig {
-    let mut login = PreviewLogin::default();
-    login.cookie = "jaco_preview_a".to_owned();
-    login.zone = "test".to_owned();
+    let mut login = PreviewLogin {
+        cookie: "jaco_preview_a".to_owned(),
+        zone: "test".to_owned(),
+        ..PreviewLogin::default()
+    };
     login.hosts.insert("a--web.test".to_owned());
 
     let mut policy = policy("basic_auth: users");

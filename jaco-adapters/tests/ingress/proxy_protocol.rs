@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jaco_adapters::ingress::{IngressLimits, IngressSettings};
 use jaco_core::id::Domain;
-use jaco_core::node::ingress::trust::{ProxyHeaderPolicy, TrustedPeers, TrustedProxy};
+use jaco_core::ingress::trust::{ProxyHeaderPolicy, TrustedPeers, TrustedProxy};
 
 use super::support::{
     Authority, Rig, TlsClient, Upstream, Wire, addresses, free_port, get, port, route, sealer,

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use jaco_adapters::ingress::IngressSettings;
 use jaco_core::cluster::deployment::Maintenance;
+use jaco_core::ingress::Route;
+use jaco_core::ingress::route_rules::RoutePolicy;
+use jaco_core::ingress::trust::ProxyHeaderPolicy;
 use jaco_core::manifest::spec::Content;
-use jaco_core::node::ingress::Route;
-use jaco_core::node::ingress::route_rules::RoutePolicy;
-use jaco_core::node::ingress::trust::ProxyHeaderPolicy;
 use jaco_core::ports::IngressProxy;
 use jaco_testkit::routes::policy;
 

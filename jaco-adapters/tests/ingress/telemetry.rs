@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, OnceLock, mpsc};
 
 use jaco_adapters::ingress::{AccessLogOutput, HyperIngress, IngressSettings};
 use jaco_adapters::metrics::Metrics;
-use jaco_core::node::ingress::RouteTable;
+use jaco_core::ingress::RouteTable;
 use jaco_core::ports::ingress_proxy::IngressProxy;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};

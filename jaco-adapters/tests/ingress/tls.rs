@@ -8,8 +8,8 @@ use std::time::Duration;
 use jaco_adapters::ingress::{IngressLimits, IngressSettings};
 use jaco_core::cluster::certs::Issued;
 use jaco_core::id::Domain;
+use jaco_core::ingress::route_rules::RoutePolicy;
 use jaco_core::manifest::route_rules::OnDemand;
-use jaco_core::node::ingress::route_rules::RoutePolicy;
 use jaco_core::ports::IngressProxy;
 use rustls::version::{TLS12, TLS13};
 

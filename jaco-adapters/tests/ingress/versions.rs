@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use jaco_core::cluster::command::Step;
+use jaco_core::ingress::table;
 use jaco_core::manifest::{Bundle, parse};
-use jaco_core::node::ingress::table;
 use jaco_core::ports::IngressProxy;
 use jaco_core::scheduler::judge::ResponseJudge;
 use jaco_testkit::builders::Cluster;

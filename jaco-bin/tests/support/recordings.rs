@@ -18,7 +18,7 @@ use std::sync::Arc;
 use jaco_adapters::raft::StoppedMember;
 use jaco_adapters::seal::AesSealer;
 use jaco_core::cluster::ClusterState;
-use jaco_core::cluster::keys::state_keys_in;
+use jaco_core::members::keys::state_keys_in;
 use jaco_core::ports::Keyring;
 use serde_json::Value;
 use tempfile::TempDir;

@@ -1,7 +1,7 @@
 //! Arguments of the commands that show what happened: `logs`, `audit` and `history`.
 
 use clap::Args;
-use jaco_core::view::revision_diff::RevisionRange;
+use jaco_core::deployments::view::revision_diff::RevisionRange;
 
 use super::values::revisions;
 

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Arg, ArgAction};
 use jaco_client::project::JACO;
+use jaco_core::deployments::view::revision_diff::RevisionRange;
 use jaco_core::id::is_address;
 use jaco_core::manifest::{DomainChoice, is_domain};
 use jaco_core::time::parse_duration;
-use jaco_core::view::revision_diff::RevisionRange;
 
 /// An argument that does not have the expected form.
 #[derive(Debug, thiserror::Error)]

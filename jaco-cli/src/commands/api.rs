@@ -1,7 +1,7 @@
 //! `jaco api`: serves the API on a public domain. `jaco console --link` leads to its console.
 
 use jaco_client::messages;
-use jaco_core::view::exposure::ExposureStatus;
+use jaco_core::ingress::view::exposure::ExposureStatus;
 
 use crate::args::{ApiCommand, ConsoleArgs, ExposeArgs};
 use crate::connection::{client, with_retries};

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jaco_client::messages;
 use jaco_client::project::{self, Manifests};
+use jaco_core::deployments::view::changes::{AppliedRevision, Change, ChangeAction};
 use jaco_core::error::Error;
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::moving::inbound::keep_imported_kinds;
 use jaco_core::notice::Notice;
-use jaco_core::view::changes::{AppliedRevision, Change, ChangeAction};
-use jaco_core::view::replica::ReplicaRow;
-use jaco_core::view::status::Status;
-use jaco_core::view::verdict::ConditionKind;
+use jaco_core::status::overview::Status;
+use jaco_core::status::replica::ReplicaRow;
+use jaco_core::status::verdict::ConditionKind;
 
 use super::build::{self, BuildSettings, ImageReuse};
 use super::build_guard::{BuildGuard, refuse_rebuilt_images, refuse_stale_checkout};

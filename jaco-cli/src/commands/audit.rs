@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use jaco_client::messages;
+use jaco_core::access::view::audit::{AuditLog, AuditRow};
+use jaco_core::node::view::brief::brief;
 use jaco_core::time::Timestamp;
-use jaco_core::view::audit::{AuditLog, AuditRow};
-use jaco_core::view::brief::brief;
 
 use super::target::{TimeFlags, time_field};
 use crate::args::Audit;

@@ -7,7 +7,7 @@ use futures::StreamExt;
 use jaco_client::messages;
 use jaco_core::error::Error;
 use jaco_core::time::{Timestamp, format_duration};
-use jaco_core::view::backup::ScheduledBackups;
+use jaco_core::volumes::view::backup::ScheduledBackups;
 use serde_json::json;
 
 #[cfg(target_os = "linux")]

@@ -5,7 +5,8 @@ use std::time::SystemTime;
 
 use jaco_client::messages;
 use jaco_client::project::{Manifests, expand_home};
-use jaco_core::cluster::expected_revision;
+use jaco_core::cluster::queries::expected_revision;
+use jaco_core::deployments::view::history::RevisionRow;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, NodeName, ServiceName};
 use jaco_core::images::bases::check_bases;
@@ -13,10 +14,9 @@ use jaco_core::images::build_inputs::{FinishedBuild, check_env_files};
 use jaco_core::images::building::{BuildOptions, NodeBuild, check_for_node, rank_architectures};
 use jaco_core::images::push::built_name;
 use jaco_core::images::short;
+use jaco_core::images::view::image_transfer::ImageEvent;
 use jaco_core::manifest::{Build, Builds, ServiceBuild};
 use jaco_core::notice::Notice;
-use jaco_core::view::history::RevisionRow;
-use jaco_core::view::image_transfer::ImageEvent;
 
 use super::{push, source_commits};
 use crate::args::ComposeFiles;

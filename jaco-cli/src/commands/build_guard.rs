@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use futures::future::join_all;
+use jaco_core::deployments::rebuilt::kept_images;
+use jaco_core::deployments::view::changes::AppliedRevision;
+use jaco_core::deployments::view::history::History;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::images::rebuilt::kept_images;
 use jaco_core::manifest::Builds;
 use jaco_core::manifest::annotations::SourceCommit;
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::history::History;
 
 use super::history;
 use super::inputs::{LoadedProject, stored_variables};

@@ -6,11 +6,11 @@ use std::path::Path;
 
 use jaco_client::transport::pki::missing_issuer;
 use jaco_client::{GetQuery, messages};
-use jaco_core::certs::import::MAX_PEM_BYTES;
 use jaco_core::cluster::certs::Environment;
 use jaco_core::id::Domain;
+use jaco_core::ingress::certs::import::MAX_PEM_BYTES;
+use jaco_core::ingress::view::cert::{CertList, CertRow, RenewalOutcome};
 use jaco_core::notice::Notice;
-use jaco_core::view::cert::{CertList, CertRow, RenewalOutcome};
 use tokio::time::sleep;
 
 use super::waiting::{POLL_INTERVAL, within};

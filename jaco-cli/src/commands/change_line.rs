@@ -1,6 +1,6 @@
 //! The line that every command prints for a change.
 
-use jaco_core::view::changes::{Change, ChangeAction};
+use jaco_core::deployments::view::changes::{Change, ChangeAction};
 
 /// Formats a change as one line.
 pub(super) fn describe(change: &Change) -> String {

@@ -1,7 +1,7 @@
 //! `jaco cluster`: creates the cluster, and dispatches the other subcommands.
 
 use jaco_client::messages;
-use jaco_core::view::keys::RotatedKey;
+use jaco_core::members::view::keys::RotatedKey;
 use serde_json::json;
 
 use super::confirm::confirm;

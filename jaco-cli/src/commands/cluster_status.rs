@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use jaco_client::messages;
+use jaco_core::health::view::cluster::{ClusterStatus, Suffrage};
 use jaco_core::time::format_duration;
-use jaco_core::view::cluster::{ClusterStatus, Suffrage};
 
 use super::rotate;
 use crate::connection::{client, with_retries};

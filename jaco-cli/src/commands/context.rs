@@ -3,7 +3,7 @@
 use jaco_client::contexts::{exported, renewed};
 use jaco_client::{Contexts, messages};
 use jaco_core::context::{ContextRow, Remote};
-use jaco_core::view::cluster::ClusterStatus;
+use jaco_core::health::view::cluster::ClusterStatus;
 use serde_json::json;
 
 use super::token;

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use jaco_client::messages::{AdoptNameRequest, ManageZoneRequest, NameRequest, ReadRequest};
-use jaco_core::dns_records::DnsNameState;
 use jaco_core::id::{Domain, NodeName};
+use jaco_core::ingress::dns_records::DnsNameState;
+use jaco_core::ingress::view::dns_records::{DnsZoneList, DnsZoneRow};
 use jaco_core::shell::Suggestion;
-use jaco_core::view::dns_records::{DnsZoneList, DnsZoneRow};
 
 use crate::args::DnsCommand;
 use crate::connection::{client, with_retries};

@@ -1,8 +1,8 @@
 //! `jaco doctor`: reports problems of the cluster and how to fix them.
 
 use jaco_client::messages;
+use jaco_core::health::doctor::{Diagnosis, Finding};
 use jaco_core::moving::leftovers::second_writers;
-use jaco_core::view::doctor::{Diagnosis, Finding};
 
 use super::moving::compose;
 use crate::connection::{client, with_retries};

@@ -10,7 +10,7 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::variable_sources::parse_variables;
 use jaco_core::notice::Notice;
-use jaco_core::view::variables::VariableList;
+use jaco_core::status::variables::VariableList;
 
 use super::apply::revision_line;
 use super::confirm::confirm;

@@ -7,11 +7,11 @@ use std::path::Path;
 use jaco_client::messages;
 use jaco_core::access::limits::MAX_FILE_BYTES;
 use jaco_core::cluster::files::kind_name;
+use jaco_core::deployments::view::file::{FileList, FileRow, renewed_in};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::ingress::htpasswd;
 use jaco_core::manifest::decode_text_lossy;
 use jaco_core::manifest::spec::FileKind;
-use jaco_core::node::ingress::htpasswd;
-use jaco_core::view::file::{FileList, FileRow, renewed_in};
 
 use super::confirm::confirm;
 use super::preview::named;

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use jaco_client::{Client, RolloutError, messages};
 use jaco_core::cluster::rollout::RolloutStatus;
+use jaco_core::deployments::view::changes::AppliedRevision;
+use jaco_core::node::view::brief::brief;
 use jaco_core::notice::Notice;
-use jaco_core::view::brief::brief;
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::progress::RolloutProgress;
-use jaco_core::view::status::{DeploymentStatus, Status, StatusReport};
-use jaco_core::view::verdict::Verdict;
+use jaco_core::status::overview::{DeploymentStatus, Status, StatusReport};
+use jaco_core::status::progress::RolloutProgress;
+use jaco_core::status::verdict::Verdict;
 use tokio::time::timeout;
 
 use super::hook_output::HookOutput;

@@ -2,11 +2,11 @@
 
 use jaco_client::GetQuery;
 use jaco_core::cluster::addresses::Scope;
-use jaco_core::view::deployment::DeploymentDetail;
-use jaco_core::view::network::NetworkDetail;
-use jaco_core::view::replica::ReplicaDetail;
-use jaco_core::view::route::DomainDetail;
-use jaco_core::view::status::StatusReport;
+use jaco_core::deployments::view::deployment::DeploymentDetail;
+use jaco_core::ingress::view::route::DomainDetail;
+use jaco_core::network::view::network::NetworkDetail;
+use jaco_core::status::overview::StatusReport;
+use jaco_core::status::replica::ReplicaDetail;
 
 use super::status;
 use super::target::deployment_or_local;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use jaco_client::{Client, messages};
+use jaco_core::deployments::view::changes::ChangeAction;
+use jaco_core::deployments::view::history::History;
+use jaco_core::deployments::view::revision_diff::{FileDiff, RevisionDiff};
 use jaco_core::error::ErrorCode;
-use jaco_core::view::changes::ChangeAction;
-use jaco_core::view::history::History;
-use jaco_core::view::revision_diff::{FileDiff, RevisionDiff};
 use serde_json::{Value, json};
 use similar::TextDiff;
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use jaco_client::{Client, messages};
 use jaco_core::cluster::deployment::ReplicaState;
-use jaco_core::view::status::Status;
+use jaco_core::status::overview::Status;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

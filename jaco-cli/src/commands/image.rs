@@ -2,9 +2,9 @@
 
 use jaco_client::messages;
 use jaco_core::images::short;
+use jaco_core::images::view::image::{ImageList, ImagePush, ImageRow, PushOutcome};
 use jaco_core::notice::Notice;
-use jaco_core::view::image::{ImageList, ImagePush, ImageRow, PushOutcome};
-use jaco_core::view::image_updates::TagList;
+use jaco_core::status::image_updates::TagList;
 
 use super::apply::revision_line;
 use super::push;

@@ -9,14 +9,14 @@ use std::time::Duration;
 use jaco_client::project::{self, JACO, Manifests};
 use jaco_client::{GetQuery, messages};
 use jaco_core::context::addresses;
+use jaco_core::deployments::losses::{check_generated_settings, check_new_project};
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::losses::{check_generated_settings, check_new_project};
+use jaco_core::health::view::cluster::ClusterStatus;
 use jaco_core::manifest::bundle::AcceptedLosses;
 use jaco_core::manifest::{
     DomainChoice, Starter, StarterSecret, is_private, trial_address, trial_domain,
 };
 use jaco_core::notice::Notice;
-use jaco_core::view::cluster::ClusterStatus;
 use serde_json::json;
 use tokio::time::timeout;
 

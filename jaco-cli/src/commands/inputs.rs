@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 
 use jaco_client::messages;
 use jaco_client::project::Manifests;
+use jaco_core::deployments::view::promotion::RunningImages;
 use jaco_core::error::ErrorCode;
 use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::manifest::bundle::AcceptedLosses;
 use jaco_core::manifest::inputs::ProjectInputs;
 use jaco_core::manifest::{Builds, Bundle};
 use jaco_core::notice::Notice;
-use jaco_core::view::promotion::RunningImages;
-use jaco_core::view::variables::VariableList;
+use jaco_core::status::variables::VariableList;
 
 use super::target::find_deployment;
 use super::value_commands::{self, PermittedCommands};

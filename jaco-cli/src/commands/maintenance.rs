@@ -1,8 +1,8 @@
 //! `jaco maintenance`: closes and opens the routes of a deployment.
 
 use jaco_client::messages;
-use jaco_core::view::receipt::MaintenanceSet;
-use jaco_core::view::verdict::ServingState;
+use jaco_core::status::verdict::ServingState;
+use jaco_core::use_cases::receipt::MaintenanceSet;
 
 use super::target::deployment_or_local;
 use super::waiting::{for_deployment, read, require_all_nodes};

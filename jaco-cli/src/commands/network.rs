@@ -1,7 +1,7 @@
 //! `jaco network`: manages the networks that deployments share.
 
 use jaco_client::messages;
-use jaco_core::view::network::SharedNetworks;
+use jaco_core::network::view::network::SharedNetworks;
 
 use crate::args::NetworkCommand;
 use crate::connection::{client, with_retries};

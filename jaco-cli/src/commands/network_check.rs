@@ -1,7 +1,7 @@
 //! `jaco network check`: tests the network between nodes.
 
 use jaco_client::messages;
-use jaco_core::view::check::NetworkCheck;
+use jaco_core::network::view::check::NetworkCheck;
 
 use crate::connection::{client, with_retries};
 use crate::printer::{row, table, upper};

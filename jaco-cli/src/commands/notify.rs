@@ -1,7 +1,7 @@
 //! `jaco notify`: adds, lists, removes and tests notification receivers.
 
 use jaco_client::messages;
-use jaco_core::view::receiver::{ReceiverList, ReceiverTests};
+use jaco_core::health::view::receiver::{ReceiverList, ReceiverTests};
 
 use super::doctor::EXIT_PROBLEMS_FOUND;
 use crate::args::NotifyCommand;

@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use jaco_client::files::file_error;
-use jaco_core::cluster::recover::Recovery;
 use jaco_core::error::Error;
+use jaco_core::members::recover::Recovery;
 use serde_json::json;
 
 use crate::ports::{Restore, Restored};

@@ -7,22 +7,20 @@ use std::time::Duration;
 
 use jaco_client::{GetQuery, messages, project};
 use jaco_core::error::Error;
+use jaco_core::forecast::Forecast;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::notice::Notice;
-use jaco_core::scheduler::forecast::Forecast;
+use jaco_core::status::replica::ReplicaDetail;
+use jaco_core::status::verdict::DeploymentCondition;
 use jaco_core::time::format_duration;
 use jaco_core::use_cases::rehearsal::RehearsalReport;
-use jaco_core::view::replica::ReplicaDetail;
-use jaco_core::view::verdict::DeploymentCondition;
 use serde::Serialize;
 
 use super::build::{self, BuildSettings, ImageReuse};
-use super::change_line;
 use super::inputs::{BundlePurpose, LoadedProject};
-use super::plan_markdown;
-use super::project_path;
 use super::rehearsal::{self, RehearsedUpdate};
 use super::target::container;
+use super::{change_line, plan_markdown, project_path};
 use crate::args::{Format, PlanArgs};
 use crate::connection::{client, with_retries};
 use crate::printer::upper;

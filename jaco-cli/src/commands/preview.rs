@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use jaco_client::{Client, messages, project};
+use jaco_core::deployments::view::previews::{PreviewList, PreviewRow, PreviewState};
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::bundle::take_bytes;
-use jaco_core::view::previews::{PreviewList, PreviewRow, PreviewState};
-use jaco_core::view::verdict::Headline;
+use jaco_core::status::verdict::Headline;
 
 use super::build::{self, BuildSettings};
 use super::follow::require_converged;

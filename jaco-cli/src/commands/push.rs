@@ -5,9 +5,9 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::NodeName;
 use jaco_core::images::layers::{ImageOffer, LayerPush, LayerSource};
 use jaco_core::images::push::PushedImage;
+use jaco_core::images::view::image::{ImagePush, PushOutcome};
+use jaco_core::images::view::image_transfer::{ImageEvent, PushPlan};
 use jaco_core::notice::Notice;
-use jaco_core::view::image::{ImagePush, PushOutcome};
-use jaco_core::view::image_transfer::{ImageEvent, PushPlan};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use jaco_core::id::NodeName;
-use jaco_core::view::image_transfer::LayerProgress;
+use jaco_core::images::view::image_transfer::LayerProgress;
 
 use crate::archive;
 use crate::printer::Printer;

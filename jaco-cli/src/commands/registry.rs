@@ -5,7 +5,7 @@ use std::path::Path;
 
 use jaco_client::messages;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::view::registry::RegistryList;
+use jaco_core::images::view::registry::RegistryList;
 
 use crate::args::RegistryCommand;
 use crate::connection::{client, with_retries};

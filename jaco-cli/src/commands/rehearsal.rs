@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use jaco_client::system::SystemIds;
 use jaco_client::{Client, messages};
+use jaco_core::deployments::rollouts::report::StepRow;
+use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::id::{DeploymentName, REHEARSAL_PREFIX};
 use jaco_core::notice::Notice;
 use jaco_core::ports::Ids;
 use jaco_core::use_cases::rehearsal::{RehearsalCopy, RehearsalReport, rehearse};
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::rollout::StepRow;
 
 use super::follow::require_converged;
 use super::preview::{await_data, named};

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use jaco_client::messages;
 use jaco_core::notice::Notice;
 use jaco_core::time::format_duration;
-use jaco_core::view::recovery::{ClusterRestore, RestoredDeployment, StoreListing};
+use jaco_core::volumes::view::recovery::{ClusterRestore, RestoredDeployment, StoreListing};
 
 use super::target::time;
 use super::volume_copies::{self, age, restored_data_at, size};

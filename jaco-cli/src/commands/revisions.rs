@@ -2,11 +2,11 @@
 
 use jaco_client::project::{self, JACO};
 use jaco_client::{GetQuery, messages};
+use jaco_core::deployments::view::changes::AppliedRevision;
+use jaco_core::deployments::view::deployment::DeploymentDetail;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::Builds;
 use jaco_core::notice::Notice;
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::deployment::DeploymentDetail;
 
 use super::apply::print_changes;
 use super::confirm::{confirm, require_consent};

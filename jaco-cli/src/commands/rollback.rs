@@ -1,9 +1,9 @@
 //! `jaco rollback`: shows its target and its changes, and then returns to it.
 
 use jaco_client::messages;
+use jaco_core::deployments::rollouts::report::SavedData;
+use jaco_core::deployments::rollouts::rollback_plan::RollbackPlan;
 use jaco_core::notice::Notice;
-use jaco_core::view::rollback::RollbackPlan;
-use jaco_core::view::rollout::SavedData;
 
 use super::change_line::describe;
 use super::confirm::{confirm, require_consent};

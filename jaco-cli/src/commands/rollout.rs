@@ -1,7 +1,7 @@
 //! `jaco rollout`: shows, promotes or aborts an update.
 
 use jaco_client::messages;
-use jaco_core::view::rollout::RolloutReport;
+use jaco_core::deployments::rollouts::report::RolloutReport;
 
 use super::revisions::finish;
 use super::target::deployment_or_local;

@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use jaco_client::messages;
-use jaco_core::view::cluster::ClusterStatus;
-use jaco_core::view::keys::{RotatedKey, Rotation};
+use jaco_core::health::view::cluster::ClusterStatus;
+use jaco_core::members::view::keys::{RotatedKey, Rotation};
 use serde_json::json;
 
 use crate::connection::{client, with_retries};

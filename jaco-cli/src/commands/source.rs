@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use jaco_client::{Client, messages};
 use jaco_core::cluster::sources::GitSource;
+use jaco_core::deployments::view::changes::AppliedRevision;
+use jaco_core::deployments::view::source_commits::CommitState;
+use jaco_core::deployments::view::sources::{SourceList, SourceRow, SourceState};
 use jaco_core::error::Error;
 use jaco_core::id::short_id;
 use jaco_core::notice::Notice;
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::source_commits::CommitState;
-use jaco_core::view::sources::{SourceList, SourceRow, SourceState};
-use jaco_core::view::verdict::ChangeState;
+use jaco_core::status::verdict::ChangeState;
 
 use super::follow::require_converged;
 use super::source_commits::{self, named};

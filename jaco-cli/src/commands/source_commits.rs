@@ -1,10 +1,10 @@
 //! The commands of `jaco source` that concern single commits.
 
 use jaco_client::{Client, messages};
+use jaco_core::deployments::view::changes::Change;
+use jaco_core::deployments::view::source_commits::{CommitList, CommitState};
 use jaco_core::error::Error;
 use jaco_core::id::short_id;
-use jaco_core::view::changes::Change;
-use jaco_core::view::source_commits::{CommitList, CommitState};
 
 use super::change_line::describe;
 use super::confirm::confirm;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use futures::StreamExt;
 use jaco_client::messages;
 use jaco_core::id::{DeploymentKind, DeploymentName, NodeName, ServiceName};
-use jaco_core::view::brief::brief;
-use jaco_core::view::floating::FloatingRow;
-use jaco_core::view::replica::ReplicaRow;
-use jaco_core::view::route::RouteRow;
-use jaco_core::view::status::{DeploymentRow, ReplicaList, ScheduledJobRow, StatusReport};
+use jaco_core::ingress::view::route::RouteRow;
+use jaco_core::network::view::floating::FloatingRow;
+use jaco_core::node::view::brief::brief;
+use jaco_core::status::overview::{DeploymentRow, ReplicaList, ScheduledJobRow, StatusReport};
+use jaco_core::status::replica::ReplicaRow;
 
 use super::cert;
 use super::target::{CommandTarget, deployment_of_environment, local_deployment};

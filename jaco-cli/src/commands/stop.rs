@@ -1,12 +1,12 @@
 //! `jaco stop` and `jaco start`: scale services to zero and back, all or none.
 
 use jaco_client::{GetQuery, messages};
+use jaco_core::deployments::view::changes::AppliedRevision;
+use jaco_core::deployments::view::deployment::DeploymentDetail;
+use jaco_core::deployments::view::stopping;
 use jaco_core::id::ServiceName;
 use jaco_core::notice::Notice;
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::deployment::DeploymentDetail;
-use jaco_core::view::status::Status;
-use jaco_core::view::stopping;
+use jaco_core::status::overview::Status;
 use serde::Serialize;
 
 use super::confirm::confirm;

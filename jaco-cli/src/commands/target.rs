@@ -3,11 +3,11 @@
 use std::fmt;
 
 use jaco_client::{GetQuery, project};
+use jaco_core::deployments::losses::check_project_name;
+use jaco_core::deployments::view::deployment::DeploymentDetail;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::losses::check_project_name;
 use jaco_core::time::Timestamp;
 use jaco_core::typed_time::TypedTime;
-use jaco_core::view::deployment::DeploymentDetail;
 use jiff::tz::TimeZone;
 
 use crate::clock::now;

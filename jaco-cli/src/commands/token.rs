@@ -3,8 +3,8 @@
 use jaco_client::{Client, messages};
 use jaco_core::access::TokenScope;
 use jaco_core::error::Error;
+use jaco_core::health::view::cluster::TokenList;
 use jaco_core::time::Timestamp;
-use jaco_core::view::cluster::TokenList;
 use serde_json::json;
 
 use super::target::local_deployment;

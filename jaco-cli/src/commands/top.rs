@@ -4,11 +4,11 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use jaco_client::messages;
+use jaco_core::health::view::cluster::{NodeRow, Usage};
+use jaco_core::health::view::top::{ReplicaUsage, RouteUsage, Top};
+use jaco_core::ingress::view::slow_paths::{SlowPath, SlowPaths};
 use jaco_core::notice::Notice;
-use jaco_core::view::cluster::{NodeRow, Usage};
-use jaco_core::view::slow_paths::{SlowPath, SlowPaths};
-use jaco_core::view::status::StatusReport;
-use jaco_core::view::top::{ReplicaUsage, RouteUsage, Top};
+use jaco_core::status::overview::StatusReport;
 
 use super::status::{backend, deployments, verdicts};
 use crate::connection::{client, with_retries};

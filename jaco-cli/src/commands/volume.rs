@@ -4,10 +4,10 @@ use std::path::Path;
 
 use futures::StreamExt;
 use jaco_client::messages;
-use jaco_core::cluster::keys::state_keys_in;
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::members::keys::state_keys_in;
 use jaco_core::notice::Notice;
-use jaco_core::view::volume::{VolumeList, VolumeRow};
+use jaco_core::volumes::view::volume::{VolumeList, VolumeRow};
 use serde_json::json;
 use zeroize::Zeroizing;
 

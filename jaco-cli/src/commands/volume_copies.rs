@@ -9,9 +9,9 @@ use jaco_core::cluster::volume_copies::{CopyKind, TransferKind, TransferStage};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::is_same_path;
 use jaco_core::notice::Notice;
+use jaco_core::status::verdict::ConditionKind;
 use jaco_core::time::{Timestamp, format_duration};
-use jaco_core::view::verdict::ConditionKind;
-use jaco_core::view::volume_copies::{CopyRow, CopyStatus, TransferRow};
+use jaco_core::volumes::view::volume_copies::{CopyRow, CopyStatus, TransferRow};
 
 use super::confirm::{confirm, is_asking, require_consent};
 use super::target::{list_filter, time, time_field, volumes};

@@ -7,8 +7,8 @@ use std::path::Path;
 use jaco_client::{messages, platform};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::notice::Notice;
-use jaco_core::view::backup::cleartext_warning;
 use jaco_core::volumes::store::TestResult;
+use jaco_core::volumes::view::backup::cleartext_warning;
 
 use super::volume_copies::size;
 use crate::args::{BucketArgs, VolumeStoreArgs};

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use jaco_client::messages;
 use jaco_core::cluster::deployment::ReplicaState;
+use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::error::ErrorCode;
 use jaco_core::id::ReplicaId;
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::status::{Status, StatusReport};
-use jaco_core::view::verdict::{ChangeState, ConditionKind, unreached_reason};
+use jaco_core::status::overview::{Status, StatusReport};
+use jaco_core::status::verdict::{ChangeState, ConditionKind, unreached_reason};
 use tokio::time::{sleep, timeout};
 
 use super::follow::require_converged;

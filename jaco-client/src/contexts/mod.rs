@@ -10,8 +10,8 @@ use std::{env, fs};
 
 use jaco_core::context::{self, Access, ContextList, ContextRow, Remote};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::health::view::cluster::ClusterStatus;
 use jaco_core::manifest::bounds::is_name;
-use jaco_core::view::cluster::ClusterStatus;
 
 use crate::client::messages::ReadRequest;
 use crate::client::{CallError, Client};

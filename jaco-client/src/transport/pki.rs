@@ -7,8 +7,8 @@ use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
 use aws_lc_rs::digest;
-use jaco_core::cluster::keys::CERTIFICATE_LIFETIME;
 use jaco_core::hash::hex;
+use jaco_core::members::keys::CERTIFICATE_LIFETIME;
 pub use jaco_core::ports::PkiError;
 use jaco_core::time::Timestamp;
 use rcgen::{

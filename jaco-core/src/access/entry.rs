@@ -1,9 +1,8 @@
 //! Authorization of commands: the right that each requires, and its author's rights.
 
-use super::{Author, Rights, Role, denied};
+use super::{Author, Rights, Role, console_logins, denied};
 use crate::cluster::backup::schedule::BackupStep;
 use crate::cluster::command::{Command, Proposal};
-use crate::cluster;
 use crate::cluster::sources::SourceAction;
 use crate::cluster::state::ClusterState;
 use crate::cluster::token::OperatorToken;
@@ -233,7 +232,7 @@ pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<Ent
             (Identity::new("local"), Rights::every())
         }
         (Author::Token(hash), _) => {
-            let token = cluster::queries::console_logins::authenticate(state, hash, state.clock)?;
+            let token = console_logins::authenticate(state, hash, state.clock)?;
             check_token(state, author, token, command)?;
             (token.identity.clone(), token.rights.clone())
         }

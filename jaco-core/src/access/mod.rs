@@ -6,7 +6,7 @@
 //!
 //! | modules | subject |
 //! |---|---|
-//! | `rights` | roles |
+//! | `host_rights`, `token_request` | access to the host, and the rights of a new token |
 //! | `workloads` | the rights that compose keys require |
 //! | `logins` | the throttling of invalid tokens |
 //! | `limits` | the lifetimes of tokens and the sizes of secrets |
@@ -14,17 +14,21 @@
 //! Invariant (`tests/access/access_props.rs`): a token cannot change anything outside its role and
 //! its deployments.
 
+pub mod console_logins;
+pub mod decide;
 pub mod entry;
+pub(crate) mod host_rights;
 pub mod limits;
 pub mod logins;
 pub mod refusals;
-pub(crate) mod rights;
 pub mod rpc;
+pub mod token_request;
+pub mod view;
 pub mod workloads;
 
 use std::collections::BTreeSet;
 
-use crate::cluster::{ClusterState, Command, self};
+use crate::cluster::{ClusterState, Command};
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, Identity, IdentityKind, NodeName};
@@ -33,7 +37,7 @@ use crate::secret::Secret;
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
 
-pub use rights::{Author, Rights, Role, TokenScope};
+pub use crate::cluster::rights::{Author, Rights, Role, TokenScope};
 
 /// An authenticated caller of the API.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,7 +111,7 @@ impl Caller {
     ///
     /// `token_invalid`, `token_revoked`.
     pub fn of_token(state: &ClusterState, hash: &str, now: Timestamp) -> Result<Self, Error> {
-        let token = cluster::queries::console_logins::authenticate(state, hash, now)?;
+        let token = console_logins::authenticate(state, hash, now)?;
         Ok(Self {
             identity: token.identity.clone(),
             author: Author::Token(hash.to_owned()),

@@ -1,9 +1,9 @@
 //! Address management: the pool is split into one /24 per deployment and network, and each replica
 //! gets one address per network. See `docs/concepts/networking.md`.
 //!
-//! From format 2 on, the address of a removed replica stays with its service, because clients may
+//! The address of a removed replica stays with its service, because clients may
 //! have resolved the service's name only once. Nodes forward it to a live replica
-//! (`node::forwarding`), until a new replica of that service on the same node takes it over.
+//! (`network::forwarding`), until a new replica of that service on the same node takes it over.
 //!
 //! Invariants (`tests/cluster/cluster_props.rs`): no two scopes share a /24; no two replicas share
 //! an address; a released address is not reused for [`ADDRESS_COOLDOWN`].
@@ -16,8 +16,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
-use crate::serde_text::as_text;
 use crate::time::Timestamp;
+use jaco_manifest::as_text;
 
 /// Time before the address of a removed replica can be reused.
 pub const ADDRESS_COOLDOWN: Duration = Duration::from_secs(60);
@@ -51,7 +51,7 @@ impl Pool {
     }
 
     /// Returns the base addresses of the 256 subnets in ascending order.
-    pub(super) fn subnets(self) -> impl Iterator<Item = Ipv4Addr> {
+    pub(crate) fn subnets(self) -> impl Iterator<Item = Ipv4Addr> {
         (0..=255).map(move |third| Ipv4Addr::new(self.0[0], self.0[1], third, 0))
     }
 }
@@ -158,7 +158,7 @@ impl Subnet {
 
     /// Assigns an address to a replica of `keeper`: a kept address, or else an unused one.
     /// Only a full subnet reassigns an address that is kept for something else.
-    pub(super) fn allocate(
+    pub(crate) fn allocate(
         &mut self,
         replica: &ReplicaId,
         keeper: &AddressKeeper,
@@ -189,7 +189,7 @@ impl Subnet {
     }
 
     /// Gives a replica an address that its service keeps on its node, without the cooldown.
-    pub(super) fn take_kept(
+    pub(crate) fn take_kept(
         &mut self,
         address: Ipv4Addr,
         replica: &ReplicaId,
@@ -206,7 +206,7 @@ impl Subnet {
     }
 
     /// Takes the address from a replica, and leaves it with `keeper` if there is one.
-    pub(super) fn release(
+    pub(crate) fn release(
         &mut self,
         replica: &ReplicaId,
         keeper: Option<&AddressKeeper>,
@@ -224,7 +224,7 @@ impl Subnet {
     }
 
     /// Frees the kept addresses whose keeper satisfies `is_gone`.
-    pub(super) fn release_kept(&mut self, is_gone: impl Fn(&AddressKeeper) -> bool) {
+    pub(crate) fn release_kept(&mut self, is_gone: impl Fn(&AddressKeeper) -> bool) {
         self.kept.retain(|_, keeper| !is_gone(keeper));
     }
 }

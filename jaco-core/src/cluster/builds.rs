@@ -17,7 +17,6 @@ const DISK_RESERVE: u64 = 2 << 30;
 
 /// The node that builds the commits of a source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SourceBuilder {
     pub node: NodeName,
     pub limits: BuildLimits,
@@ -34,7 +33,6 @@ pub struct BuildLimits {
 }
 
 /// The inputs of a build, as BuildKit has reported them.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BuildTrace {
     /// The hash of all base images and downloads.

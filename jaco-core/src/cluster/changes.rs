@@ -1,4 +1,4 @@
-//! One line of the plan of a change. `view/changes.rs` finds them.
+//! One line of the plan of a change. `deployments/view/changes.rs` finds them.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -28,8 +28,11 @@ use super::node_findings::NodeFinding;
 use super::one_off::OneOffRequest;
 pub use super::outcome::{Applied, Outcome};
 use super::previews::PreviewOpening;
+use super::registry_logins::RegistryName;
 use super::replica::Observation;
 pub use super::replica::Skip;
+use super::rights::Role;
+use super::rights::{Author, Rights};
 use super::sources::{GitSource, SourceAction, SourceApply, SourceFailure};
 use super::state::ClusterState;
 pub use super::step::{Load, Step};
@@ -39,12 +42,9 @@ use super::usage::MeasuredUsage;
 use super::variables::VariablesBasis;
 use super::volume_copies::CopyStep;
 use super::volumes::{VolumeAccess, VolumeId};
-use crate::access::rights::Role;
-use crate::access::rights::{Author, Rights};
 use crate::id::{
     ClusterId, DeploymentName, Domain, Identity, NodeName, ReceiverName, ReplicaId, ServiceName,
 };
-use crate::images::registries::RegistryName;
 use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, FileKind, Resources};
 use crate::time::Timestamp;

@@ -1,7 +1,8 @@
 //! The latest commits of a git source, and how far each has come.
 //!
-//! The log ends at the apply. From there on, `view/source_commits.rs` compares a commit's files
-//! with those of the running release, so that no rollback can leave a stale state behind.
+//! The log ends at the apply. From there on, `deployments/view/source_commits.rs` compares a
+//! commit's files with those of the running release, so that no rollback can leave a stale state
+//! behind.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::builds::BuiltImage;
 use super::changes::Change;
-use crate::images::registries::RegistryFault;
+use super::registry_logins::RegistryFault;
 use crate::time::Timestamp;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

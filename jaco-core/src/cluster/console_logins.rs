@@ -4,10 +4,9 @@
 //! from the cookie and a salt that never leaves the nodes. The cookie is therefore useless for the
 //! API, and allows only what the page offers.
 
-
 use serde::{Deserialize, Serialize};
 
-use crate::access::rights::Rights;
+use super::rights::Rights;
 use crate::id::Identity;
 use crate::time::Timestamp;
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::time::Timestamp;
 
 /// Number of crashes kept per replica.
-pub(super) const KEPT_CRASHES: usize = 5;
+pub(crate) const KEPT_CRASHES: usize = 5;
 /// Minimum number of crashes in a loop.
 const LOOP_CRASHES: usize = 3;
 /// Maximum time from the first crash of a loop to the last.

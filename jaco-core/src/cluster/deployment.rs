@@ -14,13 +14,13 @@ use super::releases::ReleaseRecord;
 use super::rollout::Rollout;
 use super::rows::rows;
 use super::update::UpdateRecord;
+use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, ReplicaId, ServiceName};
 use crate::manifest::Bundle;
 use crate::manifest::host_access::Granted;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
-use crate::error::{Error, ErrorCode};
 
 pub(crate) use super::replica::{AWAITED_VOLUME, EXIT_CODE, SILENT_PORTS};
 pub use super::replica::{
@@ -227,7 +227,7 @@ impl Deployment {
     }
 
     /// Updates `scheduled` for a new revision. A new or changed schedule starts at `now`.
-    pub(super) fn reschedule(&mut self, spec: &DeploymentSpec, now: Timestamp) {
+    pub(crate) fn reschedule(&mut self, spec: &DeploymentSpec, now: Timestamp) {
         let old = self.revisions.get(&(self.current - 1));
         let scheduled = spec.services.iter().filter_map(|(name, service)| {
             let schedule = service.schedule.as_ref()?;

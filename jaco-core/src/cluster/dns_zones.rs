@@ -27,7 +27,6 @@ pub(crate) struct ManagedZone {
 /// The addresses that the records of a zone get.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum ZoneAddresses {
     /// Those of the nodes on the Internet.
     #[default]
@@ -81,7 +80,6 @@ pub(crate) struct NameStatus {
 /// The state of a name in a managed zone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum DnsNameState {
     /// Its records have not been written yet.
     #[default]
@@ -107,6 +105,7 @@ pub enum DnsNameState {
 /// The targets that the leader's resolvers returned for each domain that leads to the cluster.
 pub(crate) type ResolvedDomains = BTreeMap<Domain, DomainTargets>;
 
+/// The addresses to which the domains of the cluster resolve.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct DomainTargets {
     /// The addresses of present and former members.
@@ -119,7 +118,6 @@ pub struct DomainTargets {
 /// An admin's command about DNS records.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum DnsAction {
     /// Opts a zone in, or resumes it. Without addresses, it keeps those that it has.
     Manage(Domain, Option<ZoneAddresses>),

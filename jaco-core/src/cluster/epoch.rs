@@ -21,7 +21,7 @@ pub(crate) struct EpochRecord {
     pub(crate) began_at: Option<Timestamp>,
     /// The earlier epochs, each with the time at which the next one began.
     pub(crate) ancestors: BTreeMap<String, Timestamp>,
-    former_hosts: BTreeSet<IpAddr>,
+    pub(crate) former_hosts: BTreeSet<IpAddr>,
     /// The epoch and the time of the state that was taken from a store.
     pub(crate) restored_from: Option<(String, Timestamp)>,
     /// The time that this restore was to return to, if it was not the latest.

@@ -3,7 +3,6 @@
 //! Its routes belong to a deployment without services, so that certificates, conflicts of domains,
 //! `allow` and `forward_auth` work as for any other.
 
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +10,6 @@ use crate::id::Identity;
 
 /// The settings of `jaco api expose`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ApiExposure {
     pub domain: String,
     /// The addresses and networks of the clients that are admitted, or empty for all.
@@ -23,7 +21,6 @@ pub struct ApiExposure {
 
 /// The login server of the console.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct SingleSignOn {
     /// The URL that approves a request, as in `forward_auth`.
     pub url: String,

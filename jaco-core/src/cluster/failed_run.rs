@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::LogLine;
+use super::engine::LogLine;
 use crate::id::{NodeName, ReplicaId, ServiceName};
 use crate::time::Timestamp;
 

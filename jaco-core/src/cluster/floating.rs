@@ -9,7 +9,6 @@ use crate::id::NodeName;
 /// The ability of a node to hold an address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum FloatingOffer {
     Ready,
     /// Its daemon is stopping, or has stopped.
@@ -26,7 +25,6 @@ pub enum FloatingOffer {
 /// A change to the record of an address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum FloatingStep {
     /// Replaces or withdraws the offer of the reporting node.
     Offer(Option<FloatingOffer>),

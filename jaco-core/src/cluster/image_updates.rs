@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{ServiceName, SpecHash};
 use crate::images::reference::Digest;
-use crate::time::Timestamp;
 use crate::manifest::used_tags::UsedTag;
+use crate::time::Timestamp;
 
 /// The record of one deployment. Each revision inherits it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

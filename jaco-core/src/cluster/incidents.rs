@@ -261,7 +261,7 @@ impl Notifications {
     }
 
     /// Removes resolved incidents that every receiver has been notified of.
-    pub(super) fn prune(&mut self) {
+    pub(crate) fn prune(&mut self) {
         let receivers = self.receivers.keys();
         let owed = receivers.flat_map(|name| self.undelivered(name));
         let owed: BTreeSet<u64> = owed.map(|(number, ..)| number).collect();
@@ -303,12 +303,12 @@ impl Receiver {
     }
 
     /// Returns the end of the longest wait. A later one would count as the work of a wrong clock.
-    pub(super) fn max_paced_until(now: Timestamp) -> Timestamp {
+    pub(crate) fn max_paced_until(now: Timestamp) -> Timestamp {
         now + MESSAGE_INTERVAL * BURST
     }
 
     /// Records a successful delivery, or the reason why it failed.
-    pub(super) fn record_delivery(&mut self, refusal: Option<&str>, now: Timestamp) {
+    pub(crate) fn record_delivery(&mut self, refusal: Option<&str>, now: Timestamp) {
         let Some(reason) = refusal else {
             let begins = if self.paced_until.since(now) <= MESSAGE_INTERVAL * BURST {
                 self.paced_until.max(now)

@@ -1,6 +1,6 @@
 //! Keeps the values of `jaco env` across a rollback, since the old ones may have leaked.
 //!
-//! A spec has its variables filled in, and `apply` must not depend on the parser of manifests. The
+//! A spec has its variables filled in, and `decide` can read neither blobs nor manifests. The
 //! daemon therefore interpolates the earlier release again, and proposes the result together with a
 //! [`RollbackTarget`]. No container ever starts with the old values.
 //!

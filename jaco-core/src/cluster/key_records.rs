@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::registry_logins::RegistryName;
 use crate::id::{Domain, Identity, ReceiverName};
-use crate::images::registries::RegistryName;
 
 /// The history of key rotations since `jaco cluster init`, and any pending requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +59,7 @@ pub struct PreviousCa {
 /// The keys that a node reports having.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldKeys {
-    /// The name of the CA that signed its certificate; see [`super::keys::ca_name`].
+    /// The name of the CA that signed its certificate; see [`crate::members::keys::ca_name`].
     pub ca: String,
     /// The names of the node's state keys.
     pub state_keys: Vec<String>,

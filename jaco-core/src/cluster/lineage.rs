@@ -76,7 +76,12 @@ impl LineageRecord {
         }
     }
 
-    pub(crate) fn name_of(&self, deployment: &DeploymentName, service: &ServiceName, origin: u64) -> String {
+    pub(crate) fn name_of(
+        &self,
+        deployment: &DeploymentName,
+        service: &ServiceName,
+        origin: u64,
+    ) -> String {
         let adopted = match origin.checked_sub(2) {
             None => self.compose.hostnames.get(service),
             Some(position) => self

@@ -22,7 +22,6 @@ pub struct Mail {
 
 /// A recipient that did not get an email.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RecipientRejection {
     /// The entry of [`Mail::to`].
     pub recipient: String,

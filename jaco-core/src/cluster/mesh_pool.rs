@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 
 use super::addresses::Pool;
 use crate::id::MemberId;
-use crate::serde_text::as_text;
+use jaco_manifest::as_text;
 
 /// A network of 14 to 65,534 mesh addresses: `/28` to `/16`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl MeshPool {
     }
 
     /// Returns all host addresses, starting at an offset derived from `member` and wrapping around.
-    pub(super) fn hosts(self, member: MemberId) -> impl Iterator<Item = Ipv4Addr> {
+    pub(crate) fn hosts(self, member: MemberId) -> impl Iterator<Item = Ipv4Addr> {
         let (base, count) = (self.base.to_bits(), self.size() - 2);
         // The remainder is less than 2^16, so it fits.
         let first = (member.saturating_sub(1) % u64::from(count)) as u32;

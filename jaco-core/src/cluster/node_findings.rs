@@ -16,7 +16,6 @@ pub type LackingImages = BTreeMap<DeploymentName, BTreeMap<String, String>>;
 /// A fact that a member reports about itself or its work.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum NodeFinding {
     /// Its API and its raft listener now have these addresses.
     Moved(String, String),
@@ -35,7 +34,6 @@ pub enum NodeFinding {
 /// A saved state that contradicts the cluster's own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum StoreConflict {
     /// It has commands that the cluster has forgotten.
     Ahead {

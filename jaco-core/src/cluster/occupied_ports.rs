@@ -17,19 +17,19 @@ const RESTART_GRACE: Duration = Duration::from_secs(600);
 pub(crate) struct OccupiedPorts(pub(super) BTreeMap<NodeName, Vec<OccupiedPort>>);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct OccupiedPort {
+pub(crate) struct OccupiedPort {
     port: (u16, Protocol),
     closed_at: Option<Timestamp>,
 }
 
 impl OccupiedPorts {
     /// Returns the ports of all nodes, possibly with duplicates.
-    pub(super) fn ports(&self) -> impl Iterator<Item = (u16, Protocol)> {
+    pub(crate) fn ports(&self) -> impl Iterator<Item = (u16, Protocol)> {
         self.0.values().flatten().map(|entry| entry.port)
     }
 
     /// Records the ports that are open on a node. Returns true if that changes the record.
-    pub(super) fn update(
+    pub(crate) fn update(
         &mut self,
         node: &NodeName,
         open: &BTreeSet<(u16, Protocol)>,

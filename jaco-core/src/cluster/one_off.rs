@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{NodeName, ReplicaId, ServiceName, HookKind};
+use crate::id::{HookKind, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{Healthcheck, Placement, ServiceKind, ServiceSpec};
 
 /// Maximum number of concurrent one-off containers per deployment. Scheduled and attached ones are

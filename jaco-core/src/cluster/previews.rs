@@ -1,6 +1,5 @@
 //! The record of a preview, and the time at which it ends. See `docs/adr/0046-previews.md`.
 
-
 use serde::{Deserialize, Serialize};
 
 use super::volume_copies::Transfer;

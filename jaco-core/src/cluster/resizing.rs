@@ -14,7 +14,6 @@ pub(crate) struct ResizedSpec {
 
 /// The part of an earlier revision that a rollback restores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RollbackScope {
     /// All of it, with the scales and stops that it had.
     Revision,

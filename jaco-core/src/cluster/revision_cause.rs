@@ -6,7 +6,7 @@ use super::audit::EventType;
 use super::files::kind_name;
 use crate::id::ServiceName;
 use crate::manifest::spec::FileKind;
-use crate::serde_text::as_text;
+use jaco_manifest::as_text;
 
 /// The reason why a revision was created.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -47,7 +47,6 @@ pub struct GitSource {
 /// A change to a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum SourceAction {
     /// Applies the branch now, even if its files failed or were rolled back.
     Sync,
@@ -87,7 +86,6 @@ pub(crate) struct SourceRecord {
 /// The reason why a poll changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum SourceFailure {
     /// The branch could not be read.
     #[error("{0}")]

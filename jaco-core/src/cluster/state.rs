@@ -39,19 +39,19 @@ use super::occupied_ports::OccupiedPorts;
 use super::outcome::Outcome;
 use super::per_node_losses::PerNodeLosses;
 use super::previews::PreviewRecord;
+use super::registry_logins::RegistryCredentials;
 use super::replica::Replica;
+use super::rights::Rights;
 use super::rows::rows;
 use super::sources::SourceRecord;
 use super::store_record::StoreRecord;
 use super::token::{JoinToken, OperatorToken};
 use super::volume_copies::{SnapshotStore, VolumeCopies};
 use super::volumes::VolumeNodes;
-use crate::access::rights::Rights;
 use crate::error::{Error, ErrorCode};
 use crate::id::{
     ClusterId, DeploymentName, Domain, Identity, MemberId, NetworkName, NodeName, ReplicaId,
 };
-use crate::images::registries::RegistryCredentials;
 use crate::time::Timestamp;
 
 /// The format of the stored state. `jaco-upgrade` converts earlier ones, and refuses later ones.
@@ -410,7 +410,7 @@ impl ClusterState {
         }
     }
 
-    pub(super) fn trusts_leaked_ca(&self) -> bool {
+    pub(crate) fn trusts_leaked_ca(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| {
             let keys = &cluster.keys;
             keys.new_ca
@@ -520,7 +520,7 @@ impl ClusterState {
     }
 
     /// Keeps the imported names that satisfy `is_kept`, and the certificates that still have one.
-    pub(super) fn retain_imported(&mut self, is_kept: impl Fn(&Domain) -> bool) {
+    pub(crate) fn retain_imported(&mut self, is_kept: impl Fn(&Domain) -> bool) {
         let mut certificates: Vec<_> = self.imported_certs.iter().cloned().collect();
         certificates.retain_mut(|certificate| {
             certificate.names.retain(&is_kept);

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::rights::Rights;
+use super::rights::Rights;
 use crate::id::{Identity, NodeName};
 use crate::time::Timestamp;
 

@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{HookKind, DeploymentName, Identity, ReplicaId, ServiceName, SpecHash};
 use super::volume_copies::VolumeSnapshot;
 use crate::error::{Error, ErrorCode, ErrorKind};
+use crate::id::{DeploymentName, HookKind, Identity, ReplicaId, ServiceName, SpecHash};
 use crate::time::Timestamp;
 
 /// The stages of one revision. Most revisions have none.

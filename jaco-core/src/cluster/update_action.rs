@@ -7,7 +7,6 @@ use super::restore_options::RestoreOptions;
 /// An operator's decision about an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum UpdateAction {
     /// Continues all rollouts beyond their canaries.
     Promote,

@@ -55,7 +55,7 @@ impl NodeUsage {
 
 /// Updates an exponential moving average with a sample, weighted by the time `passed` that it
 /// covers.
-pub(super) fn blend(average: Resources, sample: Resources, passed: Duration) -> Resources {
+pub(crate) fn blend(average: Resources, sample: Resources, passed: Duration) -> Resources {
     let (window, passed) = (WINDOW.as_millis(), passed.as_millis());
     let step = |old: u64, new: u64| {
         let sum = u128::from(old) * window + u128::from(new) * passed;

@@ -20,7 +20,7 @@ const MAX_NAME: usize = 128;
 const MAX_MISTAKES: usize = 20;
 
 /// The blob of a deployment without variables. Writing it removes the record.
-pub(super) const EMPTY: &[u8] = b"{}";
+pub(crate) const EMPTY: &[u8] = b"{}";
 
 /// The variables that a write replaces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +44,6 @@ impl VariablesBasis {
 
 /// A change of several variables, which takes effect completely or not at all.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct VariableChange {
     pub set: BTreeMap<String, String>,
     pub remove: BTreeSet<String>,

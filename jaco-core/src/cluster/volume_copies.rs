@@ -16,9 +16,9 @@ use super::restore_options::RestoreOptions;
 use super::rows::rows;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName};
+use crate::manifest::bind_facts::FileOwners;
 use crate::manifest::spec::VolumeSpec;
 use crate::time::Timestamp;
-use crate::manifest::bind_facts::FileOwners;
 
 /// The record name under which the password of the store is encrypted.
 pub const STORE_PASSWORD: &str = "volume-store-password";
@@ -389,7 +389,6 @@ impl CopyKind {
 /// A fact that a node has found out about a volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum CopyFinding {
     /// The volume has held data on this node, and no longer exists.
     VolumeMissing,

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::reference::Reference;
 use crate::error::Error;
-use crate::manifest::{ServiceBuild, decode_text_lossy};
 use crate::manifest::interpolate::interpolate;
+use crate::manifest::{ServiceBuild, decode_text_lossy};
 
 /// More bytes than the reference of an image has. It bounds arguments that repeat one another.
 const MAX_REFERENCE: usize = 512;

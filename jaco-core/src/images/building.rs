@@ -25,7 +25,6 @@ pub const BUILD_TIMEOUT: Duration = Duration::from_secs(3600);
 pub const NO_ATTESTATIONS: &str = "BUILDX_NO_DEFAULT_ATTESTATIONS";
 
 /// The options of a build that mean the same on every machine.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BuildOptions {
     args: BTreeMap<String, String>,
@@ -248,7 +247,6 @@ pub fn rank_architectures(of_nodes: &[String], preferred: &[String]) -> Vec<Stri
 }
 
 /// The first message of a build on a node. The context follows as a tar archive.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeBuild {
     pub node: NodeName,

@@ -25,7 +25,6 @@ const DOCKER_MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+j
 const DOCKER_CONFIG: &str = "application/vnd.docker.container.image.v1+json";
 
 /// An image without the bytes of its layers.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageContents {
     /// The configuration as JSON. Its digest is the image's ID in the classic store.
@@ -39,7 +38,6 @@ pub struct ImageContents {
 }
 
 /// A layer in the form in which it is sent.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LayerBlob {
     pub digest: String,
@@ -48,7 +46,6 @@ pub struct LayerBlob {
 }
 
 /// The compression of a layer.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LayerEncoding {

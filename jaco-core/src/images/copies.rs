@@ -7,14 +7,14 @@ use std::sync::Arc;
 use super::LocalImage;
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
-use crate::cluster::queries::images::{ClusterImage, in_use};
 use crate::cluster::node::Node;
-use crate::manifest::managed_volumes::of_service;
+use crate::cluster::queries::images::{ClusterImage, in_use};
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, NodeName, ServiceName};
+use crate::manifest::managed_volumes::of_service;
 use crate::manifest::spec::ServiceSpec;
 use crate::notice::Notice;
-use crate::scheduler::placement::static_rejection;
+use crate::placement::static_rejection;
 
 /// The minimum number of nodes with each image of a running release.
 const MIN_COPIES: usize = 2;

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::reference::{Reference, image_owner, is_malformed};
-use super::registries::RegistryFault;
 use super::{Digest, LocalImage, short};
 use crate::cluster::ClusterState;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::{Deployment, Revision};
+use crate::cluster::registry_logins::RegistryFault;
 use crate::error::{Error, ErrorCode};
 use crate::hash::unhex;
 use crate::id::{NodeName, ServiceName};

@@ -23,7 +23,6 @@ const MAX_LAYERS: usize = 256;
 const MAX_NAME: usize = 384;
 
 /// An image in an engine, with its layers.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LayeredImage {
     pub id: String,
@@ -47,7 +46,6 @@ pub fn has_prefix(tags: &[String], prefix: &str) -> bool {
 }
 
 /// An image that a client is about to push.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageOffer {
     /// The only name that the image gets on the nodes.
@@ -60,7 +58,6 @@ pub struct ImageOffer {
 }
 
 /// The first message of a push.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LayerPush {
     pub offer: ImageOffer,
@@ -70,7 +67,6 @@ pub struct LayerPush {
 }
 
 /// The origin of the layers of a push.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LayerSource {
@@ -81,7 +77,6 @@ pub enum LayerSource {
 }
 
 /// The images whose layers and cached chunks a push can reuse.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PushScope {
     All,

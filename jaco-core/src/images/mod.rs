@@ -1,37 +1,29 @@
 //! Image references, digest pinning ([`digests`]), garbage collection ([`pruning`]), pushing images
-//! directly to nodes ([`push`]) and registry credentials ([`registries`]).
+//! directly to nodes ([`push`]) and registry credentials.
 //!
 //! | modules | subject |
 //! |---|---|
 //! | `layers`, `contents` | the layers that a node lacks, and what its engine loads |
 //! | `building`, `build_inputs` | builds on a node, and when a build keeps the running image |
 //! | `copies` | the nodes that keep an image |
-//! | `updates`, `rebuilt` | tags that have moved in a registry, or on the client's machine |
 
 pub mod bases;
-#[doc(hidden)]
 pub mod build_inputs;
-#[doc(hidden)]
 pub mod building;
-#[doc(hidden)]
 pub mod contents;
 pub mod copies;
+pub(crate) mod decide;
 pub mod digests;
-#[doc(hidden)]
 pub mod dockerignore;
-#[doc(hidden)]
 pub mod layers;
 pub mod pruning;
 pub mod push;
-pub mod rebuilt;
-pub(crate) mod reference;
-pub mod registries;
-#[doc(hidden)]
-pub mod updates;
+pub mod view;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use jaco_manifest::values::image_reference as reference;
 pub use reference::{Digest, PinnedImage, Reference, short};
 
 /// An image in a node's Docker engine.

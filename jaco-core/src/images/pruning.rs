@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::view::image::ImageRow;
 use super::{LocalImage, copies};
 use crate::cluster::deleted::DeletionRecord;
+use crate::cluster::engine::Disk;
 use crate::cluster::state::ClusterState;
-use crate::engine::Disk;
 use crate::id::NodeName;
 use crate::images::Digest;
 use crate::manifest::spec::PullPolicy;
 use crate::time::Timestamp;
-use crate::view::image::ImageRow;
 
 /// Granularity of an image's last-use time, so that the record is not rewritten on every check.
 const USE_RESOLUTION: Duration = Duration::from_secs(3600);

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::short;
+use super::view::image::{ImageList, PushOutcome};
 use crate::cluster::ClusterState;
-use crate::engine::Disk;
+use crate::cluster::blobs::StoredContent;
+use crate::cluster::engine::Disk;
 use crate::error::Error;
 use crate::id::{DeploymentName, NodeName, ServiceName};
-use crate::node::containers::blobs::StoredContent;
 use crate::time::Timestamp;
-use crate::view::image::{ImageList, PushOutcome};
 
 pub use crate::images::reference::repository_with_registry;
 

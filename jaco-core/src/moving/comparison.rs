@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use super::stack::{ComposeContainer, ComposeMount, ComposeStack, PlannedImport};
+use crate::deployments::losses::Loss;
 use crate::id::NetworkName;
-use crate::losses::Loss;
 use crate::manifest::bind_mounts::{self, BindMount};
 use crate::manifest::bundle::Bundle;
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec};

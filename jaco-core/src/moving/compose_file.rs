@@ -3,13 +3,13 @@
 use serde_json::{Map, Value, json};
 
 use super::outbound::PlannedExport;
+use crate::deployments::view::changes::Change;
 use crate::id::{ReplicaId, ServiceName};
 use crate::images::Digest;
 use crate::manifest::paths;
 use crate::manifest::resolve::ASSUMED_IMAGE;
 use crate::manifest::spec::{DeploymentSpec, MountSource, NetworkMode, ServiceSpec};
-use crate::view::changes::Change;
-use crate::view::status::StatusReport;
+use crate::status::overview::StatusReport;
 
 /// Changes a printed compose document, so that it mounts the exports. `report` is from before the
 /// stop. `project` is the absolute path of the old folder, next to which other files stay.

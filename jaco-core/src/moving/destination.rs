@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::stack::ComposeStack;
 use crate::cluster::node::NodeStatus;
+use crate::health::view::cluster::{NodeList, NodeRow};
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, Placement, ServiceSpec};
-use crate::view::cluster::{NodeList, NodeRow};
-use crate::view::volume::VolumeList;
 use crate::volumes::bind_layout::below;
+use crate::volumes::view::volume::VolumeList;
 
 /// Returns a node that suits the services: that of their other volumes, or else the client's own.
 pub(super) fn node_for(

@@ -6,12 +6,14 @@ use super::comparison::Comparison;
 use super::destination::node_for;
 use super::stack::{ComposeContainer, ComposeStack, PlannedImport};
 use super::unmounted;
+use crate::access::view::audit::AuditRow;
 use crate::cluster::audit::EventType;
 use crate::cluster::volumes::{sibling_key, split_sibling, unnamed_key};
+use crate::deployments::losses::Loss;
 use crate::error::Error;
+use crate::health::view::cluster::NodeList;
 use crate::id::ServiceName;
 use crate::images::Digest;
-use crate::losses::Loss;
 use crate::manifest::bind_facts::ComposeOrigin;
 use crate::manifest::bundle::Bundle;
 use crate::manifest::spec::{DeploymentSpec, MountSource, Placement, ServiceSpec, VolumeSpec};
@@ -19,15 +21,12 @@ use crate::manifest::{BindKind, is_same_path};
 use crate::notice::Notice;
 use crate::release::Version;
 use crate::shell;
-use crate::view::audit::AuditRow;
-use crate::view::cluster::NodeList;
-use crate::view::status::DeployedParts;
-use crate::view::volume::VolumeList;
+use crate::status::overview::DeployedParts;
 use crate::volumes::bind_layout::below;
+use crate::volumes::view::volume::VolumeList;
 
 /// The steps of a move.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct MoveIn {
     pub imports: Vec<PlannedImport>,
     /// The containers to stop, in stages, so that a database outlasts its clients.

@@ -1,8 +1,8 @@
 //! Finds old containers that were started again after their stack moved in.
 
 use super::stack::ComposeContainer;
+use crate::health::doctor::Finding;
 use crate::manifest::storage::is_volatile;
-use crate::view::doctor::Finding;
 
 /// Returns a finding for each container of docker compose that writes to the same place as the
 /// deployment with its project's name. `running` are the containers of one machine.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::deployment::ReplicaState;
 use crate::cluster::volumes::split_sibling;
+use crate::deployments::view::changes::{Change, ChangeAction};
 use crate::error::Error;
 use crate::id::ReplicaId;
 use crate::manifest::bind_facts::{FileOwners, MOVED_VOLUMES};
@@ -12,10 +13,9 @@ use crate::manifest::paths::{as_name, is_same_path, join};
 use crate::manifest::spec::{DeploymentSpec, MountSource, Placement};
 use crate::node::containers::bind_seed::SINGLE_FILE;
 use crate::notice::Notice;
-use crate::view::changes::{Change, ChangeAction};
-use crate::view::status::{Status, StatusReport};
-use crate::view::volume::{VolumeList, VolumeRow};
+use crate::status::overview::{Status, StatusReport};
 use crate::volumes::bind_layout::below;
+use crate::volumes::view::volume::{VolumeList, VolumeRow};
 
 pub use super::compose_file::{adapt, keep_sizes};
 
@@ -27,7 +27,6 @@ const MOVED_FILES: &str = "./jaco-files/";
 
 /// The copy of one volume into the new folder.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct PlannedExport {
     pub row: VolumeRow,
     /// The path in the new folder, starting with `./`.

@@ -9,11 +9,10 @@ use crate::manifest::bundle::Bundle;
 use crate::manifest::paths;
 use crate::manifest::spec::{DeploymentSpec, PullPolicy};
 use crate::manifest::storage::is_inside;
-use crate::view::status::DeployedParts;
+use crate::status::overview::DeployedParts;
 
 /// A project under docker compose, and its surroundings.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ComposeStack {
     pub containers: Vec<ComposeContainer>,
     /// The containers of other projects, and those that were started by hand.
@@ -40,7 +39,6 @@ pub struct ComposeStack {
 
 /// A container on the client's machine.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ComposeContainer {
     pub id: String,
     pub name: String,
@@ -79,7 +77,6 @@ pub struct ComposeContainer {
 
 /// A bind or a volume of a container.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ComposeMount {
     /// The Docker name of the volume, or `None` for a bind.
     pub volume: Option<String>,
@@ -92,7 +89,6 @@ pub struct ComposeMount {
 
 /// The copy of one volume or folder.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct PlannedImport {
     /// The volume's name in `jaco volume` commands, which for a folder is its path.
     pub key: String,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::stack::{ComposeContainer, ComposeStack};
-use crate::losses::Loss;
+use crate::deployments::losses::Loss;
 use crate::manifest::paths::{file_name, parent};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::manifest::storage::{is_inside, is_volatile};

@@ -32,7 +32,6 @@ impl<T: Read + Seek + Send> BackupFile for T {}
 
 /// An error from a backup store. Never contains a signed URL.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum BackupStoreError {
     #[error("file not found")]
     NotFound,

@@ -6,7 +6,7 @@ use std::io;
 use async_trait::async_trait;
 
 use super::container_runtime::Disk;
-use crate::node::containers::blobs::StoredContent;
+use crate::cluster::blobs::StoredContent;
 
 /// Encrypted blobs, by hex SHA-256. Every method returns an error if the disk fails.
 #[async_trait]

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 
 use super::RuntimeError;
 use crate::id::ClusterId;
-use crate::node::network::bridges::{Bridge, ObservedBridge};
+use crate::network::bridges::{Bridge, ObservedBridge};
 
 /// Creates and removes the cluster's Docker networks on this node. All calls are idempotent.
 #[async_trait]

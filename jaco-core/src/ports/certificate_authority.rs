@@ -2,11 +2,11 @@
 
 use async_trait::async_trait;
 
-use crate::certs::{Leaf, RenewalAdvice};
 use crate::cluster::certs::{AccountKey, Challenge, Stage};
 use crate::id::Domain;
+use crate::ingress::certs::{Leaf, RenewalAdvice};
 
-pub use crate::certs::refusal::Refusal;
+pub use crate::ingress::certs::refusal::Refusal;
 
 const NO_DNS: &str = "this ACME client does not support the dns-01 challenge";
 

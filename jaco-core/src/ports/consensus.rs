@@ -7,9 +7,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::access::Author;
-use crate::cluster::fork::ClusterFork;
 use crate::cluster::{Applied, ClusterState, Command};
 use crate::id::{MemberId, NodeName};
+use crate::members::fork::ClusterFork;
 
 pub use crate::cluster::consensus::{ConsensusError, ConsensusStatus, Follower, MemberProbe};
 

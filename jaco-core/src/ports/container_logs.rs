@@ -6,7 +6,7 @@ use super::RuntimeError;
 use crate::id::ReplicaId;
 use crate::time::Timestamp;
 
-pub use crate::engine::LogLine;
+pub use crate::cluster::engine::LogLine;
 
 /// Opens the log of a container.
 #[async_trait]

@@ -12,11 +12,11 @@ use crate::images::LocalImage;
 use crate::images::building::NodeBuild;
 use crate::images::contents::ImageContents;
 use crate::images::layers::{ImageOffer, LayeredImage};
+use crate::images::view::image_transfer::ImageEvent;
 use crate::node::health::usage::Counters;
 use crate::secret::Secret;
-use crate::view::image_transfer::ImageEvent;
 
-pub use crate::engine::{
+pub use crate::cluster::engine::{
     ContainerNetwork, ContainerRequest, ContainerStatus, Disk, Endpoint, EngineVolume,
     HealthStatus, ObservedContainer, PullProgress, RuntimeError,
 };
@@ -86,13 +86,11 @@ pub trait ContainerRuntime: Send + Sync + 'static {
 
     /// Lists the images that have a tag with this prefix, or all for an empty one. Archives may
     /// leave out their layers. `None` means that the engine needs complete archives.
-    #[doc(hidden)]
     async fn image_layers(&self, _prefix: &str) -> Result<Option<Vec<LayeredImage>>, RuntimeError> {
         Ok(None)
     }
 
     /// Exports an image without its first `skipped` layers.
-    #[doc(hidden)]
     async fn export_image(
         &self,
         _name: &str,
@@ -104,7 +102,6 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     }
 
     /// Builds an image from a tar archive of its context. Dropping the call cancels the build.
-    #[doc(hidden)]
     async fn build_image(
         &self,
         _build: &NodeBuild,
@@ -198,11 +195,9 @@ pub trait Archive: Send + 'static {
 }
 
 /// An image and the bytes of its layers, in order. No chunk spans two layers.
-#[doc(hidden)]
 pub type ExportedImage = (ImageContents, Box<dyn Archive>);
 
 /// The receiver of a build's output or a push's progress.
-#[doc(hidden)]
 #[async_trait]
 pub trait ImageEvents: Send + Sync {
     /// Passes on an event, and waits if the reader is slow.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use async_trait::async_trait;
 
-use crate::dns_records::{RecordSet, RecordSetChange};
+use crate::ingress::dns_records::{RecordSet, RecordSetChange};
 
 const UNSUPPORTED: &str = "this provider cannot manage address records";
 

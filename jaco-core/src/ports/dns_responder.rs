@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use crate::node::network::dns::Zones;
+use crate::discovery::Zones;
 
 /// Serves DNS on the gateway address of every bridge, over UDP and TCP. Opens the listeners that
 /// the zones need, even if a bridge is not up yet, and closes all others.
@@ -12,13 +12,13 @@ pub trait DnsResponder: Send + Sync + 'static {
     fn publish(&self, zones: Arc<Zones>);
 
     /// Returns true if an address was in an answer within the last
-    /// [`TTL`](crate::node::network::dns::TTL), so a client may still have it cached.
+    /// [`TTL`](crate::discovery::TTL), so a client may still have it cached.
     fn was_named(&self, _address: Ipv4Addr) -> bool {
         false
     }
 
     /// Returns true if the firewall must lead queries to
-    /// [`RESPONDER_PORT`](crate::node::network::firewall::dns::RESPONDER_PORT).
+    /// [`RESPONDER_PORT`](crate::network::firewall::dns::RESPONDER_PORT).
     fn needs_redirect(&self) -> bool {
         false
     }

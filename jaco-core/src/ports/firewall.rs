@@ -7,10 +7,10 @@ use async_trait::async_trait;
 
 use super::HostError;
 use crate::cluster::addresses::Pool;
-use crate::node::ingress::port_forwards::PortForwards;
-use crate::node::ingress::port_passage::PortPassage;
-use crate::node::network::firewall::Ruleset;
-use crate::node::network::forwarding::AddressForward;
+use crate::ingress::port_forwards::PortForwards;
+use crate::ingress::port_passage::PortPassage;
+use crate::network::firewall::Ruleset;
+use crate::network::forwarding::AddressForward;
 
 /// One table of the kernel's packet filter. All calls are idempotent.
 #[async_trait]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::id::NodeName;
-use crate::node::network::error::HostError;
-use crate::node::network::floating::FloatingSettings;
+use crate::network::error::HostError;
+use crate::network::floating::FloatingSettings;
 
 /// An address that this host may hold. All calls are idempotent.
 #[async_trait]

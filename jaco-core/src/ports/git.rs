@@ -6,7 +6,7 @@ use async_trait::async_trait;
 
 use super::container_runtime::Archive;
 use crate::cluster::sources::{GitSource, SourceFailure};
-use crate::sources::{CommitContext, CommitFiles};
+use crate::deployments::sources::{CommitContext, CommitFiles};
 
 /// Reads branches, with a deadline. `credential` is the source's key or password.
 #[async_trait]

@@ -5,10 +5,10 @@ use std::net::Ipv4Addr;
 
 use async_trait::async_trait;
 
-use crate::node::network::bridges::EngineChain;
-use crate::node::network::mesh::EngineRule;
+use crate::network::bridges::EngineChain;
+use crate::network::mesh::EngineRule;
 
-pub use crate::node::network::error::HostError;
+pub use crate::network::error::HostError;
 
 /// Kernel settings that the mesh needs in addition to its interface. All calls are idempotent.
 #[async_trait]

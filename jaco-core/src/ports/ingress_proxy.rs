@@ -8,13 +8,13 @@ use async_trait::async_trait;
 
 use crate::cluster::traffic::Responses;
 use crate::id::{Domain, ReplicaId};
+use crate::ingress::port_forwards::PortForwards;
+use crate::ingress::previews::PreviewClients;
+use crate::ingress::rate_limit::RateUsage;
+use crate::ingress::response_samples::ResponseSamples;
+use crate::ingress::slow_requests::SlowRequest;
+use crate::ingress::{InFlight, RouteTable};
 use crate::manifest::spec::Protocol;
-use crate::node::ingress::port_forwards::PortForwards;
-use crate::node::ingress::previews::PreviewClients;
-use crate::node::ingress::rate_limit::RateUsage;
-use crate::node::ingress::response_samples::ResponseSamples;
-use crate::node::ingress::slow_requests::SlowRequest;
-use crate::node::ingress::{InFlight, RouteTable};
 
 /// Serves HTTP routes and published TCP and UDP ports from a table. Opens the listeners that the
 /// table needs and closes all others.
@@ -24,11 +24,9 @@ pub trait IngressProxy: Send + Sync + 'static {
     fn publish(&self, table: Arc<RouteTable>);
 
     /// Limits the containers of each preview to its own routes, in this table and all later ones.
-    #[doc(hidden)]
     fn confine_previews(&self, _clients: &PreviewClients) {}
 
     /// Returns the ports that are open on all addresses, and obey [`Self::confine_previews`].
-    #[doc(hidden)]
     fn ports_for_previews(&self) -> BTreeSet<u16> {
         BTreeSet::new()
     }

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use super::HostError;
 use crate::cluster::node::MeshEnd;
 use crate::id::MeshKey;
-use crate::node::network::mesh::Peer;
+use crate::network::mesh::Peer;
 
 /// This node's WireGuard interface and its peers. All calls are idempotent.
 #[async_trait]

@@ -12,17 +12,17 @@ use super::container_logs::{ContainerLogs, LogLine};
 use super::container_runtime::{Archive, ExportedImage, ImageEvents, RuntimeError};
 use super::volume_copies::{RepositoryFiles, no_repositories};
 use super::volume_store::NodeVolumes;
-use crate::certs::Probed;
+use crate::health::view::usage_history::DiskUsage;
 use crate::id::Domain;
 use crate::images::building::NodeBuild;
 use crate::images::layers::{ImageOffer, LayeredImage};
+use crate::images::view::image::ImageRow;
+use crate::ingress::certs::Probed;
+use crate::ingress::rate_limit::RateUsage;
+use crate::ingress::response_samples::ResponseSamples;
+use crate::ingress::slow_requests::SlowRequest;
+use crate::network::view::check::CheckRow;
 use crate::node::containers::log_archive::{LogSegment, SegmentFilter};
-use crate::node::ingress::rate_limit::RateUsage;
-use crate::node::ingress::response_samples::ResponseSamples;
-use crate::node::ingress::slow_requests::SlowRequest;
-use crate::view::check::CheckRow;
-use crate::view::image::ImageRow;
-use crate::view::usage_history::DiskUsage;
 
 /// The containers, images, volumes and network of one node.
 #[async_trait]
@@ -74,13 +74,11 @@ pub trait NodeApi: Send + Sync + 'static {
 
     /// Lists the images that have a tag with this prefix, or all for an empty one. `None` means
     /// that the node needs complete archives.
-    #[doc(hidden)]
     async fn image_layers(&self, _prefix: &str) -> Result<Option<Vec<LayeredImage>>, NodeError> {
         Ok(None)
     }
 
     /// Exports an image without its first `skipped` layers.
-    #[doc(hidden)]
     async fn export_image(&self, _name: &str, _skipped: usize) -> Result<ExportedImage, NodeError> {
         Err(NodeError::Failed(
             "this node cannot export images".to_owned(),
@@ -88,7 +86,6 @@ pub trait NodeApi: Send + Sync + 'static {
     }
 
     /// Builds an image from a tar archive of its context.
-    #[doc(hidden)]
     async fn build_image(
         &self,
         _build: &NodeBuild,
@@ -130,7 +127,6 @@ pub type Dial<T> = Arc<dyn Fn(&str) -> Result<Arc<T>, NodeError> + Send + Sync>;
 
 /// The reason why a call to a node failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum NodeError {
     #[error("no response")]
     Timeout,

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use crate::view::check::CheckRow;
+use crate::network::view::check::CheckRow;
 
 /// Checks this node's network.
 #[async_trait]

@@ -13,7 +13,7 @@ use crate::manifest::host_access::Granted;
 use crate::manifest::spec::VolumeSpec;
 
 pub use super::worker_steps::{FileCall, WorkerReply, WorkerRequest, WorkerStep};
-pub use crate::engine::VolumeCheck;
+pub use crate::cluster::engine::VolumeCheck;
 
 pub use crate::volumes::store::FileListing;
 

@@ -11,7 +11,7 @@ use crate::id::{ClusterId, ReplicaId};
 use crate::manifest::spec::VolumeSpec;
 use crate::time::Timestamp;
 
-pub use crate::engine::{EntryBody, LocalVolume, VolumeEntry};
+pub use crate::cluster::engine::{EntryBody, LocalVolume, VolumeEntry};
 
 /// Exports, imports and removes entire volumes, using tar archives.
 #[async_trait]

@@ -12,7 +12,6 @@ use crate::time::Timestamp;
 /// `Seal` and [`WorkerStep::Commit`]. A restore takes `Prepare` and `Switch`.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum WorkerJob {
     /// Runs one of the released steps.
     Step(WorkerStep),
@@ -88,7 +87,6 @@ pub mod tree_stream {
 
 /// A job, and the repository that it is for.
 #[derive(Clone, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct JobRequest {
     pub deployment: String,
     pub volume: String,
@@ -140,7 +138,6 @@ impl From<&WorkerRequest> for JobRequest {
 
 /// The result of a job.
 #[derive(Clone, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct JobOutcome {
     /// The result of a step.
     pub reply: WorkerReply,
@@ -162,7 +159,6 @@ pub struct JobOutcome {
 /// The kinds of failure that callers handle differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum JobFailureKind {
     /// The snapshot cannot be unpacked next to the volume's data, which is unchanged.
     NoRoom,
@@ -180,7 +176,6 @@ pub enum JobFailureKind {
 /// The reason why a job failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
-#[non_exhaustive]
 pub struct JobFailure {
     pub kind: JobFailureKind,
     pub message: String,
@@ -205,7 +200,6 @@ impl JobFailure {
 ///
 /// Every message on the socket is its JSON followed by any data, both preceded by their length as
 /// 32 bits, big-endian.
-#[doc(hidden)]
 pub mod wire {
     use super::{Deserialize, FileCall, JobFailure, JobOutcome, JobRequest, Serialize};
 
@@ -226,7 +220,6 @@ pub mod wire {
     /// A message from the worker.
     #[derive(Serialize, Deserialize)]
     #[serde(rename_all = "snake_case")]
-    #[non_exhaustive]
     pub enum FromWorker {
         /// Calls may overlap. They are answered in order.
         File(FileCall),
@@ -236,7 +229,6 @@ pub mod wire {
     /// A message from the daemon.
     #[derive(Serialize, Deserialize)]
     #[serde(rename_all = "snake_case")]
-    #[non_exhaustive]
     pub enum FromDaemon {
         Job(JobRequest),
         /// The call succeeded, and the data is its result.

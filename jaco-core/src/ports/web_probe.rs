@@ -4,8 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use async_trait::async_trait;
 
-use crate::certs::Probed;
 use crate::id::Domain;
+use crate::ingress::certs::Probed;
 
 /// Fetches pages over plain HTTP, with a short timeout.
 #[async_trait]

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-pub use crate::notify::WebhookReply;
+pub use crate::health::notify::WebhookReply;
 
 /// Posts JSON over HTTP or HTTPS.
 #[async_trait]

@@ -8,12 +8,12 @@ use super::package::Package;
 use crate::cluster::addresses::Pool;
 use crate::cluster::mesh_pool::MeshPool;
 use crate::error::Error;
+use crate::health::view::cluster::ClusterStatus;
+use crate::network::advertise::{Interface, InterfaceKind, choose_with};
+use crate::network::mesh;
 use crate::node::health::host::{ON_NFTABLES, USE_IPTABLES};
-use crate::node::network::advertise::{Interface, InterfaceKind, choose_with};
-use crate::node::network::mesh;
 use crate::release::{Version, architecture};
 use crate::time::Timestamp;
-use crate::view::cluster::ClusterStatus;
 
 /// The oldest supported version of Docker Engine.
 const OLDEST_ENGINE: (u32, u32) = (20, 10);

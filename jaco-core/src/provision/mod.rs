@@ -17,10 +17,10 @@ mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::health::doctor::{Diagnosis, Finding};
 use crate::id::ClusterId;
 use crate::shell::Suggestion;
 use crate::time::Timestamp;
-use crate::view::doctor::{Diagnosis, Finding};
 
 pub use facts::Facts;
 pub use package::Package;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::cluster::node::NodeStatus;
-use crate::view::check::NetworkCheck;
-use crate::view::cluster::ClusterStatus;
-use crate::view::doctor::{Finding, failures};
+use crate::health::doctor::{Finding, failures};
+use crate::health::view::cluster::ClusterStatus;
+use crate::network::view::check::NetworkCheck;
 
 /// Returns a finding for each named node that cannot run containers yet.
 pub fn not_ready(status: &ClusterStatus, names: &BTreeSet<&str>) -> Vec<Finding> {

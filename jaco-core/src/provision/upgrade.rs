@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::{InspectedHost, not_ready, unreachable_finding};
 use crate::cluster::node::NodeStatus;
+use crate::health::doctor::Finding;
+use crate::health::view::cluster::{ClusterStatus, MemberRow};
 use crate::release::{Release, Version};
-use crate::view::cluster::{ClusterStatus, MemberRow};
-use crate::view::doctor::Finding;
 
 /// The upgrade of one host.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,8 +15,8 @@ use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::node::Node;
 use crate::cluster::state::ClusterState;
 use crate::id::{NodeName, ReplicaId};
+use crate::ingress::InFlight;
 use crate::node::containers::stop_timing::StopTiming;
-use crate::node::ingress::InFlight;
 use crate::time::Timestamp;
 
 /// Maximum time to wait for a node to report that it has stopped routing to a replica. An

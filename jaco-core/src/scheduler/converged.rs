@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::one_off;
-use super::placement::{bind_home, static_rejection};
 use crate::cluster::deployment::{Deployment, Replica};
-use crate::cluster::lost_volumes::has_removed_volumes;
 use crate::cluster::node::{Node, NodeStatus};
+use crate::cluster::queries::lost_volumes::has_removed_volumes;
 use crate::cluster::state::ClusterState;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{NetworkMode, Placement, ServiceSpec};
+use crate::placement::{bind_home, static_rejection};
 
 /// The readiness of all nodes, computed once per plan.
 pub(super) struct Nodes<'a> {

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::placement::{Occupancy, PlacementRequest};
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
 use crate::id::{NetworkName, NodeName, ServiceName};
-use crate::manifest::spec::ServiceSpec;
-use crate::time::Timestamp;
 use crate::manifest::managed_volumes;
+use crate::manifest::spec::ServiceSpec;
+use crate::placement::{Occupancy, PlacementRequest};
+use crate::time::Timestamp;
 
 pub(super) struct DeploymentPlan<'a, 'p> {
     pub(super) state: &'a ClusterState,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::ties;
 use crate::cluster::command::Step;
 use crate::cluster::deployment::Replica;
-use crate::cluster::kept_data;
+use crate::cluster::queries::kept_data;
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
 use crate::manifest::spec::ServiceSpec;

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use super::deployment_plan::is_gone;
-use super::placement::{Occupancy, PlacementRequest, Rejection, common_copy, verdicts};
-use crate::cluster::deployment::{Cause, Deployment, Phase, Replica};
-use crate::cluster::kept_data::keeps_data;
-use crate::cluster::state::ClusterState;
-use crate::cluster::stranded::is_stranded;
 use crate::cluster;
+use crate::cluster::deployment::{Cause, Deployment, Phase, Replica};
+use crate::cluster::queries::kept_data::keeps_data;
+use crate::cluster::queries::stranded::is_stranded;
+use crate::cluster::state::ClusterState;
 use crate::error::ErrorCode;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{NetworkMode, Placement, ServiceSpec};
+use crate::placement::{Occupancy, PlacementRequest, Rejection, common_copy, verdicts};
 
 /// Returns each node with the reason, if any, why it would reject another replica of the service.
 pub fn placement(
@@ -52,8 +52,9 @@ pub fn pending(
         return None;
     }
 
-    if let Some(message) = cluster::queries::per_node_losses::obstacle(state, deployment, (name, service))
-        .or_else(|| cluster::queries::host_data::obstacle(state, deployment.spec(), service))
+    if let Some(message) =
+        cluster::queries::per_node_losses::obstacle(state, deployment, (name, service))
+            .or_else(|| cluster::queries::host_data::obstacle(state, deployment.spec(), service))
     {
         return Some(Cause {
             code: None,

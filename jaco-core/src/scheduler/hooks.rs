@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::deployment_plan::DeploymentPlan;
-use super::placement::{place, place_despite_drain};
 use super::waiting::{Dependencies, moving_dependency};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
-use crate::id::{HookKind, NodeName, ServiceName};
 use crate::cluster::one_off::OneOff;
 use crate::cluster::update::{HookRun, UpdateRecord};
+use crate::id::{HookKind, NodeName, ServiceName};
 use crate::manifest::spec::{ServiceKind, ServiceSpec};
+use crate::placement::{place, place_despite_drain};
 
 /// Places the next hook that is ready. One per plan, so that the next plan sees it running.
 pub(super) fn plan(plan: &mut DeploymentPlan<'_, '_>) {
@@ -31,7 +31,7 @@ pub(super) fn plan(plan: &mut DeploymentPlan<'_, '_>) {
         };
 
         if !one_off.is_placed
-            && is_ready(deployment, &record, run)
+            && is_ready(deployment, record, run)
             && plan.addressable(&one_off.spec) > 0
             && let Some(node) = reserve_node(plan, name, &one_off.spec)
         {

@@ -11,7 +11,7 @@
 //! 2. `plan` orders the services of one deployment.
 //! 3. `service` retires, restarts and places the replicas of one service, and returns its
 //!    `Blocker`, which the verdict shows.
-//! 4. `placement` chooses their nodes.
+//! 4. `crate::placement` chooses their nodes.
 //! 5. `floor` drops the steps that would take a service below its minimum. It shares no code with
 //!    the planner, so that one bug cannot affect both.
 //!
@@ -19,10 +19,9 @@
 //!
 //! | modules | subject |
 //! |---|---|
-//! | `restart`, `relocate` | the back-off after a crash, and replicas that fail on one node |
 //! | `drain`, `rebalance`, `pressure` | moves off draining, crowded and overloaded nodes |
 //! | `timetable`, `one_off` | scheduled runs and one-off commands |
-//! | `explain`, `forecast` | `jaco why` and `jaco plan` |
+//! | `explain` | `jaco why` |
 //!
 //! # Invariants
 //!
@@ -56,18 +55,14 @@ mod deployment_plan;
 pub mod drain;
 pub mod explain;
 pub mod floor;
-pub mod forecast;
 mod hooks;
 pub mod judge;
 mod one_off;
-mod order;
-pub mod placement;
-pub(crate) mod plan;
+pub(crate) mod order;
+pub mod plan;
 pub mod planner;
 mod pressure;
 mod rebalance;
-mod relocate;
-pub mod restart;
 mod rollout;
 mod service;
 mod ties;

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use super::deployment_plan::{DeploymentPlan, is_gone};
 use super::hooks;
-use super::placement::place;
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::node::NodeCondition;
 use crate::cluster::one_off::{OneOff, RunKind};
+use crate::cluster::queries::stranded::runs_behind_slow_engine;
 use crate::cluster::state::ClusterState;
-use crate::cluster::stranded::runs_behind_slow_engine;
 use crate::id::ServiceName;
 use crate::manifest::spec::ServiceSpec;
+use crate::placement::place;
 use crate::time::Timestamp;
 
 /// Time for which an attached one-off container is kept after it exits, if its client has

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::cluster::deployment::{Deployment, Phase};
 use crate::cluster::files::bind;
-use crate::cluster::kept_data::keeps_data;
+use crate::cluster::queries::kept_data::keeps_data;
 use crate::cluster::state::ClusterState;
 use crate::cluster::written_binds;
 use crate::id::ServiceName;
@@ -92,7 +92,7 @@ pub fn update_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Notice
 }
 
 /// Returns a notice for each `pre_start` that `spec` runs for an existing service.
-pub(super) fn stage_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Notice> {
+pub(crate) fn stage_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Notice> {
     let (Some(deployment), Ok(spec)) = (
         state.deployments.get(&spec.name),
         bind(&state.files, &Arc::new(spec.clone())),

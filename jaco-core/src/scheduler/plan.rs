@@ -14,16 +14,16 @@ use std::sync::Arc;
 use super::blocker::Blocker;
 use super::converged::{Nodes, is_converged};
 use super::deployment_plan::{DeploymentPlan, is_gone};
-use super::placement::Occupancy;
 use super::service::{self, ServiceView};
 use super::{barrier, hooks, one_off, ties};
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::lineage::LineageRecord;
+use crate::cluster::queries::succession::successor;
 use crate::cluster::state::ClusterState;
-use crate::cluster::succession::successor;
 use crate::id::{ReplicaId, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, NetworkMode, ServiceSpec};
+use crate::placement::Occupancy;
 use crate::time::Timestamp;
 
 /// The planner's findings about one deployment.

@@ -12,7 +12,6 @@ use imbl::ordmap::DiffItem;
 
 use super::converged::{self, Nodes};
 use super::deployment_plan::MAX_STEPS;
-use super::placement::{Occupancy, is_equally_eligible};
 use super::plan::plan_deployment;
 use super::timetable::Timetable;
 use super::{drain, pressure, rebalance, wake};
@@ -22,6 +21,7 @@ use crate::cluster::node::Node;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, NodeName};
 use crate::manifest::bounds;
+use crate::placement::{Occupancy, is_equally_eligible};
 use crate::time::Timestamp;
 
 /// A planner that caches its analysis between successive states.

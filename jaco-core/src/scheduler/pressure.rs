@@ -9,17 +9,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::placement::{Occupancy, PlacementRequest, bind_home, common_copy, verdicts};
 use super::rebalance;
-use super::relocate::{has_network_followers, is_movable};
 use crate::cluster::command::{Load, Skip, Step};
 use crate::cluster::deployment::{Deployment, Replica};
-use crate::cluster::kept_data::keeps_data;
 use crate::cluster::node::{Node, NodeStatus};
+use crate::cluster::queries::kept_data::keeps_data;
+use crate::cluster::queries::relocate::{has_network_followers, is_movable};
 use crate::cluster::state::ClusterState;
 use crate::cluster::usage::{Dimension, TRIGGER, share};
 use crate::id::{DeploymentName, NodeName};
 use crate::manifest::spec::{Placement, Resources, ServiceSpec};
+use crate::placement::{Occupancy, PlacementRequest, bind_home, common_copy, verdicts};
 use crate::time::Timestamp;
 
 /// Number of consecutive reports that must show the pressure.

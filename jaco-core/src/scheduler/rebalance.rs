@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::placement::{Occupancy, PlacementRequest, common_copy, place_at, static_rejection};
-use super::relocate::{has_network_followers, is_movable};
 use crate::cluster::command::{Load, Step};
 use crate::cluster::deployment::{Deployment, Replica};
-use crate::cluster::kept_data::keeps_data;
 use crate::cluster::node::Node;
+use crate::cluster::queries::kept_data::keeps_data;
+use crate::cluster::queries::relocate::{has_network_followers, is_movable};
 use crate::cluster::state::ClusterState;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{Placement, ServiceSpec};
+use crate::placement::{Occupancy, PlacementRequest, common_copy, place_at, static_rejection};
 
 /// A service whose replica counts on two nodes differ by more than one.
 pub(super) struct Imbalance<'a> {

@@ -8,7 +8,7 @@ use super::order::{exclusive_copy, has_unnamed_volume};
 use super::waiting::{Dependencies, moving_dependency};
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Cause, Deployment, Replacement, Replica, ReplicaState};
-use crate::cluster::holds::AutomaticChange;
+use crate::cluster::queries::holds::AutomaticChange;
 use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::update::OpenStage;
 use crate::id::ServiceName;

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::placement::excluded;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::lineage::LineageRecord;
@@ -10,6 +9,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::unnamed;
 use crate::cluster::written_binds;
 use crate::manifest::spec::{DeploymentSpec, Placement, ServiceKind, ServiceSpec};
+use crate::placement::excluded;
 
 /// Returns true if a replica leaves no data behind: its storage is remote, or the files exclude its
 /// node and it has no data there. Its node must be able to confirm that it has stopped.

@@ -1,7 +1,7 @@
 //! The dependencies of a service's next replica. The old replica keeps running until they are met.
 
-use super::restart;
 use crate::cluster::deployment::{Cause, Deployment, Phase, Replica, ReplicaState};
+use crate::cluster::queries::restart;
 use crate::cluster::update::OpenStage;
 use crate::id::ServiceName;
 use crate::manifest::spec::{Condition, ServiceSpec};

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use super::rollout::Update;
-use super::{barrier, canary, drain, one_off, restart};
+use super::{barrier, canary, drain, one_off};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::node::Node;
+use crate::cluster::queries::restart;
 use crate::time::Timestamp;
 
 /// Returns the next time after `now` at which a restart, rollout step or drain is due.

@@ -6,10 +6,10 @@ use crate::cluster::console_logins::{ConsoleLogin, ConsoleSession, LoginProof};
 use crate::cluster::exposure::{ApiExposure, SingleSignOn};
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
+use crate::ingress::view::exposure::ConsoleLink;
 use crate::ports::ControlPlane;
 use crate::random::Ids;
 use crate::time::Timestamp;
-use crate::view::exposure::ConsoleLink;
 
 /// Returns the command that exposes the API, or hides it again.
 pub fn expose(exposure: Option<ApiExposure>) -> Command {

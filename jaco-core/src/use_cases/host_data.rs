@@ -1,11 +1,11 @@
 //! The steps of `jaco volume forget`.
 
+use super::receipt::HostDataForgotten;
 use crate::access::Caller;
 use crate::cluster::command::Command;
 use crate::error::Error;
 use crate::id::DeploymentName;
 use crate::ports::ControlPlane;
-use crate::view::receipt::HostDataForgotten;
 
 /// Drops the recorded nodes of a path of the host or of an external volume. No file is touched.
 ///

@@ -1,10 +1,9 @@
 //! API operations that combine several reads and writes of the control plane.
 
-#[doc(hidden)]
 pub mod exposure;
-#[doc(hidden)]
 pub mod host_data;
 mod offload;
+pub mod receipt;
 pub mod recovery;
 pub mod rehearsal;
 pub mod releases;
@@ -12,34 +11,32 @@ mod revisions;
 pub mod sources;
 pub mod variables;
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use receipt::{MaintenanceSet, RunStarted};
 
 use crate::access::{Caller, Role};
-use crate::cluster::apply::admits;
 use crate::cluster::deployment::Maintenance;
 use crate::cluster::update_action::UpdateAction;
-use crate::cluster::{ClusterState, Command, Outcome, precheck};
+use crate::cluster::{ClusterState, Command, Outcome};
+use crate::deployments::decide::deploy::admits;
+use crate::deployments::rollouts::report;
+use crate::deployments::view::changes::AppliedRevision;
+use crate::deployments::view::deployment::{self, DeploymentDetail};
+use crate::deployments::view::revision_diff::{self, RevisionDiff, RevisionRange};
+use crate::deployments::{losses, rules};
 use crate::error::{Error, ErrorCode};
+use crate::forecast::{self, Forecast, Scenario};
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::images::digests;
-use crate::losses;
-use crate::manifest::placeholders;
+use crate::ingress::view::domain_reach;
 use crate::manifest::spec::DeploymentSpec;
-use crate::manifest::{Bundle, parse};
+use crate::manifest::{Bundle, parse, placeholders};
 use crate::notice::Notice;
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
-use crate::scheduler::forecast::{self, Forecast, Scenario};
-use crate::view;
-use crate::view::changes::AppliedRevision;
-use crate::view::deployment::DeploymentDetail;
-use crate::view::image_updates::TagList;
-use crate::view::receipt::MaintenanceSet;
-use crate::view::receipt::RunStarted;
-use crate::view::revision_diff::{self, RevisionDiff, RevisionRange};
+use crate::status::image_updates::{self, TagList};
 use crate::volumes::bind_layout;
 use revisions::commit_revision;
 
@@ -94,7 +91,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
 
             // The images of a reader's plan are not looked up.
             if caller.rights.has(Role::Deploy, Some(&spec.name)) {
-                precheck::check_inputs(&complete, &bundle, &spec, &caller.rights)?;
+                rules::check_inputs(&complete, &bundle, &spec, &caller.rights)?;
             }
             bundle.accepted.subjects = query.accept_loss;
             let losses = losses::check(&state, &mut bundle, &spec)?;
@@ -109,7 +106,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
             let visible = complete.visible_to(&caller.rights);
             notices.extend(recovery::image_notices(self, &visible, lost).await);
             forecast.clients =
-                view::domain_reach::after_loss(&complete, &visible, &self.consensus(), lost);
+                domain_reach::after_loss(&complete, &visible, &self.consensus(), lost);
             forecast.account_for_majority(&visible, &self.consensus());
         }
         forecast.notices.extend(notices);
@@ -136,7 +133,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
 
         let rows = deployments
             .iter()
-            .flat_map(|deployment| view::image_updates::rows(visible, deployment, &results));
+            .flat_map(|deployment| image_updates::rows(visible, deployment, &results));
         Ok(TagList {
             images: rows.collect(),
         })
@@ -182,15 +179,11 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         .await?;
 
         if let Some(deployment) = before.deployments.get(deployment) {
-            applied.notices = view::rollout::unstoppable_steps(&before, deployment);
+            applied.notices = report::unstoppable_steps(&before, deployment);
             if action == UpdateAction::Abort {
-                applied
-                    .notices
-                    .extend(view::rollout::mixed_data(deployment));
+                applied.notices.extend(report::mixed_data(deployment));
                 if applied.changed {
-                    applied
-                        .notices
-                        .extend(view::rollout::finishing_jobs(deployment));
+                    applied.notices.extend(report::finishing_jobs(deployment));
                 }
             }
         }
@@ -275,7 +268,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         let state = visible.clone();
         let name = name.clone();
         executor
-            .offload(move || view::deployment::detail(&state, &name, show_secrets, &contents))
+            .offload(move || deployment::detail(&state, &name, show_secrets, &contents))
             .await
     }
 
@@ -344,7 +337,7 @@ fn check_bundle(
 
     bind_layout::arrange(checked, &mut bundle, &mut spec)?;
     admits(checked, &spec, &caller.rights)?;
-    precheck::check_revision(checked, &spec, &caller.rights)?;
+    rules::check_revision(checked, &spec, &caller.rights)?;
     Ok((bundle, spec))
 }
 

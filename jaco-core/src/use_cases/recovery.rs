@@ -6,21 +6,23 @@
 use std::collections::BTreeMap;
 
 use crate::access::{Author, Caller, Role};
-use crate::cluster::apply::{detach, make_drill, pause_sources, require_unused};
 use crate::cluster::backup::catalog::{SavedState, restorable};
 use crate::cluster::epoch::EpochRecord;
 use crate::cluster::volume_copies::SnapshotStore;
 use crate::cluster::{ClusterState, Command};
+use crate::deployments::decide::sources::pause_all as pause_sources;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName};
 use crate::images::copies;
+use crate::members::decide::detaching::{detach, make_drill};
+use crate::members::decide::imports::require_unused;
 use crate::notice::Notice;
 use crate::ports::ControlPlane;
 use crate::ports::control_plane::StateCalls;
 use crate::time::Timestamp;
-use crate::view::recovery::{ClusterRestore, RestoredDeployment};
-use crate::view::volume::VolumeRow;
 use crate::volumes::cluster_restore::{self, RestoreOrder};
+use crate::volumes::view::recovery::{ClusterRestore, RestoredDeployment};
+use crate::volumes::view::volume::VolumeRow;
 use crate::volumes::{self, Wanted};
 
 /// Returns true if a caller may read this node's copy of the data, although the cluster cannot

@@ -5,9 +5,9 @@
 
 use serde::Serialize;
 
+use crate::deployments::rollouts::report::StepRow;
+use crate::deployments::view::changes::AppliedRevision;
 use crate::notice::Notice;
-use crate::view::changes::AppliedRevision;
-use crate::view::rollout::StepRow;
 
 /// The calls that a rehearsal makes on its copy.
 pub trait RehearsalCopy {
@@ -44,7 +44,6 @@ pub trait RehearsalCopy {
 
 /// The findings of a rehearsal.
 #[derive(Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct RehearsalReport {
     pub steps: Vec<StepRow>,
     /// The differences from production: the age of the data, and the services left out.

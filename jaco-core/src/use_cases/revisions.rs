@@ -3,18 +3,17 @@
 use std::sync::Arc;
 
 use crate::access::Caller;
-use crate::cluster::apply::earlier_revision;
 use crate::cluster::command::ApplyOrigin;
 use crate::cluster::kept_variables::{RollbackTarget, renew};
 use crate::cluster::update_action::UpdateAction;
 use crate::cluster::{ClusterState, Command};
+use crate::deployments::rollouts::rollbacks::earlier_revision;
+use crate::deployments::view::changes::{AppliedRevision, changes};
 use crate::error::Error;
 use crate::id::DeploymentName;
 use crate::notice::Notice;
+use crate::placement::common_copy;
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
-use crate::scheduler::placement::common_copy;
-use crate::view;
-use crate::view::changes::AppliedRevision;
 
 /// Commits a command that creates a revision, and returns its changes.
 pub(super) async fn commit_revision(
@@ -34,7 +33,7 @@ pub(super) async fn commit_revision(
         .state(true)
         .await
         .map_err(Error::after_change)?;
-    let changes = view::changes(old.as_deref(), after.deployment(deployment)?.spec());
+    let changes = changes(old.as_deref(), after.deployment(deployment)?.spec());
 
     let known = placement_notices(&before, deployment);
     let mut notices = placement_notices(&after, deployment);
@@ -71,7 +70,7 @@ pub(super) fn renewed_rollback(
     target: RollbackTarget,
 ) -> Result<Option<Command>, Error> {
     let deployment = state.deployment(name)?;
-    // `apply` reports a missing revision, unless this is the retry of a committed call.
+    // The leader reports a missing revision, unless this is the retry of a committed call.
     let Ok(earlier) = earlier_revision(deployment, target.revision()) else {
         return Ok(None);
     };

@@ -9,7 +9,7 @@ use crate::cluster::{ClusterState, Command};
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::DeploymentName;
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
-use crate::view::variables::VariableList;
+use crate::status::variables::VariableList;
 
 /// Maximum number of attempts at a change. Each failed one means that another change succeeded.
 const MAX_ATTEMPTS: usize = 32;

@@ -8,7 +8,7 @@ use super::snapshots::Retention;
 use super::store::{StoreContents, StoreRequest, StoreSettings};
 use super::tasks::CopyTask;
 use crate::cluster::ClusterState;
-use crate::cluster::lost_volumes::display_key;
+use crate::cluster::queries::lost_volumes::display_key;
 use crate::cluster::volume_copies::{CopyKind, CopyStep, TransferKind, VolumeSnapshot};
 use crate::error::Error;
 use crate::manifest::spec::DeploymentSpec;
@@ -18,7 +18,6 @@ use crate::shell::Suggestion;
 
 /// The contents that the repository of a volume must have before a backup is written to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ExpectedRepository {
     /// It must exist, because the state records a backup in it.
     Existing,

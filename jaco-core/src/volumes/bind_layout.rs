@@ -15,7 +15,7 @@ use crate::manifest::bind_mounts::{self, BindMount};
 use crate::manifest::bundle::{Bundle, parse};
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
 use crate::notice::Notice;
-use crate::scheduler::placement::common_copy;
+use crate::placement::common_copy;
 use crate::shell::Suggestion;
 
 /// Maximum number of mounts that nested binds add to a deployment.
@@ -272,7 +272,7 @@ fn notices(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec<
         .bind_owners
         .iter()
         .filter(|(_, owners)| owners.has_files)
-        .filter_map(|(path, _)| empty_start(state, spec, &path))
+        .filter_map(|(path, _)| empty_start(state, spec, path))
         .collect()
 }
 

@@ -7,10 +7,11 @@ use super::restores::{self, RestoreRequest};
 use super::snapshots::SnapshotChoice;
 use super::store::{SnapshotHistory, StoreRequest};
 use super::transfers::{plan_restore, refused};
+use super::view::volume::VolumeRow;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::generations::GenerationRecord;
 use crate::cluster::host_data::HostDataRecord;
-use crate::cluster::lost_volumes::{self, display_key, is_missing, is_mounted};
+use crate::cluster::queries::lost_volumes::{self, display_key, is_missing, is_mounted};
 use crate::cluster::volumes::VolumeId;
 use crate::cluster::{ClusterState, Command};
 use crate::error::Error;
@@ -19,11 +20,9 @@ use crate::manifest::storage::overlaps;
 use crate::notice::Notice;
 use crate::shell::Suggestion;
 use crate::time::Timestamp;
-use crate::view::volume::VolumeRow;
 
 /// An administrator's request to bring a cluster back from its store.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct RestoreOrder {
     pub store: StoreRequest,
     /// The start of the name of an epoch, or empty for the latest.

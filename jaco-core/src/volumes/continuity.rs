@@ -155,7 +155,7 @@ pub(super) fn check_links(
                 [Some(true), Some(_)] | [Some(_), Some(true)]
             );
 
-            if is_written && (is_new(&path) || is_new(other)) {
+            if is_written && (is_new(path) || is_new(other)) {
                 let message = format!(
                     "{path} leads into {other}, but each would get its own files; write both \
                      paths in the same way and without symbolic links, or make both `:ro`"

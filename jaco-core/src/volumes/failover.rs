@@ -8,18 +8,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::OwnedVolume;
-use super::group::VolumeGroup;
 use super::transfers::promotion;
 use crate::cluster::ClusterState;
+use crate::cluster::queries::volume_users::volume_users;
 use crate::cluster::volume_copies::CopyEvent;
-use crate::cluster::volume_users::volume_users;
 use crate::cluster::volumes::VolumeId;
 use crate::id::NodeName;
+use crate::placement::volume_group::VolumeGroup;
 use crate::time::Timestamp;
 
 /// A promotion that is due, provided that nothing writes to its volumes.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Handover {
     pub volumes: Vec<OwnedVolume>,
     /// The IDs of the containers that the state shows on them.

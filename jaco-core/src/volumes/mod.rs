@@ -2,12 +2,11 @@
 //!
 //! A volume lives on one node's disk, and its services run where it is. Nothing here does IO: these
 //! functions read the cluster state and return a step to commit or a task to run. The daemon's copy
-//! driver runs the tasks, and `cluster::apply` records their results.
+//! driver runs the tasks, and `decide` records their results.
 //!
 //! | modules | subject |
 //! |---|---|
 //! | this one | the volume that a `jaco volume` command refers to, and the node for a new one |
-//! | `group` | volumes that are copied and moved together, because a service mounts several |
 //! | `tasks` | the work that is due on a node |
 //! | `transfers`, `restores` | plans for moves, promotions and restores |
 //! | `cluster_restore` | the data that each deployment gets after the loss of all nodes |
@@ -16,7 +15,7 @@
 //! | `ownership`, `presence`, `places` | the owner of a Docker volume, and its loss or return |
 //! | `bind_layout` | relative binds that are nested, or whose writes last |
 //! | `compose_origin` | the volumes and hosts that services have from docker compose |
-//! | `unprotected` | data that no backup includes |
+//! | `decide`, `rules`, `view` | the effect of commands, their refusals, and the reports |
 //!
 //! # Invariants
 //!
@@ -48,38 +47,41 @@ pub mod bind_layout;
 pub mod cluster_restore;
 mod compose_origin;
 mod continuity;
+pub(crate) mod decide;
 pub mod failover;
-pub mod group;
 pub mod ownership;
 pub mod places;
 pub mod presence;
 pub mod removal;
 pub mod restores;
+pub(crate) mod rules;
 pub mod snapshots;
 pub mod standby;
 pub mod store;
 pub mod tasks;
 pub mod transfers;
 pub mod undo;
-pub mod unprotected;
+pub mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use view::volume::{VolumeList, VolumeRow};
+
+use crate::cluster::ClusterState;
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::node::{Node, NodeStatus};
-use crate::cluster::volume_users::volume_users;
+use crate::cluster::queries::lost_volumes;
+use crate::cluster::queries::volume_users::volume_users;
 use crate::cluster::volumes::{VolumeId, split_sibling};
-use crate::manifest::managed_volumes::of_service;
-use crate::cluster::{ClusterState, lost_volumes};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ReplicaId};
 use crate::manifest::bounds::MAX_FILLED_VOLUMES;
 use crate::manifest::is_same_path;
+use crate::manifest::managed_volumes::of_service;
 use crate::manifest::spec::{Placement, ServiceSpec, VolumeSpec};
-use crate::scheduler::placement::static_rejection;
-use crate::view::volume::{VolumeList, VolumeRow};
-use group::VolumeGroup;
+use crate::placement::static_rejection;
+use crate::placement::volume_group::VolumeGroup;
 
 /// A deployment and the Docker name of one of its volumes. The name alone does not identify it,
 /// since any deployment can declare any name.

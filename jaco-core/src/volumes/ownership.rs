@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::OwnedVolume;
 use super::presence::Presence;
+use crate::cluster::engine::{LocalVolume, RuntimeError};
 use crate::cluster::state::ClusterState;
-use crate::engine::{LocalVolume, RuntimeError};
 use crate::id::{DeploymentName, NodeName, is_dns_label};
 use crate::manifest::host_access::{Class, Granted, RESERVED_PATHS, of_volume};
 use crate::manifest::is_same_path;

@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 
 use super::OwnedVolume;
 use super::places::{PlaceHistory, VolumePlace};
-use crate::cluster::{ClusterState, self};
+use crate::cluster::queries::lost_volumes::{is_missing, is_needed_on, is_only_copy};
+use crate::cluster::queries::volume_grants::is_just_adopted;
 use crate::cluster::volume_copies::{CopyFinding, TransferKind, TransferStage, VolumeSnapshot};
-use crate::cluster::lost_volumes::{is_missing, is_needed_on, is_only_copy};
-use crate::cluster::volume_grants::is_just_adopted;
 use crate::cluster::volumes::{VolumeId, is_unnamed};
+use crate::cluster::{self, ClusterState};
 use crate::id::{ClusterId, DeploymentName, NodeName};
 use crate::manifest::labels::TRANSFER_LABEL;
 use crate::manifest::spec::VolumeSpec;
@@ -50,7 +50,6 @@ pub fn is_incomplete(labels: Option<&BTreeMap<String, String>>, transfer: u64) -
 /// The result of looking for a deployment's volume in Docker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Presence {
     /// It has the labels of the deployment.
     Labelled,
@@ -158,7 +157,8 @@ impl VolumeLedger {
 
         let seen = self.seen(id);
         if is_missing_on(state, node, id) {
-            if cluster::queries::generations::was_outdated(state, deployment, volume) && presence != Presence::Absent
+            if cluster::queries::generations::was_outdated(state, deployment, volume)
+                && presence != Presence::Absent
             {
                 return None;
             }
@@ -220,8 +220,10 @@ impl VolumeLedger {
     ) -> Option<Timestamp> {
         let own = self.marked.get(volume).copied();
 
-        own.unwrap_or_else(|| cluster::queries::generations::is_marked(state, deployment, volume, node))
-            .then(Timestamp::default)
+        own.unwrap_or_else(|| {
+            cluster::queries::generations::is_marked(state, deployment, volume, node)
+        })
+        .then(Timestamp::default)
     }
 
     /// Records the generation that is marked next to a volume. The state must be from before the
@@ -286,9 +288,9 @@ impl VolumeLedger {
 
     /// Returns true if the cluster has a copy of a volume that this disk has never taken.
     pub fn is_behind(&self, state: &ClusterState, (deployment, volume): &OwnedVolume) -> bool {
-        self.generations
-            .get(volume)
-            .is_some_and(|own| cluster::queries::generations::is_behind(state, deployment, volume, *own))
+        self.generations.get(volume).is_some_and(|own| {
+            cluster::queries::generations::is_behind(state, deployment, volume, *own)
+        })
     }
 
     /// Returns true if a volume was lost with an earlier member of this name. Without its

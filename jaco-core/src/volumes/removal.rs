@@ -5,18 +5,18 @@
 
 use std::collections::BTreeSet;
 
+use super::view::volume::{VolumeList, VolumeRow};
 use super::{Wanted, ambiguous, find, lost, only_recorded};
+use crate::cluster::queries::lost_volumes;
 use crate::cluster::volumes::split_sibling;
-use crate::cluster::{ClusterState, lost_volumes, self};
+use crate::cluster::{self, ClusterState};
 use crate::error::Error;
 use crate::id::NodeName;
 use crate::manifest::is_same_path;
 use crate::shell::Suggestion;
-use crate::view::volume::{VolumeList, VolumeRow};
 
 /// The meaning of one `jaco volume remove`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct VolumeRemoval {
     pub row: VolumeRow,
     /// True if the volume was lost with its node, so that only its record is dropped.
@@ -66,7 +66,10 @@ fn missing_on(state: &ClusterState, wanted: &Wanted) -> BTreeSet<NodeName> {
 
     lost_volumes::all(state, deployment)
         .map(|(volume, node)| (volume.to_owned(), node.clone()))
-        .chain(cluster::queries::per_node_losses::all(state, &wanted.deployment))
+        .chain(cluster::queries::per_node_losses::all(
+            state,
+            &wanted.deployment,
+        ))
         .filter(|(volume, _)| is_same_path(lost_volumes::key_of(deployment, volume), &wanted.key))
         .map(|(_, node)| node)
         .collect()

@@ -2,27 +2,26 @@
 
 use std::collections::BTreeMap;
 
-use super::group::VolumeGroup;
 use super::snapshots::SnapshotChoice;
 use super::store::SnapshotHistory;
 use super::transfers::{is_down, plan_restore, promotion, refused, restored_with};
-use super::unprotected::DataPlace;
 use super::{OwnedVolume, Wanted};
 use crate::cluster::ClusterState;
 use crate::cluster::generations::GenerationRecord;
-use crate::cluster::lost_volumes::{self, display_key, is_missing};
+use crate::cluster::queries::lost_volumes::{self, display_key, is_missing};
+use crate::cluster::queries::unprotected::DataPlace;
 use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSnapshot};
 use crate::cluster::volumes::unnamed_key;
 use crate::error::Error;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
 use crate::notice::Notice;
+use crate::placement::volume_group::VolumeGroup;
 use crate::shell::Suggestion;
 
 pub use crate::cluster::restore_options::RestoreOptions;
 
 /// An operator's request for a restore.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct RestoreRequest {
     /// The volume. An empty key stands for the deployment, with its files and all volumes.
     pub wanted: Wanted,
@@ -49,7 +48,6 @@ impl RestoreRequest {
 
 /// The snapshots that a restore uses.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ChosenSnapshots {
     /// The snapshots, by the Docker name of the volume that gets them.
     pub snapshots: BTreeMap<String, VolumeSnapshot>,
@@ -91,7 +89,6 @@ impl ChosenSnapshots {
 
 /// The step that begins a restore, and what the operator should know about it.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct RestorePlan {
     pub step: CopyStep,
     pub notices: Vec<Notice>,

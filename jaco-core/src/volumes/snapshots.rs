@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{ClusterState, files};
 use crate::cluster::deployment::{Deployment, Revision};
 use crate::cluster::queries::images::ClusterImage;
 use crate::cluster::volume_copies::VolumeSnapshot;
+use crate::cluster::{ClusterState, files};
 use crate::error::{Error, ErrorCode};
 use crate::hash::{hex, unhex};
 use crate::id::DeploymentName;

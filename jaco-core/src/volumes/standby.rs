@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::OwnedVolume;
-use super::group::VolumeGroup;
 use super::transfers::promotion;
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Observation;
 use crate::cluster::node::{Node, NodeCondition};
 use crate::cluster::volume_copies::{CopyEvent, StandbyCopy, TransferKind};
 use crate::id::{DeploymentName, NodeName};
-use crate::scheduler::placement::excluded;
+use crate::placement::excluded;
+use crate::placement::volume_group::VolumeGroup;
 use crate::time::Timestamp;
 
 /// The interval at which a node renews its leases.

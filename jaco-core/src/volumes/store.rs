@@ -24,7 +24,6 @@ pub const SETTINGS_FILE: &str = "jaco-store.json";
 /// The settings of a store, which only an administrator can change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct StoreSettings {
     /// The age below which no backup is removed, whatever `keep` a deployment sets.
     pub min_age_seconds: u64,
@@ -32,7 +31,6 @@ pub struct StoreSettings {
 
 /// An administrator's request to set the store.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct StoreRequest {
     pub destination: Destination,
     pub secret_key: Secret,
@@ -48,7 +46,6 @@ pub struct StoreRequest {
 
 /// The contents of a store that is about to be set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum StoreContents {
     Empty,
     /// It has a repository that the password opens.
@@ -117,7 +114,6 @@ impl StoreRequest {
 /// The verdict of a test restore. It is kept in the store, so that a new cluster has it too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum TestResult {
     Passed,
     /// The snapshot is damaged, or the `check` command has rejected it.
@@ -144,7 +140,6 @@ impl TestResult {
 
 /// The output of `jaco backup list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct SnapshotHistory {
     /// The snapshots by the Docker name of their volume, oldest first.
     pub volumes: BTreeMap<String, Vec<VolumeSnapshot>>,

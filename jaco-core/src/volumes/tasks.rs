@@ -3,22 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::group::VolumeGroup;
 use super::snapshots::Retention;
 use super::standby::is_repairable;
+use crate::access::host_rights::check_shared_network;
 use crate::cluster::ClusterState;
 use crate::cluster::backup::schedule::BackupFailure;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState, RevisionCause};
-use crate::cluster::lost_volumes::is_missing;
-use crate::cluster::precheck::check_shared_network;
+use crate::cluster::engine::VolumeCheck;
+use crate::cluster::queries::lost_volumes::is_missing;
+use crate::cluster::queries::volume_users::mounts_volume;
 use crate::cluster::volume_copies::{
     CopyEvent, CopyKind, CopyRecord, FormerCopy, Transfer, TransferStage, VolumeSnapshot,
 };
-use crate::cluster::volume_users::mounts_volume;
-use crate::engine::VolumeCheck;
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec, VolumeSpec};
 use crate::manifest::volume_policy::{BackupPolicy, DEFAULT_PAUSE};
+use crate::placement::volume_group::VolumeGroup;
 use crate::time::Timestamp;
 
 /// A time further than this in the future was recorded by a wrong clock.

@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::group::VolumeGroup;
 use super::{Wanted, declared};
+use crate::cluster::ClusterState;
 use crate::cluster::node::NodeCondition;
+use crate::cluster::queries::lost_volumes;
 use crate::cluster::restore_options::RestoreOptions;
 use crate::cluster::volume_copies::{
     CopyRecord, CopyStep, Transfer, TransferKind, TransferStage, VolumeSnapshot,
 };
-use crate::cluster::{ClusterState, lost_volumes};
 use crate::error::{Error, ErrorCode};
 use crate::id::NodeName;
 use crate::manifest::spec::DeploymentSpec;
 use crate::notice::Notice;
+use crate::placement::volume_group::VolumeGroup;
 
 pub(super) fn refused(message: impl Into<String>) -> Error {
     Error::new(ErrorCode::ValidationFailed, message).with("field", "volume")

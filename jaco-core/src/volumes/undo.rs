@@ -6,7 +6,7 @@ use super::snapshots::Retention;
 use super::store::StoreSettings;
 use super::transfers::{plan_restore, refused};
 use crate::cluster::deployment::Deployment;
-use crate::cluster::retention::UndoPoint;
+use crate::cluster::queries::retention::UndoPoint;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::DataStage;
 use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSnapshot};

@@ -8,13 +8,13 @@ use jaco_core::access::rpc::{self, RPCS};
 use jaco_core::access::{Author, Caller, Rights, Role, entry, logins};
 use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::command::ApplyOrigin;
+use jaco_core::cluster::registry_logins::RegistryName;
 use jaco_core::cluster::state::CertificateStatus;
-use jaco_core::cluster::token::OperatorToken;
-use jaco_core::cluster::{Applied, ClusterState, Command, Outcome, Proposal, apply};
+use jaco_core::cluster::{Applied, ClusterState, Command, Outcome, Proposal};
+use jaco_core::deployments::decide::deploy;
 use jaco_core::error::ErrorCode;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, Domain, Identity, NodeName, ServiceName};
-use jaco_core::images::registries::RegistryName;
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::ports::Ids;
 use jaco_core::time::Timestamp;
@@ -40,7 +40,7 @@ fn write(cluster: &mut Cluster, author: Author, command: Command) -> Applied {
         author,
         command,
     };
-    jaco_core::cluster::decide(&mut cluster.state, &proposal)
+    jaco_core::log::decide(&mut cluster.state, &proposal)
 }
 
 fn root() -> Author {
@@ -195,7 +195,7 @@ fn privileged_right_is_checked_by_every_command() {
     };
     assert_eq!(noted(EventType::PrivilegedWorkloadAdmitted), 2);
     let rights = Rights::of(Role::Deploy);
-    let planned = apply::admits(&cluster.state, &privileged, &rights);
+    let planned = deploy::admits(&cluster.state, &privileged, &rights);
     assert_eq!(planned.unwrap_err().code, ErrorCode::PermissionDenied);
 }
 

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use jaco_core::access::{Rights, Role};
-use jaco_core::cluster::precheck::check_revision;
-use jaco_core::cluster::{Command, self};
+use jaco_core::cluster::{self, Command};
+use jaco_core::deployments::rules::check_revision;
 use jaco_core::manifest::spec::{DeploymentSpec, Protocol};
 use jaco_testkit::builders::Cluster;
 use proptest::prelude::*;
@@ -83,7 +83,8 @@ fn token_can_return_to_a_port_that_an_admin_gave_it() {
 /// Lets `n1` list these TCP ports. Returns true if it sent a report.
 fn listen(cluster: &mut Cluster, ports: &[u16]) -> bool {
     let open = ports.iter().map(|port| (*port, Protocol::Tcp)).collect();
-    let Some(finding) = cluster::queries::occupied_ports::finding(&cluster.state, &"n1".into(), open, cluster.now)
+    let Some(finding) =
+        cluster::queries::occupied_ports::finding(&cluster.state, &"n1".into(), open, cluster.now)
     else {
         return false;
     };

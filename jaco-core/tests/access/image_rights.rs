@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use jaco_core::access::{Caller, Rights};
+use jaco_core::access::{Author, Rights};
+use jaco_core::cluster::Command;
 use jaco_core::cluster::command::ApplyOrigin;
-use jaco_core::cluster::{Command, precheck};
+use jaco_core::deployments::rules;
+use jaco_core::deployments::view::promotion::RunningImages;
 use jaco_core::error::ErrorCode;
 use jaco_core::images::Digest;
 use jaco_core::images::digests::pin_promoted;
 use jaco_core::manifest::{Bundle, parse};
-use jaco_core::view::promotion::RunningImages;
 use jaco_testkit::builders::{Cluster, try_command};
 use serde_json::json;
 
@@ -168,8 +169,8 @@ fn hex_name_that_no_lookup_found_is_refused() {
     let bundle = files("blog", "image: ab");
     let spec = parse(&bundle).unwrap();
     let mut rights = Rights::default();
-    precheck::check_inputs(&state, &bundle, &spec, &rights).unwrap();
+    rules::check_inputs(&state, &bundle, &spec, &rights).unwrap();
 
     rights.deployments = Some(["blog".into()].into());
-    precheck::check_inputs(&state, &bundle, &spec, &rights).unwrap_err();
+    rules::check_inputs(&state, &bundle, &spec, &rights).unwrap_err();
 }

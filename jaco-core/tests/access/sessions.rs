@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jaco_core::access::view::audit::{AuditFilter, AuditRow};
 use jaco_core::access::{Author, Caller, Rights, Role, refusals, rpc};
 use jaco_core::cluster::exposure::ApiExposure;
 use jaco_core::cluster::{Applied, Command, Proposal};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
+use jaco_core::health::view::cluster::tokens;
 use jaco_core::use_cases::exposure::expose;
-use jaco_core::view::audit::{AuditFilter, AuditRow};
-use jaco_core::view::cluster::tokens;
 use jaco_testkit::builders::{Cluster, try_command};
 use serde_json::json;
 
@@ -22,9 +22,11 @@ const TOKEN_TTL: Duration = Duration::from_secs(60);
 fn shared() -> Cluster {
     let mut cluster = Cluster::of(3);
 
-    let mut exposure = ApiExposure::default();
-    exposure.domain = "ops.test".to_owned();
-    exposure.console = true;
+    let exposure = ApiExposure {
+        domain: "ops.test".to_owned(),
+        console: true,
+        ..ApiExposure::default()
+    };
     cluster.must(expose(Some(exposure)));
 
     for name in ["blog", "shop"] {

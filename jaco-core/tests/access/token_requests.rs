@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use jaco_core::access::token_request::{RequestedScope, TokenRequest};
 use jaco_core::access::{Rights, Role};
-use jaco_core::cluster::token_request::{RequestedScope, TokenRequest};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::Error;
 use jaco_testkit::builders::Cluster;

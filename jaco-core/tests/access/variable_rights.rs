@@ -8,7 +8,8 @@ use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::sources::{GitSource, SourceAction};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
-use jaco_core::cluster::{Command, Proposal, precheck};
+use jaco_core::cluster::{Command, Proposal};
+use jaco_core::deployments::rules;
 use jaco_core::error::Error;
 use jaco_core::hash::sha256_hex;
 use jaco_core::manifest::host_access::Granted;
@@ -290,7 +291,7 @@ fn domain_of_a_kept_revision_stays_with_its_deployment() {
     cluster.deploy(spec("blog", "new.test")).unwrap();
 
     let limited = &cluster.state.tokens["limited"].rights;
-    let check = |domain| precheck::check_revision(&cluster.state, &spec("shop", domain), limited);
+    let check = |domain| rules::check_revision(&cluster.state, &spec("shop", domain), limited);
     assert!(check("old.test").is_err());
     check("free.test").unwrap();
 }

@@ -7,13 +7,14 @@ use jaco_core::access::{Author, Rights, Role};
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::one_off::OneOffRequest;
-use jaco_core::cluster::{Command, Proposal, precheck};
+use jaco_core::cluster::{Command, Proposal};
+use jaco_core::deployments::rules;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, Identity, NodeName, ServiceName};
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::manifest::{Bundle, parse};
 use jaco_core::time::Timestamp;
-use jaco_testkit::builders::{Cluster, capacity, node_report, seen, try_command};
+use jaco_testkit::builders::{Cluster, capacity, node_report, seen};
 
 use crate::support::Project;
 use crate::support::shop::only;
@@ -171,7 +172,7 @@ fn bind_needs_host_if_a_container_could_replace_its_path() {
     write(&mut cluster, "all", bind("/srv/old:/x")).unwrap();
     let check = |text| match bind(text) {
         Command::Apply { spec, .. } => {
-            precheck::check_revision(&cluster.state, &spec, &Rights::default())
+            rules::check_revision(&cluster.state, &spec, &Rights::default())
         }
         _ => unreachable!(),
     };

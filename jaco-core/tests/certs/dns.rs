@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use jaco_core::certs::dns::{self, ChallengeZone, DnsProviderSettings, record_name, zone_for};
-use jaco_core::certs::{CertAction, awaited_index, plan_with_zones};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::certs::{CertStep, Challenge};
-use jaco_core::dns_records::{ChallengeCheck, RecordSet, RecordSetKind};
 use jaco_core::id::{Domain, NodeName};
-use jaco_core::node::ingress;
-use jaco_core::view::cert;
+use jaco_core::ingress;
+use jaco_core::ingress::certs::dns::{
+    self, ChallengeZone, DnsProviderSettings, record_name, zone_for,
+};
+use jaco_core::ingress::certs::{CertAction, awaited_index, plan_with_zones};
+use jaco_core::ingress::dns_records::{ChallengeCheck, RecordSet, RecordSetKind};
+use jaco_core::ingress::view::cert;
 use jaco_testkit::builders::Cluster;
 
 use super::support::{MINUTE, answer, settings, shop, spec};

@@ -4,17 +4,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use jaco_core::access::{Rights, Role};
-use jaco_core::certs::import::{accept, covering};
-use jaco_core::certs::{CertAction, Leaf, expiring, wake};
+use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::certs::{CertState, ImportedCertificate};
-use jaco_core::cluster::{Command, keys};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::health::doctor;
 use jaco_core::id::{Domain, NodeName};
-use jaco_core::node::ingress;
+use jaco_core::ingress;
+use jaco_core::ingress::certs::import::{accept, covering};
+use jaco_core::ingress::certs::{CertAction, Leaf, expiring, wake};
+use jaco_core::ingress::view::cert;
+use jaco_core::members::keys;
+use jaco_core::members::view::keys::NodeExposure;
 use jaco_core::time::Timestamp;
-use jaco_core::view::keys::NodeExposure;
-use jaco_core::view::{cert, doctor};
 use jaco_testkit::builders::Cluster;
 
 use super::support::{

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_core::certs::{CertAction, awaited_index, plan, wake};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::certs::{CertState, Environment, Stage, backoff};
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::id::{Domain, NodeName};
-use jaco_core::node::ingress;
+use jaco_core::ingress;
+use jaco_core::ingress::certs::{CertAction, awaited_index, plan, wake};
 use proptest::prelude::*;
 
 use super::support::{

@@ -1,15 +1,16 @@
 //! Certificates on demand: which hosts get one, the limit, failures and renewals.
 
 use jaco_core::access::{Rights, Role};
-use jaco_core::certs::{CertAction, Probed};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::certs::Environment;
-use jaco_core::cluster::precheck::check_revision;
+use jaco_core::deployments::rules::check_revision;
+use jaco_core::health::doctor;
 use jaco_core::id::{DeploymentName, Domain, NodeName};
+use jaco_core::ingress::approval::{DemandStep, approves, step};
+use jaco_core::ingress::certs::{CertAction, Probed};
+use jaco_core::ingress::table;
+use jaco_core::ingress::view::cert;
 use jaco_core::manifest::spec::DeploymentSpec;
-use jaco_core::node::ingress::approval::{DemandStep, approves, step};
-use jaco_core::node::ingress::table;
-use jaco_core::view::{cert, doctor};
 use jaco_testkit::builders::Cluster;
 use proptest::prelude::*;
 

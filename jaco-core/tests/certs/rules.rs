@@ -5,21 +5,21 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_core::certs::{
-    CertAction, CertSettings, Leaf, PRODUCTION, Probed, STAGING, StagingOutage, after_redirect,
-    check, expiring, is_conclusive, is_redirect_to_https, plan, probe_answer, renew_at, retries,
-    retry_after, substitute_account, verdict, wake,
-};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::certs::{AccountKey, CertStep, Environment, Issued, Renewal, Stage};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, Domain, NodeName, ServiceName};
-use jaco_core::node::ingress;
+use jaco_core::ingress;
+use jaco_core::ingress::certs::{
+    CertAction, CertSettings, Leaf, PRODUCTION, Probed, STAGING, StagingOutage, after_redirect,
+    check, expiring, is_conclusive, is_redirect_to_https, plan, probe_answer, renew_at, retries,
+    retry_after, substitute_account, verdict, wake,
+};
+use jaco_core::ingress::view::cert;
 use jaco_core::ports::certificate_authority::Refusal;
+use jaco_core::status::overview::status;
 use jaco_core::time::Timestamp;
-use jaco_core::view::cert;
-use jaco_core::view::status::status;
 use jaco_testkit::builders::Cluster;
 
 use super::support::{

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_core::certs::{
-    CertAction, CertSettings, PRODUCTION, RenewalAdvice, STAGING, plan, renewal,
-};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::certs::{
     AccountKey, CertState, CertStep, Certificate, Challenge, Environment, Renewal, Stage,
 };
 use jaco_core::id::{Domain, NodeName, ServiceName};
+use jaco_core::ingress::certs::{
+    CertAction, CertSettings, PRODUCTION, RenewalAdvice, STAGING, plan, renewal,
+};
 use jaco_core::manifest::spec::{DeploymentSpec, RouteSpec};
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, deployment, service};

@@ -3,17 +3,19 @@
 use std::time::Duration;
 
 use jaco_core::cluster::certs::{CertStep, Environment, Stage};
-use jaco_core::view::cert::{self, RenewalOutcome};
-use jaco_core::view::status::StatusReport;
-use jaco_core::view::verdict::{Headline, verdict};
-use jaco_core::view::waiting::{RevisionOutcome, RevisionWait};
+use jaco_core::ingress::view::cert::{self, RenewalOutcome};
+use jaco_core::status::overview::StatusReport;
+use jaco_core::status::verdict::{Headline, verdict};
+use jaco_core::status::waiting::{RevisionOutcome, RevisionWait};
 use jaco_testkit::builders::Cluster;
 
 use super::support::{certificate, domain, issue, settings, shop, step};
 
 fn outcome(cluster: &Cluster) -> Option<RevisionOutcome> {
-    let mut report = StatusReport::default();
-    report.verdicts = vec![verdict(&cluster.state, &cluster.state.deployments["shop"])];
+    let report = StatusReport {
+        verdicts: vec![verdict(&cluster.state, &cluster.state.deployments["shop"])],
+        ..StatusReport::default()
+    };
     let mut wait = RevisionWait::new(1);
 
     wait.check(&report, Duration::ZERO);

@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use jaco_core::cluster::attempts::{Attempts, BURST, REFILL};
 use jaco_core::error::ErrorCode;
+use jaco_core::members::attempts::{Attempts, BURST, REFILL};
 use jaco_core::time::Timestamp;
 use proptest::prelude::*;
 

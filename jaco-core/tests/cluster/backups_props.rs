@@ -8,13 +8,13 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::backup::destination::{Bucket, Destination};
 use jaco_core::cluster::backup::job::{PARTIAL, due};
-use jaco_core::cluster::backup::restored;
 use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Recurrence};
+use jaco_core::health::doctor::diagnose;
 use jaco_core::id::NodeName;
+use jaco_core::members::restore::restored;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::time::Timestamp;
-use jaco_core::view::backup::scheduled;
-use jaco_core::view::doctor::diagnose;
+use jaco_core::volumes::view::backup::scheduled;
 use jaco_testkit::builders::{Cluster, new_node};
 use proptest::prelude::*;
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use jaco_core::access::Rights;
-use jaco_core::cluster::precheck::check_revision;
+use jaco_core::deployments::rules::check_revision;
 use jaco_core::id::{DeploymentName, NodeName, ServiceName};
 use jaco_core::manifest::spec::{DeploymentSpec, Placement, Protocol, PublishedPort, ServiceSpec};
 use jaco_testkit::builders::{Cluster, deployment, service};

@@ -1,4 +1,4 @@
-//! Properties of `apply`: determinism, side-effect-free rejections, addresses and snapshots.
+//! Properties of `decide`: determinism, side-effect-free rejections, addresses and snapshots.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

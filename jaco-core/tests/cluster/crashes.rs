@@ -9,11 +9,12 @@ use jaco_core::cluster::command::Observed;
 use jaco_core::cluster::deployment::{Cause, Replica, ReplicaState};
 use jaco_core::cluster::incidents::ProblemKind;
 use jaco_core::error::ErrorCode;
+use jaco_core::health::doctor;
 use jaco_core::manifest::schedule::{Concurrency, Schedule};
 use jaco_core::ports::consensus::ConsensusStatus;
+use jaco_core::status::overview::status;
+use jaco_core::status::replica;
 use jaco_core::time::Timestamp;
-use jaco_core::view::status::status;
-use jaco_core::view::{doctor, replica};
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
 use serde_json::json;
 

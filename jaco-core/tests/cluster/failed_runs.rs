@@ -3,10 +3,10 @@
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Deployment, ReplicaState};
 use jaco_core::cluster::failed_run::LastLine;
-use jaco_core::view::log_sources::{LogScope, sources};
-use jaco_core::view::logs::select;
-use jaco_core::view::replica::detail;
-use jaco_core::view::status::status;
+use jaco_core::node::view::log_sources::{LogScope, sources};
+use jaco_core::node::view::logs::select;
+use jaco_core::status::overview::status;
+use jaco_core::status::replica::detail;
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
 
 use crate::support::shop::{observe, only, running};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use jaco_core::cluster::failure_detection::{
+use jaco_core::cluster::queries::failure_detection::{
     LEADER_LEASE, UNREACHABLE_AFTER, elect_after, is_lost, suspects,
 };
 use jaco_core::ports::consensus::MemberProbe::{Accepted, Refused, Unanswered};

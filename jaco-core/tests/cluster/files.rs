@@ -3,17 +3,16 @@
 use std::collections::BTreeSet;
 
 use jaco_core::access::{Rights, Role};
-use jaco_core::cluster::Command;
-use jaco_core::cluster::apply::admits;
 use jaco_core::cluster::deployment::{Deployment, ReplicaState};
-use jaco_core::cluster::precheck::check_revision;
+use jaco_core::cluster::{Command, blobs};
+use jaco_core::deployments::decide::deploy::admits;
+use jaco_core::deployments::rules::check_revision;
+use jaco_core::deployments::view::file::list;
 use jaco_core::error::ErrorCode;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind, MountSource};
-use jaco_core::node::containers::blobs;
 use jaco_core::time::Timestamp;
-use jaco_core::view::file::list;
 use jaco_testkit::builders::{Cluster, seen};
 
 use crate::support::{JACO, Project};

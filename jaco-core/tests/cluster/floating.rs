@@ -3,16 +3,17 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use jaco_core::cluster::{Command, self};
 use jaco_core::cluster::deployment::{Cause, Phase, ReplicaState};
-use jaco_core::cluster::floating::{self, FloatingOffer, FloatingStep};
+use jaco_core::cluster::floating::{FloatingOffer, FloatingStep};
 use jaco_core::cluster::node_findings::NodeFinding;
+use jaco_core::cluster::{self, Command};
 use jaco_core::error::ErrorCode;
+use jaco_core::health::doctor;
 use jaco_core::id::NodeName;
-use jaco_core::node::network::floating::{FloatingClaim, FloatingSettings, FloatingWork, QuorumContact};
+use jaco_core::network::floating::{FloatingClaim, FloatingSettings, FloatingWork, QuorumContact};
 use jaco_core::ports::consensus::{ConsensusStatus, Follower};
-use jaco_core::view::verdict::Severity;
-use jaco_core::view::{doctor, status};
+use jaco_core::status::overview;
+use jaco_core::status::verdict::Severity;
 use jaco_testkit::builders::{Cluster, capacity, seen};
 
 use crate::support::Project;
@@ -99,7 +100,7 @@ fn trouble(cluster: &Cluster) -> Option<(Severity, String)> {
         leader: Some(consensus.me),
         ..ConsensusStatus::default()
     };
-    let status = status::report(&cluster.state, &led, None, None).unwrap();
+    let status = overview::report(&cluster.state, &led, None, None).unwrap();
     let problem = status.floating_addresses.first()?.problem.clone()?;
 
     let findings = doctor::diagnose(&cluster.state, &consensus, None).findings;
@@ -156,12 +157,18 @@ fn silence(cluster: &mut Cluster, ports: &str) {
 fn drained_node_serves_until_its_successor_does() {
     let mut cluster = settled(3);
     drain(&mut cluster, true);
-    assert!(cluster::queries::floating::is_handing_over(&cluster.state, &"n1".into()));
+    assert!(cluster::queries::floating::is_handing_over(
+        &cluster.state,
+        &"n1".into()
+    ));
     assert_eq!(assign(&mut cluster, ""), "n1 n2");
     assert_eq!(trouble(&cluster), None);
 
     report(&mut cluster, "n2", FloatingStep::Announced { turn: 2 });
-    assert!(!cluster::queries::floating::is_handing_over(&cluster.state, &"n1".into()));
+    assert!(!cluster::queries::floating::is_handing_over(
+        &cluster.state,
+        &"n1".into()
+    ));
 
     drain(&mut cluster, false);
     assert_eq!(assign(&mut cluster, ""), "n2");
@@ -222,7 +229,10 @@ fn drained_node_keeps_an_address_that_cannot_move() {
     );
 
     assert_eq!(assign(&mut cluster, ""), "n1");
-    assert!(!cluster::queries::floating::is_handing_over(&cluster.state, &"n1".into()));
+    assert!(!cluster::queries::floating::is_handing_over(
+        &cluster.state,
+        &"n1".into()
+    ));
     assert_eq!(trouble(&cluster).unwrap().0, Severity::Warning);
 }
 
@@ -389,7 +399,10 @@ fn address_waits_for_a_restart_next_to_a_host_port() {
     deploy(&mut cluster, "mail", &[SMTP]);
     offer(&mut cluster, "n1", FloatingOffer::Leaving);
 
-    assert!(!cluster::queries::floating::is_handing_over(&cluster.state, &"n1".into()));
+    assert!(!cluster::queries::floating::is_handing_over(
+        &cluster.state,
+        &"n1".into()
+    ));
     let lease = work(&mut claim(), &cluster, QuorumContact::Current, 0).lease;
     assert_eq!(lease, Some(Duration::from_secs(6)));
     assert_eq!(assign_after(&mut cluster, "n1", 4), "n1");
@@ -445,7 +458,7 @@ fn failover_waits_for_no_probe() {
 fn status_without_a_majority_names_only_a_holder_that_needs_none() {
     for (nodes, holder) in [(3, None), (1, Some(NodeName::new("n1")))] {
         let cut_off = ConsensusStatus::default();
-        let status = status::report(&settled(nodes).state, &cut_off, None, None).unwrap();
+        let status = overview::report(&settled(nodes).state, &cut_off, None, None).unwrap();
         let row = &status.floating_addresses[0];
 
         assert_eq!(row.node, holder);

@@ -7,16 +7,16 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::{Bucket, Destination, SECRET_KEY};
 use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Recurrence};
 use jaco_core::cluster::incidents::ReceiverKind;
-use jaco_core::cluster::keys::{
+use jaco_core::cluster::node::NodeCondition;
+use jaco_core::cluster::registry_logins::RegistryName;
+use jaco_core::cluster::state::Cluster as Formed;
+use jaco_core::id::{NodeName, ReceiverName};
+use jaco_core::members::keys::{
     CERTIFICATE_LIFETIME, HeldKeys, KeyAction, KeyStep, OwnKeys, Task, ca_name,
     pending_key_actions, renew_at, resealed, sealed_values, tasks,
 };
-use jaco_core::cluster::node::NodeCondition;
-use jaco_core::cluster::state::Cluster as Formed;
-use jaco_core::id::{NodeName, ReceiverName};
-use jaco_core::images::registries::RegistryName;
+use jaco_core::members::view::keys::rotations;
 use jaco_core::time::Timestamp;
-use jaco_core::view::keys::rotations;
 use jaco_testkit::builders::{Cluster, capacity, node_report};
 use proptest::prelude::*;
 

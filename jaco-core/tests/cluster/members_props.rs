@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jaco_core::access::Caller;
-use jaco_core::cluster::members::{CaughtUp, MembershipAction, plan, successor_before};
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::{MemberId, NodeName};
+use jaco_core::members::group::{CaughtUp, MembershipAction, plan, successor_before};
 use jaco_core::ports::consensus::{ConsensusStatus, Follower};
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, try_command};
@@ -127,7 +127,7 @@ proptest! {
 
         let allowed = (1..=nodes).filter(|id| !excluded.contains(id)).count();
         prop_assert!(voters.is_disjoint(&excluded));
-        prop_assert_eq!(voters.len(), jaco_core::cluster::voters::target(allowed));
+        prop_assert_eq!(voters.len(), jaco_core::members::voters::target(allowed));
     }
 
     #[test]

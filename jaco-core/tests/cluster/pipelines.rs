@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use jaco_core::cluster::Command;
+use jaco_core::deployments::view::promotion::running_images;
 use jaco_core::error::Error;
 use jaco_core::images::{Digest, digests};
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
-use jaco_core::view::promotion::running_images;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop::{command, converge, running};
@@ -82,7 +82,7 @@ fn variables_are_no_cluster_secret() {
 
     assert!(cluster.apply(command("", mounting)).is_err());
     assert_eq!(
-        jaco_core::view::file::list(&cluster.state, FileKind::Secret).files,
+        jaco_core::deployments::view::file::list(&cluster.state, FileKind::Secret).files,
         []
     );
 }

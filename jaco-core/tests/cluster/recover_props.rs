@@ -1,10 +1,10 @@
 //! Tests recovery and restore, which leave a single member with the full cluster state.
 
 use jaco_core::cluster::audit::EventType;
-use jaco_core::cluster::backup::restored;
-use jaco_core::cluster::recover::Recovery;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::ErrorCode;
+use jaco_core::members::recover::Recovery;
+use jaco_core::members::restore::restored;
 use jaco_testkit::builders::{Cluster, capacity, data_mount, deployment, new_node, service};
 use proptest::prelude::*;
 

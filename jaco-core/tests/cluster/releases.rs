@@ -9,12 +9,12 @@ use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::one_off::OneOffRequest;
 use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::deployments::rollouts::rollback_plan::{RollbackPlan, RollbackScope, plan};
+use jaco_core::deployments::view::history::history;
+use jaco_core::deployments::view::promotion::running_images;
 use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::notice::Notice;
-use jaco_core::view::history::history;
-use jaco_core::view::promotion::running_images;
-use jaco_core::view::rollback::{RollbackPlan, RollbackScope, plan};
-use jaco_core::view::verdict::verdict;
+use jaco_core::status::verdict::verdict;
 use jaco_testkit::builders::{Cluster, try_command};
 
 use crate::support::updates::{

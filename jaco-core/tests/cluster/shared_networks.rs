@@ -7,11 +7,11 @@ use jaco_core::access::{Rights, Role};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::{Replica, ReplicaState};
-use jaco_core::cluster::precheck::check_revision;
+use jaco_core::deployments::rules::check_revision;
+use jaco_core::discovery::{DnsAnswer, QueryKind, Question, zones};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, NetworkName};
-use jaco_core::node::network::dns::{DnsAnswer, QueryKind, Question, zones};
-use jaco_core::view::network::shared;
+use jaco_core::network::view::network::shared;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::Project;

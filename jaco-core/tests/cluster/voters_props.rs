@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use jaco_core::cluster::voters::{
+use jaco_core::id::{MemberId, NodeName};
+use jaco_core::members::voters::{
     MemberStanding, PROMOTE_AFTER, after_removal, next_voters, target,
 };
-use jaco_core::id::{MemberId, NodeName};
 use proptest::prelude::*;
 
 const LEADER: MemberId = 1;

@@ -8,9 +8,9 @@ use jaco_core::id::NodeName;
 use jaco_core::images::building::{BuildOptions, NodeBuild, check_for_node};
 use jaco_core::images::contents::{digest_of, layers_of_config};
 use jaco_core::images::layers::PushScope;
+use jaco_core::images::view::image::{ImagePush, PushOutcome};
+use jaco_core::images::view::image_transfer::PushPlan;
 use jaco_core::manifest::Build;
-use jaco_core::view::image::{ImagePush, PushOutcome};
-use jaco_core::view::image_transfer::PushPlan;
 use jaco_testkit::builders::Cluster;
 use jaco_testkit::sample_image::SampleImage;
 

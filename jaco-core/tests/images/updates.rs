@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::access::entry::{EntryRequirement, need};
-use jaco_core::access::{Rights, Role};
-use jaco_core::cluster::Command;
+use jaco_core::access::{Author, Rights, Role};
 use jaco_core::cluster::deployment::{Maintenance, ReplicaState};
+use jaco_core::cluster::{Command, Proposal};
+use jaco_core::health::doctor;
 use jaco_core::id::Identity;
 use jaco_core::images::digests::{self, DigestLookup};
-use jaco_core::images::updates::{TagWork, next_work};
 use jaco_core::manifest::spec::FileKind;
-use jaco_core::view::doctor;
+use jaco_core::status::tag_checks::{TagWork, next_work};
 use jaco_testkit::builders::Cluster;
 
 use crate::support::copies::set_store;
@@ -91,7 +91,6 @@ impl WatchedShop {
                 let images = check.images.iter().cloned();
                 Some(check.outcome(images.map(|image| (image, self.registry.clone())).collect()))
             }
-            other => panic!("{other:?}"),
         }
     }
 

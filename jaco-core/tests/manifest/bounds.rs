@@ -5,11 +5,11 @@ use std::sync::Arc;
 use jaco_core::cluster::command::{ApplyOrigin, Step};
 use jaco_core::cluster::{Command, Proposal};
 use jaco_core::error::{ErrorCode, Report};
+use jaco_core::forecast::{Scenario, predict};
 use jaco_core::id::{DeploymentName, ServiceName};
 use jaco_core::manifest::bounds::{self, MAX_CLUSTER_REPLICAS, MAX_REPLICAS};
 use jaco_core::manifest::spec::{Content, NetworkMode};
 use jaco_core::manifest::{Bundle, parse, redacted};
-use jaco_core::scheduler::forecast::{Scenario, predict};
 use jaco_testkit::builders::{Cluster, bundle, deployment, service};
 use jaco_testkit::manifests::oversized;
 
@@ -186,7 +186,7 @@ fn replica_limit_is_checked_by_every_command() {
             },
             command,
         };
-        jaco_core::cluster::decide(&mut cluster.state, &proposal)
+        jaco_core::log::decide(&mut cluster.state, &proposal)
     };
     let applied = |spec| Command::Apply {
         bundle: Arc::new(bundle()),

@@ -7,10 +7,10 @@ use jaco_core::id::NodeName;
 use jaco_core::images::bases::check_bases;
 use jaco_core::images::building::{BuildOptions, rank_architectures};
 use jaco_core::images::push::{self, PushedImage};
+use jaco_core::images::view::image::ImageList;
 use jaco_core::manifest::spec::PullPolicy;
 use jaco_core::manifest::{Build, Builds, ResolveRequest, Source, builds, resolve, service_builds};
 use jaco_core::notice::Notice;
-use jaco_core::view::image::ImageList;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::{JACO, Project, lines};

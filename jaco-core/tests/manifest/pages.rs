@@ -35,12 +35,12 @@ fn jaco_yaml_page_lists_every_key() {
     assert_eq!(spec.services["web"].replicas, 3);
 
     let decoders = [
-        include_str!("../../src/manifest/jaco.rs"),
-        include_str!("../../src/manifest/image_update_key.rs"),
-        include_str!("../../src/manifest/preview_key.rs"),
-        include_str!("../../src/manifest/route_keys.rs"),
-        include_str!("../../src/manifest/volume_keys.rs"),
-        include_str!("../../src/manifest/read/schedule.rs"),
+        include_str!("../../../jaco-manifest/src/jaco.rs"),
+        include_str!("../../../jaco-manifest/src/image_update_key.rs"),
+        include_str!("../../../jaco-manifest/src/preview_key.rs"),
+        include_str!("../../../jaco-manifest/src/route_keys.rs"),
+        include_str!("../../../jaco-manifest/src/volume_keys.rs"),
+        include_str!("../../../jaco-manifest/src/read/schedule.rs"),
     ];
     let calls = decoders
         .iter()

@@ -1,6 +1,10 @@
 //! The copies of data that previews and rehearsals get.
 
+use jaco_core::deployments::previews::{scrub_sources, scrubs};
+use jaco_core::manifest::{Bundle, parse};
+
 use super::*;
+use crate::support::copies::transfer;
 
 #[test]
 fn preview_gets_no_volume_that_scrub_sees_in_part() {

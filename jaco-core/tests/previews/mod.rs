@@ -7,29 +7,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::access::Rights;
-use jaco_core::cluster::backup::restored;
 use jaco_core::cluster::command::ApplyOrigin;
-use jaco_core::cluster::precheck::check_revision;
 use jaco_core::cluster::sources::GitSource;
 use jaco_core::cluster::{Applied, Command};
-use jaco_core::error::Error;
-use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
-use jaco_core::manifest::{Bundle, parse};
-use jaco_core::node::ingress;
-use jaco_core::node::ingress::previews::PreviewClients;
-use jaco_core::node::ingress::trust::TrustedPeers;
-use jaco_core::node::network::dns::{self, DnsAnswer, QueryKind, Question};
-use jaco_core::node::network::firewall::FirewallBasis;
-use jaco_core::ports::volume_store::LocalVolume;
-use jaco_core::previews::{
-    check_rehearsal, expiry, is_orphan, parent_notices, prepare, scrub_sources, scrubs,
+use jaco_core::deployments::previews::{
+    check_rehearsal, expiry, is_orphan, parent_notices, prepare,
 };
-use jaco_core::use_cases;
-use jaco_core::view;
-use jaco_core::view::rollback::{self, RollbackScope};
+use jaco_core::deployments::rollouts::rollback_plan as rollback;
+use jaco_core::deployments::rollouts::rollback_plan::RollbackScope;
+use jaco_core::deployments::rules::check_revision;
+use jaco_core::deployments::view::{previews, sources};
+use jaco_core::discovery::{DnsAnswer, QueryKind, Question};
+use jaco_core::error::Error;
+use jaco_core::ingress::previews::PreviewClients;
+use jaco_core::ingress::trust::TrustedPeers;
+use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
+use jaco_core::members::restore::restored;
+use jaco_core::network::firewall::FirewallBasis;
+use jaco_core::ports::volume_store::LocalVolume;
+use jaco_core::{discovery as dns, ingress, use_cases};
 use jaco_testkit::builders::{Cluster, new_node};
 
-use crate::support::copies::{COMPOSE, back_up, complete, transfer, with_store};
+use crate::support::copies::{COMPOSE, back_up, complete, with_store};
 use crate::support::{JACO, Project, lines, shop, texts};
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -431,7 +430,7 @@ fn restore_ends_previews_and_pauses_sources() {
             .get("shop.pr-1")
             .is_none_or(|preview| preview.deleting)
     );
-    assert!(view::sources::list(&state, None).sources[0].is_paused);
+    assert!(sources::list(&state, None).sources[0].is_paused);
 }
 
 #[test]
@@ -532,7 +531,7 @@ fn own_domain_leads_to_the_ingress_on_the_gateway() {
 fn url_of_a_preview_is_a_variable() {
     let cluster = shop::running(POLICY, COMPOSE);
     let pattern = |entry| {
-        view::previews::list(&cluster.state, &limited_to(entry), Some(&"shop".into())).url_pattern
+        previews::list(&cluster.state, &limited_to(entry), Some(&"shop".into())).url_pattern
     };
     assert_eq!(
         pattern("previews:shop").unwrap(),
@@ -561,7 +560,7 @@ fn failing_preview_is_listed_with_its_reason() {
     cluster.must(command(&cluster, "b", "", unplaced).unwrap());
     shop::converge(&mut cluster, |_| {});
 
-    let rows = view::previews::list(&cluster.state, &Rights::every(), None).previews;
+    let rows = previews::list(&cluster.state, &Rights::every(), None).previews;
     assert_eq!(rows[0].problem, None);
     assert_ne!(rows[0].health, rows[1].health);
     assert!(

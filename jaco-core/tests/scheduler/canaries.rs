@@ -1,9 +1,9 @@
 //! Rollouts that hold at a share of the clients.
 
 use jaco_core::cluster::update_action::UpdateAction;
-use jaco_core::node::ingress::table;
-use jaco_core::node::ingress::versions::is_shared;
-use jaco_core::node::network::dns::zones;
+use jaco_core::discovery::zones;
+use jaco_core::ingress::table;
+use jaco_core::ingress::versions::is_shared;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop;

@@ -1,11 +1,12 @@
 //! Keys that only newer Docker Engines support.
 
-use crate::support::texts;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_core::view::engine_features::notices;
+use jaco_core::deployments::view::engine_features::notices;
 use jaco_testkit::builders::{Cluster, deployment, service};
+
+use crate::support::texts;
 
 #[test]
 fn notice_names_the_nodes_that_ignore_a_key() {

@@ -7,9 +7,9 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::error::ErrorCode;
+use jaco_core::forecast::{self, Scenario};
 use jaco_core::id::NodeName;
 use jaco_core::manifest::spec::{Placement, Protocol, PublishedPort, Resources};
-use jaco_core::scheduler::forecast::{self, Scenario};
 use jaco_testkit::builders::{Cluster, bundle, data_mount, deployment, service};
 use proptest::prelude::*;
 

@@ -5,17 +5,16 @@ use std::time::Duration;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::deployments::rollouts::report::{report, unstoppable_steps};
+use jaco_core::deployments::view::history::history;
 use jaco_core::node::containers::report::{LocalReportInputs, changes};
 use jaco_core::node::containers::{desired, diff};
 use jaco_core::notice::Notice;
 use jaco_core::ports::container_runtime::{ContainerStatus, ObservedContainer};
-use jaco_core::view::history::history;
-use jaco_core::view::rollout::{report, unstoppable_steps};
 use jaco_testkit::builders::{Cluster, seen};
 
-use crate::support::updates::WaitOutcome;
 use crate::support::updates::{
-    act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
+    WaitOutcome, act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
 };
 use crate::support::{JACO, Project, shop};
 

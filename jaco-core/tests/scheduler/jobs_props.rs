@@ -13,7 +13,7 @@ use jaco_core::node::containers;
 use jaco_core::node::containers::gates::gates;
 use jaco_core::node::containers::report::{self, LocalReportInputs};
 use jaco_core::scheduler::{drain, plan};
-use jaco_core::view::replica::row;
+use jaco_core::status::replica::row;
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
 
 fn job(hash: &str) -> ServiceSpec {

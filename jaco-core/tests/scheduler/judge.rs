@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use jaco_core::node::ingress::response_samples::ResponseSamples;
-use jaco_core::node::ingress::table;
+use jaco_core::ingress::response_samples::ResponseSamples;
+use jaco_core::ingress::table;
 use jaco_core::scheduler::judge::ResponseJudge;
 use jaco_core::scheduler::plan;
-use jaco_core::view::status::StatusReport;
-use jaco_core::view::verdict::verdict;
-use jaco_core::view::waiting::{RevisionOutcome, RevisionWait};
+use jaco_core::status::overview::StatusReport;
+use jaco_core::status::verdict::verdict;
+use jaco_core::status::waiting::{RevisionOutcome, RevisionWait};
 
 use crate::support::shop;
 use crate::support::updates::{deployed, run_nodes, serving};

@@ -8,13 +8,13 @@ use jaco_core::access::{Author, Rights, Role};
 use jaco_core::cluster::deployment::{Deployment, Replica, ReplicaState};
 use jaco_core::cluster::one_off::OneOffRequest;
 use jaco_core::cluster::{Command, Outcome, Proposal};
+use jaco_core::deployments::view::one_off::has_started;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
 use jaco_core::manifest::spec::{DeploymentSpec, Placement, ServiceKind, VolumeSpec};
 use jaco_core::node::containers::workloads::Workloads;
 use jaco_core::node::containers::{self, gates};
-use jaco_core::view::one_off::has_started;
-use jaco_core::view::status::{progress, status};
+use jaco_core::status::overview::{progress, status};
 use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
 use proptest::prelude::*;
 
@@ -190,7 +190,7 @@ fn attempt(cluster: &mut Cluster, rights: Rights, command: Command) -> Result<Ou
         author: Author::Token(hash),
         command,
     };
-    jaco_core::cluster::decide(&mut cluster.state, &proposal)
+    jaco_core::log::decide(&mut cluster.state, &proposal)
 }
 
 #[test]

@@ -8,13 +8,14 @@ use jaco_core::cluster::addresses::{ADDRESS_COOLDOWN, ADDRESSES_PER_NETWORK};
 use jaco_core::cluster::command::Step;
 use jaco_core::cluster::deployment::{Phase, Replica, ReplicaState};
 use jaco_core::cluster::node::{Isolation, NodeCondition};
+use jaco_core::cluster::queries::restart;
 use jaco_core::cluster::rollout::RolloutStatus;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use jaco_core::manifest::spec::{
     Attribute, Constraint, NetworkMode, Placement, Resources, ServiceKind, ServiceSpec,
 };
-use jaco_core::scheduler::{floor, plan, restart};
+use jaco_core::scheduler::{floor, plan};
 use jaco_testkit::builders::{Cluster, capacity, data_mount, deployment, seen, service};
 use proptest::prelude::*;
 

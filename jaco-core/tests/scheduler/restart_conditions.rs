@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Replica, ReplicaState};
-use jaco_core::manifest::spec::RestartCondition::{self, Always, Never, OnFailure};
+use jaco_core::manifest::spec::RestartCondition;
+use jaco_core::manifest::spec::RestartCondition::{Always, Never, OnFailure};
 use jaco_core::node::containers;
 use jaco_core::node::containers::report::{self, LocalReportInputs};
 use jaco_core::ports::container_runtime::{ContainerStatus, ObservedContainer};
+use jaco_core::status::overview::{DeploymentStatus, status};
 use jaco_core::time::Timestamp;
-use jaco_core::view::status::{DeploymentStatus, status};
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
 
 /// The time at which the node started watching Docker.

@@ -6,7 +6,7 @@ use jaco_core::cluster::Outcome;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::error::ErrorCode;
 use jaco_core::node::containers::gates::gates;
-use jaco_core::view::status::{Status, status};
+use jaco_core::status::overview::{Status, status};
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop::{apply, observe, only, replicas, restart, running};

@@ -5,11 +5,11 @@ use std::time::Duration;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Deployment, Phase, ReplicaState};
 use jaco_core::cluster::rollout::RolloutStatus;
+use jaco_core::health::doctor::diagnose;
 use jaco_core::id::{DeploymentName, NodeName};
 use jaco_core::ports::consensus::ConsensusStatus;
-use jaco_core::view::doctor::diagnose;
-use jaco_core::view::progress::RolloutProgress;
-use jaco_core::view::status::status;
+use jaco_core::status::overview::status;
+use jaco_core::status::progress::RolloutProgress;
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
 use proptest::prelude::*;
 

@@ -9,10 +9,10 @@ use jaco_core::cluster::deployment::{Deployment, Observation, Phase, Replica, Re
 use jaco_core::cluster::node::NodeStatus;
 use jaco_core::cluster::rollout::RolloutStatus;
 use jaco_core::error::ErrorCode;
+use jaco_core::health::view::cluster::nodes;
 use jaco_core::id::{DeploymentName, NodeName};
 use jaco_core::manifest::spec::{FailureAction, Resources, ServiceSpec, UpdateOrder};
 use jaco_core::scheduler::{barrier, drain, plan};
-use jaco_core::view::cluster::nodes;
 use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
 use proptest::prelude::*;
 

@@ -2,7 +2,7 @@
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::Replica;
-use jaco_core::view::status::status;
+use jaco_core::status::overview::status;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop::{apply, converge, lose, only, replicas, restart, running, scale};

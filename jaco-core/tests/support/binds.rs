@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::command::ApplyOrigin;
-use jaco_core::cluster::volume_copies::{CopyFinding, CopyEvent, CopyStep};
+use jaco_core::cluster::volume_copies::{CopyEvent, CopyFinding, CopyStep};
 use jaco_core::error::Error;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::NodeName;

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jaco_core::cluster::backup::destination::Destination;
-use jaco_core::cluster::volume_copies::{CopyFinding, CopyEvent, CopyStep, SnapshotStore, StandbyCopy, Transfer, VolumeSnapshot};
 use jaco_core::cluster::node::NodeReport;
+use jaco_core::cluster::volume_copies::{
+    CopyEvent, CopyFinding, CopyStep, SnapshotStore, StandbyCopy, Transfer, VolumeSnapshot,
+};
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::cluster::{Applied, Command};
 use jaco_core::id::NodeName;
-use jaco_core::view::volume_copies::status;
 use jaco_core::volumes::tasks::{CopyWork, due};
+use jaco_core::volumes::view::volume_copies::status;
 use jaco_core::volumes::{OwnedVolume, Wanted};
 use jaco_testkit::builders::{Cluster, capacity, node_report};
 

@@ -146,8 +146,10 @@ impl ProjectFiles for Project {
     }
 
     fn owners(&self, path: &str, _: bool) -> Option<BindOwners> {
-        let mut owners = BindOwners::default();
-        owners.root = FileAccess::new((self.owner?, self.owner?), self.files.get(path)?.0);
+        let owners = BindOwners {
+            root: FileAccess::new((self.owner?, self.owner?), self.files.get(path)?.0),
+            ..BindOwners::default()
+        };
         Some(owners)
     }
 

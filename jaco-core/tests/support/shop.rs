@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_core::access::Caller;
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::{Phase, Replica, ReplicaState};
 use jaco_core::cluster::node::NodeCondition;
-use jaco_core::cluster::{Applied, Command};
+use jaco_core::cluster::{Applied, Command, Proposal};
+use jaco_core::deployments::rollouts::rollback_plan as rollback;
+use jaco_core::deployments::rollouts::rollback_plan::RollbackScope;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::NodeName;
 use jaco_core::manifest::spec::FileKind;
-use jaco_core::view::rollback::{self, RollbackScope};
 use jaco_testkit::builders::{Cluster, seen, try_command};
 
 use super::{JACO, Project, lines};

@@ -8,8 +8,8 @@ use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::{Applied, Command};
 use jaco_core::node::containers::gates::gates;
 use jaco_core::node::containers::replacement;
-use jaco_core::view::status::{report, status};
-use jaco_core::view::verdict::{ChangeState, DeploymentCondition};
+use jaco_core::status::overview::{report, status};
+use jaco_core::status::verdict::{ChangeState, DeploymentCondition};
 use jaco_testkit::builders::{Cluster, seen, serving_images};
 
 use super::copies::set_store;

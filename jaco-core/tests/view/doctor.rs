@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use jaco_core::cluster::node::{HostProblem, MeshBackend, Node, NodeCondition};
 use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::health::doctor::diagnose;
 use jaco_core::id::NodeName;
 use jaco_core::ports::consensus::ConsensusStatus;
-use jaco_core::view::doctor::diagnose;
 use jaco_testkit::builders::Cluster;
 
 /// Returns the findings when the members with ids up to `voters` vote.

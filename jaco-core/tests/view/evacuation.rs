@@ -2,11 +2,11 @@
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState;
-use jaco_core::view::cluster::nodes;
-use jaco_core::view::evacuation::{Evacuation, describe_staying};
-use jaco_core::view::status::{StatusReport, report};
-use jaco_core::view::volume::{VolumeList, VolumeRow};
-use jaco_core::view::volume_copies;
+use jaco_core::health::view::cluster::nodes;
+use jaco_core::health::view::evacuation::{Evacuation, describe_staying};
+use jaco_core::status::overview::{StatusReport, report};
+use jaco_core::volumes::view::volume::{VolumeList, VolumeRow};
+use jaco_core::volumes::view::volume_copies;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop;

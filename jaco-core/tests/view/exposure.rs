@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use jaco_core::access::{Author, Caller};
 use jaco_core::cluster::audit::EventType;
-use jaco_core::cluster::backup::{active_tokens, restored, without_tokens};
-use jaco_core::cluster::vouching::{UnknownKey, unknown_key, vouches};
+use jaco_core::cluster::backup::active_tokens;
 use jaco_core::cluster::{ClusterState, Command, Proposal};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{Identity, NodeName};
 use jaco_core::manifest::spec::FileKind;
-use jaco_core::view::backup::cleartext_warning;
-use jaco_core::view::keys::exposed_files;
+use jaco_core::members::restore::{restored, without_tokens};
+use jaco_core::members::view::keys::exposed_files;
+use jaco_core::members::vouching::{UnknownKey, unknown_key, vouches};
+use jaco_core::volumes::view::backup::cleartext_warning;
 use jaco_testkit::builders::{Cluster, new_node, try_command};
 
 #[test]
@@ -56,7 +57,7 @@ fn failed_logins_do_not_evict_other_audit_events() {
             author: caller.author,
             command,
         };
-        jaco_core::cluster::decide(state, &proposal)
+        jaco_core::log::decide(state, &proposal)
     };
     assert_eq!((0..200).filter(|_| fail(&mut state).is_ok()).count(), 10);
     state.clock = state.clock + Duration::from_secs(86_400);

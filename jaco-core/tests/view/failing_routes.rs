@@ -7,12 +7,12 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::Maintenance;
 use jaco_core::cluster::incidents::ReceiverKind;
 use jaco_core::cluster::traffic::{Responses, Traffic};
+use jaco_core::health::doctor::diagnose;
+use jaco_core::health::notify::{Watch, due};
 use jaco_core::manifest::spec::Resources;
-use jaco_core::notify::{Watch, due};
 use jaco_core::ports::consensus::ConsensusStatus;
-use jaco_core::view::doctor::diagnose;
-use jaco_core::view::status::report;
-use jaco_core::view::waiting::RevisionWait;
+use jaco_core::status::overview::report;
+use jaco_core::status::waiting::RevisionWait;
 use jaco_testkit::builders::Cluster;
 use serde_json::Value;
 

@@ -6,7 +6,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Cause, Phase, ReplicaState};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, NodeName};
-use jaco_core::view::status::{Status, status};
+use jaco_core::status::overview::{Status, status};
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
 
 use crate::support::updates::{WaitOutcome, outcome};

@@ -7,13 +7,13 @@ use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::node::{NodeCondition, NodeStatus};
 use jaco_core::cluster::volume_copies::CopyRecord;
 use jaco_core::cluster::volumes::VolumeId;
+use jaco_core::health::doctor::diagnose;
+use jaco_core::health::view::cluster;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::ports::consensus::ConsensusStatus;
-use jaco_core::view::cluster;
-use jaco_core::view::doctor::diagnose;
-use jaco_core::view::node_loss::explain_refusal;
-use jaco_core::view::replica::{detail, exec_target};
-use jaco_core::view::status::{DeploymentStatus, status};
+use jaco_core::status::node_loss::explain_refusal;
+use jaco_core::status::overview::{DeploymentStatus, status};
+use jaco_core::status::replica::{detail, exec_target};
 use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
 
 fn lose(cluster: &mut Cluster, node: &str) {

@@ -1,7 +1,7 @@
 //! Tests the JSON of responses that confirm a change: fields, values and key order.
 
-use jaco_core::view::receipt::*;
-use jaco_core::view::status::{DeploymentList, ReplicaList, RouteList};
+use jaco_core::status::overview::{DeploymentList, ReplicaList, RouteList};
+use jaco_core::use_cases::receipt::*;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jaco_core::deployments::view::deployment::detail;
+use jaco_core::deployments::view::revision_diff::{RevisionRange, diff};
 use jaco_core::manifest::{Bundle, redacted};
-use jaco_core::view::deployment::detail;
-use jaco_core::view::revision_diff::{RevisionRange, diff};
 use jaco_testkit::builders::Cluster;
 use proptest::prelude::*;
 use serde_json::{Value, json};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::command::ApplyOrigin;
+use jaco_core::deployments::view::revision_diff::{RevisionDiff, RevisionRange, diff};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::bundle::take_bytes;
-use jaco_core::view::revision_diff::{RevisionDiff, RevisionRange, diff};
 use jaco_testkit::builders::Cluster;
 use serde_json::json;
 

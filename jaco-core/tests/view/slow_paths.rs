@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use jaco_core::node::ingress::slow_requests::{SlowRequest, SlowRequests};
+use jaco_core::ingress::slow_requests::{SlowRequest, SlowRequests};
+use jaco_core::ingress::view::slow_paths::slow_paths;
 use jaco_core::time::Timestamp;
-use jaco_core::view::slow_paths::slow_paths;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::Project;

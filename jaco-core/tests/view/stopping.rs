@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::command::ApplyOrigin;
+use jaco_core::deployments::view::changes::changes;
+use jaco_core::deployments::view::deployment::detail;
+use jaco_core::deployments::view::history::history;
+use jaco_core::deployments::view::stopping::{declared_replicas, services_to_start, start_order};
 use jaco_core::node::containers::gates::gates;
-use jaco_core::view::changes::changes;
-use jaco_core::view::deployment::detail;
-use jaco_core::view::history::history;
-use jaco_core::view::status::status;
-use jaco_core::view::stopping::{declared_replicas, services_to_start, start_order};
+use jaco_core::status::overview::status;
 use jaco_testkit::builders::Cluster;
 use serde_json::json;
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::traffic::{Responses, Traffic};
 use jaco_core::cluster::usage::MeasuredUsage;
+use jaco_core::health::view::top::top;
 use jaco_core::id::{DeploymentName, Domain, NodeName, ReplicaId, ServiceName};
 use jaco_core::manifest::spec::{Resources, RouteSpec};
-use jaco_core::view::top::top;
 use jaco_testkit::builders::{Cluster, deployment, service};
 
 #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::node::NodeCondition;
-use jaco_core::view::verdict::{ConditionKind, verdict};
+use jaco_core::status::verdict::{ConditionKind, verdict};
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use jaco_core::access::Rights;
-use jaco_core::view::top::top;
-use jaco_core::view::usage_history::{SAMPLE_INTERVAL, StoredUsage, UsageHistory};
+use jaco_core::health::view::top::top;
+use jaco_core::health::view::usage_history::{SAMPLE_INTERVAL, StoredUsage, UsageHistory};
 use jaco_testkit::builders::{Cluster, deployment, service};
 use serde_json::{Value, json};
 

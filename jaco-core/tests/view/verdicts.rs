@@ -5,20 +5,22 @@ use std::time::Duration;
 
 use jaco_core::access::{Rights, Role};
 use jaco_core::cluster::Command;
-use jaco_core::cluster::backup::restored;
 use jaco_core::cluster::deployment::Cause;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed, Running};
 use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::deployments::rollouts::report as rollout;
+use jaco_core::deployments::view::{deployment, stopping};
 use jaco_core::error::ErrorCode;
+use jaco_core::health::doctor::{diagnose, problems};
+use jaco_core::members::restore::restored;
 use jaco_core::ports::consensus::{ConsensusStatus, Follower};
-use jaco_core::view::doctor::{diagnose, problems};
-use jaco_core::view::status::{StatusReport, report};
-use jaco_core::view::verdict::{
+use jaco_core::status::overview::{StatusReport, report};
+use jaco_core::status::verdict::{
     ChangeState, ConditionKind, DataProtection, Headline, Severity, Verdict,
 };
-use jaco_core::view::waiting::{RevisionOutcome, RevisionWait};
-use jaco_core::view::{deployment, rollout, stopping, volume_copies};
+use jaco_core::status::waiting::{RevisionOutcome, RevisionWait};
 use jaco_core::volumes::presence::{Presence, VolumeLedger};
+use jaco_core::volumes::view::volume_copies;
 use jaco_testkit::builders::{Cluster, new_node, seen};
 use proptest::prelude::*;
 
@@ -537,7 +539,8 @@ fn abort_names_its_author_and_raises_no_alarm() {
     update(&mut cluster, CANARY, WEB, 2);
     act(&mut cluster, UpdateAction::Abort).unwrap();
 
-    let history = jaco_core::view::history::history(&cluster.state, &"shop".into()).unwrap();
+    let history =
+        jaco_core::deployments::view::history::history(&cluster.state, &"shop".into()).unwrap();
     assert_eq!(history.revisions[0].identity, history.revisions[1].identity);
     assert_eq!(verdict(&cluster).conditions[0].severity, Severity::Note);
 }

@@ -8,7 +8,7 @@ use jaco_core::node::containers::bind_copies::{BindCopies, BindCopy, BindPhase};
 use jaco_core::node::containers::bind_seed::{BindSeed, seeds};
 use jaco_core::node::containers::workloads::Workloads;
 use jaco_core::node::containers::{desired, request};
-use jaco_core::view::status;
+use jaco_core::status::overview;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::binds::{deploy, run};
@@ -92,7 +92,7 @@ fn new_owner_reaches_the_copies_of_other_nodes() {
         run(&mut cluster, scale(service, 0));
     }
     let shop = &cluster.state.deployments["shop"];
-    let stopped = status::report(&cluster.state, &Default::default(), Some(&shop.name), None);
+    let stopped = overview::report(&cluster.state, &Default::default(), Some(&shop.name), None);
     assert_eq!(
         outbound::owners(&shop.revision().bundle, &stopped.unwrap()),
         FileOwners::from([("config/users".to_owned(), WEB)])

@@ -2,10 +2,10 @@
 
 use jaco_core::access::Caller;
 use jaco_core::cluster::Command;
-use jaco_core::cluster::apply::volume_users;
+use jaco_core::cluster::queries::volume_users::volume_users;
 use jaco_core::cluster::volumes::VolumeId;
-use jaco_core::node::ingress::table;
-use jaco_core::view::verdict::verdict;
+use jaco_core::ingress::table;
+use jaco_core::status::verdict::verdict;
 use jaco_testkit::builders::{Cluster, try_command};
 
 use crate::support::JACO;

@@ -6,7 +6,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Phase, ReplicaState};
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::id::NodeName;
-use jaco_core::view::verdict::verdict;
+use jaco_core::status::verdict::verdict;
 use jaco_testkit::builders::{Cluster, capacity};
 use proptest::prelude::*;
 

@@ -9,7 +9,10 @@ use jaco_core::volumes::tasks::{CopyWork, due};
 use jaco_core::volumes::transfers::plan_restore;
 use jaco_testkit::builders::Cluster;
 
-use crate::support::copies::{COMPOSE, VOLUME, adopt, adopt_elsewhere, back_up, complete, find, snapshot, volume, wait, with_store};
+use crate::support::copies::{
+    COMPOSE, VOLUME, adopt, adopt_elsewhere, back_up, complete, find, snapshot, volume, wait,
+    with_store,
+};
 
 const YEARLY: &str = "backup: '0 0 1 1 *'\n";
 

@@ -3,7 +3,7 @@
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::id::NodeName;
-use jaco_core::view::verdict::{ChangeState, verdict};
+use jaco_core::status::verdict::{ChangeState, verdict};
 use jaco_core::volumes::destination;
 use jaco_testkit::builders::{Cluster, seen};
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use jaco_core::cluster::Command;
 use jaco_core::id::NodeName;
+use jaco_core::network::forwarding::forwards;
 use jaco_core::node::containers::workloads::Workloads;
 use jaco_core::node::containers::{self, data};
-use jaco_core::node::network::forwarding::forwards;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop::{self, converge, running};

@@ -2,23 +2,27 @@
 
 use std::time::Duration;
 
-use jaco_core::cluster::{Command, recover};
+use jaco_core::cluster::Command;
 use jaco_core::cluster::command::Step;
-use jaco_core::cluster::volume_copies::{CopyFinding, CopyEvent, CopyKind};
+use jaco_core::cluster::volume_copies::{CopyEvent, CopyFinding, CopyKind};
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::id::NodeName;
+use jaco_core::members::recover;
 use jaco_core::node::containers::{data, desired};
-use jaco_core::view::volume_copies::{after_loss, status};
 use jaco_core::volumes::backups::ExpectedRepository;
 use jaco_core::volumes::failover::StrandedGroups;
 use jaco_core::volumes::presence::{Presence, VolumeLedger, had_data_at, is_mount_point};
 use jaco_core::volumes::standby::{Outages, is_spare, scrub_delay};
 use jaco_core::volumes::tasks::{CopyWork, due};
 use jaco_core::volumes::transfers::{plan_backup, plan_cancel, plan_move, plan_promotion};
+use jaco_core::volumes::view::volume_copies::{after_loss, status};
 use jaco_core::volumes::{Wanted, is_leftover};
 use jaco_testkit::builders::{Cluster, capacity};
 
-use crate::support::copies::{COMPOSE, VOLUME, back_up, complete, find, notices, report, stop_docker, transfer, volume, wait, wanted, with_standby, with_store};
+use crate::support::copies::{
+    COMPOSE, VOLUME, back_up, complete, find, notices, report, stop_docker, transfer, volume, wait,
+    wanted, with_standby, with_store,
+};
 use crate::support::shop::{self, converge, lose, only, replicas, running};
 
 const LATER: Duration = Duration::from_secs(31);

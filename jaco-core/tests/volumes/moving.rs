@@ -6,8 +6,10 @@ use std::sync::Arc;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::volumes::{VolumeId, split_sibling};
+use jaco_core::deployments::losses::Loss;
+use jaco_core::deployments::view::changes::changes;
 use jaco_core::error::Error;
-use jaco_core::losses::Loss;
+use jaco_core::health::view::cluster;
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Bundle, Source, compose_project};
 use jaco_core::moving::inbound::{self, MoveIn};
@@ -16,9 +18,9 @@ use jaco_core::moving::outbound;
 use jaco_core::moving::stack::{ComposeContainer, ComposeMount, ComposeStack};
 use jaco_core::node::containers::unnamed_volumes::{self, UnnamedVolumes};
 use jaco_core::notice::Notice;
-use jaco_core::view;
-use jaco_core::view::volume::{VolumeList, VolumeRow};
+use jaco_core::status::overview;
 use jaco_core::volumes::bind_layout::arrange;
+use jaco_core::volumes::view::volume::{VolumeList, VolumeRow};
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop::{self, converge, nodes};
@@ -37,19 +39,21 @@ fn files(compose: &str) -> (Bundle, DeploymentSpec) {
 
 /// Returns a running container with a path or a volume at `/d`.
 fn container(service: &str, source: &str) -> ComposeContainer {
-    let mut mount = ComposeMount::default();
-    mount.volume = (!source.starts_with('/')).then(|| source.to_owned());
-    mount.source = source.to_owned();
-    mount.target = "/d".to_owned();
-    mount.is_writable = true;
+    let mount = ComposeMount {
+        volume: (!source.starts_with('/')).then(|| source.to_owned()),
+        source: source.to_owned(),
+        target: "/d".to_owned(),
+        is_writable: true,
+    };
 
-    let mut container = ComposeContainer::default();
-    container.id = "0123456789abcdef".to_owned();
-    container.name = format!("old-{service}");
-    container.service = service.to_owned();
-    container.is_running = true;
-    container.mounts = vec![mount];
-    container
+    ComposeContainer {
+        id: "0123456789abcdef".to_owned(),
+        name: format!("old-{service}"),
+        service: service.to_owned(),
+        is_running: true,
+        mounts: vec![mount],
+        ..ComposeContainer::default()
+    }
 }
 
 fn stack(containers: impl Into<Vec<ComposeContainer>>) -> ComposeStack {
@@ -62,7 +66,7 @@ fn stack(containers: impl Into<Vec<ComposeContainer>>) -> ComposeStack {
 
 fn plan(compose: &str, stack: &ComposeStack) -> Result<MoveIn, Error> {
     let (bundle, spec) = files(compose);
-    let nodes = view::cluster::nodes(&Cluster::of(3).state);
+    let nodes = cluster::nodes(&Cluster::of(3).state);
 
     inbound::plan(
         (&bundle, &spec),
@@ -189,7 +193,7 @@ fn files_outside_mounts_are_a_loss() {
 fn built_image_is_built_again_after_a_move_out() {
     let (_, spec) = files("services: {app: {image: app}}");
     let mut document = serde_json::json!({"services": {"app": {"image": "app", "build": "."}}});
-    let report = view::status::report(&Cluster::of(1).state, &Default::default(), None, None);
+    let report = overview::report(&Cluster::of(1).state, &Default::default(), None, None);
 
     outbound::adapt(&mut document, &spec, &[], &report.unwrap(), "/srv/shop");
 
@@ -319,7 +323,7 @@ fn only_the_running_release_moves_out() {
 
     for (image, is_accepted) in [("app:1", true), ("app:2", false)] {
         let (_, spec) = files(&format!("services: {{app: {{image: '{image}'}}}}"));
-        let changes = view::changes(Some(&running), &spec);
+        let changes = changes(Some(&running), &spec);
         assert_eq!(outbound::check(&spec, &changes).is_ok(), is_accepted);
     }
 }
@@ -352,7 +356,7 @@ fn log_of_a_mounted_database_needs_a_mount_too() {
 #[test]
 fn stack_without_data_is_replaced_only_on_a_node() {
     let (bundle, spec) = files("services: {app: {image: app}}");
-    let nodes = view::cluster::nodes(&Cluster::of(3).state);
+    let nodes = cluster::nodes(&Cluster::of(3).state);
     let mut old = container("app", "");
     old.mounts.clear();
 
@@ -473,7 +477,7 @@ fn nested_bind_moves_out_into_its_outer_folder() {
 #[test]
 fn earlier_copy_is_no_import_for_a_stack_that_returned() {
     let (bundle, spec) = files(NAMED);
-    let nodes = view::cluster::nodes(&Cluster::of(3).state);
+    let nodes = cluster::nodes(&Cluster::of(3).state);
     let mut stack = stack(Vec::<ComposeContainer>::new());
     stack.volumes.insert("db".to_owned(), "my-db".to_owned());
 
@@ -569,7 +573,7 @@ networks: {common: {external: true}}";
 #[test]
 fn earlier_writes_to_a_small_bind_need_a_choice() {
     let (bundle, spec) = files("services: {app: {image: app, volumes: ['./config:/d']}}");
-    let nodes = view::cluster::nodes(&Cluster::of(3).state);
+    let nodes = cluster::nodes(&Cluster::of(3).state);
     let stack = stack([container("app", "/srv/shop/config")]);
     let existing = volumes(&["./config"]);
 

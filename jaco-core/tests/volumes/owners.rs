@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use jaco_core::access::Rights;
 use jaco_core::cluster::Command;
-use jaco_core::cluster::precheck::check_revision;
 use jaco_core::cluster::volume_copies::CopyEvent;
+use jaco_core::deployments::rules::check_revision;
 use jaco_core::id::ClusterId;
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::{DeploymentSpec, NetworkMode};

@@ -4,7 +4,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::volume_copies::CopyFinding;
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
 use jaco_core::id::NodeName;
-use jaco_core::view::verdict::verdict;
+use jaco_core::status::verdict::verdict;
 use jaco_core::volumes::presence::{Presence, VolumeLedger};
 use jaco_testkit::builders::Cluster;
 

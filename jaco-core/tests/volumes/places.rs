@@ -6,7 +6,7 @@ use jaco_core::access::Caller;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::volume_copies::CopyFinding;
 use jaco_core::id::NodeName;
-use jaco_core::view::replica::why_target;
+use jaco_core::status::replica::why_target;
 use jaco_core::volumes::places::VolumePlace;
 use jaco_core::volumes::presence::{Presence, VolumeLedger};
 use jaco_testkit::builders::{Cluster, try_command};

@@ -7,7 +7,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyStep, SnapshotStore, VolumeSnapshot};
 use jaco_core::id::{DeploymentName, NodeName};
-use jaco_core::volumes::group::VolumeGroup;
+use jaco_core::placement::volume_group::VolumeGroup;
 use jaco_core::volumes::tasks::{CopyTask, CopyWork, due};
 use jaco_testkit::builders::Cluster;
 

@@ -3,7 +3,7 @@
 use jaco_core::cluster::Command;
 use jaco_core::cluster::volume_copies::CopyFinding;
 use jaco_core::id::NodeName;
-use jaco_core::view::volume::{VolumeList, VolumeRow};
+use jaco_core::volumes::view::volume::{VolumeList, VolumeRow};
 use jaco_core::volumes::{Wanted, removal};
 use jaco_testkit::builders::{Cluster, capacity};
 

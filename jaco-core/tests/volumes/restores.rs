@@ -2,21 +2,26 @@
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::Destination;
-use jaco_core::cluster::volume_copies::{CopyFinding, CopyStep, TransferStage};
 use jaco_core::cluster::deployment::{Phase, ReplicaState};
+use jaco_core::cluster::volume_copies::{CopyFinding, CopyStep, TransferStage};
 use jaco_core::error::Error;
+use jaco_core::health::doctor::diagnose;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::use_cases::recovery::limit_store;
-use jaco_core::view::doctor::diagnose;
-use jaco_core::view::volume_copies::status;
 use jaco_core::volumes::backups::{ExpectedRepository, command_timeout, expired};
 use jaco_core::volumes::restores::{RestoreRequest, check_import, choose, plan};
 use jaco_core::volumes::snapshots::{Retention, SnapshotChoice};
-use jaco_core::volumes::store::{SnapshotHistory, StoreContents, StoreRequest, StoreSettings, TestResult};
+use jaco_core::volumes::store::{
+    SnapshotHistory, StoreContents, StoreRequest, StoreSettings, TestResult,
+};
 use jaco_core::volumes::tasks::due;
+use jaco_core::volumes::view::volume_copies::status;
 use jaco_testkit::builders::{Cluster, seen};
 
-use crate::support::copies::{COMPOSE, VOLUME, adopt_elsewhere, back_up, complete, find, notices, snapshot, transfer, volume, wait, wanted, with_standby, with_store};
+use crate::support::copies::{
+    COMPOSE, VOLUME, adopt_elsewhere, back_up, complete, find, notices, snapshot, transfer, volume,
+    wait, wanted, with_standby, with_store,
+};
 use crate::support::shop::{lose, only};
 use crate::support::texts;
 
@@ -223,8 +228,9 @@ fn minimum_age_outranks_keep() {
         keep: 1,
         tested: None,
     };
-    let mut settings = StoreSettings::default();
-    settings.min_age_seconds = 150;
+    let settings = StoreSettings {
+        min_age_seconds: 150,
+    };
 
     assert_eq!(expired(&retention, &settings, all, &all[3]), ["a"]);
 }

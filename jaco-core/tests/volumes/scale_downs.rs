@@ -4,7 +4,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Phase, ReplicaState};
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::scheduler::barrier::BARRIER_TIMEOUT;
-use jaco_core::view::volume_copies::after_loss;
+use jaco_core::volumes::view::volume_copies::after_loss;
 use jaco_testkit::builders::{Cluster, capacity, seen};
 use proptest::prelude::*;
 

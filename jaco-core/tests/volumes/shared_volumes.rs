@@ -5,13 +5,13 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::volume_copies::CopyEvent;
 use jaco_core::cluster::volumes::VolumeId;
+use jaco_core::health::doctor::diagnose;
 use jaco_core::id::NodeName;
+use jaco_core::ingress::table;
 use jaco_core::manifest::{Builds, ResolveRequest, Source, starter};
-use jaco_core::node::ingress::table;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::scheduler::update_notices;
-use jaco_core::view::doctor::diagnose;
-use jaco_core::view::status::status;
+use jaco_core::status::overview::status;
 use jaco_core::volumes::transfers::plan_move;
 use jaco_testkit::builders::{Cluster, try_command};
 

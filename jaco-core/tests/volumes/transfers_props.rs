@@ -10,7 +10,7 @@ use jaco_core::cluster::volume_copies::{
     CopyEvent, CopyStep, StandbyCopy, TransferKind, TransferStage, VolumeSnapshot,
 };
 use jaco_core::id::{DeploymentName, NodeName, ReplicaId};
-use jaco_core::view::verdict::verdict;
+use jaco_core::status::verdict::verdict;
 use jaco_core::volumes::presence::is_comparable;
 use jaco_core::volumes::standby::{Outages, accepts_writes};
 use jaco_core::volumes::tasks::{CopyWork, due};

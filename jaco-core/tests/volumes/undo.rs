@@ -10,16 +10,16 @@ use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::volume_copies::{
     CopyEvent, CopyKind, CopyStep, Transfer, TransferKind, TransferStage,
 };
+use jaco_core::deployments::rollouts::report as rollout;
+use jaco_core::deployments::rollouts::rollback_plan::{RollbackScope, plan};
 use jaco_core::time::Timestamp;
-use jaco_core::view::rollback::{RollbackScope, plan};
-use jaco_core::view::rollout;
-use jaco_core::view::volume_copies::StoreReceipt;
 use jaco_core::volumes::backups::plan_refill;
 use jaco_core::volumes::restores::RestoreOptions;
 use jaco_core::volumes::snapshots::{Retention, revision_of_data};
 use jaco_core::volumes::store::{StoreContents, StoreRequest, StoreSettings};
 use jaco_core::volumes::tasks::{self, CopyWork};
 use jaco_core::volumes::undo::expired;
+use jaco_core::volumes::view::volume_copies::StoreReceipt;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::copies::{VOLUME, complete, report, set_store, snapshot, transfer};

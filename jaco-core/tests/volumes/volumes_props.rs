@@ -1,22 +1,23 @@
 //! Tests that data stays on its node across applies, scaling, deletion and drains.
 
-use crate::support::texts;
 use std::collections::{BTreeMap, BTreeSet};
 
 use jaco_core::cluster::Command;
-use jaco_core::cluster::apply::is_granted;
 use jaco_core::cluster::node::NodeCondition;
+use jaco_core::cluster::queries::volume_grants::is_granted;
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, NodeName, ServiceName};
 use jaco_core::manifest::spec::{DeploymentSpec, ServiceSpec, VolumeSpec};
 use jaco_core::scheduler::explain;
-use jaco_core::view::volume::{VolumeList, VolumeRow};
 use jaco_core::volumes::places::{VolumePlace, mark_filled};
 use jaco_core::volumes::transfers::without_snapshot;
+use jaco_core::volumes::view::volume::{VolumeList, VolumeRow};
 use jaco_core::volumes::{Wanted, destination, find, is_being_released};
 use jaco_testkit::builders::{Cluster, data_mount, deployment, service};
 use proptest::prelude::*;
+
+use crate::support::texts;
 
 const VOLUME: &str = "jaco_d_data";
 

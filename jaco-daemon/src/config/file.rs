@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
-use jaco_core::certs::dns::DnsProviderSettings;
-use jaco_core::cluster::failure_detection::UNREACHABLE_AFTER;
+use jaco_core::cluster::queries::failure_detection::UNREACHABLE_AFTER;
+use jaco_core::ingress::certs::dns::DnsProviderSettings;
+use jaco_core::ingress::trust::TrustedProxy;
+use jaco_core::network::floating::FloatingSettings;
 use jaco_core::node::containers::workloads::Workloads;
-use jaco_core::node::ingress::trust::TrustedProxy;
-use jaco_core::node::network::floating::FloatingSettings;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use jaco_core::cidr::Block;
-use jaco_core::node::network::floating::FloatingSettings;
+use jaco_core::network::floating::FloatingSettings;
 
 use super::file::File;
 

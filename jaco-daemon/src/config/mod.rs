@@ -10,20 +10,21 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use jaco_core::certs;
-use jaco_core::certs::dns::{ChallengeZone, DEFAULT_WAIT};
 use jaco_core::cidr::Block;
 use jaco_core::cluster::addresses::Pool;
 use jaco_core::cluster::mesh_pool::MeshPool;
-use jaco_core::cluster::{public_addresses, voter_label};
+use jaco_core::cluster::public_addresses;
+use jaco_core::discovery::forward::{self, Upstreams};
 use jaco_core::error::{Error, ErrorCode, Report, Span, Violation};
 use jaco_core::images::pruning;
+use jaco_core::ingress::certs;
+use jaco_core::ingress::certs::dns::{ChallengeZone, DEFAULT_WAIT};
+use jaco_core::ingress::trust::TrustedPeers;
 use jaco_core::manifest::settings::{self, Setting};
+use jaco_core::members::voter_label;
+use jaco_core::network::firewall::LocalFirewallInputs;
+use jaco_core::network::floating::FloatingSettings;
 use jaco_core::node::containers::workloads::Workloads;
-use jaco_core::node::ingress::trust::TrustedPeers;
-use jaco_core::node::network::dns::forward::{self, Upstreams};
-use jaco_core::node::network::firewall::LocalFirewallInputs;
-use jaco_core::node::network::floating::FloatingSettings;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 

@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 
 use jaco_core::access::Author;
-use jaco_core::cluster::admission::{self, Joiner};
-use jaco_core::cluster::apply::check_join;
+use jaco_core::access::decide::tokens::check_join;
 use jaco_core::cluster::command::NewNode;
 use jaco_core::cluster::{Command, Outcome};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
+use jaco_core::members::admission::{self, Joiner};
 use jaco_core::ports::control_plane::{Admission, AdmissionRequest, StateCalls};
 use jaco_core::ports::node_pki::CertifiedKey;
 

@@ -6,19 +6,21 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::access::Caller;
-use jaco_core::certs::import;
-use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::{Destination, SECRET_KEY};
 use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep};
 use jaco_core::cluster::certs::{ImportedCertificate, imported_key_name};
 use jaco_core::cluster::command::{ClusterInit, NewNode};
-use jaco_core::cluster::keys::CA_KEY;
+use jaco_core::cluster::registry_logins::RegistryName;
 use jaco_core::cluster::token::JoinCredential;
+use jaco_core::cluster::{Command, registry_logins as registries};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::{hex, sha256_hex};
 use jaco_core::id::{ClusterId, NodeName};
-use jaco_core::images::registries::{self, RegistryName};
-use jaco_core::node::network::checks;
+use jaco_core::images::view::image::ImageList;
+use jaco_core::ingress::certs::import;
+use jaco_core::members::keys::CA_KEY;
+use jaco_core::network::checks;
+use jaco_core::network::view::check::NetworkCheck;
 use jaco_core::ports::container_runtime::{Archive, RegistryLogin};
 use jaco_core::ports::control_plane::{
     Admission, AdmissionRequest, ClusterCalls, CreatedCluster, DeploymentCalls, IssuedJoinToken,
@@ -26,10 +28,8 @@ use jaco_core::ports::control_plane::{
 };
 use jaco_core::ports::node_pki::CertifiedKey;
 use jaco_core::secret::Secret;
+use jaco_core::use_cases::receipt::CertificateImported;
 use jaco_core::use_cases::recovery::may_export_alone;
-use jaco_core::view::check::NetworkCheck;
-use jaco_core::view::image::ImageList;
-use jaco_core::view::receipt::CertificateImported;
 
 use super::LocalControlPlane;
 use super::active_member::{ActiveMember, write_when_elected};

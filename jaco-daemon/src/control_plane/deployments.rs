@@ -8,17 +8,23 @@ use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::files::bind;
 use jaco_core::cluster::sources::GitSource;
-use jaco_core::cluster::{ClusterState, Command, Outcome, Proposal, decide, precheck};
+use jaco_core::cluster::{ClusterState, Command, Outcome, Proposal};
+use jaco_core::deployments::view::changes::{AppliedRevision, changes};
+use jaco_core::deployments::view::source_commits::CommitPlan;
+use jaco_core::deployments::{losses, previews, rules};
 use jaco_core::error::Error;
 use jaco_core::id::{DeploymentName, ServiceName};
 use jaco_core::images::building::NodeBuild;
 use jaco_core::images::digests;
 use jaco_core::images::layers::{ImageOffer, LayerPush};
 use jaco_core::images::push::PushedImage;
+use jaco_core::images::view::image::ImagePush;
+use jaco_core::images::view::image_transfer::PushPlan;
+use jaco_core::ingress::{htpasswd, login_servers};
+use jaco_core::log::decide;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
 use jaco_core::manifest::{Bundle, parse};
-use jaco_core::node::ingress::{htpasswd, login_servers};
 use jaco_core::notice::Notice;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_runtime::{Archive, ImageEvents};
@@ -28,12 +34,7 @@ use jaco_core::scheduler::update_notices;
 use jaco_core::secret::Secret;
 use jaco_core::time::Timestamp;
 use jaco_core::use_cases::{Offload, sources};
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::image::ImagePush;
-use jaco_core::view::image_transfer::PushPlan;
-use jaco_core::view::source_commits::CommitPlan;
 use jaco_core::volumes::bind_layout;
-use jaco_core::{losses, previews, view};
 
 use super::LocalControlPlane;
 
@@ -125,7 +126,7 @@ impl DeploymentCalls for LocalControlPlane {
         let arrange = move || {
             let notices = bind_layout::arrange(&seen, &mut bundle, &mut spec)?;
             if is_stored {
-                precheck::keep_open_routes(&seen, &bundle, &mut spec);
+                rules::keep_open_routes(&seen, &bundle, &mut spec);
             }
             Ok((bundle, spec, notices))
         };
@@ -140,11 +141,11 @@ impl DeploymentCalls for LocalControlPlane {
             (Some((origin, notices)), _) => (origin, Some(notices)),
             (None, poll) => (poll.map_or(ApplyOrigin::Files, ApplyOrigin::Source), None),
         };
-        precheck::check_revision(&state, &spec, &caller.rights)?;
+        rules::check_revision(&state, &spec, &caller.rights)?;
 
         digests::pin_promoted(&bundle, &mut spec)?;
         let (mut notices, found) = self.pin(caller, &state, &mut spec, options.pull).await;
-        precheck::check_inputs(&state, &bundle, &spec, &caller.rights)?;
+        rules::check_inputs(&state, &bundle, &spec, &caller.rights)?;
         found?;
         notices.extend(login_servers::pin(&state, &mut spec));
         let losses = losses::check(&state, &mut bundle, &spec)?;
@@ -166,7 +167,7 @@ impl DeploymentCalls for LocalControlPlane {
                 .deployments
                 .get(&spec.name)
                 .filter(|deployment| !deployment.deleting);
-            let changes = view::changes(old.map(|old| old.spec().as_ref()), &spec);
+            let changes = changes(old.map(|old| old.spec().as_ref()), &spec);
             Ok((spec, changes))
         };
         let (spec, changes) = self.ports.compute.run(compare).await?;

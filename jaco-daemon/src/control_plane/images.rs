@@ -7,15 +7,15 @@ use std::sync::Arc;
 use futures::future::{join, join_all};
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::ClusterState;
+use jaco_core::deployments::view::engine_features;
 use jaco_core::error::Error;
 use jaco_core::images::digests::{self, DigestLookup, DigestSource};
 use jaco_core::images::layers::PushScope;
 use jaco_core::images::push::{self, PushedImage};
+use jaco_core::images::view::image::{ImageList, ImagePush};
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::notice::Notice;
 use jaco_core::ports::control_plane::Parts;
-use jaco_core::view::engine_features;
-use jaco_core::view::image::{ImageList, ImagePush};
 
 use super::LocalControlPlane;
 use super::active_member::ActiveMember;

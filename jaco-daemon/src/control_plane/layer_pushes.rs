@@ -9,11 +9,11 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::NodeName;
 use jaco_core::images::building::NodeBuild;
 use jaco_core::images::layers::{ImageOffer, LayerPush, LayerSource, LayeredImage, PushScope};
+use jaco_core::images::view::image::{ImagePush, PushOutcome};
+use jaco_core::images::view::image_transfer::PushPlan;
 use jaco_core::ports::NodeError;
 use jaco_core::ports::container_runtime::{Archive, ImageEvents};
 use jaco_core::ports::control_plane::Parts;
-use jaco_core::view::image::{ImagePush, PushOutcome};
-use jaco_core::view::image_transfer::PushPlan;
 
 use super::active_member::ActiveMember;
 use crate::ports::Executor;

@@ -18,8 +18,8 @@ mod volumes;
 use std::sync::{Arc, OnceLock, Weak};
 
 use anyhow::Context;
-use jaco_core::cluster::attempts::Attempts;
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::members::attempts::Attempts;
 use parking_lot::{Mutex, RwLock};
 
 use crate::address::Endpoints;

@@ -7,11 +7,11 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::incidents::{self, ReceiverKind};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::hex;
+use jaco_core::health::notify;
+use jaco_core::health::view::receiver::{ReceiverTest, ReceiverTests};
 use jaco_core::id::ReceiverName;
-use jaco_core::notify;
 use jaco_core::ports::control_plane::NotifyCalls;
 use jaco_core::secret::Secret;
-use jaco_core::view::receiver::{ReceiverTest, ReceiverTests};
 
 use super::LocalControlPlane;
 

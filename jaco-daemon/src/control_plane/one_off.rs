@@ -7,12 +7,12 @@ use async_trait::async_trait;
 use jaco_core::access::{Author, Caller};
 use jaco_core::cluster::one_off::OneOffRequest;
 use jaco_core::cluster::{Command, Outcome};
+use jaco_core::deployments::view::one_off::has_started;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, ReplicaId, ServiceName};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutput, ExecOutputs, ExecRequest, Process};
 use jaco_core::ports::control_plane::StateCalls;
-use jaco_core::view::one_off::has_started;
 
 use super::LocalControlPlane;
 use crate::member::LocalMember;

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use jaco_core::access::{Caller, Role};
-use jaco_core::cluster::{Command, precheck};
+use jaco_core::cluster::Command;
+use jaco_core::deployments::view::changes::{AppliedRevision, changes};
+use jaco_core::deployments::{previews, rules};
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::images::digests;
@@ -11,8 +13,6 @@ use jaco_core::manifest::Bundle;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::ports::control_plane::StateCalls;
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::{previews, view};
 
 use super::LocalControlPlane;
 
@@ -56,10 +56,10 @@ impl LocalControlPlane {
 
         spec.name = name;
         let (origin, notices) = previews::prepare(&state, &caller.rights, &mut bundle, &mut spec)?;
-        precheck::check_inputs(&state, &bundle, &spec, &caller.rights)?;
+        rules::check_inputs(&state, &bundle, &spec, &caller.rights)?;
 
         let old = state.deployments.get(&spec.name);
-        let changes = view::changes(old.map(|old| old.spec().as_ref()), &spec);
+        let changes = changes(old.map(|old| old.spec().as_ref()), &spec);
 
         let command = Command::Apply {
             bundle: Arc::new(bundle),

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use jaco_core::access::Caller;
 use jaco_core::cluster::backup::destination::{Destination, SECRET_KEY};
+use jaco_core::cluster::queries::unprotected;
 use jaco_core::cluster::volume_copies::{CopyFinding, CopyStep, STORE_PASSWORD, SnapshotStore};
 use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::deployments::losses;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::hex;
-use jaco_core::losses;
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::notice::Notice;
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, StateCalls, VolumeCalls};
@@ -16,7 +17,7 @@ use jaco_core::secret::Secret;
 use jaco_core::use_cases::{recovery, releases, variables};
 use jaco_core::volumes::restores::{self, RestoreRequest};
 use jaco_core::volumes::store::{StoreContents, StoreRequest};
-use jaco_core::volumes::{Wanted, backups, transfers, unprotected};
+use jaco_core::volumes::{Wanted, backups, transfers};
 
 use super::LocalControlPlane;
 use crate::services::copy_error::CopyError;

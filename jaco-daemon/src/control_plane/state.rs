@@ -8,15 +8,15 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::access::Caller;
 use jaco_core::cluster::ClusterState;
-use jaco_core::cluster::fork::ClusterFork;
 use jaco_core::error::Error;
+use jaco_core::health::view::usage_history::{self, UsageHistory};
 use jaco_core::id::{NodeName, ReplicaId};
+use jaco_core::members::fork::ClusterFork;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::control_plane::StateCalls;
 use jaco_core::ports::{NodeApi, NodeError, RuntimeError};
-use jaco_core::view::usage_history::{self, UsageHistory};
 
 use super::LocalControlPlane;
 use crate::services::usage_files::UsageFiles;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use jaco_core::access::view::audit::AuditRow;
 use jaco_core::cluster::ClusterState;
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
-use jaco_core::view::audit::AuditRow;
 use serde_json::json;
 
 use crate::supervisor::{LoopSpec, Reconciler};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use jaco_core::certs::on_demand;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::Domain;
+use jaco_core::ingress::approval::{self, ApprovalRequest, DemandStep, HANDSHAKE_WAIT};
+use jaco_core::ingress::certs::on_demand;
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
-use jaco_core::node::ingress::approval::{self, ApprovalRequest, DemandStep, HANDSHAKE_WAIT};
 use jaco_core::ports::{IngressProxy, WebProbe};
 
 use crate::member::LocalMember;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use jaco_core::certs::dns::{self, ChallengeZone};
-use jaco_core::certs::retries;
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::certs::{Challenge, Order, Stage};
-use jaco_core::dns_records::ChallengeCheck;
 use jaco_core::id::Domain;
+use jaco_core::ingress::certs::dns::{self, ChallengeZone};
+use jaco_core::ingress::certs::retries;
+use jaco_core::ingress::dns_records::ChallengeCheck;
 use jaco_core::ports::certificate_authority::Refusal;
 use jaco_core::ports::{DnsProviderError, HostLookup};
 use jaco_core::time::Timestamp;

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use jaco_core::certs::{
-    self, CertAction, Expiring, PROBE_PATH, StagingOutage, dns, plan_with_zones, retries, wake,
-};
 use jaco_core::cluster::certs::{
     AccountKey, CertStep, Environment, Issued, Order, Stage, account_name, key_name,
 };
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::hash::hex;
 use jaco_core::id::Domain;
+use jaco_core::ingress::approval;
+use jaco_core::ingress::certs::{
+    self, CertAction, Expiring, PROBE_PATH, StagingOutage, dns, plan_with_zones, retries, wake,
+};
 use jaco_core::node::health::intervals::{self, RESYNC_INTERVAL};
-use jaco_core::node::ingress::approval;
 use jaco_core::ports::certificate_authority::{Progress, Refusal};
 use jaco_core::ports::{CertificateAuthority, HostLookup, Measured, Meter, Sealer, WebProbe};
 use jaco_core::time::Timestamp;

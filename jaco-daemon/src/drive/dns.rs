@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
+use jaco_core::discovery as dns;
+use jaco_core::discovery::Zones;
 use jaco_core::id::NodeName;
+use jaco_core::ingress::previews::listens_on_gateways;
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
 use jaco_core::node::health::supervision::COMPUTE_DEADLINE;
-use jaco_core::node::ingress::previews::listens_on_gateways;
-use jaco_core::node::network::dns::{self, Zones};
 use jaco_core::ports::DnsResponder;
 
 use crate::config::Config;

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::{ClusterState, Command};
-use jaco_core::dns_records::{RecordSetChange, ZoneFollower, ZoneGoal, ZonePlan, active_zones};
 use jaco_core::id::Domain;
+use jaco_core::ingress::dns_records::{
+    RecordSetChange, ZoneFollower, ZoneGoal, ZonePlan, active_zones,
+};
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
 use jaco_core::ports::{DnsProvider, DnsProviderError};
 

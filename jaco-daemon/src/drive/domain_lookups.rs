@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
-use jaco_core::certs::{PROBE_PATH, is_conclusive};
 use jaco_core::cluster::ClusterState;
-use jaco_core::dns_records::{DomainLookup, DomainSurvey};
+use jaco_core::ingress::certs::{PROBE_PATH, is_conclusive};
+use jaco_core::ingress::dns_records::{DomainLookup, DomainSurvey};
 use jaco_core::ports::{HostLookup, WebProbe};
 
 use crate::member::LocalMember;

@@ -8,13 +8,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::cluster::node::Isolation;
 use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::network::firewall::{
+    self, FirewallBasis, FirewallStep, LocalFirewallInputs, Ruleset,
+};
+use jaco_core::network::forwarding::{AddressForward, forwards};
 use jaco_core::node::health::intervals::{
     FIREWALL_DEBOUNCE, FIREWALL_RETRY_AFTER, RESYNC_INTERVAL,
 };
-use jaco_core::node::network::firewall::{
-    self, FirewallBasis, FirewallStep, LocalFirewallInputs, Ruleset,
-};
-use jaco_core::node::network::forwarding::{AddressForward, forwards};
 use jaco_core::ports::{Firewall, HostError};
 use tokio::sync::watch;
 

@@ -8,14 +8,16 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::{BoxFuture, join_all};
-use jaco_core::cluster::failure_detection::LEADER_PROBE_TIMEOUT;
-use jaco_core::cluster::floating::{self, FloatingOffer, FloatingStep};
+use jaco_core::cluster::floating::{FloatingOffer, FloatingStep};
 use jaco_core::cluster::node_findings::NodeFinding;
-use jaco_core::cluster::{ClusterState, Command, self};
+use jaco_core::cluster::queries::failure_detection::LEADER_PROBE_TIMEOUT;
+use jaco_core::cluster::{self, ClusterState, Command};
 use jaco_core::id::NodeName;
+use jaco_core::network::floating::{
+    FloatingClaim, FloatingWork, LINGER, QuorumContact, RENEW_INTERVAL,
+};
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
 use jaco_core::node::health::supervision::COMPUTE_DEADLINE;
-use jaco_core::node::network::floating::{FloatingClaim, FloatingWork, LINGER, QuorumContact, RENEW_INTERVAL};
 use jaco_core::ports::HostError;
 use jaco_core::ports::consensus::MemberProbe;
 use jaco_core::ports::floating_address::FloatingAddress;

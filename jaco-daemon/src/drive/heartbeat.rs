@@ -9,11 +9,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::node::{HostProblem, NodeReport};
-use jaco_core::cluster::{ClusterState, Command, self};
+use jaco_core::cluster::{self, ClusterState, Command};
+use jaco_core::network::advertise::egress_addresses;
 use jaco_core::node::health::engine_watch::EngineWatch;
 use jaco_core::node::health::host::{self, HostLimits};
-use jaco_core::node::health::intervals::{FIRST_REPORT_INTERVAL, HOST_INTERVAL, LISTENERS_INTERVAL, REPORT_INTERVAL};
-use jaco_core::node::network::advertise::egress_addresses;
+use jaco_core::node::health::intervals::{
+    FIRST_REPORT_INTERVAL, HOST_INTERVAL, LISTENERS_INTERVAL, REPORT_INTERVAL,
+};
 use jaco_core::ports::{ContainerRuntime, IngressProxy};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -141,8 +143,12 @@ impl HeartbeatLoop {
         };
 
         let member = &self.member;
-        let finding =
-            cluster::queries::occupied_ports::finding(&member.state(), &member.name, open, member.clock.now());
+        let finding = cluster::queries::occupied_ports::finding(
+            &member.state(),
+            &member.name,
+            open,
+            member.clock.now(),
+        );
         if let Some(finding) = finding {
             member.report(finding).await;
         }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
-use jaco_core::cluster::queries::images::{ClusterImage, reported_lacking};
 use jaco_core::cluster::node_findings::{LackingImages, NodeFinding};
+use jaco_core::cluster::queries::images::{ClusterImage, reported_lacking};
 use jaco_core::images::copies::kept_by;
 use jaco_core::node::health::attempts::RecurringWork;
 use jaco_core::node::health::intervals::{IMAGE_COPIES_INTERVAL, IMAGE_RECHECK_INTERVAL};

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
-use jaco_core::images::updates::{self, POLL_INTERVAL, TagWork};
+use jaco_core::status::tag_checks as updates;
+use jaco_core::status::tag_checks::{POLL_INTERVAL, TagWork};
 
 use crate::member::LocalMember;
 use crate::services::images::ImageService;

@@ -10,12 +10,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
 use jaco_core::id::DeploymentKind;
+use jaco_core::ingress::port_forwards::PortForwards;
+use jaco_core::ingress::previews::PreviewClients;
+use jaco_core::ingress::{self, RouteTable};
 use jaco_core::manifest::spec::Content;
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
 use jaco_core::node::health::supervision::COMPUTE_DEADLINE;
-use jaco_core::node::ingress::port_forwards::PortForwards;
-use jaco_core::node::ingress::previews::PreviewClients;
-use jaco_core::node::ingress::{self, RouteTable};
 use jaco_core::ports::{BlobStore, ControlPlane, IngressProxy};
 
 use crate::member::LocalMember;

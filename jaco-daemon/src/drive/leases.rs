@@ -14,7 +14,9 @@ use jaco_core::ports::volume_copies::VolumeHelpers;
 use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::failover::container_ids;
-use jaco_core::volumes::standby::{GUARD_GRACE, RENEW_INTERVAL, is_relied_on, may_renew, owned_leases};
+use jaco_core::volumes::standby::{
+    GUARD_GRACE, RENEW_INTERVAL, is_relied_on, may_renew, owned_leases,
+};
 use tokio::time::Instant;
 
 use crate::member::LocalMember;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
+use jaco_core::health::notify::alone::LoneIncident;
 use jaco_core::node::health::intervals::{ALONE_INTERVAL, RESYNC_INTERVAL};
-use jaco_core::notify::alone::LoneIncident;
 use tokio::time::Instant;
 
 use crate::member::LocalMember;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use jaco_core::cluster::failure_detection::{self, HOST_PROBE_TIMEOUT};
-use jaco_core::cluster::members::{self, CaughtUp, MembershipAction};
 use jaco_core::cluster::node::NodeCondition;
+use jaco_core::cluster::queries::failure_detection::{self, HOST_PROBE_TIMEOUT};
 use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::members::group as members;
+use jaco_core::members::group::{CaughtUp, MembershipAction};
 use jaco_core::node::health::intervals::MEMBERSHIP_INTERVAL;
 use jaco_core::ports::consensus::ConsensusStatus;
 

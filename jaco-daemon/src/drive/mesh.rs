@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
+use jaco_core::network::forwarding;
+use jaco_core::network::mesh::{self, DesiredMesh, PeerAction, RouteAction};
 use jaco_core::node::health::intervals::{MESH_RESTORE_TIMEOUT, MESH_RETRY_AFTER};
 use jaco_core::node::health::supervision::TASK_DEADLINE;
-use jaco_core::node::network::forwarding;
-use jaco_core::node::network::mesh::{self, DesiredMesh, PeerAction, RouteAction};
 use jaco_core::ports::{HostError, HostNetwork, Mesh};
 
 use super::resync::Resync;

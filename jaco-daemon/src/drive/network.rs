@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
+use jaco_core::network::bridges::{self, Bridge};
 use jaco_core::node::health::intervals::BRIDGES_RETRY_AFTER;
-use jaco_core::node::network::bridges::{self, Bridge};
 use jaco_core::ports::RuntimeError;
 
 use super::resync::Resync;

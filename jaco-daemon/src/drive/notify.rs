@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
+use jaco_core::health::notify::{DeferredMail, Delivery, Watch, due};
 use jaco_core::id::ReceiverName;
 use jaco_core::node::health::intervals::NOTIFY_INTERVAL;
-use jaco_core::notify::{DeferredMail, Delivery, Watch, due};
 
 use crate::member::LocalMember;
 use crate::services::notifier::{DeliveryError, Notifier};

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
+use jaco_core::deployments::previews::{self, CHECK_INTERVAL};
 use jaco_core::node::health::supervision::TASK_DEADLINE;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_copies::VolumeHelpers;
 use jaco_core::ports::volume_store::VolumeStore;
-use jaco_core::previews::{self, CHECK_INTERVAL};
 
 use crate::member::LocalMember;
 use crate::services::volumes::VolumeService;

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use jaco_core::certs;
 use jaco_core::cluster::node::NodeReport;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::NodeName;
+use jaco_core::ingress::certs;
 use jaco_core::node::health::intervals::{IN_USE_INTERVAL, REPORT_RETRY_AFTER, RESYNC_INTERVAL};
 use jaco_core::ports::{DnsResponder, Firewall, IngressProxy};
 use jaco_core::scheduler::barrier;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::deployments::sources::{CHECK_INTERVAL, PollTimes, has_room};
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::ports::ControlPlane;
 use jaco_core::ports::git::GitClient;
-use jaco_core::sources::{CHECK_INTERVAL, PollTimes, has_room};
 use jaco_core::use_cases::{Offload, sources};
 
 use crate::member::LocalMember;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
-use jaco_core::view::top::top;
-use jaco_core::view::usage_history::{SAMPLE_INTERVAL, StoredUsage, is_recorded};
+use jaco_core::health::view::top::top;
+use jaco_core::health::view::usage_history::{SAMPLE_INTERVAL, StoredUsage, is_recorded};
 
 use crate::member::LocalMember;
 use crate::services::usage_files::UsageFiles;

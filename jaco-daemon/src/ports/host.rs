@@ -8,8 +8,8 @@ use async_trait::async_trait;
 use jaco_core::cluster::node::FailedUpgrade;
 use jaco_core::error::Error;
 use jaco_core::manifest::spec::Protocol;
+use jaco_core::network::advertise::Interface;
 use jaco_core::node::health::host::HostLimits;
-use jaco_core::node::network::advertise::Interface;
 use jaco_core::ports::container_runtime::Disk;
 use tokio::sync::oneshot;
 

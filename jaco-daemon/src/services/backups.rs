@@ -8,11 +8,11 @@ use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::backup::BackupMeta;
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::backup::job::Job;
+use jaco_core::cluster::blobs::{named, named_by};
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::node::containers::blobs::{named, named_by};
+use jaco_core::health::view::cluster::hash;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::{BackupStore, BackupStoreError, DataDisk};
-use jaco_core::view::cluster::hash;
 
 use super::blobs::{BlobError, BlobService};
 use crate::member::LocalMember;

@@ -10,7 +10,9 @@ use jaco_core::cluster::volume_copies::CopyFinding;
 use jaco_core::id::ReplicaId;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::node::containers::DesiredReplica;
-use jaco_core::node::containers::bind_copies::{BindCheck, BindCopies, BindCopy, BindPhase, MAX_COPY_BYTES};
+use jaco_core::node::containers::bind_copies::{
+    BindCheck, BindCopies, BindCopy, BindPhase, MAX_COPY_BYTES,
+};
 use jaco_core::node::containers::bind_seed::{self, BindSeed};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::ContainerRequest;

@@ -1,5 +1,5 @@
 //! Stores the configs, secrets and files of deployments, and replicates them to a majority.
-//! `jaco_core::node::containers::blobs` decides which are kept.
+//! `jaco_core::cluster::blobs` decides which are kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -9,6 +9,10 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jaco_core::cluster::ClusterState;
+use jaco_core::cluster::blobs::{
+    GUARANTEED_SHARE, StoredContent, is_safe, may_upload, named_by, on_disk, plan,
+    unreferenced_bytes,
+};
 use jaco_core::cluster::deployment::Deployment;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
@@ -16,13 +20,8 @@ use jaco_core::id::{DeploymentName, Identity};
 use jaco_core::manifest::SecretValues;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::spec::{Content, DeploymentSpec};
-use jaco_core::node::containers::blobs::{
-    GUARANTEED_SHARE, StoredContent, is_safe, may_upload, named_by, on_disk, plan,
-    unreferenced_bytes,
-};
-use jaco_core::ports::RuntimeError;
 use jaco_core::ports::node_api::Dial;
-use jaco_core::ports::{BlobStore, ConsensusError, DataDisk, NodeError, NodeStorage};
+use jaco_core::ports::{BlobStore, ConsensusError, DataDisk, NodeError, NodeStorage, RuntimeError};
 use jaco_core::time::Timestamp;
 use parking_lot::Mutex;
 

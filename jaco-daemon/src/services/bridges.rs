@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use jaco_core::node::network::bridges::{self, Bridge, BridgeAction, is_orphaned, missing_chains};
+use jaco_core::network::bridges::{self, Bridge, BridgeAction, is_orphaned, missing_chains};
 use jaco_core::ports::{BridgeNetworks, HostNetwork, RuntimeError};
 use tokio::sync::{Mutex, RwLock, RwLockReadGuard};
 

@@ -8,13 +8,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::{join_all, select_ok};
 use jaco_core::cluster::addresses::Scope;
-use jaco_core::node::network::checks::{self, Check, CheckOutcome, Tables};
-use jaco_core::node::network::firewall::LocalFirewallInputs;
-use jaco_core::node::network::{bridges, mesh, round_trip};
+use jaco_core::network::checks::{self, Check, CheckOutcome, Tables};
+use jaco_core::network::firewall::LocalFirewallInputs;
+use jaco_core::network::view::check::{CheckKind, CheckRow};
+use jaco_core::network::{bridges, mesh, round_trip};
 use jaco_core::ports::{
     BridgeNetworks, Firewall, HostError, HostNetwork, Mesh, Probe, RuntimeError, SelfCheck,
 };
-use jaco_core::view::check::{CheckKind, CheckRow};
 use tokio::time::Instant;
 
 use crate::member::LocalMember;

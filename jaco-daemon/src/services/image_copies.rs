@@ -10,11 +10,11 @@ use jaco_core::images::LocalImage;
 use jaco_core::images::contents::layers_of_config;
 use jaco_core::images::copies::{is_compatible, load_names};
 use jaco_core::images::layers::{ImageOffer, LayeredImage};
+use jaco_core::images::view::image::PushOutcome;
+use jaco_core::images::view::image_transfer::ImageEvent;
 use jaco_core::ports::NodeApi;
 use jaco_core::ports::container_runtime::{ExportedImage, ImageEvents};
 use jaco_core::ports::node_api::Dial;
-use jaco_core::view::image::PushOutcome;
-use jaco_core::view::image_transfer::ImageEvent;
 
 use super::copy_error::CopyError;
 use super::image_feeds::ImageFeeds;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::id::NodeName;
+use jaco_core::images::view::image::PushOutcome;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::{NodeApi, NodeError};
-use jaco_core::view::image::PushOutcome;
 use tokio::sync::mpsc;
 
 /// Number of chunks buffered for each node.

@@ -5,19 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
+use jaco_core::cluster::registry_logins as registries;
 use jaco_core::id::NodeName;
+use jaco_core::images::LocalImage;
 use jaco_core::images::building::{BUILD_TIMEOUT, NodeBuild};
 use jaco_core::images::copies::copy_name;
 use jaco_core::images::layers::{ImageOffer, LayeredImage};
 use jaco_core::images::pruning::{self, PruneSettings, Record, Removal};
-use jaco_core::images::{LocalImage, registries};
+use jaco_core::images::view::image::ImageRow;
+use jaco_core::images::view::image_transfer::ImageEvent;
 use jaco_core::ports::container_runtime::{
     Archive, ExportedImage, ImageEvents, PullProgress, RegistryLogin,
 };
 use jaco_core::ports::{Clock, Consensus, ContainerRuntime, RuntimeError, Sealer};
 use jaco_core::time::Timestamp;
-use jaco_core::view::image::ImageRow;
-use jaco_core::view::image_transfer::ImageEvent;
 
 use super::durable_file::DurableFile;
 use crate::config::Config;

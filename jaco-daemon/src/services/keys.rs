@@ -1,18 +1,18 @@
 //! Manages this node's certificate, trusted CAs and state keys, and carries out the rotations that
-//! `jaco_core::cluster::keys` decides.
+//! `jaco_core::members::keys` decides.
 
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures::future::select_ok;
-use jaco_core::cluster::keys::{
-    self, CA_KEY, HeldKeys, KeyAction, KeyStep, OwnKeys, Task, pending_key_actions, sealed_values,
-    state_key_name, tasks,
-};
 use jaco_core::cluster::state::Cluster;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::hash::{hex, unhex};
+use jaco_core::members::keys::{
+    self, CA_KEY, HeldKeys, KeyAction, KeyStep, OwnKeys, Task, pending_key_actions, sealed_values,
+    state_key_name, tasks,
+};
 use jaco_core::ports::node_api::Dial;
 use jaco_core::ports::node_pki::CertifiedKey;
 use jaco_core::ports::{

@@ -12,8 +12,8 @@ use jaco_core::error::Error;
 use jaco_core::id::NodeName;
 use jaco_core::images::contents::{ImageContents, blob_path, invalid_image};
 use jaco_core::images::layers::ImageOffer;
+use jaco_core::images::view::image_transfer::{ImageEvent, LayerProgress};
 use jaco_core::ports::container_runtime::{Archive, ImageEvents};
-use jaco_core::view::image_transfer::{ImageEvent, LayerProgress};
 use tokio::time::timeout;
 
 use super::image_feeds::ImageFeeds;

@@ -4,14 +4,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use jaco_core::certs::Probed;
+use jaco_core::health::view::usage_history::DiskUsage;
 use jaco_core::id::Domain;
 use jaco_core::images::building::NodeBuild;
 use jaco_core::images::layers::{ImageOffer, LayeredImage};
+use jaco_core::images::view::image::ImageRow;
+use jaco_core::ingress::certs::Probed;
+use jaco_core::ingress::rate_limit::RateUsage;
+use jaco_core::ingress::response_samples::ResponseSamples;
+use jaco_core::ingress::slow_requests::SlowRequest;
+use jaco_core::network::view::check::CheckRow;
 use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
-use jaco_core::node::ingress::rate_limit::RateUsage;
-use jaco_core::node::ingress::response_samples::ResponseSamples;
-use jaco_core::node::ingress::slow_requests::SlowRequest;
 use jaco_core::ports::container_logs::LogLine;
 use jaco_core::ports::container_runtime::{Archive, ExportedImage, ImageEvents};
 use jaco_core::ports::volume_copies::RepositoryFiles;
@@ -20,9 +23,6 @@ use jaco_core::ports::{
     ContainerExec, ContainerLogs, ContainerRuntime, IngressProxy, LogArchive, NodeApi, NodeError,
     NodeStorage, SelfCheck, WebProbe,
 };
-use jaco_core::view::check::CheckRow;
-use jaco_core::view::image::ImageRow;
-use jaco_core::view::usage_history::DiskUsage;
 use zeroize::Zeroizing;
 
 use super::blobs::BlobService;

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use jaco_core::cluster::mail::RecipientRejection;
-use jaco_core::cluster::{ClusterState, incidents, mail};
+use jaco_core::cluster::mail::{self, RecipientRejection};
+use jaco_core::cluster::{ClusterState, incidents};
+use jaco_core::health::notify::{self, DeferredMail};
 use jaco_core::id::ReceiverName;
-use jaco_core::notify::{self, DeferredMail};
 use jaco_core::ports::{Mailer, SealError, Sealer, Webhook};
 use jaco_core::time::Timestamp;
 use parking_lot::Mutex;

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::backup::catalog::{self, CheckRound, SavedState};
-use jaco_core::cluster::backup::{BackupMeta, conflicts, reseal_all};
-use jaco_core::cluster::queries::images::{ClusterImage, in_use};
+use jaco_core::cluster::backup::{BackupMeta, conflicts};
+use jaco_core::cluster::blobs::named;
 use jaco_core::cluster::node_findings::NodeFinding;
+use jaco_core::cluster::queries::images::{ClusterImage, in_use};
 use jaco_core::hash::sha256_hex;
-use jaco_core::node::containers::blobs::named;
+use jaco_core::members::restore::reseal_all;
 use jaco_core::node::health::intervals::COPY_INTERVAL;
 use jaco_core::volumes::{OwnedVolume, backups};
 

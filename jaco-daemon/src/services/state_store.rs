@@ -15,9 +15,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use jaco_core::cluster::backup::catalog::SavedState;
-use jaco_core::cluster::keys::state_key_name;
 use jaco_core::cluster::volume_copies::VolumeSnapshot;
 use jaco_core::hash::sha256_hex;
+use jaco_core::members::keys::state_key_name;
 use jaco_core::ports::Sealer;
 use jaco_core::ports::container_runtime::{Archive, ExportedImage};
 use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles};

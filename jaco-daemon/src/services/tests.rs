@@ -12,7 +12,6 @@ use jaco_core::cluster::backup::BackupMeta;
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::backup::job::due;
 use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Recurrence};
-use jaco_core::cluster::keys::CA_KEY;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::{hex, sha256_hex};
@@ -20,13 +19,14 @@ use jaco_core::id::{self, ClusterId, DeploymentName};
 use jaco_core::images::layers::PushScope;
 use jaco_core::images::push::{MIN_KEPT_BYTES, Part};
 use jaco_core::manifest::spec::FileKind;
+use jaco_core::members::keys::CA_KEY;
+use jaco_core::members::view::keys::rotations;
 use jaco_core::ports::backup_store::BackupFile;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::Parts;
 use jaco_core::ports::node_api::Dial;
 use jaco_core::ports::volume_copies::RepositoryFiles;
 use jaco_core::ports::{BackupStore, Consensus, NodeError, NodeStorage, Sealer};
-use jaco_core::view::keys::rotations;
 use jaco_testkit::builders::Cluster;
 use jaco_testkit::fakes::{
     FakeBackupStore, FakeBlobStore, FakeClock, FakeConsensus, FakeDisk, FakeIds, FakeKeyring,

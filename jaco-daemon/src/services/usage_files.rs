@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::access::Rights;
-use jaco_core::time::Timestamp;
-use jaco_core::view::usage_history::{
+use jaco_core::health::view::usage_history::{
     RETENTION, SAMPLE_INTERVAL, StoredUsage, UsageHistory, hours,
 };
+use jaco_core::time::Timestamp;
 
 use crate::ports::FileSystem;
 
@@ -75,7 +75,7 @@ impl UsageFiles {
 
 #[cfg(test)]
 mod tests {
-    use jaco_core::view::top::Top;
+    use jaco_core::health::view::top::Top;
 
     use super::*;
     use crate::ports::HostFileSystem;

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
-use jaco_core::cluster::apply::{is_granted, volume_users};
+use jaco_core::cluster::queries::volume_grants::is_granted;
+use jaco_core::cluster::queries::volume_users::volume_users;
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
 use jaco_core::id::ReplicaId;
 use jaco_core::manifest::spec::VolumeSpec;

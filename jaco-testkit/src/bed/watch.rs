@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use jaco_core::view::status::Status;
+use jaco_core::status::overview::Status;
 
 use super::host::Host;
 

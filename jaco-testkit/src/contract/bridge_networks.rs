@@ -2,7 +2,8 @@
 
 use jaco_core::cluster::addresses::Scope;
 use jaco_core::id::ClusterId;
-use jaco_core::node::network::bridges::{self, Bridge, CLUSTER_LABEL, ObservedBridge};
+use jaco_core::manifest::labels::CLUSTER_LABEL;
+use jaco_core::network::bridges::{self, Bridge, ObservedBridge};
 use jaco_core::ports::{BridgeNetworks, RuntimeError};
 
 /// The fixtures that the suite needs from an implementation.

@@ -3,8 +3,8 @@
 use std::sync::Mutex;
 
 use jaco_core::id::ClusterId;
+use jaco_core::manifest::labels::CLUSTER_LABEL;
 use jaco_core::manifest::spec::{ContainerSpec, VolumeSpec};
-use jaco_core::node::network::bridges::CLUSTER_LABEL;
 use jaco_core::ports::container_runtime::{
     ContainerNetwork, ContainerRequest, ContainerStatus, ObservedContainer, PullProgress,
 };

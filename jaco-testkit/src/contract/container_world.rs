@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::manifest::host_access::Granted;
+use jaco_core::manifest::labels::CLUSTER_LABEL;
 use jaco_core::manifest::spec::ContainerSpec;
 use jaco_core::node::containers::VOLUMES_LABEL;
-use jaco_core::node::network::bridges::CLUSTER_LABEL;
 use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest};
 
 /// The fixtures that the suites need. Unless noted, the engine already has the images.

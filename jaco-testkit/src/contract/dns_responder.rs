@@ -4,8 +4,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use jaco_core::cluster::addresses::Pool;
+use jaco_core::discovery::{Zones, zones};
 use jaco_core::id::NodeName;
-use jaco_core::node::network::dns::{Zones, zones};
 use jaco_core::ports::DnsResponder;
 
 use super::wait::until;

@@ -5,9 +5,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use jaco_core::cidr::Block;
 use jaco_core::id::MeshKey;
-use jaco_core::node::network::bridges::EngineChain;
-use jaco_core::node::network::firewall::{self, Ruleset};
-use jaco_core::node::network::mesh::{EngineRule, Peer};
+use jaco_core::network::bridges::EngineChain;
+use jaco_core::network::firewall::{self, Ruleset};
+use jaco_core::network::mesh::{EngineRule, Peer};
 use jaco_core::ports::{Firewall, HostNetwork, Mesh};
 
 use crate::builders::{Cluster, deployment, service};

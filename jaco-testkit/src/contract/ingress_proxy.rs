@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
 use jaco_core::id::{DeploymentName, ReplicaId, ServiceName};
+use jaco_core::ingress::{PortRoute, RouteTable, Upstream};
 use jaco_core::manifest::spec::Protocol;
-use jaco_core::node::ingress::{PortRoute, RouteTable, Upstream};
 use jaco_core::ports::IngressProxy;
 
 use super::wait::until;

@@ -5,19 +5,19 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use jaco_core::certs::Probed;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::id::Domain;
 use jaco_core::images::LocalImage;
+use jaco_core::images::view::image::ImageRow;
+use jaco_core::ingress::certs::Probed;
 use jaco_core::manifest::spec::VolumeSpec;
+use jaco_core::network::view::check::CheckRow;
 use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::ports::container_logs::LogLine;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_copies::RepositoryFiles;
 use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes};
 use jaco_core::ports::{ContainerExec, ContainerLogs, NodeApi, NodeError, NodeStorage};
-use jaco_core::view::check::CheckRow;
-use jaco_core::view::image::ImageRow;
 use parking_lot::Mutex;
 use zeroize::Zeroizing;
 

@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use jaco_core::certs::Probed;
 use jaco_core::id::Domain;
+use jaco_core::ingress::certs::Probed;
 use jaco_core::ports::WebProbe;
 
 /// The servers that the probe can reach from this node.

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use jaco_core::id::ClusterId;
-use jaco_core::node::network::bridges::{Bridge, CLUSTER_LABEL, ObservedBridge};
+use jaco_core::manifest::labels::CLUSTER_LABEL;
+use jaco_core::network::bridges::{Bridge, ObservedBridge};
 use jaco_core::ports::{BridgeNetworks, RuntimeError};
 use parking_lot::{Mutex, MutexGuard};
 

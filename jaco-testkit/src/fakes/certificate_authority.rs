@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use jaco_core::certs::{Leaf, RenewalAdvice};
 use jaco_core::cluster::certs::{AccountKey, Challenge, Stage};
 use jaco_core::id::Domain;
+use jaco_core::ingress::certs::{Leaf, RenewalAdvice};
 use jaco_core::ports::certificate_authority::{PlacedOrder, Progress, Refusal};
 use jaco_core::ports::{CertificateAuthority, Clock};
 use parking_lot::{Mutex, MutexGuard};

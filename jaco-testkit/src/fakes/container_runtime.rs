@@ -11,9 +11,9 @@ use jaco_core::hash::sha256_hex;
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::images::LocalImage;
 use jaco_core::images::layers::LayeredImage;
+use jaco_core::manifest::labels::CLUSTER_LABEL;
 use jaco_core::manifest::spec::{Healthcheck, Resources};
 use jaco_core::node::health::usage::Counters;
-use jaco_core::node::network::bridges::CLUSTER_LABEL;
 use jaco_core::ports::container_runtime::{
     Archive, ContainerNetwork, ContainerRequest, ContainerStatus, Disk, ExportedImage,
     HealthStatus, ObservedContainer, PullProgress, RegistryLogin, RuntimeEvents,

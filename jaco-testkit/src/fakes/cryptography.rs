@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use jaco_core::certs::Leaf;
 use jaco_core::error::Error;
 use jaco_core::hash::sha256_hex;
+use jaco_core::ingress::certs::Leaf;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::node_pki::CertifiedKey;
 use jaco_core::ports::{Keyring, Sealer};

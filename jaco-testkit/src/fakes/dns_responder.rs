@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use jaco_core::node::network::dns::Zones;
+use jaco_core::discovery::Zones;
 use jaco_core::ports::DnsResponder;
 use parking_lot::Mutex;
 

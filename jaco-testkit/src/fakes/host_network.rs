@@ -7,9 +7,9 @@ use async_trait::async_trait;
 use futures::future;
 use jaco_core::cluster::node::{MeshBackend, MeshEnd};
 use jaco_core::id::MeshKey;
-use jaco_core::node::network::bridges::EngineChain;
-use jaco_core::node::network::firewall::Ruleset;
-use jaco_core::node::network::mesh::{EngineRule, Peer};
+use jaco_core::network::bridges::EngineChain;
+use jaco_core::network::firewall::Ruleset;
+use jaco_core::network::mesh::{EngineRule, Peer};
 use jaco_core::ports::{Firewall, HostError, HostNetwork, Mesh};
 use parking_lot::Mutex;
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::cluster::traffic::Responses;
 use jaco_core::id::ReplicaId;
+use jaco_core::ingress::{InFlight, RouteTable};
 use jaco_core::manifest::spec::Protocol;
-use jaco_core::node::ingress::{InFlight, RouteTable};
 use jaco_core::ports::IngressProxy;
 use parking_lot::Mutex;
 

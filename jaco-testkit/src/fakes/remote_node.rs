@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use jaco_core::certs::Probed;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::id::Domain;
 use jaco_core::images::layers::LayeredImage;
+use jaco_core::images::view::image::ImageRow;
+use jaco_core::ingress::certs::Probed;
+use jaco_core::ingress::response_samples::ResponseSamples;
 use jaco_core::manifest::spec::VolumeSpec;
+use jaco_core::network::view::check::CheckRow;
 use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
-use jaco_core::node::ingress::response_samples::ResponseSamples;
 use jaco_core::ports::container_logs::LogLine;
 use jaco_core::ports::container_runtime::{Archive, ExportedImage};
 use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles};
@@ -19,8 +21,6 @@ use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes};
 use jaco_core::ports::{
     BackupStoreError, ContainerExec, ContainerLogs, NodeApi, NodeError, NodeStorage,
 };
-use jaco_core::view::check::CheckRow;
-use jaco_core::view::image::ImageRow;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 

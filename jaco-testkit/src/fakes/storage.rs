@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use async_trait::async_trait;
+use jaco_core::cluster::blobs::StoredContent;
 use jaco_core::hash::sha256_hex;
-use jaco_core::node::containers::blobs::StoredContent;
 use jaco_core::ports::backup_store::BackupFile;
 use jaco_core::ports::container_runtime::{Archive, Disk};
 use jaco_core::ports::{BackupStore, BackupStoreError, BlobStore, DataDisk};

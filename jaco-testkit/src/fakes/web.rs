@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use async_trait::async_trait;
-use jaco_core::certs::Probed;
 use jaco_core::id::Domain;
+use jaco_core::ingress::certs::Probed;
 use jaco_core::ports::{HostError, HostLookup, WebProbe};
 
 /// Addresses by name. An empty map simulates resolvers that do not respond.

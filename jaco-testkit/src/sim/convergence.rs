@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::node::NodeStatus;
 use jaco_core::cluster::volume_copies::FormerCopy;
+use jaco_core::cluster::{ClusterState, blobs};
 use jaco_core::id::ClusterId;
-use jaco_core::node::containers::blobs;
 use jaco_core::node::containers::log_archive::SegmentFilter;
 use jaco_core::ports::container_runtime::ContainerStatus;
 use jaco_core::ports::volume_store::VolumeStore;

@@ -1,18 +1,19 @@
 //! Stands in for raft, with its guarantees and its timing but without its messages.
 //!
-//! There is one committed history, and the real `apply` computes it. An entry is committed when the
-//! leader can exchange messages with a majority. Each member has its own view, which can be stale:
-//! followers apply entries late, a restarted member starts from an older state, and a leader that
-//! is cut off leads until it hears from its successor. That successor may still commit its entries.
+//! There is one committed history, and the real `decide` computes it. An entry is committed when
+//! the leader can exchange messages with a majority. Each member has its own view, which can be
+//! stale: followers apply entries late, a restarted member starts from an older state, and a leader
+//! that is cut off leads until it hears from its successor. That successor may still commit its
+//! entries.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_core::cluster::failure_detection::LEADER_LEASE;
-use jaco_core::cluster::recover::Recovery;
+use jaco_core::cluster::queries::failure_detection::LEADER_LEASE;
 use jaco_core::cluster::{Applied, ClusterState, Outcome, Proposal};
 use jaco_core::id::{MemberId, NodeName};
+use jaco_core::members::recover::Recovery;
 use jaco_core::ports::consensus::{ConsensusStatus, Follower};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use jaco_core::cluster::Command;
-use jaco_core::dns_records::DnsAction;
 use jaco_core::error::Error;
+use jaco_core::ingress::dns_records::DnsAction;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::checks::records::{ADOPTED_NAME, ZONES};

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use jaco_core::cluster::deployment::ReplicaState;
-use jaco_core::view::status::Status;
+use jaco_core::status::overview::Status;
 use parking_lot::Mutex;
 
 use crate::bed::{Bed, Host, SOON, StatusWatch, poll_ok, poll_until};

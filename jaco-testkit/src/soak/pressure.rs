@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use jaco_core::cluster::deployment::ReplicaState;
-use jaco_core::view::status::Status;
+use jaco_core::status::overview::Status;
 use serde_json::Value;
 
 use crate::bed::{Bed, SOON, poll_until};

@@ -7,14 +7,13 @@ mod deployments;
 mod records;
 mod state;
 
-use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::backup::BackupMeta;
 use jaco_core::cluster::invariants::{self, BrokenInvariant};
 use jaco_core::cluster::state::STATE_FORMAT;
+use jaco_core::cluster::{ClusterState, blobs};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::json::dropped_field;
 use jaco_core::manifest::Bundle;
-use jaco_core::node::containers::blobs;
 use jaco_core::volumes::snapshots::SavedDeployment;
 use serde::Deserialize;
 use serde_json::Value;
@@ -33,7 +32,7 @@ pub enum UpgradeError {
     #[error("the conversion would lose {0}; start the previous version, and report this fault")]
     Incomplete(String),
     #[error("the converted state is inconsistent: {0}")]
-    Inconsistent(#[from] invariants::Violation),
+    Inconsistent(#[from] BrokenInvariant),
     #[error(transparent)]
     Row(#[from] jaco_core::log::UnreadableRow),
 }
@@ -151,11 +150,11 @@ pub fn read_saved_deployment(json: &str) -> Result<SavedDeployment, serde_json::
 
 /// Returns the values of a JSON object or array, or none for anything else.
 fn each(json: Option<&mut Value>) -> Vec<&mut Value> {
-    match json {
-        Some(Value::Object(fields)) => fields.values_mut().collect(),
-        Some(Value::Array(items)) => items.iter_mut().collect(),
+    json.map_or_else(Vec::new, |json| match json {
+        Value::Object(fields) => fields.values_mut().collect(),
+        Value::Array(items) => items.iter_mut().collect(),
         _ => Vec::new(),
-    }
+    })
 }
 
 /// Removes a field of a JSON object.

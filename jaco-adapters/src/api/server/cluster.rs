@@ -9,27 +9,27 @@ use jaco_core::access::limits;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::{Bucket, Destination};
 use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Recurrence};
+use jaco_core::cluster::registry_logins::RegistryName;
 use jaco_core::error::ErrorCode;
+use jaco_core::health::doctor::{self, Diagnosis};
+use jaco_core::health::view::cluster::{self, ClusterStatus, NodeList};
+use jaco_core::health::view::top::{self, Top};
+use jaco_core::health::view::usage_history::{self, UsageHistory};
 use jaco_core::id::NodeName;
-use jaco_core::images::registries::RegistryName;
+use jaco_core::images::view::image::ImageList;
+use jaco_core::images::view::registry::{self, RegistryList};
+use jaco_core::ingress::view::slow_paths::{SlowPaths, slow_paths};
+use jaco_core::members::view::keys::{self, NodeExposure};
+use jaco_core::network::view::check::NetworkCheck;
+use jaco_core::network::view::network::{self, SharedNetworks};
 use jaco_core::ports::control_plane::{AdmissionRequest, JoinRequest, JoinTokenRequest};
 use jaco_core::ports::{Clock, NodeError};
-use jaco_core::view;
-use jaco_core::view::backup::ScheduledBackups;
-use jaco_core::view::check::NetworkCheck;
-use jaco_core::view::cluster::{ClusterStatus, NodeList};
-use jaco_core::view::doctor::Diagnosis;
-use jaco_core::view::image::ImageList;
-use jaco_core::view::keys::NodeExposure;
-use jaco_core::view::network::SharedNetworks;
-use jaco_core::view::receipt::{
+use jaco_core::status::node_loss;
+use jaco_core::use_cases::receipt::{
     BackupScheduleRemoved, BackupScheduleSet, NetworkCreated, NetworkRemoved, NodeDraining,
     NodeJoined, NodeLabels, NodeRemoved, RegistryLoggedIn, RegistryLoggedOut, RotationsStarted,
 };
-use jaco_core::view::registry::RegistryList;
-use jaco_core::view::slow_paths::{SlowPaths, slow_paths};
-use jaco_core::view::top::Top;
-use jaco_core::view::usage_history::{self, UsageHistory};
+use jaco_core::volumes::view::backup::{self, ScheduledBackups};
 use tonic::{Request, Response, async_trait};
 
 use super::archives::Messages;
@@ -91,7 +91,7 @@ impl Cluster for Api {
             Some(_) => BTreeSet::new(),
             None => self.control_plane.unreachable_nodes().await,
         };
-        let status = STATUS_PERMITS.run(move || Ok(view::cluster::status(&state, &consensus)));
+        let status = STATUS_PERMITS.run(move || Ok(cluster::status(&state, &consensus)));
         answer(&status.await.map_err(refuse)?.without(&unreachable))
     }
 
@@ -147,7 +147,7 @@ impl Cluster for Api {
     async fn nodes(&self, request: Request<proto::ReadRequest>) -> JsonReply<NodeList> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
-        answer(&view::cluster::nodes(&state))
+        answer(&cluster::nodes(&state))
     }
 
     async fn drain_node(
@@ -199,7 +199,7 @@ impl Cluster for Api {
         self.control_plane
             .write(&caller, command)
             .await
-            .map_err(|error| refuse(view::node_loss::explain_refusal(&state, &node, error)))?;
+            .map_err(|error| refuse(node_loss::explain_refusal(&state, &node, error)))?;
 
         answer(&NodeRemoved {
             exposed: request.compromised.then(|| NodeExposure::of(&state)),
@@ -221,14 +221,14 @@ impl Cluster for Api {
         self.write(&caller, command).await?;
         let state = self.state_after_write().await?;
         answer(&RotationsStarted {
-            rotations: view::keys::rotations(&state),
+            rotations: keys::rotations(&state),
         })
     }
 
     async fn networks(&self, request: Request<proto::ReadRequest>) -> JsonReply<SharedNetworks> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
-        answer(&view::network::shared(&state))
+        answer(&network::shared(&state))
     }
 
     async fn create_network(
@@ -263,7 +263,7 @@ impl Cluster for Api {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
         if let Some(fork) = self.control_plane.fork() {
-            let diagnosis = view::doctor::Diagnosis::of_fork(&self.control_plane.node(), &fork);
+            let diagnosis = doctor::Diagnosis::of_fork(&self.control_plane.node(), &fork);
             return answer(&diagnosis);
         }
 
@@ -271,14 +271,14 @@ impl Cluster for Api {
         // Ignore errors: outside a cluster, there is no network to check.
         let network = self.control_plane.check_network().await.ok();
 
-        let diagnosis = view::doctor::diagnose(&state, &consensus, network.as_ref());
+        let diagnosis = doctor::diagnose(&state, &consensus, network.as_ref());
         answer(&diagnosis)
     }
 
     async fn top(&self, request: Request<proto::ReadRequest>) -> JsonReply<Top> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
-        answer(&view::top::top(&state))
+        answer(&top::top(&state))
     }
 
     async fn usage_history(
@@ -311,8 +311,10 @@ impl Cluster for Api {
         self.write(&caller, usage_history::set_recorded(request.on))
             .await?;
 
-        let mut history = UsageHistory::default();
-        history.is_recorded = request.on;
+        let history = UsageHistory {
+            is_recorded: request.on,
+            ..UsageHistory::default()
+        };
         answer(&history)
     }
 
@@ -329,7 +331,7 @@ impl Cluster for Api {
     async fn registries(&self, request: Request<proto::ReadRequest>) -> JsonReply<RegistryList> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
-        answer(&view::registry::list(&state))
+        answer(&registry::list(&state))
     }
 
     async fn log_in_to_registry(
@@ -377,7 +379,7 @@ impl Cluster for Api {
     ) -> JsonReply<ScheduledBackups> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
-        answer(&view::backup::scheduled(&state))
+        answer(&backup::scheduled(&state))
     }
 
     async fn schedule_backups(

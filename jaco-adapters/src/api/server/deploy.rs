@@ -12,31 +12,33 @@ use jaco_core::cluster::addresses::Scope;
 use jaco_core::cluster::deployment::Maintenance;
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::deployments::losses;
+use jaco_core::deployments::rollouts::report::{self, RolloutReport};
+use jaco_core::deployments::view::changes::AppliedRevision;
+use jaco_core::deployments::view::deployment::DeploymentDetail;
+use jaco_core::deployments::view::history::{self, History};
+use jaco_core::deployments::view::promotion::{RunningImages, running_images};
+use jaco_core::deployments::view::revision_diff::{RevisionDiff, RevisionRange};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::forecast::Forecast;
 use jaco_core::id::{DeploymentName, Domain, NodeName, ServiceName};
 use jaco_core::images::push::PushedImage;
+use jaco_core::images::view::image::ImagePush;
+use jaco_core::images::view::image_transfer::{ImageEvent, PushPlan};
+use jaco_core::ingress::view::cert::{self, CertList};
+use jaco_core::ingress::view::route::{self, DomainDetail};
 use jaco_core::manifest::bundle::AcceptedLosses;
+use jaco_core::network::view::network::{self, NetworkDetail};
 use jaco_core::ports::ControlPlane;
 use jaco_core::ports::control_plane::DeployOptions;
-use jaco_core::scheduler::forecast::Forecast;
-use jaco_core::use_cases::{PlanQuery, UseCases, releases};
-use jaco_core::view::cert::CertList;
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::deployment::DeploymentDetail;
-use jaco_core::view::history::History;
-use jaco_core::view::image::ImagePush;
-use jaco_core::view::image_transfer::{ImageEvent, PushPlan};
-use jaco_core::view::network::NetworkDetail;
-use jaco_core::view::promotion::{RunningImages, running_images};
-use jaco_core::view::receipt::{
-    CertificateImported, CertificateOrdering, CertificateRemoved, DeploymentDeleting, RunStarted,
+use jaco_core::status::image_updates;
+use jaco_core::status::overview::{self, DeploymentList, ReplicaList, RouteList};
+use jaco_core::status::replica::{self, ReplicaDetail};
+use jaco_core::use_cases::receipt::{
+    self, CertificateImported, CertificateOrdering, CertificateRemoved, DeploymentDeleting,
+    RunStarted,
 };
-use jaco_core::view::replica::ReplicaDetail;
-use jaco_core::view::revision_diff::{RevisionDiff, RevisionRange};
-use jaco_core::view::rollout::RolloutReport;
-use jaco_core::view::route::DomainDetail;
-use jaco_core::view::status::{DeploymentList, ReplicaList, RouteList};
-use jaco_core::{losses, view};
+use jaco_core::use_cases::{PlanQuery, UseCases, releases};
 use jaco_upgrade::read_bundle;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -88,7 +90,7 @@ impl Deploy for Api {
     async fn outdated_images(
         &self,
         request: Request<proto::NameRequest>,
-    ) -> JsonReply<view::image_updates::TagList> {
+    ) -> JsonReply<image_updates::TagList> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
         let only = non_empty(request.name);
@@ -240,7 +242,7 @@ impl Deploy for Api {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
 
-        let report = view::rollout::report(&state, &DeploymentName::new(request.name));
+        let report = report::report(&state, &DeploymentName::new(request.name));
         answer(&report.map_err(refuse)?)
     }
 
@@ -309,7 +311,7 @@ impl Deploy for Api {
     async fn maintenance(
         &self,
         request: Request<proto::MaintenanceRequest>,
-    ) -> JsonReply<view::receipt::MaintenanceSet> {
+    ) -> JsonReply<receipt::MaintenanceSet> {
         let (caller, request) = self.authenticated(request)?;
         let deployment = DeploymentName::new(request.deployment);
         let mode = request.on.then(|| Maintenance {
@@ -333,15 +335,14 @@ impl Deploy for Api {
     async fn status(
         &self,
         request: Request<proto::StatusRequest>,
-    ) -> JsonReply<view::status::StatusReport> {
+    ) -> JsonReply<overview::StatusReport> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
         let deployment = non_empty(request.deployment);
         let service = non_empty(request.service);
         let consensus = self.control_plane.consensus();
 
-        let report =
-            view::status::report(&state, &consensus, deployment.as_ref(), service.as_ref());
+        let report = overview::report(&state, &consensus, deployment.as_ref(), service.as_ref());
         answer(&report.map_err(refuse)?)
     }
 
@@ -400,7 +401,7 @@ impl Deploy for Api {
     async fn history(&self, request: Request<proto::NameRequest>) -> JsonReply<History> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
-        let history = view::history::history(&state, &DeploymentName::new(request.name));
+        let history = history::history(&state, &DeploymentName::new(request.name));
         answer(&history.map_err(refuse)?)
     }
 
@@ -438,22 +439,22 @@ struct GetHandler<'a> {
 #[async_trait]
 impl GetKinds for GetHandler<'_> {
     async fn get_deployments(&self) -> Result<DeploymentList, Error> {
-        let deployments = view::status::status(&self.state, None, None)?.deployments;
+        let deployments = overview::status(&self.state, None, None)?.deployments;
         Ok(DeploymentList { deployments })
     }
 
     async fn get_replicas(&self) -> Result<ReplicaList, Error> {
-        let replicas = view::status::status(&self.state, None, None)?.replicas;
+        let replicas = overview::status(&self.state, None, None)?.replicas;
         Ok(ReplicaList { replicas })
     }
 
     async fn get_routes(&self) -> Result<RouteList, Error> {
-        let routes = view::status::status(&self.state, None, None)?.routes;
+        let routes = overview::status(&self.state, None, None)?.routes;
         Ok(RouteList { routes })
     }
 
     async fn get_certs(&self) -> Result<CertList, Error> {
-        Ok(view::cert::list(&self.state))
+        Ok(cert::list(&self.state))
     }
 
     async fn get_deployment(&self) -> Result<DeploymentDetail, Error> {
@@ -472,13 +473,13 @@ impl GetKinds for GetHandler<'_> {
     }
 
     async fn get_replica(&self) -> Result<ReplicaDetail, Error> {
-        let id = view::replica::why_target(&self.state, &self.request.name)?;
-        view::replica::detail(&self.state, &id)
+        let id = replica::why_target(&self.state, &self.request.name)?;
+        replica::detail(&self.state, &id)
     }
 
     async fn get_route(&self) -> Result<DomainDetail, Error> {
         let domain = Domain::new(self.request.name.to_ascii_lowercase());
-        view::route::detail(&self.state, &self.control_plane.node(), &domain)
+        route::detail(&self.state, &self.control_plane.node(), &domain)
     }
 
     async fn get_network(&self) -> Result<NetworkDetail, Error> {
@@ -487,6 +488,6 @@ impl GetKinds for GetHandler<'_> {
             let message = format!("\"{name}\" is not <deployment>/<network>");
             Error::new(ErrorCode::ValidationFailed, message).with("field", "name")
         })?;
-        view::network::detail(&self.state, &scope)
+        network::detail(&self.state, &scope)
     }
 }

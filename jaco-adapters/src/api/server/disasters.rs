@@ -3,10 +3,10 @@
 use jaco_client::transport::convert::{JsonReply, answer};
 use jaco_core::time::Timestamp;
 use jaco_core::use_cases::recovery::adopt_volume;
-use jaco_core::view::recovery::{ClusterRestore, ForkLeft, StoreListing};
-use jaco_core::view::volume::VolumeRow;
 use jaco_core::volumes::Wanted;
 use jaco_core::volumes::cluster_restore::RestoreOrder;
+use jaco_core::volumes::view::recovery::{ClusterRestore, ForkLeft, StoreListing};
+use jaco_core::volumes::view::volume::VolumeRow;
 use tonic::{Request, async_trait};
 
 use super::volumes::store_request;

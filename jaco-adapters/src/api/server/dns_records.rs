@@ -3,10 +3,10 @@
 use jaco_client::transport::convert::{JsonReply, answer};
 use jaco_core::access::Caller;
 use jaco_core::cluster::Command;
-use jaco_core::dns_records::DnsAction;
 use jaco_core::error::Error;
 use jaco_core::id::Domain;
-use jaco_core::view::dns_records::{DnsZoneList, list};
+use jaco_core::ingress::dns_records::DnsAction;
+use jaco_core::ingress::view::dns_records::{DnsZoneList, list};
 use tonic::{Request, async_trait};
 
 use super::{Api, refuse};

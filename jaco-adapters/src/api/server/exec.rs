@@ -8,7 +8,7 @@ use jaco_core::cluster::Command;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, NodeName, ServiceName};
 use jaco_core::ports::container_exec::{ExecOutputs, Process};
-use jaco_core::view::replica::exec_target;
+use jaco_core::status::replica::exec_target;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::{Api, refuse};

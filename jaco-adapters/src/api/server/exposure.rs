@@ -3,8 +3,8 @@
 use jaco_client::transport::convert::{JsonReply, answer};
 use jaco_core::access::Role;
 use jaco_core::cluster::exposure::{ApiExposure, SingleSignOn};
+use jaco_core::ingress::view::exposure::{self, ConsoleLink, ExposureStatus};
 use jaco_core::use_cases::exposure::{expose, issue_link};
-use jaco_core::view::exposure::{self, ConsoleLink, ExposureStatus};
 use tonic::{Request, async_trait};
 
 use super::{Api, non_empty, refuse};
@@ -24,11 +24,12 @@ impl Exposure for Api {
 
     async fn expose(&self, request: Request<proto::ExposeRequest>) -> JsonReply<ExposureStatus> {
         let (caller, request) = self.authenticated(request)?;
-        let mut settings = ApiExposure::default();
-        settings.domain = request.domain.to_ascii_lowercase();
-        settings.allow = request.allow;
-        settings.console = request.console;
-        settings.sign_on = request.sign_on.map(sign_on);
+        let settings = ApiExposure {
+            domain: request.domain.to_ascii_lowercase(),
+            allow: request.allow,
+            console: request.console,
+            sign_on: request.sign_on.map(sign_on),
+        };
 
         self.write(&caller, expose(Some(settings))).await?;
         answer(&exposure::status(&*self.state_after_write().await?))
@@ -63,13 +64,13 @@ impl Exposure for Api {
 fn sign_on(request: proto::SignOn) -> SingleSignOn {
     let groups = request.groups.into_iter();
 
-    let mut settings = SingleSignOn::default();
-    settings.url = request.url;
-    settings.login_url = request.login_url;
-    settings.user_header = request.user_header;
-    settings.groups_header = request.groups_header;
-    settings.groups = groups
-        .map(|entry| (entry.group, entry.token.into()))
-        .collect();
-    settings
+    SingleSignOn {
+        url: request.url,
+        login_url: request.login_url,
+        user_header: request.user_header,
+        groups_header: request.groups_header,
+        groups: groups
+            .map(|entry| (entry.group, entry.token.into()))
+            .collect(),
+    }
 }

@@ -4,13 +4,12 @@ use jaco_client::transport::convert::{JsonReply, answer, invalid};
 use jaco_core::access::limits;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::variables::VariableChange;
+use jaco_core::deployments::view::file::{self, FileList};
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::spec::FileKind;
+use jaco_core::status::variables::VariableList;
+use jaco_core::use_cases::receipt::{FileRemoved, FileStored};
 use jaco_core::use_cases::variables;
-use jaco_core::view;
-use jaco_core::view::file::FileList;
-use jaco_core::view::receipt::{FileRemoved, FileStored};
-use jaco_core::view::variables::VariableList;
 use tonic::{Request, Status, async_trait};
 
 use super::{Api, refuse};
@@ -34,7 +33,7 @@ impl File for Api {
     async fn list(&self, request: Request<proto::FileRequest>) -> JsonReply<FileList> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
-        answer(&view::file::list(&state, kind(&request.kind)?))
+        answer(&file::list(&state, kind(&request.kind)?))
     }
 
     async fn set(&self, request: Request<proto::SetFileRequest>) -> JsonReply<FileStored> {

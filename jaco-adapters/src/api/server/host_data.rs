@@ -2,7 +2,7 @@
 
 use jaco_client::transport::convert::{JsonReply, answer};
 use jaco_core::use_cases::host_data::forget;
-use jaco_core::view::receipt::HostDataForgotten;
+use jaco_core::use_cases::receipt::HostDataForgotten;
 use tonic::{Request, async_trait};
 
 use super::{Api, refuse};

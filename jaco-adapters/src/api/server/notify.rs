@@ -3,10 +3,9 @@
 use jaco_client::transport::convert::{JsonReply, answer, invalid};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::incidents::ReceiverKind;
+use jaco_core::health::view::receiver::{self, ReceiverList, ReceiverTests};
 use jaco_core::id::ReceiverName;
-use jaco_core::view;
-use jaco_core::view::receipt::{ReceiverAdded, ReceiverRemoved};
-use jaco_core::view::receiver::{ReceiverList, ReceiverTests};
+use jaco_core::use_cases::receipt::{ReceiverAdded, ReceiverRemoved};
 use tonic::{Request, async_trait};
 
 use super::{Api, non_empty, refuse};
@@ -18,7 +17,7 @@ impl Notify for Api {
     async fn list(&self, request: Request<proto::ReadRequest>) -> JsonReply<ReceiverList> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
-        answer(&view::receiver::list(&state))
+        answer(&receiver::list(&state))
     }
 
     async fn add(&self, request: Request<proto::ReceiverRequest>) -> JsonReply<ReceiverAdded> {

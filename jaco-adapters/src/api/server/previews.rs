@@ -1,8 +1,8 @@
 //! The `Preview` service. `Deploy.Apply` creates a preview, and `Deploy.Delete` closes it.
 
 use jaco_client::transport::convert::{JsonReply, answer};
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::previews::{self, PreviewList};
+use jaco_core::deployments::view::changes::AppliedRevision;
+use jaco_core::deployments::view::previews::{self, PreviewList};
 use jaco_upgrade::read_bundle;
 use tonic::{Request, async_trait};
 

@@ -2,12 +2,13 @@
 
 use jaco_client::transport::convert::{JsonReply, answer};
 use jaco_core::cluster::variables::VariableChange;
+use jaco_core::deployments::rollouts::rollback_plan as rollback;
+use jaco_core::deployments::rollouts::rollback_plan::{RollbackPlan, RollbackScope};
+use jaco_core::deployments::view::changes::AppliedRevision;
+use jaco_core::health::notify::subscribe_to_deploys;
+use jaco_core::health::view::receiver::{self, ReceiverList};
 use jaco_core::id::DeploymentName;
-use jaco_core::notify::subscribe_to_deploys;
 use jaco_core::use_cases::releases::{self, RollbackOrder};
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::receiver::{self, ReceiverList};
-use jaco_core::view::rollback::{self, RollbackPlan, RollbackScope};
 use jaco_core::volumes::restores::RestoreOptions;
 use tonic::{Request, async_trait};
 

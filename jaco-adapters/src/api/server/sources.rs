@@ -8,10 +8,10 @@ use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::builds::BuildLimits;
 use jaco_core::cluster::sources::{GitSource, SourceAction};
+use jaco_core::deployments::view::source_commits::{self, BuildOutput, CommitList, CommitPlan};
+use jaco_core::deployments::view::sources::{self, SourceList};
 use jaco_core::id::DeploymentName;
 use jaco_core::use_cases;
-use jaco_core::view::source_commits::{self, BuildOutput, CommitList, CommitPlan};
-use jaco_core::view::sources::{self, SourceList};
 use tonic::{Request, Status, async_trait};
 
 use super::{Api, non_empty, refuse};

@@ -3,10 +3,10 @@
 //! If a stream's token is revoked or expires, the stream ends with `token_revoked` within a second.
 
 use jaco_client::transport::convert::{JsonReply, answer, document, invalid};
+use jaco_core::access::view::audit::{AuditFilter, AuditLog, AuditRow};
 use jaco_core::id::{DeploymentName, ServiceName};
+use jaco_core::status::overview;
 use jaco_core::time::Timestamp;
-use jaco_core::view;
-use jaco_core::view::audit::{AuditFilter, AuditLog, AuditRow};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, async_trait};
@@ -25,7 +25,7 @@ const BUFFERED_MESSAGES: usize = 4;
 
 #[async_trait]
 impl Watch for Api {
-    type StatusStream = JsonStream<view::status::StatusReport>;
+    type StatusStream = JsonStream<overview::StatusReport>;
 
     async fn status(&self, request: Request<proto::StatusRequest>) -> Reply<Self::StatusStream> {
         let (caller, request) = self.authenticated(request)?;
@@ -46,7 +46,7 @@ impl Watch for Api {
                 was_cut_off = consensus.is_cut_off();
 
                 let next =
-                    view::status::report(&state, &consensus, deployment.as_ref(), service.as_ref())
+                    overview::report(&state, &consensus, deployment.as_ref(), service.as_ref())
                         .map_err(refuse)
                         .and_then(|report| document(&report));
                 if last.as_ref() != next.as_ref().ok() {

@@ -1,14 +1,13 @@
 //! The `Token` service: manages operator tokens.
 
 use jaco_client::transport::convert::{JsonReply, answer, invalid};
+use jaco_core::access::token_request::{RequestedScope, TokenRequest};
 use jaco_core::access::{Role, limits};
 use jaco_core::cluster::Command;
-use jaco_core::cluster::token_request::{RequestedScope, TokenRequest};
 use jaco_core::hash::sha256_hex;
+use jaco_core::health::view::cluster::{self, OwnRights, TokenList};
 use jaco_core::id::Identity;
-use jaco_core::view;
-use jaco_core::view::cluster::{OwnRights, TokenList};
-use jaco_core::view::receipt::TokenRevoked;
+use jaco_core::use_cases::receipt::TokenRevoked;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::{Api, refuse};
@@ -90,7 +89,7 @@ impl Token for Api {
             .state(request.get_ref().consistent)
             .await
             .map_err(refuse)?;
-        answer(&view::cluster::tokens(&state))
+        answer(&cluster::tokens(&state))
     }
 
     async fn own(&self, request: Request<proto::Empty>) -> JsonReply<OwnRights> {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use http::Method;
-use jaco_core::certs::dns::RECORD_TTL;
-use jaco_core::dns_records::{RecordSet, RecordSetChange, RecordSetKind};
+use jaco_core::ingress::certs::dns::RECORD_TTL;
+use jaco_core::ingress::dns_records::{RecordSet, RecordSetChange, RecordSetKind};
 use jaco_core::ports::{DnsProvider, DnsProviderError};
 use serde::Deserialize;
 use serde_json::{Value, json};

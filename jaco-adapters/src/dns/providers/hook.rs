@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use jaco_core::dns_records::{RecordSet, RecordSetChange, RecordSetKind};
+use jaco_core::ingress::dns_records::{RecordSet, RecordSetChange, RecordSetKind};
 use jaco_core::ports::{DnsProvider, DnsProviderError};
 use tokio::process::Command;
 

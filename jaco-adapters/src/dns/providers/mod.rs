@@ -13,7 +13,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use jaco_core::certs::dns::{ChallengeZone, DnsProviderSettings};
+use jaco_core::ingress::certs::dns::{ChallengeZone, DnsProviderSettings};
 use jaco_core::ports::{DnsProvider, DnsProviderError};
 
 /// Creates the client for a zone's provider.

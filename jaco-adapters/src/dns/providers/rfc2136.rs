@@ -15,8 +15,8 @@ use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode, Updat
 use hickory_proto::rr::rdata::tsig::{TsigAlgorithm, TsigError, make_tsig_record, message_tbs};
 use hickory_proto::rr::rdata::{TSIG, TXT};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
-use jaco_core::certs::dns::{RECORD_TTL, TsigHash};
-use jaco_core::dns_records::{RecordSet, RecordSetChange, RecordSetKind};
+use jaco_core::ingress::certs::dns::{RECORD_TTL, TsigHash};
+use jaco_core::ingress::dns_records::{RecordSet, RecordSetChange, RecordSetKind};
 use jaco_core::ports::{Clock, DnsProvider, DnsProviderError};
 
 use super::failure::{REQUEST_TIMEOUT, refused};

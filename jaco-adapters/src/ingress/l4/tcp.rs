@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use jaco_core::ingress::{PortRoute, balance};
 use jaco_core::manifest::spec::Protocol;
-use jaco_core::node::ingress::{PortRoute, balance};
 use tokio::io::{AsyncWriteExt, copy_bidirectional_with_sizes};
 use tokio::net::TcpStream;
 

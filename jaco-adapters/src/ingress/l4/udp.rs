@@ -14,9 +14,9 @@ use std::os::fd::AsRawFd;
 use std::rc::Rc;
 use std::time::Instant;
 
+use jaco_core::ingress::balance;
+use jaco_core::ingress::listeners::ConnectionLimits;
 use jaco_core::manifest::spec::Protocol;
-use jaco_core::node::ingress::balance;
-use jaco_core::node::ingress::listeners::ConnectionLimits;
 use nix::libc::{in_addr, in_pktinfo, in6_addr, in6_pktinfo};
 use nix::sys::socket::{
     ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, send, sendmsg,

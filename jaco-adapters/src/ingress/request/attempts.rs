@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use hyper::client::conn::TrySendError;
 use hyper::{Request, Response};
-use jaco_core::node::ingress::Upstream;
-use jaco_core::node::ingress::balance::{self, AttemptFailure, RetryDecision};
-use jaco_core::node::ingress::protocol::{self, RequestKind, UpstreamProtocol};
+use jaco_core::ingress::Upstream;
+use jaco_core::ingress::balance::{self, AttemptFailure, RetryDecision};
+use jaco_core::ingress::protocol::{self, RequestKind, UpstreamProtocol};
 
 use super::connection::ClientConnection;
 use super::error::ProxyError;

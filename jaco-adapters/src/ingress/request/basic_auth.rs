@@ -9,11 +9,11 @@ use aws_lc_rs::digest::{self, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue};
+use jaco_core::ingress::htpasswd::{self, PasswordEntry, StoredPassword};
+use jaco_core::ingress::route_rules::RoutePolicy;
 use jaco_core::manifest::decode_text_lossy;
 use jaco_core::manifest::route_rules::BasicAuth;
 use jaco_core::manifest::spec::Content;
-use jaco_core::node::ingress::htpasswd::{self, PasswordEntry, StoredPassword};
-use jaco_core::node::ingress::route_rules::RoutePolicy;
 use md5::{Digest, Md5};
 use sha_crypt::{PasswordVerifier, ShaCrypt};
 

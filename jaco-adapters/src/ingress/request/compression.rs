@@ -7,7 +7,7 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode};
-use jaco_core::node::ingress::compression::{self, Coding, ResponseTraits};
+use jaco_core::ingress::compression::{self, Coding, ResponseTraits};
 
 use super::encoder::BodyEncoder;
 use super::headers::{self, lists};

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue};
-use jaco_core::node::ingress::balance;
+use jaco_core::ingress::balance;
 
 use super::activity::Activity;
 use super::headers;

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use hyper::body::Frame;
 use hyper::header::HeaderMap;
-use jaco_core::node::ingress::compression::Coding;
+use jaco_core::ingress::compression::Coding;
 
 use crate::ingress::upstream::BodyError;
 

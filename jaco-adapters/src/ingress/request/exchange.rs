@@ -6,11 +6,9 @@ use std::time::{Duration, Instant};
 use hyper::header::SEC_WEBSOCKET_ACCEPT;
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode, Uri, Version};
-use jaco_core::node::ingress::protocol::RequestKind;
-use jaco_core::node::ingress::route_rules::{
-    UpstreamChoice, is_forged_identity, is_identity_header,
-};
-use jaco_core::node::ingress::{Route, balance};
+use jaco_core::ingress::protocol::RequestKind;
+use jaco_core::ingress::route_rules::{UpstreamChoice, is_forged_identity, is_identity_header};
+use jaco_core::ingress::{Route, balance};
 
 use super::attempts::{RequestAttempts, UpstreamResponse};
 use super::connection::{ClientConnection, RequestInProgress};

@@ -9,10 +9,8 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use hyper::{Request, Response, Uri};
+use jaco_core::ingress::route_rules::{is_hidden_from_auth, is_identity_header, is_shown_to_auth};
 use jaco_core::manifest::route_rules::{ForwardAuth, RouteRules};
-use jaco_core::node::ingress::route_rules::{
-    is_hidden_from_auth, is_identity_header, is_shown_to_auth,
-};
 
 use super::headers::{X_FORWARDED_HOST, remove_if};
 use super::response_body::ResponseBody;

@@ -9,8 +9,8 @@ use hyper::header::{
     TRAILER, TRANSFER_ENCODING, UPGRADE, VARY,
 };
 use hyper::{Response, StatusCode};
+use jaco_core::ingress::route_rules::{describes_client, is_same_header};
 use jaco_core::manifest::route_rules::RouteRules;
-use jaco_core::node::ingress::route_rules::{describes_client, is_same_header};
 
 use super::error::ProxyError;
 use crate::ingress::upstream::request_head::ForwardedHeaders;

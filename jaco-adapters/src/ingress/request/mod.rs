@@ -22,21 +22,15 @@ mod versions;
 use std::net::IpAddr;
 use std::rc::Rc;
 
-use connection::{ClientConnection, RequestInProgress};
-use error::ProxyError;
-use exchange::Exchange;
-use headers::Forwarded;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{CONTENT_TYPE, EXPECT, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, Version};
-use jaco_core::certs::CHALLENGE_PATH;
-use jaco_core::node::ingress::compression::Coding;
-use jaco_core::node::ingress::protocol::{self, RequestKind};
-use jaco_core::node::ingress::route_rules::{RequestCheck, UpstreamChoice};
-use jaco_core::node::ingress::{Route, trust};
-use response_rules::ResponseRules;
-use route_rules::RoutedRequest;
+use jaco_core::ingress::certs::CHALLENGE_PATH;
+use jaco_core::ingress::compression::Coding;
+use jaco_core::ingress::protocol::{self, RequestKind};
+use jaco_core::ingress::route_rules::{RequestCheck, UpstreamChoice};
+use jaco_core::ingress::{Route, trust};
 
 use self::versions::VersionedRequest;
 use super::context::WorkerContext;
@@ -44,6 +38,12 @@ use super::table::Table;
 use super::telemetry::RequestRecord;
 use super::upstream::request_body::Upload;
 use super::upstream::request_head::ForwardedHeaders;
+use connection::{ClientConnection, RequestInProgress};
+use error::ProxyError;
+use exchange::Exchange;
+use headers::Forwarded;
+use response_rules::ResponseRules;
+use route_rules::RoutedRequest;
 
 #[cfg(test)]
 mod fuzz;

@@ -5,7 +5,7 @@
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
 use hyper::header::{AUTHORIZATION, COOKIE, HeaderMap, HeaderValue};
 use jaco_core::hash::{hex, unhex};
-use jaco_core::node::ingress::previews::{COOKIE_PREFIX, LOGIN_TTL, PreviewLogin};
+use jaco_core::ingress::previews::{COOKIE_PREFIX, LOGIN_TTL, PreviewLogin};
 use jaco_core::time::Timestamp;
 
 /// Maximum number of cookies of one request whose signature is checked.

@@ -10,10 +10,10 @@ use hyper::header::{
     PROXY_AUTHORIZATION, SET_COOKIE, TRAILER,
 };
 use hyper::http::request::Parts;
+use jaco_core::ingress::error_pages::HtmlPreference;
+use jaco_core::ingress::route_rules::{RoutePolicy, UpstreamChoice};
+use jaco_core::ingress::{Upstream, cors, redirect};
 use jaco_core::manifest::spec::Content;
-use jaco_core::node::ingress::error_pages::HtmlPreference;
-use jaco_core::node::ingress::route_rules::{RoutePolicy, UpstreamChoice};
-use jaco_core::node::ingress::{Upstream, cors, redirect};
 
 use super::headers;
 use super::response_body::ResponseBody;

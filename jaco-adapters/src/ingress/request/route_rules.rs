@@ -10,11 +10,11 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
+use jaco_core::ingress::error_pages::HtmlPreference;
+use jaco_core::ingress::redirect::{self, RedirectedRequest};
+use jaco_core::ingress::route_rules::{RequestCheck, RoutePolicy, UpstreamChoice};
+use jaco_core::ingress::{Route, Upstream, cors};
 use jaco_core::manifest::route_rules::BasicAuth;
-use jaco_core::node::ingress::error_pages::HtmlPreference;
-use jaco_core::node::ingress::redirect::{self, RedirectedRequest};
-use jaco_core::node::ingress::route_rules::{RequestCheck, RoutePolicy, UpstreamChoice};
-use jaco_core::node::ingress::{Route, Upstream, cors};
 use jaco_core::ports::Clock;
 use tokio::time::{Instant, timeout_at};
 

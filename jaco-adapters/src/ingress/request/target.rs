@@ -7,8 +7,8 @@ use hyper::header::{HOST, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Uri, Version};
+use jaco_core::ingress::{self, Route};
 use jaco_core::manifest::route_rules::covers;
-use jaco_core::node::ingress::{self, Route};
 
 use super::error::ProxyError;
 use super::headers;

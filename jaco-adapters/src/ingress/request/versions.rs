@@ -6,9 +6,9 @@ use std::sync::Arc;
 use hyper::header::{CACHE_CONTROL, COOKIE, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Uri};
-use jaco_core::node::ingress::Route;
-use jaco_core::node::ingress::route_rules::UpstreamChoice;
-use jaco_core::node::ingress::versions::{RouteVersions, VersionDraw, is_found, is_shared};
+use jaco_core::ingress::Route;
+use jaco_core::ingress::route_rules::UpstreamChoice;
+use jaco_core::ingress::versions::{RouteVersions, VersionDraw, is_found, is_shared};
 
 use super::attempts::{RequestAttempts, UpstreamResponse};
 use super::error::ProxyError;

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use jaco_core::cluster::certs::Issued;
 use jaco_core::id::{Domain, ReplicaId, find_by_host};
+use jaco_core::ingress::balance::UpstreamLoad;
+use jaco_core::ingress::port_forwards::PortForwards;
+use jaco_core::ingress::previews::PreviewClients;
+use jaco_core::ingress::{InFlight, Route, RouteTable, Upstream};
 use jaco_core::manifest::spec::Protocol;
-use jaco_core::node::ingress::balance::UpstreamLoad;
-use jaco_core::node::ingress::port_forwards::PortForwards;
-use jaco_core::node::ingress::previews::PreviewClients;
-use jaco_core::node::ingress::{InFlight, Route, RouteTable, Upstream};
 use jaco_core::ports::Sealer;
 use rustls::sign::CertifiedKey;
 

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use jaco_core::id::ReplicaId;
-use jaco_core::node::ingress::balance::UpstreamLoad;
-use jaco_core::node::ingress::protocol::{HTTP2_RETRY_AFTER, KnownProtocol};
-use jaco_core::node::ingress::{InFlight, Upstream};
+use jaco_core::ingress::balance::UpstreamLoad;
+use jaco_core::ingress::protocol::{HTTP2_RETRY_AFTER, KnownProtocol};
+use jaco_core::ingress::{InFlight, Upstream};
 
 /// The state of an upstream, shared by the workers and carried over between tables.
 pub(super) struct UpstreamState {

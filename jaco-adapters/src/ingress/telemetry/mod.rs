@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use hyper::http::request::Parts;
-use jaco_core::node::ingress::slow_requests::{SLOW_AFTER, SlowRequest};
+use jaco_core::ingress::slow_requests::{SLOW_AFTER, SlowRequest};
 use jaco_core::ports::Clock;
 
 use crate::system::SystemClock;

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
-use jaco_core::node::ingress::balance;
+use jaco_core::ingress::balance;
 
 use super::http1::Http1;
 use super::{BodyError, h2c};

@@ -14,9 +14,9 @@ use jaco_adapters::dns::{DnsSettings, HickoryDns};
 use jaco_adapters::metrics::Metrics;
 use jaco_core::cluster::addresses::Pool;
 use jaco_core::cluster::deployment::Replica;
+use jaco_core::discovery::zones;
 use jaco_core::id::NodeName;
 use jaco_core::manifest::spec::DeploymentSpec;
-use jaco_core::node::network::dns::zones;
 use jaco_core::ports::DnsResponder;
 use jaco_testkit::builders::{Cluster, deployment, service};
 

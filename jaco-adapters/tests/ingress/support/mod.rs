@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use jaco_adapters::ingress::{HyperIngress, IngressLimits, IngressSettings};
 use jaco_adapters::seal::AesSealer;
 use jaco_core::id::{DeploymentName, Domain, ReplicaId, ServiceName};
+use jaco_core::ingress::{PortRoute, Route, RouteTable, Upstream as Replica};
 use jaco_core::manifest::spec::Protocol;
-use jaco_core::node::ingress::{PortRoute, Route, RouteTable, Upstream as Replica};
 use jaco_core::ports::ingress_proxy::IngressProxy;
 
 pub(crate) use http2::{Body, Http2Upstream, speak, speak_with_window};

@@ -25,14 +25,16 @@ use jaco_adapters::raft::Peers;
 use jaco_adapters::system::{DataDirectory, HostUsage};
 use jaco_adapters::webhook::HttpWebhook;
 use jaco_adapters::wireguard::WireGuardMesh;
-use jaco_core::certs::Probed;
 use jaco_core::id::Domain;
+use jaco_core::ingress::certs::Probed;
+use jaco_core::network::firewall;
 use jaco_core::ports::node_api::Dial;
 use jaco_core::ports::{DnsProvider, Keyring, LogArchive, NodeApi, NodeError, WebProbe};
 use jaco_daemon::config::Config;
 use jaco_daemon::identity;
-use jaco_daemon::ports::{ContainerPorts, HealthPorts, IngressPorts, NetworkPorts, NodeAdapters, NodePorts, VolumePorts};
-use jaco_core::node::network::firewall;
+use jaco_daemon::ports::{
+    ContainerPorts, HealthPorts, IngressPorts, NetworkPorts, NodeAdapters, NodePorts, VolumePorts,
+};
 
 use super::host::{FD_STORE, connection_limits};
 use super::telemetry::OpenTelemetryTracer;

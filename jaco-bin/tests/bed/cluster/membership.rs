@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use jaco_core::cluster::attempts::BURST;
+use jaco_core::members::attempts::BURST;
 use jaco_testkit::bed::{Bed, SOON, cluster_status, poll_ok, poll_until};
 use jaco_testkit::project::Project;
 use jaco_testkit::soak;
 use serde_json::Value;
 
-use crate::support;
-use crate::support::{apply, bed, containers, deploy_web, leader, replicas, voters};
+use crate::support::{self, apply, bed, containers, deploy_web, leader, replicas, voters};
 
 fn all_containers(bed: &Bed) -> BTreeMap<String, String> {
     bed.hosts().iter().flat_map(containers).collect()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use jaco_core::view::check::NetworkCheck;
+use jaco_core::network::view::check::NetworkCheck;
 use jaco_testkit::bed::{SOON, poll_ok, poll_until};
 
 use crate::support::{bed, leader, voters};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::thread;
 
-use jaco_core::node::ingress::rate_limit::SHARE_INTERVAL;
+use jaco_core::ingress::rate_limit::SHARE_INTERVAL;
 use jaco_testkit::bed::http::{Request, Response};
 use jaco_testkit::bed::{Bed, Host, SOON, poll_until};
 use jaco_testkit::project::Project;

@@ -7,14 +7,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use jaco_client::{Client, RolloutError, messages, project};
+use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::error::Error;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::output::ValidateOutput;
 use jaco_core::manifest::{Builds, Bundle, KeyClass};
 use jaco_core::notice::Notice;
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::status::StatusReport;
-use jaco_core::view::verdict::DeploymentCondition;
+use jaco_core::status::overview::StatusReport;
+use jaco_core::status::verdict::DeploymentCondition;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;

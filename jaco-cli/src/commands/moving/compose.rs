@@ -149,40 +149,42 @@ fn key_and_name(volume: &Value) -> Option<(String, String)> {
 fn describe(inspected: &Value) -> ComposeContainer {
     let policy = &inspected["HostConfig"]["RestartPolicy"];
 
-    let mut container = ComposeContainer::default();
-    container.id = text(&inspected["Id"]);
-    container.service = text(&inspected["Config"]["Labels"][SERVICE_LABEL]);
-    container.project = text(&inspected["Config"]["Labels"][PROJECT_LABEL]);
-    container.missing_folder = inspected["Config"]["Labels"][FOLDER_LABEL]
-        .as_str()
-        .filter(|folder| matches!(Path::new(folder).try_exists(), Ok(false)))
-        .map(str::to_owned);
-    container.deployment = inspected["Config"]["Labels"][DEPLOYMENT_LABEL]
-        .as_str()
-        .map(str::to_owned);
-    container.number = text(&inspected["Config"]["Labels"][NUMBER_LABEL])
-        .parse()
-        .unwrap_or_default();
-    container.hostname = text(&inspected["Config"]["Hostname"]);
-    container.is_running = inspected["State"]["Running"] == true;
-    container.is_unhealthy = inspected["State"]["Health"]["Status"] == "unhealthy";
-    container.restart = match policy["MaximumRetryCount"].as_u64() {
-        Some(count @ 1..) => format!("{}:{count}", text(&policy["Name"])),
-        _ => text(&policy["Name"]),
+    let mut container = ComposeContainer {
+        id: text(&inspected["Id"]),
+        service: text(&inspected["Config"]["Labels"][SERVICE_LABEL]),
+        project: text(&inspected["Config"]["Labels"][PROJECT_LABEL]),
+        missing_folder: inspected["Config"]["Labels"][FOLDER_LABEL]
+            .as_str()
+            .filter(|folder| matches!(Path::new(folder).try_exists(), Ok(false)))
+            .map(str::to_owned),
+        deployment: inspected["Config"]["Labels"][DEPLOYMENT_LABEL]
+            .as_str()
+            .map(str::to_owned),
+        number: text(&inspected["Config"]["Labels"][NUMBER_LABEL])
+            .parse()
+            .unwrap_or_default(),
+        hostname: text(&inspected["Config"]["Hostname"]),
+        is_running: inspected["State"]["Running"] == true,
+        is_unhealthy: inspected["State"]["Health"]["Status"] == "unhealthy",
+        restart: match policy["MaximumRetryCount"].as_u64() {
+            Some(count @ 1..) => format!("{}:{count}", text(&policy["Name"])),
+            _ => text(&policy["Name"]),
+        },
+        name: text(&inspected["Name"]).replace('/', ""),
+        image: text(&inspected["Config"]["Image"]),
+        environment: environment(inspected),
+        networks: inspected["NetworkSettings"]["Networks"]
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(name, _)| name.clone())
+            .collect(),
+        mounts: mounts(inspected)
+            .filter(|mount| mount["Type"] != "tmpfs")
+            .map(describe_mount)
+            .collect(),
+        ..ComposeContainer::default()
     };
-    container.name = text(&inspected["Name"]).replace('/', "");
-    container.image = text(&inspected["Config"]["Image"]);
-    container.environment = environment(inspected);
-    container.networks = inspected["NetworkSettings"]["Networks"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(name, _)| name.clone())
-        .collect();
-    container.mounts = mounts(inspected)
-        .filter(|mount| mount["Type"] != "tmpfs")
-        .map(describe_mount)
-        .collect();
 
     let public_ports = host_ports(inspected, false);
     container.loopback_ports = &host_ports(inspected, true) - &public_ports;
@@ -206,12 +208,12 @@ fn host_ports(inspected: &Value, on_loopback: bool) -> BTreeSet<u16> {
 }
 
 fn describe_mount(inspected: &Value) -> ComposeMount {
-    let mut mount = ComposeMount::default();
-    mount.volume = (inspected["Type"] == "volume").then(|| text(&inspected["Name"]));
-    mount.source = text(&inspected["Source"]);
-    mount.target = text(&inspected["Destination"]);
-    mount.is_writable = inspected["RW"] == true;
-    mount
+    ComposeMount {
+        volume: (inspected["Type"] == "volume").then(|| text(&inspected["Name"])),
+        source: text(&inspected["Source"]),
+        target: text(&inspected["Destination"]),
+        is_writable: inspected["RW"] == true,
+    }
 }
 
 async fn add_image(container: &mut ComposeContainer, id: &str) -> Result<(), Failure> {

@@ -12,15 +12,15 @@ use futures::future::join_all;
 use jaco_client::Client;
 use jaco_client::messages::{AuditRequest, NameRequest, ReadRequest, VolumeRequest};
 use jaco_client::project::{Manifests, expand_home};
+use jaco_core::access::view::audit::AuditRow;
 use jaco_core::cluster::volumes::split_sibling;
+use jaco_core::deployments::losses::check_accepted;
+use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::losses::check_accepted;
 use jaco_core::manifest::{self, Bundle};
 use jaco_core::moving::inbound::{self, MoveIn};
 use jaco_core::moving::stack::ComposeStack;
 use jaco_core::notice::Notice;
-use jaco_core::view::audit::AuditRow;
-use jaco_core::view::changes::AppliedRevision;
 use tokio::sync::Notify;
 
 use super::journal::MoveJournal;

@@ -9,9 +9,9 @@ mod sender;
 
 use jaco_client::Client;
 use jaco_client::messages::ApplyRequest;
+use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::error::Error;
 use jaco_core::manifest::bundle::{Bundle, take_bytes};
-use jaco_core::view::changes::AppliedRevision;
 
 use crate::Failure;
 use crate::connection::with_retries;

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use jaco_client::messages;
 use jaco_core::cluster::node::NodeStatus;
+use jaco_core::health::view::cluster::{NodeList, NodeRow};
+use jaco_core::health::view::evacuation::{describe_staying, displaced};
 use jaco_core::notice::Notice;
 use jaco_core::scheduler::drain::DRAIN_TIMEOUT;
-use jaco_core::view::cluster::{NodeList, NodeRow};
-use jaco_core::view::evacuation::{describe_staying, displaced};
-use jaco_core::view::receipt::NodeDraining;
-use jaco_core::view::status::StatusReport;
+use jaco_core::status::overview::StatusReport;
+use jaco_core::use_cases::receipt::NodeDraining;
 
 use super::evacuate;
 use crate::args::WaitArgs;

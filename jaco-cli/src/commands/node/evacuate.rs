@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use jaco_client::messages;
 use jaco_core::error::ErrorCode;
+use jaco_core::health::view::evacuation::{Evacuation, closed_port};
 use jaco_core::id::DeploymentName;
 use jaco_core::node::health::intervals::REPORT_INTERVAL;
 use jaco_core::notice::Notice;
 use jaco_core::shell::Suggestion;
-use jaco_core::view::evacuation::{Evacuation, closed_port};
-use jaco_core::view::volume::VolumeList;
-use jaco_core::view::volume_copies::CopyRow;
+use jaco_core::volumes::view::volume::VolumeList;
+use jaco_core::volumes::view::volume_copies::CopyRow;
 
 use crate::args::WaitArgs;
 use crate::commands::{volume_copies, waiting};

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use jaco_client::files::read_ca;
 use jaco_client::messages;
-use jaco_core::view::cluster::{ClusterStatus, NodeList, NodeRow, Usage};
+use jaco_core::health::view::cluster::{ClusterStatus, NodeList, NodeRow, Usage};
 use serde_json::json;
 
 use super::confirm::confirm;

@@ -3,8 +3,8 @@
 use jaco_client::messages;
 use jaco_core::cluster::node::NodeStatus;
 use jaco_core::error::ErrorCode;
+use jaco_core::members::view::keys::NodeExposure;
 use jaco_core::shell::Suggestion;
-use jaco_core::view::keys::NodeExposure;
 
 use super::drain;
 use crate::commands::rotate::NEW_STATE_KEY;

@@ -8,10 +8,10 @@ use futures::future::join_all;
 use jaco_client::{Client, Contexts, messages};
 use jaco_core::context::{Claim, Remote};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::health::doctor::Finding;
+use jaco_core::health::view::cluster::ClusterStatus;
+use jaco_core::network::view::check::NetworkCheck;
 use jaco_core::provision::{Facts, not_ready, unreachable_peers};
-use jaco_core::view::check::NetworkCheck;
-use jaco_core::view::cluster::ClusterStatus;
-use jaco_core::view::doctor::Finding;
 use serde::Deserialize;
 
 use super::steps::print_step;

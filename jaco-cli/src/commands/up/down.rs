@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use jaco_client::Contexts;
 use jaco_core::context::{ContextRow, Remote};
+use jaco_core::health::doctor::Finding;
+use jaco_core::health::view::cluster::ClusterStatus;
 use jaco_core::provision::{
     InspectedHost, cluster_survives_without, unreachable_finding, unresponsive_daemon_finding,
 };
-use jaco_core::view::cluster::ClusterStatus;
-use jaco_core::view::doctor::Finding;
 use serde::Serialize;
 
 use super::steps::{all, check, confirm, hosts, print_step, unless_interrupted, visit};

@@ -8,13 +8,12 @@ mod steps;
 pub(crate) mod upgrade;
 
 use futures::future::join_all;
+use jaco_core::health::doctor::Finding;
 use jaco_core::provision::{InspectedHost, examine};
-use jaco_core::view::doctor::Finding;
 
 use super::cluster_status;
 use crate::args::Up;
 use crate::{Context, Failure};
-
 use cluster::{CandidateHost, TargetCluster};
 use package::{PackageFile, PackageSource};
 use steps::{all, check, confirm, hosts, print_step, unless_interrupted, visit};

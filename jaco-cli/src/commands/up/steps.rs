@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::health::doctor::{Diagnosis, Finding};
 use jaco_core::provision::InspectedHost;
-use jaco_core::view::doctor::{Diagnosis, Finding};
 use tokio::time::timeout;
 
 use crate::commands::confirm::ask;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use jaco_core::health::doctor::Finding;
 use jaco_core::provision::{Upgrade, upgrades};
 use jaco_core::release::{Release, Version};
-use jaco_core::view::doctor::Finding;
 use serde::Serialize;
 
 use super::cluster::wait;

@@ -32,7 +32,6 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 /// The table of contents of one saved state. It refers to chunks by the hashes of their bytes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SavedState {
     pub meta: BackupMeta,
     pub epoch: String,

@@ -7,7 +7,6 @@ pub mod catalog;
 pub mod conflicts;
 pub mod destination;
 pub mod job;
-mod restore;
 pub mod schedule;
 
 use serde::{Deserialize, Serialize};
@@ -16,8 +15,6 @@ use super::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{ClusterId, Identity};
 use crate::time::Timestamp;
-
-pub use restore::{reseal_all, restored, without_tokens};
 
 /// Offset added to the raft term on restore, so that messages from members of the old cluster are
 /// stale.

@@ -208,11 +208,7 @@ impl BackupAttempts {
     }
 
     /// Records the result of an attempt.
-    pub(in crate::cluster) fn record(
-        &mut self,
-        outcome: &Result<SavedBackup, String>,
-        now: Timestamp,
-    ) {
+    pub(crate) fn record(&mut self, outcome: &Result<SavedBackup, String>, now: Timestamp) {
         match outcome {
             Ok(saved) => {
                 self.last = Some(saved.clone());

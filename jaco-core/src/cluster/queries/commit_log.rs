@@ -1,8 +1,8 @@
 //! Finds the log of a source's commits, and limits its size.
 
+use crate::cluster::commit_log::CommitLog;
 use crate::cluster::state::ClusterState;
 use crate::id::DeploymentName;
-use crate::cluster::commit_log::CommitLog;
 
 pub(crate) const KEPT_COMMITS: usize = 20;
 /// Maximum size of the output of one commit's builds. Its end is kept.

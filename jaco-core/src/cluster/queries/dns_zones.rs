@@ -6,12 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::floating::{floating_addresses, possible_holders};
+use crate::cluster::dns_zones::{
+    DnsNameState, DomainTargets, ManagedZone, NameChoice, ZoneAddresses,
+};
 use crate::cluster::node::Node;
 use crate::cluster::public_addresses::{self, ADDRESS_LABEL};
 use crate::cluster::state::ClusterState;
 use crate::id::{ANY_DOMAIN, Domain, is_address, wildcard_of};
 use crate::time::Timestamp;
-use crate::cluster::dns_zones::{ManagedZone, ZoneAddresses, NameChoice, DnsNameState, DomainTargets};
 
 impl ManagedZone {
     pub(crate) fn all(state: &ClusterState) -> Vec<Self> {

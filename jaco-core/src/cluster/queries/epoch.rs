@@ -1,9 +1,9 @@
 //! Compares the cluster's epoch with others, and begins a new one.
 
+use crate::cluster::epoch::EpochRecord;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::VolumeSnapshot;
 use crate::time::Timestamp;
-use crate::cluster::epoch::EpochRecord;
 
 impl EpochRecord {
     /// Returns the record of the epoch that follows `ended`, whose state this is.

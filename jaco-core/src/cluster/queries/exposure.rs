@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::cluster::state::ClusterState;
 use crate::cidr::Block;
+use crate::cluster::exposure::{ApiExposure, SingleSignOn};
+use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::{DeploymentName, Domain, Identity, ServiceName, is_dns_label, is_domain};
 use crate::manifest::route_rules::{ForwardAuth, RouteRules};
 use crate::manifest::spec::{DeploymentSpec, RouteSpec};
 use crate::web_url::WebUrl;
-use crate::cluster::exposure::{ApiExposure, SingleSignOn};
 
 /// The path whose requests the login server must approve.
 pub const SIGN_ON_PATH: &str = "/sso";

@@ -15,14 +15,14 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use super::entrances::{absent_host_services, has_ingress, should_get_clients};
+use super::failure_detection::UNREACHABLE_AFTER;
+use super::host_ports::{answering_on, awaits_replacement};
 use crate::cluster::consensus::ConsensusStatus;
-use crate::cluster::entrances::{absent_host_services, has_ingress, should_get_clients};
-use crate::cluster::failure_detection::UNREACHABLE_AFTER;
-use crate::cluster::host_ports::{answering_on, awaits_replacement};
+use crate::cluster::floating::{FloatingOffer, FloatingRecord, FloatingStep};
 use crate::cluster::node::{Node, NodeStatus};
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
-use crate::cluster::floating::{FloatingOffer, FloatingStep, FloatingRecord};
 
 /// Silence after which a node loses its addresses. It is shorter than for replicas, because
 /// containers work without their daemon and the ingress does not.

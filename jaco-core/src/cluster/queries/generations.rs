@@ -7,11 +7,11 @@
 //! The cluster can go backwards too. The store gets a receipt for each backup that the cluster has
 //! recorded, from which it learns again what it has forgotten.
 
+use crate::cluster::generations::GenerationRecord;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::VolumeSnapshot;
 use crate::id::{DeploymentName, NodeName};
 use crate::time::Timestamp;
-use crate::cluster::generations::GenerationRecord;
 
 impl GenerationRecord {
     pub(crate) fn of(state: &ClusterState, deployment: &DeploymentName) -> Self {

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::state::ClusterState;
 use crate::id::DeploymentName;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::shell::Suggestion;
-use crate::cluster::host_data::HostDataRecord;
 
 impl HostDataRecord {
     /// Returns the record, with the containers that an earlier version has started.

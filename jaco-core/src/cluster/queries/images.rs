@@ -13,7 +13,6 @@ use crate::manifest::spec::{PullPolicy, ServiceSpec};
 
 /// A pinned image, which any node or the store can supply.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ClusterImage {
     /// The name in the compose file.
     pub name: String,

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use super::kept_data::keeps_data;
 use crate::cluster::deployment::{Deployment, Replica};
-use crate::cluster::kept_data::keeps_data;
+use crate::cluster::lineage::LineageRecord;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::unnamed;
 use crate::id::{DeploymentName, ReplicaId, ServiceName};
 use crate::manifest::spec::{Placement, ServiceKind};
-use crate::cluster::lineage::LineageRecord;
 
 impl LineageRecord {
     pub(crate) fn of(state: &ClusterState, name: &DeploymentName) -> Self {

@@ -7,11 +7,11 @@
 use std::collections::BTreeSet;
 
 use crate::cluster::node_findings::NodeFinding;
+use crate::cluster::occupied_ports::OccupiedPorts;
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
 use crate::manifest::spec::Protocol;
 use crate::time::Timestamp;
-use crate::cluster::occupied_ports::OccupiedPorts;
 
 /// The first port that Linux assigns to clients. With UDP, their sockets look like listeners.
 const FIRST_CLIENT_PORT: u16 = 32_768;

@@ -3,13 +3,13 @@
 //! Only the replicas of that node wait, until the volume returns or an operator accepts the loss.
 //! `lost_volumes` covers the volumes without which a service cannot run at all.
 
+use super::lost_volumes::{self, display_key, is_mounted};
 use crate::cluster::deployment::{Deployment, Phase};
-use crate::cluster::lost_volumes::{self, display_key, is_mounted};
+use crate::cluster::per_node_losses::PerNodeLosses;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{Placement, ServiceSpec};
 use crate::shell::Suggestion;
-use crate::cluster::per_node_losses::PerNodeLosses;
 
 impl PerNodeLosses {
     /// Returns the losses that have not ended.

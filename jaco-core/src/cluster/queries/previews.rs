@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use crate::cluster::deployment::Deployment;
+use crate::cluster::previews::PreviewRecord;
 use crate::cluster::state::ClusterState;
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentKind, DeploymentName};
 use crate::manifest::extras::PreviewPolicy;
 use crate::manifest::spec::DeploymentSpec;
 use crate::time::Timestamp;
-use crate::cluster::previews::PreviewRecord;
 
 /// The time after `jaco preview down` in which a late build cannot create the preview again.
 pub(crate) const BLOCKED_FOR: Duration = Duration::from_secs(3_600);

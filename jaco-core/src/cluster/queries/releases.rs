@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::deployment::{Deployment, Revision, RevisionCause};
+use crate::cluster::releases::{
+    ReleaseEntry, ReleaseOutcome, ReleaseRecord, changed_versions, resize,
+};
 use crate::id::{Identity, ServiceName};
 use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::spec::ServiceKind;
-use crate::cluster::releases::{ReleaseRecord, ReleaseEntry, ReleaseOutcome, resize, changed_versions};
 
 impl ReleaseRecord {
     fn after_update(&self, old: &Revision, new: &Revision) -> Self {

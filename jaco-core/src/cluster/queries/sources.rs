@@ -1,9 +1,9 @@
 //! Finds the git source of a deployment.
 
+use crate::cluster::sources::SourceRecord;
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::DeploymentName;
-use crate::cluster::sources::SourceRecord;
 
 impl SourceRecord {
     pub(crate) fn find(state: &ClusterState, name: &DeploymentName) -> Result<Self, Error> {

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::cluster::deployment::{Deployment, Replica, ReplicaState, Revision};
-use crate::id::{HookKind, ServiceName};
 use crate::cluster::rollout::Rollout;
+use crate::cluster::update::{DataStage, HookRun, OpenStage, UpdateRecord};
+use crate::id::{HookKind, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, FailureAction, Protocol, RouteSpec, ServiceSpec};
 use crate::time::Timestamp;
-use crate::cluster::update::{UpdateRecord, DataStage, HookRun, OpenStage};
 
 impl Revision {
     /// Returns false for a revision that was left at its canary or before the end of a hook. A

@@ -10,12 +10,12 @@ use super::DesiredReplica;
 use super::restarts::is_reusable;
 use crate::backoff::Backoff;
 use crate::cluster::ClusterState;
-use crate::cluster::kept_data::keeps_data;
-use crate::engine::{ContainerStatus, ObservedContainer};
+use crate::cluster::engine::{ContainerStatus, ObservedContainer};
+use crate::cluster::queries::kept_data::keeps_data;
+use crate::cluster::queries::restart::is_exhausted;
 use crate::id::ReplicaId;
 use crate::manifest::spec::{ServiceKind, ServiceSpec};
 use crate::manifest::storage::MountStorage;
-use crate::scheduler::restart::is_exhausted;
 use crate::time::Timestamp;
 
 /// The time without a leader after which a node acts alone. An election takes about a second.

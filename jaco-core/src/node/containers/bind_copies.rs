@@ -17,9 +17,9 @@ use super::DesiredReplica;
 use super::bind_seed::{BindSeed, OwnerNeed, access, hashes};
 use super::labels::{BIND_LABEL, VOLUME_LABEL};
 use super::owner_changes::OwnerChanges;
+use crate::cluster::engine::{ContainerRequest, LocalVolume, RuntimeError, VolumeEntry};
 use crate::cluster::state::ClusterState;
 use crate::cluster::written_binds::{self, data_volume_name, volume_name};
-use crate::engine::{ContainerRequest, LocalVolume, RuntimeError, VolumeEntry};
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::bind_facts::{FileAccess, FileOwners};
@@ -74,7 +74,6 @@ pub struct BindCopy {
 /// The role of a [`BindCopy`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum BindPhase {
     /// No container has had it, and it may lack files.
     Filling,
@@ -98,7 +97,6 @@ pub struct BindCheck {
 
 /// The edits of a project that a written copy still lacks.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct BindMerge {
     pub write: Vec<VolumeEntry>,
     pub remove: Vec<String>,

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::DesiredReplica;
 use super::labels::{BIND_LABEL, CLUSTER_LABEL, DEPLOYMENT_LABEL};
+use crate::cluster::engine::{ContainerRequest, EntryBody, VolumeEntry};
 use crate::cluster::written_binds;
-use crate::engine::{ContainerRequest, EntryBody, VolumeEntry};
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::bind_facts::{BindOwners, FileAccess, FileOwners};

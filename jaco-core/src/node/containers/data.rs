@@ -1,17 +1,17 @@
 //! Prepares the container of a replica with data, whichever node the scheduler has chosen.
 
 use super::DesiredReplica;
+use crate::cluster;
 use crate::cluster::deployment::Replica;
+use crate::cluster::engine::{ContainerNetwork, ContainerRequest, RuntimeError};
 use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::lineage::LineageRecord;
 use crate::cluster::queries::lineage::has_identity;
-use crate::cluster::lost_volumes::display_key;
+use crate::cluster::queries::lost_volumes::display_key;
 use crate::cluster::state::ClusterState;
-use crate::engine::{ContainerNetwork, ContainerRequest, RuntimeError};
 use crate::manifest::host_access::normal;
 use crate::manifest::spec::MountSource;
 use crate::manifest::storage::{is_inside, is_socket};
-use crate::cluster;
 
 /// Gives the container its lasting host name, and keeps Docker from replacing a missing path of the
 /// host by an empty one. `state` must have the replica's volumes without a name.

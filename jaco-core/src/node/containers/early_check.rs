@@ -11,8 +11,8 @@ use std::time::Duration;
 use super::DesiredReplica;
 use super::readiness::{self, PROBE_INTERVAL, ProbeHistory, Probes};
 use crate::cluster::deployment::{Phase, ReplicaState};
+use crate::cluster::engine::{ContainerStatus, HealthStatus, ObservedContainer};
 use crate::manifest::managed_volumes::of_service;
-use crate::engine::{ContainerStatus, HealthStatus, ObservedContainer};
 use crate::manifest::spec::{NetworkMode, ServiceKind, ServiceSpec};
 use crate::time::Timestamp;
 

@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
-use crate::id::{HookKind, ServiceName};
-use crate::cluster::stranded::without_stranded;
+use crate::cluster::queries::stranded::without_stranded;
 use crate::cluster::update::{OpenStage, UpdateRecord};
+use crate::id::{HookKind, ServiceName};
 use crate::manifest::spec::{Condition, Healthcheck, NetworkMode, Placement, ServiceSpec};
 
 /// A dependency that a replica waits for, and its current status.

@@ -23,7 +23,6 @@ const HELPER_DIGITS: usize = 12;
 
 /// The purpose for which JACO has created a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ContainerRole {
     /// It runs a service, a hook or `jaco run`.
     Replica,

@@ -10,9 +10,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::deployment::{Phase, Replica};
+use crate::cluster::engine::{Disk, LogLine};
 use crate::cluster::node::{Node, NodeCondition};
 use crate::cluster::state::ClusterState;
-use crate::engine::{Disk, LogLine};
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName, short_id};
 use crate::time::Timestamp;
 

@@ -10,7 +10,7 @@
 //! | `readiness`, `early_check` | when a replica counts as running |
 //! | `report` | the observations that the node reports |
 //! | `workloads` | allowed host access, and default limits |
-//! | `blobs`, `log_archive` | the files and logs that the node keeps |
+//! | `log_archive` | the logs that the node keeps |
 //!
 //! Invariants (`tests/node/containers/containers_props.rs`): a container with the desired hash and
 //! generation is left alone, unless the network namespace that it shares was replaced; applying all
@@ -19,7 +19,6 @@
 pub mod alone;
 pub mod bind_copies;
 pub mod bind_seed;
-pub mod blobs;
 pub mod container_user;
 pub mod data;
 pub mod early_check;
@@ -40,26 +39,25 @@ pub mod workloads;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::cluster::addresses::{self, Scope};
+use crate::cluster::deployment::{Deployment, Phase, Replica};
+use crate::cluster::engine::{
+    ContainerNetwork, ContainerRequest, ContainerStatus, Endpoint, ObservedContainer,
+};
+use crate::cluster::queries::stranded::without_stranded;
+use crate::cluster::state::ClusterState;
+use crate::cluster::written_binds;
+use crate::id::{ClusterId, DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
+use crate::manifest::labels::without_reserved;
+use crate::manifest::spec::{MountSource, NetworkMode, ServiceSpec, VolumeSpec};
+use crate::network::bridges;
+use crate::time::Timestamp;
+use crate::trace::TraceParent;
 use labels::{
     CLUSTER_LABEL, GENERATION_LABEL, REPLICA_INDEX_LABEL, REPLICA_LABEL, SERVICE_LABEL,
     SPEC_HASH_LABEL,
 };
 use workloads::Workloads;
-
-use super::network::bridges;
-use crate::cluster::addresses::{self, Scope};
-use crate::cluster::deployment::{Deployment, Phase, Replica};
-use crate::cluster::state::ClusterState;
-use crate::cluster::stranded::without_stranded;
-use crate::cluster::written_binds;
-use crate::engine::{
-    ContainerNetwork, ContainerRequest, ContainerStatus, Endpoint, ObservedContainer,
-};
-use crate::id::{ClusterId, DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
-use crate::manifest::labels::without_reserved;
-use crate::manifest::spec::{MountSource, NetworkMode, ServiceSpec, VolumeSpec};
-use crate::time::Timestamp;
-use crate::trace::TraceParent;
 
 pub use labels::{DEPLOYMENT_LABEL, VOLUME_LABEL, VOLUMES_LABEL};
 
@@ -71,8 +69,8 @@ pub struct DesiredReplica {
 }
 
 impl DesiredReplica {
-    /// Returns the replica's service spec. `None` means that its revision is missing, which `apply`
-    /// prevents.
+    /// Returns the replica's service spec. `None` means that its revision is missing, which
+    /// `decide` prevents.
     pub fn service(&self) -> Option<&ServiceSpec> {
         self.deployment.service_of(&self.replica)
     }
@@ -360,7 +358,7 @@ fn resolver(wanted: &DesiredReplica) -> Option<String> {
 
 /// Returns the local replica of `with` whose network `replica` shares through `network_mode:
 /// service:`.
-pub(super) fn network_peer<'a>(
+pub(crate) fn network_peer<'a>(
     deployment: &'a Deployment,
     replica: &Replica,
     with: &'a ServiceName,

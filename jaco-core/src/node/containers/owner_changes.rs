@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster;
-use crate::cluster::volume_copies::CopyFinding;
 use crate::cluster::state::ClusterState;
+use crate::cluster::volume_copies::CopyFinding;
 use crate::id::DeploymentName;
 use crate::manifest::bind_facts::FileOwners;
 use crate::volumes::OwnedVolume;
@@ -55,7 +55,9 @@ impl OwnerChanges {
     /// Drops the owners that the cluster has recorded, and those of closed previews.
     pub fn prune(&mut self, state: &ClusterState) {
         self.0.retain(|deployment, binds| {
-            binds.retain(|bind, owners| cluster::queries::bind_owners::of(state, deployment, bind) != *owners);
+            binds.retain(|bind, owners| {
+                cluster::queries::bind_owners::of(state, deployment, bind) != *owners
+            });
 
             let is_open = state.deployments.contains_key(deployment);
             !binds.is_empty() && (is_open || deployment.parent().is_none())

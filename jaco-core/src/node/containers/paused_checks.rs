@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::engine::{ContainerStatus, HealthStatus, ObservedContainer};
+use crate::cluster::engine::{ContainerStatus, HealthStatus, ObservedContainer};
 use crate::manifest::spec::{Healthcheck, ServiceSpec};
 use crate::time::Timestamp;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::backoff::Backoff;
-use crate::images::registries::RegistryCredentials;
+use crate::cluster::registry_logins::RegistryCredentials;
 use crate::manifest::spec::PullPolicy;
 use crate::time::Timestamp;
 

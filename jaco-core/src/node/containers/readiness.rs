@@ -6,11 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::cluster::deployment::CauseKind;
 use crate::cluster::deployment::{
-    Cause, Deployment, EXIT_CODE, Observation, Replica, ReplicaState, SILENT_PORTS,
+    Cause, CauseKind, Deployment, EXIT_CODE, Observation, Replica, ReplicaState, SILENT_PORTS,
 };
-use crate::engine::{ContainerStatus, HealthStatus, ObservedContainer};
+use crate::cluster::engine::{ContainerStatus, HealthStatus, ObservedContainer};
 use crate::error::ErrorCode;
 use crate::manifest::spec::{DeploymentSpec, Protocol, RouteSpec, ServiceSpec};
 use crate::time::Timestamp;

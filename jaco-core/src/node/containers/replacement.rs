@@ -2,7 +2,7 @@
 //! replica only once its node has the new image.
 
 use crate::cluster::deployment::{Deployment, Phase, Replacement, Replica};
-use crate::cluster::succession::successor;
+use crate::cluster::queries::succession::successor;
 use crate::manifest::spec::ServiceSpec;
 
 /// Returns the spec of a replica's replacement while a rollout replaces it.

@@ -8,10 +8,12 @@ use super::pulls::{PullFailure, PullFailures};
 use super::readiness::{self, Probes};
 use super::{DesiredReplica, gates, replacement};
 use crate::cluster::command::Observed;
-use crate::cluster::deployment::{CauseKind, AWAITED_VOLUME, Cause, Observation, Phase, Replacement, Replica, ReplicaState};
-use crate::id::{HookKind, ReplicaId};
-use crate::engine::{ContainerStatus, ObservedContainer, PullProgress, RuntimeError};
+use crate::cluster::deployment::{
+    AWAITED_VOLUME, Cause, CauseKind, Observation, Phase, Replacement, Replica, ReplicaState,
+};
+use crate::cluster::engine::{ContainerStatus, ObservedContainer, PullProgress, RuntimeError};
 use crate::error::ErrorCode;
+use crate::id::{HookKind, ReplicaId};
 use crate::manifest::spec::{RestartCondition, ServiceKind, ServiceSpec};
 use crate::node::health::intervals::RESYNC_INTERVAL;
 use crate::time::Timestamp;

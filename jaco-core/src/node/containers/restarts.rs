@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{DesiredReplica, gates};
 use crate::cluster::deployment::Phase;
+use crate::cluster::engine::{ContainerStatus, ObservedContainer};
 use crate::cluster::written_binds;
-use crate::engine::{ContainerStatus, ObservedContainer};
 
 /// The generation of each container that has been started again, by its ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

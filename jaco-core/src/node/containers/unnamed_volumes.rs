@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::labels::VOLUMES_LABEL;
+use crate::cluster;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::Replica;
+use crate::cluster::engine::{ContainerRequest, EngineVolume, LocalVolume, RuntimeError};
 use crate::cluster::lineage::LineageRecord;
-use crate::cluster::lost_volumes::display_key;
-use crate::cluster;
+use crate::cluster::queries::lost_volumes::display_key;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::{VolumeId, sibling_key, split_sibling, unnamed_key};
-use crate::engine::{ContainerRequest, EngineVolume, LocalVolume, RuntimeError};
 use crate::hash::sha256_hex;
 use crate::id::{ClusterId, DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{Mount, MountSource, ServiceSpec, VolumeSpec};

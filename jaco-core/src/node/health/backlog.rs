@@ -49,7 +49,6 @@ pub fn check(all: usize, own: usize) -> Result<(), Error> {
 /// # Errors
 ///
 /// `validation_failed` if those of one identity, or of all, are too many.
-#[doc(hidden)]
 pub fn check_tunnels(all: usize, own: usize) -> Result<(), Error> {
     const MAX_TUNNELS: usize = 256;
     const MAX_TUNNELS_PER_IDENTITY: usize = 64;

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::cluster::node::{Engine, HostProblem};
-use crate::cluster::stranded::SLOW_ENGINE;
+use crate::cluster::queries::stranded::SLOW_ENGINE;
 
 /// The duration from which a failed call has timed out, instead of being refused.
 const SLOW_CALL: Duration = Duration::from_secs(5);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::ClusterState;
+use crate::cluster::engine::Disk;
 use crate::cluster::node::HostProblem;
-use crate::engine::Disk;
 
 /// Minimum number of inotify instances. Each container that watches files uses one, as do many host
 /// programs.

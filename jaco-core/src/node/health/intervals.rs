@@ -24,10 +24,8 @@ pub const LISTENERS_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum interval between container listings, since Docker sends several events per container.
 pub const CONTAINERS_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum time that a command waits for a container that is paused for a copy of its volume.
-#[doc(hidden)]
 pub const EXEC_PAUSE_TIMEOUT: Duration = Duration::from_secs(90);
 /// Time without a new pause after a command has started. Docker replies before the process exists.
-#[doc(hidden)]
 pub const EXEC_START_GRACE: Duration = Duration::from_millis(500);
 /// Interval at which a node checks for images to prune.
 pub const IMAGES_INTERVAL: Duration = Duration::from_secs(600);

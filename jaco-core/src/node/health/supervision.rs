@@ -39,7 +39,6 @@ const MAX_ERROR_CHARS: usize = 200;
 /// The reason why a loop no longer runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Crash {
     Panicked,
     /// The loop made no progress within its deadline.

@@ -11,9 +11,9 @@ use crate::cluster::traffic::{Responses, Traffic};
 use crate::cluster::usage::MeasuredUsage;
 use crate::cluster::{ClusterState, Command};
 use crate::id::{NodeName, ReplicaId};
+use crate::ingress::view::failing_routes;
 use crate::node::containers::DesiredReplica;
 use crate::time::Timestamp;
-use crate::view::failing_routes;
 
 pub use super::counters::Counters;
 

@@ -9,10 +9,10 @@ use super::window::RecentResponses;
 use crate::cluster::deployment::{Deployment, Phase, Replica, RevisionCause};
 use crate::cluster::state::ClusterState;
 use crate::id::{Identity, ServiceName};
+use crate::ingress::response_samples::{ErrorCount, ServiceSample};
+use crate::ingress::view::failing_routes;
 use crate::manifest::spec::{Healthcheck, ServiceKind};
-use crate::node::ingress::response_samples::{ErrorCount, ServiceSample};
 use crate::time::Timestamp;
-use crate::view::failing_routes;
 
 const MIN_ERRORS: u64 = 10;
 

@@ -25,11 +25,11 @@ use super::rollout::Update;
 use crate::cluster::command::{Command, Step};
 use crate::cluster::deployment::{Cause, Deployment};
 use crate::cluster::node::{Node, NodeCondition};
+use crate::cluster::queries::succession::successor;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
-use crate::cluster::succession::successor;
 use crate::id::{DeploymentName, ServiceName};
-use crate::node::ingress::response_samples::{ResponseSamples, ServiceSample};
+use crate::ingress::response_samples::{ResponseSamples, ServiceSample};
 use crate::time::Timestamp;
 
 /// The interval at which the leader collects samples during a rollout.

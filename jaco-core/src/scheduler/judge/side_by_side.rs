@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use super::verdict::{LASTING, ResponseVerdict};
 use super::window::RecentResponses;
-use crate::node::ingress::response_samples::{ErrorCount, ServiceSample, VersionError};
+use crate::ingress::response_samples::{ErrorCount, ServiceSample, VersionError};
 use crate::time::Timestamp;
 
 /// The hypothesis that is tested: the new version fails this many times as often as the old one.

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::node::ingress::response_samples::ErrorCount;
+use crate::ingress::response_samples::ErrorCount;
 use crate::time::Timestamp;
 
 const LENGTH: Duration = Duration::from_secs(20);

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::view::ServiceView;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::manifest::spec::Placement;
+use crate::placement::place;
 use crate::scheduler::deployment_plan::DeploymentPlan;
-use crate::scheduler::placement::place;
 
 /// Returns the replicas to retire: surplus ones, those with an old secret, and those of superseded
 /// versions that were still on trial. Returns `None` if the service is not held.

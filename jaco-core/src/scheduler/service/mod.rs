@@ -8,15 +8,16 @@ use std::sync::Arc;
 
 use super::blocker::Blocker;
 use super::deployment_plan::{DeploymentPlan, MAX_STEPS, is_gone};
-use super::placement::{place, place_despite_drain};
 use super::waiting::moving_dependency;
-use super::{barrier, canary, relocate, restart};
+use super::{barrier, canary};
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Replica, ReplicaState};
-use crate::cluster::queries::floating::needs_host_ports;
 use crate::cluster::node::NodeStatus;
-use crate::cluster::stranded::{is_last_resort, is_stranded, runs_behind_slow_engine};
+use crate::cluster::queries::floating::needs_host_ports;
+use crate::cluster::queries::stranded::{is_last_resort, is_stranded, runs_behind_slow_engine};
+use crate::cluster::queries::{relocate, restart};
 use crate::manifest::spec::{Placement, ServiceKind};
+use crate::placement::{place, place_despite_drain};
 
 pub(super) use view::ServiceView;
 

@@ -6,17 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
-use crate::cluster::kept_data;
 use crate::cluster::lineage::LineageRecord;
-use crate::cluster::lost_volumes::has_lost_output;
+use crate::cluster::queries::kept_data;
+use crate::cluster::queries::lost_volumes::has_lost_output;
+use crate::cluster::queries::relocate::has_network_followers;
+use crate::cluster::queries::restart::is_exhausted;
+use crate::cluster::queries::stranded::{has_slow_engine, runs_behind_slow_engine};
 use crate::cluster::state::ClusterState;
-use crate::cluster::stranded::{has_slow_engine, runs_behind_slow_engine};
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{Placement, ServiceKind, ServiceSpec};
+use crate::placement::{bind_home, is_misplaced};
 use crate::scheduler::deployment_plan::{DeploymentPlan, is_gone};
-use crate::scheduler::placement::{bind_home, is_misplaced};
-use crate::scheduler::relocate::has_network_followers;
-use crate::scheduler::restart::is_exhausted;
 use crate::scheduler::rollout::Update;
 use crate::scheduler::turns::awaited_service;
 use crate::scheduler::{converged, ties};
@@ -25,7 +25,7 @@ use crate::scheduler::{converged, ties};
 const OVERLAPPING_STEPS: usize = 3;
 
 /// The replicas of one service, classified for planning.
-pub(in crate::scheduler) struct ServiceView<'a> {
+pub(crate) struct ServiceView<'a> {
     state: &'a ClusterState,
     pub(super) name: &'a ServiceName,
     pub(super) spec: &'a ServiceSpec,
@@ -65,7 +65,7 @@ pub(in crate::scheduler) struct ServiceView<'a> {
 }
 
 impl<'a> ServiceView<'a> {
-    pub(in crate::scheduler) fn of(
+    pub(crate) fn of(
         plan: &DeploymentPlan<'a, '_>,
         name: &'a ServiceName,
         spec: &'a ServiceSpec,

@@ -7,13 +7,18 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::access::Caller;
-use crate::cluster::bind_kinds::check_bind_kinds;
 use crate::cluster::commit_log::{CommitLog, CommitNews, CommitStage};
 use crate::cluster::files::bind;
+use crate::cluster::queries::bind_kinds::check_bind_kinds;
 use crate::cluster::sources::SourceFailure;
-use crate::cluster::{ClusterState, Command, precheck};
+use crate::cluster::{ClusterState, Command};
+use crate::deployments::losses::{self, accept};
+use crate::deployments::rules;
+use crate::deployments::sources::builds::{BuildSite, CommitBuild};
+use crate::deployments::sources::{self, CommitFiles, ResolvedCommit, SourcePoll, holds};
+use crate::deployments::view::changes::changes;
+use crate::deployments::view::source_commits::CommitPlan;
 use crate::error::{Error, ErrorCode};
-use crate::losses::{self, accept};
 use crate::manifest::bundle::AcceptedLosses;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{Builds, Bundle, SecretValues, ServiceBuild};
@@ -22,12 +27,8 @@ use crate::ports::ControlPlane;
 use crate::ports::control_plane::DeployOptions;
 use crate::ports::git::GitClient;
 use crate::scheduler::update_notices;
-use crate::sources::builds::{BuildSite, CommitBuild};
-use crate::sources::{self, CommitFiles, ResolvedCommit, SourcePoll, holds};
 use crate::use_cases::offload::Offload;
 use crate::use_cases::variables;
-use crate::view::changes::changes;
-use crate::view::source_commits::CommitPlan;
 use crate::volumes::bind_layout;
 
 /// The leader on which a poll runs.
@@ -330,7 +331,7 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
             &mut resolved.bundle.clone(),
             &mut spec,
         )?);
-        precheck::check_revision(state, &spec, &self.caller.rights)?;
+        rules::check_revision(state, &spec, &self.caller.rights)?;
         self.access
             .plane
             .pin_images(&self.caller, state, &mut spec, false)

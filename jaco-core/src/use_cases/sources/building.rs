@@ -13,16 +13,16 @@ use crate::cluster::builds::{BuildTrace, BuiltImage};
 use crate::cluster::commit_log::{CommitNews, CommitStage};
 use crate::cluster::queries::commit_log::keep_end;
 use crate::cluster::sources::SourceRecord;
+use crate::deployments::sources::builds::CommitBuild;
 use crate::error::{Error, ErrorCode};
 use crate::id::NodeName;
 use crate::images::layers::{ImageOffer, LayerPush, LayerSource};
 use crate::images::push::Part;
+use crate::images::view::image::PushOutcome;
+use crate::images::view::image_transfer::ImageEvent;
 use crate::ports::container_runtime::ImageEvents;
 use crate::ports::control_plane::Parts;
-use crate::sources::builds::CommitBuild;
 use crate::use_cases::offload::Offload;
-use crate::view::image::PushOutcome;
-use crate::view::image_transfer::ImageEvent;
 
 /// The interval at which output is recorded, and a cancelled build is noticed.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);

@@ -11,12 +11,12 @@ use crate::access::{Caller, Role};
 use crate::cluster::builds::{BuildLimits, SourceBuilder};
 use crate::cluster::sources::{GitSource, SourceAction, SourceFailure, SourceRecord};
 use crate::cluster::{ClusterState, Command};
+use crate::deployments::sources::{CommitFiles, SourcePoll};
+use crate::deployments::view::source_commits::CommitPlan;
 use crate::error::{Error, RpcStatus};
 use crate::id::{DeploymentName, NodeName};
 use crate::ports::ControlPlane;
 use crate::ports::git::GitClient;
-use crate::sources::{CommitFiles, SourcePoll};
-use crate::view::source_commits::CommitPlan;
 use attempt::{CommitAttempt, SourceAccess, interrupted};
 
 pub use attempt::PollHost;
@@ -26,13 +26,11 @@ const MAX_REASON: usize = 1_000;
 
 /// Returns the command that adds a source. `credential` is the hash and size of a stored blob.
 pub fn add(name: &DeploymentName, source: GitSource, credential: Option<(String, u64)>) -> Command {
-    let operation = Command::AddSource {
+    Command::AddSource {
         deployment: name.clone(),
         source: Box::new(source),
         credential,
-    };
-
-    operation
+    }
 }
 
 /// Returns the settings of a builder. A limit that is not set stays as the source has it.

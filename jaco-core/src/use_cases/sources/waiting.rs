@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use super::attempt::{CommitAttempt, SourceAccess};
 use crate::cluster::commit_log::CommitStage;
+use crate::cluster::registry_logins::RegistryFault;
 use crate::cluster::sources::SourceFailure;
 use crate::cluster::{ClusterState, Command};
 use crate::error::Error;
 use crate::id::short_id;
 use crate::images::Reference;
-use crate::images::registries::RegistryFault;
 use crate::manifest::spec::DeploymentSpec;
 use crate::use_cases::offload::Offload;
 

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use jaco_core::cluster::blobs::{StoredContent, is_safe, may_upload, named_by, plan};
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::spec::Content;
-use jaco_core::node::containers::blobs::{StoredContent, is_safe, may_upload, named_by, plan};
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, deployment, service};
 use proptest::prelude::*;

@@ -11,10 +11,10 @@ use jaco_core::id::{NodeName, ReplicaId};
 use jaco_core::manifest::spec::{
     Condition, Dependency, Healthcheck, NetworkAttachment, NetworkMode, ServiceKind,
 };
+use jaco_core::network::bridges::{self, ObservedBridge};
 use jaco_core::node::containers::readiness::{self, ASSUMED_HEALTHY_AFTER, ProbeHistory, Probes};
 use jaco_core::node::containers::report::{self, LocalReportInputs};
 use jaco_core::node::containers::{self, ContainerAction, DesiredReplica};
-use jaco_core::node::network::bridges::{self, ObservedBridge};
 use jaco_core::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, deployment, seen, service};

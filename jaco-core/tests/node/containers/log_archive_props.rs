@@ -10,10 +10,10 @@ use jaco_core::node::containers::log_archive::{
     LogCursor, LogOrigin, LogSegment, MAX_ARCHIVE_BYTES, MAX_SERVICE_BYTES, RETENTION,
     SEGMENT_BYTES, SegmentUpdate, SegmentWriter, copy_source, expired, followed, to_copy,
 };
+use jaco_core::node::view::log_sources::{HeldSegment, LogScope, best_copies, sources};
+use jaco_core::node::view::logs::{select, select_removed};
 use jaco_core::ports::container_logs::LogLine;
 use jaco_core::time::Timestamp;
-use jaco_core::view::log_sources::{HeldSegment, LogScope, best_copies, sources};
-use jaco_core::view::logs::{select, select_removed};
 use jaco_testkit::builders::{Cluster, deployment, service};
 use proptest::prelude::*;
 
@@ -178,7 +178,7 @@ fn scope_selects_current_or_removed_containers() {
     let held = best_copies(held.into());
     let read = |selection, scope| -> Vec<String> {
         let found = sources(&state.deployments["shop"], &selection, scope, &held);
-        let describe = |it: jaco_core::view::log_sources::LogSource| {
+        let describe = |it: jaco_core::node::view::log_sources::LogSource| {
             let lines: usize = it.segments.iter().map(|it| it.segment.lines).sum();
             format!("{} {lines} {}", it.replica, it.is_live)
         };

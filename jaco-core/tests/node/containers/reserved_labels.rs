@@ -7,13 +7,13 @@ use jaco_core::access::Caller;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::manifest::{Bundle, parse};
+use jaco_core::network::bridges;
 use jaco_core::node::containers::labels::{
     ContainerRole, HELPER_LABEL, RESERVED_LABELS, blank_labels, helper_name,
 };
 use jaco_core::node::containers::unnamed_volumes::UnnamedVolumes;
 use jaco_core::node::containers::workloads::Workloads;
 use jaco_core::node::containers::{desired, request};
-use jaco_core::node::network::bridges;
 use jaco_core::ports::container_runtime::ContainerRequest;
 use jaco_testkit::builders::{Cluster, try_command};
 

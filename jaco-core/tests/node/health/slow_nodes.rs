@@ -6,11 +6,12 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::node::{NodeCondition, NodeReport};
 use jaco_core::cluster::one_off::OneOffRequest;
+use jaco_core::discovery::zones;
 use jaco_core::id::NodeName;
+use jaco_core::ingress;
+use jaco_core::node::containers;
 use jaco_core::node::health::engine_watch::EngineWatch;
-use jaco_core::node::network::dns::zones;
-use jaco_core::node::{containers, ingress};
-use jaco_core::view::status::status;
+use jaco_core::status::overview::status;
 use jaco_testkit::builders::{Cluster, capacity, node_report};
 
 use crate::support::copies::{stop_docker, wait};

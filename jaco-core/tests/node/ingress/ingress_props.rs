@@ -10,18 +10,18 @@ use jaco_core::cidr::{Block, without_covered};
 use jaco_core::cluster::deployment::{Deployment, Replica};
 use jaco_core::cluster::rollout::RolloutStatus;
 use jaco_core::id::{DeploymentName, Domain, NodeName, ReplicaId, ServiceName};
-use jaco_core::manifest::route_rules::covers;
-use jaco_core::manifest::spec::{self, DeploymentSpec, PublishedPort, RouteSpec};
-use jaco_core::node::containers::readiness::probed_ports;
-use jaco_core::node::ingress::balance::{
+use jaco_core::ingress::balance::{
     AttemptFailure, RETRIES, RETRY_WINDOW, RetryDecision, UpstreamLoad, after, is_idempotent,
     least_connections, may_reuse, power_of_two,
 };
-use jaco_core::node::ingress::protocol::{
+use jaco_core::ingress::protocol::{
     KnownProtocol, RequestKind, UpstreamProtocol, begins_http2, choose, is_grpc,
 };
-use jaco_core::node::ingress::trust::{ProxyHeaderPolicy, TrustedPeers, TrustedProxy};
-use jaco_core::node::ingress::{Route, RouteTable, Upstream, is_cut_off, matched_path, table};
+use jaco_core::ingress::trust::{ProxyHeaderPolicy, TrustedPeers, TrustedProxy};
+use jaco_core::ingress::{Route, RouteTable, Upstream, is_cut_off, matched_path, table};
+use jaco_core::manifest::route_rules::covers;
+use jaco_core::manifest::spec::{self, DeploymentSpec, PublishedPort, RouteSpec};
+use jaco_core::node::containers::readiness::probed_ports;
 use jaco_testkit::builders::{Cluster, deployment, service};
 use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! Integration tests of the module `jaco_core::node::ingress`.
+//! Integration tests of the module `jaco_core::ingress`.
 
 mod ingress_props;
 mod outgoing;

@@ -1,12 +1,12 @@
 //! No version of a service is reached by clients that it was not deployed for.
 
 use jaco_core::cluster::deployment::ReplicaState;
+use jaco_core::ingress::{RouteTable, table};
 use jaco_core::manifest::spec::Protocol;
-use jaco_core::node::ingress::{RouteTable, table};
 use jaco_testkit::builders::Cluster;
 
-use crate::support::updates::WaitOutcome;
-use crate::support::{shop, updates};
+use crate::support::shop;
+use crate::support::updates::{self, WaitOutcome};
 
 /// The routes and the published ports of `web`.
 type Openings<'a> = (&'a [&'a str], &'a str);

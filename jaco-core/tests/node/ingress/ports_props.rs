@@ -8,13 +8,13 @@ use jaco_core::cluster::node::NodeReport;
 use jaco_core::cluster::{Applied, Command, Proposal};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{Domain, NodeName, ServiceName};
+use jaco_core::ingress;
+use jaco_core::ingress::port_forwards::PortForwards;
+use jaco_core::ingress::view::route;
 use jaco_core::manifest::spec::{
     DeploymentSpec, NetworkMode, Placement, Protocol, PublishedPort, RouteSpec,
 };
-use jaco_core::node::ingress;
-use jaco_core::node::ingress::port_forwards::PortForwards;
-use jaco_core::view::route;
-use jaco_core::view::verdict::{ChangeState, verdict};
+use jaco_core::status::verdict::{ChangeState, verdict};
 use jaco_testkit::builders::{Cluster, bundle, capacity, deployment, node_report, service};
 
 fn publishing(host: u16) -> DeploymentSpec {
@@ -45,7 +45,7 @@ fn applied(cluster: &mut Cluster, spec: DeploymentSpec) -> Applied {
             origin: ApplyOrigin::Files,
         },
     };
-    jaco_core::cluster::decide(&mut cluster.state, &proposal)
+    jaco_core::log::decide(&mut cluster.state, &proposal)
 }
 
 fn reported(cluster: &mut Cluster, name: &str, change: impl FnOnce(&mut NodeReport)) {

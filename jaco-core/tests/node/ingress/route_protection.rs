@@ -3,16 +3,16 @@
 use jaco_core::access::{Rights, Role, TokenScope};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::command::ApplyOrigin;
-use jaco_core::cluster::precheck::{check_inputs, check_revision, keep_open_routes};
+use jaco_core::deployments::losses::{self, Loss};
+use jaco_core::deployments::rules::{check_inputs, check_revision, keep_open_routes};
 use jaco_core::id::NodeName;
-use jaco_core::losses::{self, Loss};
+use jaco_core::ingress::redirect::PrefixedSite;
+use jaco_core::ingress::route_rules::is_forged_identity;
+use jaco_core::ingress::view::route;
+use jaco_core::ingress::{htpasswd, login_servers, table};
 use jaco_core::manifest::route_rules::RouteRules;
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Bundle, parse};
-use jaco_core::node::ingress::redirect::PrefixedSite;
-use jaco_core::node::ingress::route_rules::is_forged_identity;
-use jaco_core::node::ingress::{htpasswd, login_servers, table};
-use jaco_core::view;
 use jaco_testkit::builders::Cluster;
 
 use crate::node::ingress::route_rules_props::{COMPOSE, jaco, served, spec};
@@ -113,7 +113,7 @@ fn login_server_does_not_follow_its_domain() {
     cluster.deploy(named("blog", "sso.test")).unwrap();
     cluster.settle();
     assert!(!has_server(&cluster));
-    let detail = view::route::detail(&cluster.state, &node, &"a.test".into()).unwrap();
+    let detail = route::detail(&cluster.state, &node, &"a.test".into()).unwrap();
     assert!(
         detail.routes[0]
             .note

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use jaco_core::cluster::addresses::Pool;
 use jaco_core::cluster::mesh_pool::MeshPool;
 use jaco_core::error::ErrorCode;
-use jaco_core::node::network::advertise::{Interface, InterfaceKind, check_kept, choose};
+use jaco_core::network::advertise::{Interface, InterfaceKind, check_kept, choose};
 
 /// Parses `name kind address…`. A kind with a `+` marks a bridge port, and `-` is a physical
 /// interface.

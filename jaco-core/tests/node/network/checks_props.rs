@@ -5,13 +5,13 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use jaco_core::cluster::ClusterState;
+use jaco_core::discovery::{DnsAnswer, QueryKind, Question, zones};
+use jaco_core::health::doctor;
 use jaco_core::id::NodeName;
-use jaco_core::node::network::bridges::{self, ObservedBridge};
-use jaco_core::node::network::checks::{self, Check, CheckOutcome, SMALL_PROBE_BYTES, Tables};
-use jaco_core::node::network::dns::{DnsAnswer, QueryKind, Question, zones};
-use jaco_core::node::network::{firewall, mesh, round_trip};
-use jaco_core::view::check::NetworkCheck;
-use jaco_core::view::doctor;
+use jaco_core::network::bridges::{self, ObservedBridge};
+use jaco_core::network::checks::{self, Check, CheckOutcome, SMALL_PROBE_BYTES, Tables};
+use jaco_core::network::view::check::NetworkCheck;
+use jaco_core::network::{firewall, mesh, round_trip};
 use jaco_testkit::builders::{Cluster, deployment, service};
 use proptest::prelude::*;
 

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use jaco_core::cidr::Block;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Replica, ReplicaState};
+use jaco_core::discovery::{DnsAnswer, QueryKind, Question, Zones, zones};
 use jaco_core::id::{NetworkName, NodeName, ServiceName};
 use jaco_core::manifest::spec::{DeploymentSpec, NetworkAttachment, NetworkMode, ServiceSpec};
-use jaco_core::node::network::dns::{DnsAnswer, QueryKind, Question, Zones, zones};
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
 use proptest::prelude::*;
 

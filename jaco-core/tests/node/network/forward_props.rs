@@ -4,11 +4,11 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use jaco_core::cluster::addresses::Pool;
-use jaco_core::error::ErrorCode;
-use jaco_core::node::network::dns::forward::{
+use jaco_core::discovery::forward::{
     FAILED_UPSTREAM_PENALTY, ForwardOutcome, MAX_CACHE_TTL_SECONDS, Next, after, kept_for, order,
     should_deprioritise, upstreams,
 };
+use jaco_core::error::ErrorCode;
 use proptest::prelude::*;
 
 fn pool() -> Pool {

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::addresses::Subnet;
 use jaco_core::cluster::deployment::ReplicaState;
-use jaco_core::node::network::forwarding::{forwards, is_misdirected, kept_routes};
+use jaco_core::network::forwarding::{forwards, is_misdirected, kept_routes};
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::Cluster;
 

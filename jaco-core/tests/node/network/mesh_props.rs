@@ -6,9 +6,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::id::{MeshKey, NodeName};
+use jaco_core::ingress;
 use jaco_core::manifest::spec::{NetworkMode, Protocol, PublishedPort, RouteSpec};
-use jaco_core::node::ingress;
-use jaco_core::node::network::mesh::{self, DesiredMesh, Peer, PeerAction, RouteAction};
+use jaco_core::network::mesh::{self, DesiredMesh, Peer, PeerAction, RouteAction};
 use jaco_testkit::builders::{Cluster, capacity, deployment, node_report, service};
 use proptest::prelude::*;
 

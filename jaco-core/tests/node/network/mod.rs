@@ -1,4 +1,4 @@
-//! Integration tests of the module `jaco_core::node::network`.
+//! Integration tests of the module `jaco_core::network`.
 
 mod advertise_address;
 mod checks_props;

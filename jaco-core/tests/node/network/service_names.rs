@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::addresses::gateway;
 use jaco_core::cluster::deployment::{Replica, ReplicaState};
+use jaco_core::discovery::{DnsAnswer, QueryKind, Question, zones};
 use jaco_core::node::containers::gates::gates;
-use jaco_core::node::network::dns::{DnsAnswer, QueryKind, Question, zones};
 use jaco_testkit::builders::Cluster;
 
 use crate::support::Project;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use jaco_core::cluster::ClusterState;
 use jaco_core::id::ReplicaId;
+use jaco_core::network::mesh;
 use jaco_core::node::containers::{DesiredReplica, early_check, readiness};
-use jaco_core::node::network::mesh;
 use jaco_core::ports::container_runtime::ObservedContainer;
 
 use super::tasks::ReplicaTasks;

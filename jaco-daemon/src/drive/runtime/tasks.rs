@@ -11,6 +11,7 @@ use jaco_core::id::ReplicaId;
 use jaco_core::images::Digest;
 use jaco_core::manifest::host_access::{self, RESERVED_PATHS};
 use jaco_core::manifest::spec::ServiceSpec;
+use jaco_core::network::bridges;
 use jaco_core::node::containers::gates::{is_still_wanted, is_unannounced_migration};
 use jaco_core::node::containers::paused_checks::PausedChecks;
 use jaco_core::node::containers::pulls::{Fetch, ImageNeed};
@@ -18,10 +19,11 @@ use jaco_core::node::containers::report::{self, LocalReportInputs, ReplicaActivi
 use jaco_core::node::containers::restarts::RestartedContainers;
 use jaco_core::node::containers::{self, DesiredReplica};
 use jaco_core::node::health::intervals::{ENGINE_RETRY_AFTER, LOCK_INTERVAL, REPORT_RETRY_AFTER};
-use jaco_core::node::network::bridges;
 use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest, PullProgress};
 use jaco_core::ports::volume_guard::VolumeGuard;
-use jaco_core::ports::{ContainerLogs, ContainerRuntime, Measured, Meter, RuntimeError, SystemProbe};
+use jaco_core::ports::{
+    ContainerLogs, ContainerRuntime, Measured, Meter, RuntimeError, SystemProbe,
+};
 use jaco_core::volumes::OwnedVolume;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};

@@ -1,6 +1,6 @@
 //! Backs up volumes to the store, and tests the backups.
 
-use jaco_core::cluster::volume_copies::{CopyFinding, CopyEvent, VolumeSnapshot};
+use jaco_core::cluster::volume_copies::{CopyEvent, CopyFinding, VolumeSnapshot};
 use jaco_core::id::DeploymentName;
 use jaco_core::node::health::intervals::LOCK_INTERVAL;
 use jaco_core::ports::volume_copies::{VolumeCheck, WorkerMounts, WorkerStep};

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use jaco_core::cluster::volume_copies::Transfer;
+use jaco_core::deployments::previews;
 use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::previews;
 use jaco_core::volumes::presence::mark_created;
 use jaco_core::volumes::tasks::CopyTask;
 

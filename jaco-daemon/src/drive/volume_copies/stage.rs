@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use jaco_core::cluster::volume_copies::{CopyFinding, CopyEvent, CopyKind, SnapshotIds, Transfer, TransferKind, TransferStage};
+use jaco_core::cluster::volume_copies::{
+    CopyEvent, CopyFinding, CopyKind, SnapshotIds, Transfer, TransferKind, TransferStage,
+};
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::node::containers::labels::VOLUME_LABEL;
 use jaco_core::node::health::intervals::LOCK_INTERVAL;

@@ -15,7 +15,10 @@ use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::owns;
 use jaco_core::volumes::places::VolumePlace;
-use jaco_core::volumes::presence::{Presence, VolumeLedger, assigned, had_data_at, is_incomplete, is_missing_on, is_mount_point, was_created};
+use jaco_core::volumes::presence::{
+    Presence, VolumeLedger, assigned, had_data_at, is_incomplete, is_missing_on, is_mount_point,
+    was_created,
+};
 use jaco_core::volumes::tasks::{IncomingVolume, incoming};
 use parking_lot::Mutex;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use jaco_core::dns_records::{RecordSet, RecordSetKind};
+use jaco_core::ingress::dns_records::{RecordSet, RecordSetKind};
 
 use super::rule::{Broken, hold};
 use crate::sim::world::host::SimHost;

@@ -5,10 +5,10 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use jaco_core::cluster::addresses::gateway;
+use jaco_core::discovery::{DnsAnswer, QueryKind, Question};
 use jaco_core::id::ReplicaId;
-use jaco_core::node::ingress::RouteTable;
-use jaco_core::node::network::bridges::Bridge;
-use jaco_core::node::network::dns::{DnsAnswer, QueryKind, Question};
+use jaco_core::ingress::RouteTable;
+use jaco_core::network::bridges::Bridge;
 use jaco_core::ports::container_runtime::{ContainerRequest, ContainerStatus};
 use jaco_core::ports::{Firewall, HostNetwork, Mesh};
 use serde_json::Value;

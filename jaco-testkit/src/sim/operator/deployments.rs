@@ -4,11 +4,11 @@ use jaco_core::cluster::deployment::{Deployment, ReplicaState};
 use jaco_core::cluster::rollout::RolloutStatus;
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::deployments::rollouts::report as rollout;
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::spec::ServiceKind;
-use jaco_core::view::rollout;
-use jaco_core::view::status::{DeploymentStatus, status};
+use jaco_core::status::overview::{DeploymentStatus, status};
 use jaco_core::volumes::restores::RestoreOptions;
 
 use super::client::Operator;

@@ -7,11 +7,11 @@ use jaco_core::access::Caller;
 use jaco_core::error::Error;
 use jaco_core::images::layers::{LayerPush, LayerSource};
 use jaco_core::images::push::Part;
+use jaco_core::images::view::image::{ImagePush, PushOutcome};
+use jaco_core::images::view::image_transfer::ImageEvent;
 use jaco_core::ports::ControlPlane;
 use jaco_core::ports::container_runtime::ImageEvents;
 use jaco_core::ports::control_plane::Parts;
-use jaco_core::view::image::{ImagePush, PushOutcome};
-use jaco_core::view::image_transfer::ImageEvent;
 
 use super::client::Operator;
 use crate::sample_image::SampleImage;

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use jaco_core::cluster::blobs::StoredContent;
 use jaco_core::hash::sha256_hex;
-use jaco_core::node::containers::blobs::StoredContent;
 use jaco_core::ports::{BlobStore, Clock, DataDisk, Keyring};
 use jaco_core::time::Timestamp;
 use jaco_daemon::identity::CONTENTS_DIR;

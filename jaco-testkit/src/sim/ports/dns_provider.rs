@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use jaco_core::dns_records::{RecordSet, RecordSetChange};
+use jaco_core::ingress::dns_records::{RecordSet, RecordSetChange};
 use jaco_core::ports::{DnsProvider, DnsProviderError};
 use tokio::time::sleep;
 

@@ -5,8 +5,8 @@ use jaco_core::cluster::node::Engine;
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::images::LocalImage;
 use jaco_core::images::layers::LayeredImage;
+use jaco_core::network::bridges::{Bridge, ObservedBridge};
 use jaco_core::node::health::usage::Counters;
-use jaco_core::node::network::bridges::{Bridge, ObservedBridge};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::container_runtime::{
     Archive, ContainerRequest, Disk, ExportedImage, LastRead, ObservedContainer, PullProgress,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::id::NodeName;
-use jaco_core::node::network::floating::FloatingSettings;
+use jaco_core::network::floating::FloatingSettings;
 use jaco_core::ports::HostError;
 use jaco_core::ports::floating_address::FloatingAddress;
 use tokio::time::Instant;

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::traffic::Responses;
+use jaco_core::discovery::Zones;
 use jaco_core::id::ReplicaId;
+use jaco_core::ingress::response_samples::ResponseSamples;
+use jaco_core::ingress::{InFlight, RouteTable};
+use jaco_core::network::firewall::Ruleset;
 use jaco_core::node::health::usage::Counters;
-use jaco_core::node::ingress::response_samples::ResponseSamples;
-use jaco_core::node::ingress::{InFlight, RouteTable};
-use jaco_core::node::network::dns::Zones;
-use jaco_core::node::network::firewall::Ruleset;
 use jaco_core::ports::{DnsResponder, Firewall, HostError, IngressProxy, SystemProbe};
 use tokio::time::{Instant, sleep};
 

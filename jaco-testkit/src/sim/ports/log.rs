@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::{Author, entry};
-use jaco_core::cluster::{Applied, ClusterState, Command, Proposal, members};
+use jaco_core::cluster::{Applied, ClusterState, Command, Proposal};
 use jaco_core::id::{MemberId, NodeName};
+use jaco_core::members::group as members;
 use jaco_core::ports::consensus::{ConsensusStatus, MemberProbe};
 use jaco_core::ports::{Clock, Consensus, ConsensusError, DataDisk, MemberLog};
 use parking_lot::MutexGuard;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::cluster::traffic::Responses;
+use jaco_core::discovery::Zones;
 use jaco_core::id::{NodeName, ReplicaId};
-use jaco_core::node::ingress::RouteTable;
-use jaco_core::node::ingress::response_samples::ResponseSamples;
-use jaco_core::node::network::dns::Zones;
+use jaco_core::ingress::RouteTable;
+use jaco_core::ingress::response_samples::ResponseSamples;
 use jaco_core::ports::{ControlPlane, DataDisk};
 use jaco_core::volumes::OwnedVolume;
 use parking_lot::Mutex;

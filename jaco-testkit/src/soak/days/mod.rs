@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use jaco_core::cluster::deployment::ReplicaState;
-use jaco_core::view::status::{DeploymentStatus, Status};
+use jaco_core::status::overview::{DeploymentStatus, Status};
 use serde_json::json;
 
 use self::faults::{Fault, Faults};

@@ -5,8 +5,8 @@ use std::fmt;
 
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::id::ReplicaId;
-use jaco_core::view::replica::ReplicaRow;
-use jaco_core::view::status::{DeploymentStatus, Status};
+use jaco_core::status::overview::{DeploymentStatus, Status};
+use jaco_core::status::replica::ReplicaRow;
 
 /// The update order of a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

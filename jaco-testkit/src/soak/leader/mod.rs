@@ -13,8 +13,8 @@ use anyhow::{Context, Result, ensure};
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::rollout::RolloutStatus;
 use jaco_core::id::{ReplicaId, ServiceName};
-use jaco_core::view::replica::ReplicaRow;
-use jaco_core::view::status::{DeploymentStatus, Status};
+use jaco_core::status::overview::{DeploymentStatus, Status};
+use jaco_core::status::replica::ReplicaRow;
 use serde_json::json;
 
 use case::Progress;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use jaco_client::transport::convert::invalid;
 use jaco_core::id::Identity;
-use jaco_core::view::logs::search_budget;
+use jaco_core::node::view::logs::search_budget;
 use parking_lot::Mutex;
 use regex_lite::{Regex, RegexBuilder};
 use tokio::sync::Semaphore;

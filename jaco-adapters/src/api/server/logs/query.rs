@@ -8,11 +8,11 @@ use jaco_core::cluster::deployment::Phase;
 use jaco_core::id::{DeploymentName, Identity, NodeName, ReplicaId};
 use jaco_core::manifest::SecretValues;
 use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
+use jaco_core::node::view::log_sources::{HeldSegment, best_copies};
+use jaco_core::node::view::logs::Selection;
 use jaco_core::ports::NodeApi;
 use jaco_core::ports::container_logs::LogLine;
 use jaco_core::time::Timestamp;
-use jaco_core::view::log_sources::{HeldSegment, best_copies};
-use jaco_core::view::logs::Selection;
 use tokio::sync::{OnceCell, mpsc};
 use tonic::Status;
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use jaco_core::id::ReplicaId;
 use jaco_core::node::containers::log_archive::LogCursor;
+use jaco_core::node::view::log_sources::{HeldSegment, LogSource};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::time::Timestamp;
-use jaco_core::view::log_sources::{HeldSegment, LogSource};
 use tokio::time::timeout;
 
 use super::query::{self, LogQuery};

@@ -10,7 +10,7 @@ use hyper::header::{
     CONNECTION, CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING,
 };
 use hyper::{Response, StatusCode};
-use jaco_core::node::ingress::protocol::begins_http2;
+use jaco_core::ingress::protocol::begins_http2;
 
 use super::body::BodyDecoder;
 use super::error::Http1Error;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_core::node::ingress::{Route, Upstream};
+use jaco_core::ingress::{Route, Upstream};
 use tokio::time::sleep;
 
 use super::files::{DOMAIN, HTTP_PORT};

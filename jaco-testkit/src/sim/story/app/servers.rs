@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use jaco_core::cluster::sources::{GitSource, SourceFailure};
+use jaco_core::deployments::sources::{CommitFiles, TreeEntry};
 use jaco_core::hash::sha256_hex;
 use jaco_core::ports::git::GitClient;
 use jaco_core::ports::webhook::WebhookReply;
 use jaco_core::ports::{FileError, Webhook};
-use jaco_core::sources::{CommitFiles, TreeEntry};
 use serde_json::Value;
 
 use super::files::AppFiles;

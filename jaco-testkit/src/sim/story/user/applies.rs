@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use jaco_core::access::Rights;
+use jaco_core::deployments::view::changes::AppliedRevision;
+use jaco_core::deployments::view::previews::{self, PreviewState};
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::inputs::ProjectInputs;
@@ -10,8 +12,6 @@ use jaco_core::manifest::resolve::required_inputs;
 use jaco_core::manifest::{self, Builds, Bundle, ResolveRequest, Source};
 use jaco_core::ports::control_plane::DeployOptions;
 use jaco_core::use_cases::variables;
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::previews::{self, PreviewState};
 
 use super::session::{StepResult, UserSession, shop};
 use crate::sim::story::app::files::AppFiles;
@@ -54,8 +54,10 @@ impl UserSession<'_> {
         }
         .compose();
 
-        let mut inputs = ProjectInputs::default();
-        inputs.preview = Some(PREVIEW_NAME.to_owned());
+        let inputs = ProjectInputs {
+            preview: Some(PREVIEW_NAME.to_owned()),
+            ..ProjectInputs::default()
+        };
         let bundle = self.resolve(compose, inputs).await?;
         let applied = self
             .deploy(

@@ -10,14 +10,13 @@ use jaco_core::cluster::incidents::ReceiverKind;
 use jaco_core::cluster::sources::{GitSource, SourceAction};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::variables::VariableChange;
+use jaco_core::deployments::rollouts::rollback_plan::RollbackScope;
+use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::id::ServiceName;
 use jaco_core::manifest::spec::FileKind;
-use jaco_core::use_cases::SameThread;
-use jaco_core::use_cases::releases::RollbackOrder;
-use jaco_core::use_cases::{UseCases, releases, sources, variables};
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::rollback::RollbackScope;
-use jaco_core::view::status::status;
+use jaco_core::status::overview::status;
+use jaco_core::use_cases::releases::{self, RollbackOrder};
+use jaco_core::use_cases::{SameThread, UseCases, sources, variables};
 use jaco_core::volumes::transfers;
 
 use super::session::{StepResult, UserSession, shop, token_hash};
@@ -303,7 +302,7 @@ impl UserSession<'_> {
             StoryToken::Reader => Rights::of(Role::Read),
             // A name that is a prefix of the other catches a comparison that is too loose.
             StoryToken::OtherTeam => limited_to("sho"),
-            StoryToken::PullRequests => limited_to(&format!("previews:{}", DEPLOYMENT)),
+            StoryToken::PullRequests => limited_to(&format!("previews:{DEPLOYMENT}")),
         };
 
         self.write(Command::TokenIssue {

@@ -1,15 +1,16 @@
 //! Plays the steps of `jaco plan --rehearse`.
 
 use jaco_core::cluster::Command;
+use jaco_core::deployments::rollouts::report as rollout;
+use jaco_core::deployments::rollouts::report::StepRow;
+use jaco_core::deployments::rollouts::rollback_plan::RollbackScope;
+use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::id::{DeploymentName, REHEARSAL_PREFIX};
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::inputs::ProjectInputs;
 use jaco_core::use_cases::UseCases;
 use jaco_core::use_cases::rehearsal::{RehearsalCopy, rehearse};
 use jaco_core::use_cases::releases::{self, RollbackOrder};
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::rollback::RollbackScope;
-use jaco_core::view::rollout::{self, StepRow};
 
 use super::session::{StepFailure, StepResult, UserSession, shop};
 use crate::sim::story::transcript::StepExit;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use jaco_core::deployments::rollouts::report as rollout;
+use jaco_core::deployments::view::{deployment, history, stopping};
 use jaco_core::id::ServiceName;
+use jaco_core::status::overview::status;
 use jaco_core::use_cases::UseCases;
-use jaco_core::view::status::status;
-use jaco_core::view::{deployment, history, rollout, stopping};
 
 use super::session::{StepResult, UserSession, shop};
 

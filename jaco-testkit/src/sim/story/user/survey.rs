@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use jaco_core::cluster::ClusterState;
+use jaco_core::deployments::rollouts::report as rollout;
+use jaco_core::deployments::view::{history, sources};
+use jaco_core::forecast::{self, Scenario};
+use jaco_core::health::doctor;
 use jaco_core::ports::consensus::ConsensusStatus;
-use jaco_core::scheduler::forecast::{self, Scenario};
-use jaco_core::view::history;
-use jaco_core::view::verdict::{ChangeState, DeploymentCondition};
-use jaco_core::view::{doctor, rollout, sources, status};
+use jaco_core::status::overview;
+use jaco_core::status::verdict::{ChangeState, DeploymentCondition};
 use serde::Serialize;
 
 use super::session::shop;
@@ -85,7 +87,7 @@ fn findings(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<String> {
 fn add_deployment(survey: &mut Survey, state: &ClusterState, consensus: &ConsensusStatus) {
     let name = shop();
 
-    if let Ok(report) = status::report(state, consensus, Some(&name), None) {
+    if let Ok(report) = overview::report(state, consensus, Some(&name), None) {
         let verdict = &report.verdicts[0];
         survey.status = word(&report.status.deployments[0].status);
         survey.headline = word(&verdict.headline);

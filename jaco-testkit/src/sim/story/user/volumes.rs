@@ -4,13 +4,14 @@ use jaco_core::access::Role;
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::volume_copies::CopyStep;
 use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::deployments::rollouts::report as rollout;
+use jaco_core::deployments::rollouts::rollback_plan::RollbackScope;
 use jaco_core::error::Error;
 use jaco_core::use_cases::releases::{self, RollbackOrder};
-use jaco_core::view::rollback::RollbackScope;
-use jaco_core::view::{rollout, volume_copies};
 use jaco_core::volumes::restores::RestoreRequest;
 use jaco_core::volumes::snapshots::SnapshotChoice;
 use jaco_core::volumes::store::StoreRequest;
+use jaco_core::volumes::view::volume_copies;
 use jaco_core::volumes::{Wanted, transfers};
 
 use super::session::{StepResult, UserSession, shop};

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use jaco_core::cluster::ClusterState;
+use jaco_core::deployments::view::file;
+use jaco_core::deployments::view::sources::{self, SourceState};
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::ports::consensus::ConsensusStatus;
-use jaco_core::view::sources::{self, SourceState};
-use jaco_core::view::waiting::{RevisionOutcome, RevisionWait};
-use jaco_core::view::{file, status};
+use jaco_core::status::overview;
+use jaco_core::status::waiting::{RevisionOutcome, RevisionWait};
 use tokio::time::{Instant, timeout};
 
 use super::session::{StepFailure, StepResult, UserSession, shop};
@@ -73,7 +74,7 @@ impl UserSession<'_> {
         let mut wait = RevisionWait::new(revision);
 
         self.watch(|state| {
-            let report = status::report(state, &consensus, Some(name), None)
+            let report = overview::report(state, &consensus, Some(name), None)
                 .map_err(|error| error.message)?;
             match wait.check(&report, began_at.elapsed()) {
                 Some(RevisionOutcome::Blocked(reason) | RevisionOutcome::Superseded(reason)) => {
@@ -91,7 +92,7 @@ impl UserSession<'_> {
             let secrets = file::list(state, FileKind::Secret).files;
             let row = secrets.iter().find(|row| row.name == name)?;
             file::renewed_in(
-                &jaco_core::view::history::history(state, &shop()).ok()?,
+                &jaco_core::deployments::view::history::history(state, &shop()).ok()?,
                 FileKind::Secret,
                 row,
             )

@@ -1,0 +1,3 @@
+//! The reports about tokens and sessions that users see.
+
+pub mod audit;

@@ -1,0 +1,245 @@
+//! Keeps the [record of each revision's release](crate::cluster::releases).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::cluster::deployment::{Deployment, Replica, RevisionCause};
+use crate::cluster::files::bind_secrets;
+use crate::cluster::queries::kept_data::keeps_data;
+use crate::cluster::releases::{ReleaseEntry, ReleaseOutcome, ServiceSizes};
+use crate::cluster::rollout::RolloutStatus;
+use crate::cluster::state::ClusterState;
+use crate::id::{DeploymentName, Identity, ServiceName};
+use crate::manifest::Bundle;
+use crate::manifest::annotations::ReleaseEdit;
+use crate::manifest::spec::{DeploymentSpec, MountSource, VolumeSpec};
+use crate::time::Timestamp;
+
+/// Records whether the current revision has served, before another takes its place.
+pub(super) fn conclude(deployment: &mut Deployment) {
+    let current = deployment.current;
+
+    // A service that was down before an update must not take the others further back.
+    let has_arrived = deployment
+        .rollouts
+        .values()
+        .any(|rollout| rollout.status == RolloutStatus::Completed)
+        || deployment.ran_whole.is_some() && !deployment.is_between_releases();
+
+    // After `rollback --data`, no other release fits the data, even if this one is still starting.
+    let is_restored = deployment.restores().contains(&current)
+        && deployment.revision().was_accepted()
+        && deployment.release().has_served();
+    if (is_restored || has_arrived && deployment.is_settled()) && !deployment.deleting {
+        deployment.ran_whole = Some(current);
+    }
+
+    let is_healthy = deployment.ran_whole == Some(current);
+    let has_served = deployment.is_serving_release();
+    deployment.change_release(current, |record| {
+        if has_served {
+            record.outcome = ReleaseOutcome::Served;
+            record.lacks_jobs = false;
+        }
+        if is_healthy {
+            record.upgraded.clear();
+        }
+    });
+    record_jobs(deployment);
+}
+
+/// Records when the migration jobs of the current revision have passed. They include the work of
+/// the earlier releases' jobs.
+fn record_jobs(deployment: &mut Deployment) {
+    let spec = Arc::clone(deployment.spec());
+    let passed: Option<BTreeMap<_, _>> = spec
+        .migration_jobs()
+        .filter(|name| !deployment.is_overtaken(name))
+        .map(|name| Some((name.clone(), deployment.completed_job(name)?.seen_at)))
+        .collect();
+    if let Some(passed) = passed.filter(|passed| !passed.is_empty()) {
+        record_passed(deployment, deployment.current, &passed);
+    }
+}
+
+/// Records a migration job that has passed after another revision replaced its own.
+pub(crate) fn record_late_job(deployment: &mut Deployment, before: &Replica, job: &Replica) {
+    if job.has_completed()
+        && !before.has_completed()
+        && !deployment.is_up_to_date(job)
+        && deployment.spec_of(job).is_migration_job(&job.service)
+        && deployment.revisions.contains_key(&job.revision)
+    {
+        let passed = [(job.service.clone(), job.seen_at)].into();
+        record_passed(deployment, job.revision, &passed);
+    }
+}
+
+fn record_passed(
+    deployment: &mut Deployment,
+    revision: u64,
+    passed: &BTreeMap<ServiceName, Timestamp>,
+) {
+    let release = deployment.release_of(revision).release;
+
+    for (number, earlier) in deployment.releases() {
+        deployment.change_release(number, |record| {
+            record.lacks_jobs &= earlier.release > release;
+            if earlier.release == release {
+                record.jobs_passed_at.extend(passed.clone());
+            }
+        });
+    }
+}
+
+/// Records the release of a new revision. Without `sizes`, they follow from its cause.
+pub(super) fn begin(
+    state: &ClusterState,
+    deployment: &mut Deployment,
+    sizes: Option<ServiceSizes>,
+) {
+    let revision = Arc::clone(deployment.revision());
+    let mut earlier = deployment.releases();
+    earlier.remove(&revision.number);
+
+    let mut record = deployment.next_release(&earlier, &revision);
+    record.sizes = sizes.unwrap_or(record.sizes);
+    if revision.cause == RevisionCause::Apply && applies_files(&revision.bundle) {
+        record.applied_with = update_token(state, &revision.spec, &revision.identity);
+    }
+    deployment.change_release(revision.number, |stored| stored.clone_from(&record));
+
+    match revision.cause {
+        RevisionCause::Rollback(to) if record.entry == ReleaseEntry::Reverted => {
+            for (number, _) in earlier
+                .range(to + 1..)
+                .filter(|(_, failed)| !failed.has_served())
+            {
+                deployment
+                    .change_release(*number, |failed| failed.outcome = ReleaseOutcome::Failed);
+            }
+        }
+        // The old version can serve for days next to a canary, and needs the new secret too. An
+        // update may have interrupted the rollout of one.
+        RevisionCause::NewFile { .. } | RevisionCause::Apply | RevisionCause::ImageUpdate
+            if deployment.is_between_releases() =>
+        {
+            let healthy = deployment.ran_whole.unwrap_or_default();
+            if let Some(healthy) = deployment.revisions.get_mut(&healthy).map(Arc::make_mut) {
+                healthy.spec = bind_secrets(&state.files, &healthy.spec);
+            }
+        }
+        _ => {}
+    }
+}
+
+fn applies_files(bundle: &Bundle) -> bool {
+    matches!(bundle.facts.edit, None | Some(ReleaseEdit::Commit))
+}
+
+/// Returns the token on which the image updates of a spec depend. A unix socket has none.
+fn update_token(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    by: &Identity,
+) -> Option<(Identity, Timestamp)> {
+    spec.watched_tags().next()?;
+    let (_, token) = state.active_token(by)?;
+
+    Some((by.clone(), token.issued_at))
+}
+
+/// Records that a service with data serves on a new image, which may have converted its files.
+pub(crate) fn record_upgrade(
+    state: &mut ClusterState,
+    deployment: &mut Deployment,
+    replica: &Replica,
+) {
+    let name = &replica.service;
+    let (Some((old, healthy)), Some(new)) = (
+        deployment.previous_version(name),
+        deployment.service_of(replica),
+    ) else {
+        return;
+    };
+    let image = new.container.reference();
+
+    if replica.is_serving()
+        && image != old.container.reference()
+        && keeps_data(state, &deployment.name, name, new)
+        && !has_only_new_volumes(deployment, replica, &healthy.spec)
+        && deployment.release().entry == ReleaseEntry::Applied
+    {
+        deployment.change_release(deployment.current, |record| {
+            record.upgraded.insert(name.clone(), image);
+        });
+    }
+}
+
+/// Returns true if a replica cannot have written to the data of an earlier revision.
+fn has_only_new_volumes(
+    deployment: &Deployment,
+    replica: &Replica,
+    earlier: &DeploymentSpec,
+) -> bool {
+    let spec = deployment.spec_of(replica);
+    let is_new = |volume: &VolumeSpec| {
+        volume.is_plain()
+            && earlier
+                .volumes
+                .values()
+                .all(|old| old.engine_name != volume.engine_name)
+    };
+
+    replica.observed.volumes.is_empty()
+        && deployment
+            .service_of(replica)
+            .into_iter()
+            .flat_map(|service| &service.container.mounts)
+            .all(|mount| match &mount.source {
+                MountSource::Volume { key, .. } if spec.volumes.get(key).is_some_and(is_new) => {
+                    true
+                }
+                MountSource::Tmpfs { .. } => true,
+                _ => mount.read_only,
+            })
+}
+
+/// Sets whether an operator's rollback holds automatic updates back.
+pub(crate) fn hold_updates(state: &mut ClusterState, name: &DeploymentName, holds: bool) {
+    if state
+        .deployments
+        .get(name)
+        .is_some_and(|deployment| deployment.release().holds_updates != holds)
+    {
+        let deployment = Arc::make_mut(&mut state.deployments[name]);
+        deployment.change_release(deployment.current, |record| record.holds_updates = holds);
+    }
+}
+
+/// Records an apply that changes nothing: the stored variables are then those that run.
+pub(super) fn confirm(
+    state: &mut ClusterState,
+    by: &Identity,
+    name: &DeploymentName,
+    bundle: &Bundle,
+) {
+    let current = &state.deployments[name];
+    if applies_files(bundle) && current.ended_update_token(state).is_some() {
+        let token = update_token(state, current.spec(), by);
+        let deployment = Arc::make_mut(&mut state.deployments[name]);
+        deployment.change_release(deployment.current, |record| record.applied_with = token);
+    }
+
+    if bundle.facts.edit.is_none() {
+        hold_updates(state, name, false);
+    }
+
+    let uses = bundle.facts.variable_uses.clone();
+    let running = &state.deployments[name].revision().bundle;
+    if running.facts.variable_uses.clone() != uses {
+        let deployment = Arc::make_mut(&mut state.deployments[name]);
+        let revision = Arc::make_mut(&mut deployment.revisions[&deployment.current]);
+        Arc::make_mut(&mut revision.bundle).take_files_of(bundle);
+    }
+}

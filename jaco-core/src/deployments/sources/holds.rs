@@ -1,0 +1,47 @@
+//! The reasons to hold a commit that only a git source has, in addition to
+//! [`crate::deployments::losses`].
+
+use crate::cluster::deployment::Deployment;
+use crate::manifest::Bundle;
+use crate::manifest::spec::DeploymentSpec;
+
+/// Describes what a new source would undo, because it has neither the `--compose` of the last
+/// deploy, nor an override file that git ignores.
+pub(crate) fn of_new_source(running: &Deployment, bundle: &Bundle) -> Option<String> {
+    let before = &running.revision().bundle.facts.compose_variants;
+    let files = Vec::from_iter(before ^ &bundle.facts.compose_variants).join(", ");
+
+    (!files.is_empty()).then(|| {
+        format!(
+            "the source and the last deploy read different compose files ({files:.300}); commit \
+             those of the deploy, and list them in the variable COMPOSE_FILE"
+        )
+    })
+}
+
+/// Describes the migrations that would run on newer data if the branch is reset to `commit`.
+pub(crate) fn of_earlier_commit(
+    running: &Deployment,
+    commit: &str,
+    spec: &DeploymentSpec,
+) -> Vec<String> {
+    let has_successor = running
+        .revisions
+        .values()
+        .filter_map(|revision| revision.bundle.facts.commit.clone())
+        .skip_while(|applied| applied.id != commit)
+        .last()
+        .is_some_and(|latest| latest.id != commit);
+
+    spec.services
+        .iter()
+        .filter(|(name, _)| has_successor && spec.changes_service(running.spec(), name))
+        .filter(|(name, service)| spec.is_migration_job(name) || !service.pre_start.is_empty())
+        .map(|(name, _)| {
+            format!(
+                "the branch went back, so an older migration of {name} would run on newer data; \
+                 `jaco rollback` skips it"
+            )
+        })
+        .collect()
+}

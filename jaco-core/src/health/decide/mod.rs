@@ -1,0 +1,3 @@
+//! Decides the effect of the commands about the cluster's health.
+
+pub(crate) mod incidents;

@@ -1,0 +1,3 @@
+//! Decides the effect of the commands about images and registries.
+
+pub(crate) mod registries;

@@ -1,0 +1,4 @@
+//! Decides the effect of the commands about routes, certificates and DNS zones.
+
+pub(crate) mod certs;
+pub(crate) mod dns_zones;

@@ -1,0 +1,93 @@
+//! Applies what members report about their address, their ports, their images and the store.
+
+use std::collections::BTreeSet;
+
+use crate::access::decide::events::record;
+use crate::cluster::audit::EventType;
+use crate::cluster::command::{Applied, Outcome};
+use crate::cluster::images::ImageGaps;
+use crate::cluster::node_findings::{LackingImages, NodeFinding, StoreConflict};
+use crate::cluster::occupied_ports::OccupiedPorts;
+use crate::cluster::queries::images::reported_lacking;
+use crate::cluster::state::ClusterState;
+use crate::error::Error;
+use crate::id::{DeploymentName, Identity, NodeName};
+use crate::volumes::decide::records::update_node;
+
+pub(crate) fn apply(state: &mut ClusterState, node: &NodeName, finding: NodeFinding) -> Applied {
+    match finding {
+        NodeFinding::Moved(api, cluster) => return change_address(state, node, api, cluster),
+        NodeFinding::Floating(address, step) => {
+            crate::network::decide::floating::apply(state, node, address, step);
+        }
+        NodeFinding::LacksImages(lacking) => record_gaps(state, node, lacking),
+        NodeFinding::Listens(open) => {
+            let mut occupied = OccupiedPorts::of(state);
+            occupied.update(node, &open, state.clock);
+            state.occupied_ports = occupied;
+        }
+        NodeFinding::ComparedStore(conflict) => {
+            if let Some(StoreConflict::Ahead { epoch, .. }) = &conflict
+                && *epoch == state.epoch()
+            {
+                state.begin_epoch(state.clock);
+            }
+
+            state.store.conflict = conflict;
+        }
+        NodeFinding::SavedState(outcome) => {
+            if outcome.is_ok() {
+                state.backed_up_at = Some(state.clock);
+            }
+
+            state.store.failure = outcome.err();
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+fn change_address(
+    state: &mut ClusterState,
+    name: &NodeName,
+    api: String,
+    cluster: String,
+) -> Applied {
+    // The leader would count the answers from one address as those of two members.
+    let mut others = state.nodes.values().filter(|other| other.name != *name);
+    if let Some(other) = others.find(|other| other.cluster_address == cluster) {
+        return Err(Error::invalid(
+            "address",
+            format!("{cluster} is the address of {}", other.name),
+        ));
+    }
+
+    if state.node(name)?.api_address != api {
+        record(
+            state,
+            &Identity::system(),
+            EventType::NodeMove,
+            &[("node", name), ("address", &api)],
+        );
+    }
+    update_node(state, name, |node| {
+        node.api_address = api;
+        node.cluster_address = cluster;
+    })
+}
+
+fn record_gaps(state: &mut ClusterState, node: &NodeName, mut lacking: LackingImages) {
+    let mut names: BTreeSet<DeploymentName> = reported_lacking(state, node).into_keys().collect();
+    names.extend(lacking.keys().cloned());
+
+    for name in names {
+        let ImageGaps(mut gaps) = state.image_gaps.get(&name).cloned().unwrap_or_default();
+        gaps.retain(|other, _| other != node && state.nodes.contains_key(other));
+        gaps.extend(lacking.remove(&name).map(|images| (node.clone(), images)));
+
+        if gaps.is_empty() {
+            state.image_gaps.remove(&name);
+        } else {
+            state.image_gaps.insert(name.clone(), ImageGaps(gaps));
+        }
+    }
+}

@@ -1,0 +1,3 @@
+//! The reports about nodes and keys that users see.
+
+pub mod keys;

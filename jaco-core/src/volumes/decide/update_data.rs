@@ -1,0 +1,364 @@
+//! Requests the snapshot before an update, and follows it or the restore that undoes the update.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::copy_records::change;
+use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::queries::volume_users::mounts_volume;
+use crate::cluster::state::ClusterState;
+use crate::cluster::update::{DataStage, HookRun};
+use crate::cluster::volume_copies::{CopyKind, Transfer, TransferStage, VolumeSnapshot};
+use crate::error::{Error, ErrorCode, ErrorKind};
+use crate::id::{DeploymentName, HookKind, ServiceName};
+use crate::manifest::spec::{DeploymentSpec, ServiceKind, ServiceSpec};
+
+/// Number of snapshots of updates that retention distinguishes from scheduled backups.
+const KNOWN_SNAPSHOTS: usize = 512;
+
+/// Returns the data stage of a new revision, and requests its snapshots.
+pub(crate) fn begin(
+    state: &mut ClusterState,
+    deployment: &Deployment,
+    previous: &Deployment,
+    hooks: &[HookRun],
+) -> Result<Option<DataStage>, Error> {
+    let spec = deployment.spec();
+    let is_replacement = deployment.revision().is_update() || deployment.is_rolled_back();
+    if is_replacement && let Some(partial) = previous.partial_restore() {
+        return Err(partial.refusal(&spec.name));
+    }
+
+    let base = match previous
+        .update()
+        .data
+        .clone()
+        .filter(|data| data.open_stage().is_some())
+    {
+        Some(data) if data.is_restore && data.is_running() && is_replacement => {
+            let message = "`jaco rollback --data` is still restoring; see `jaco volume status`";
+            return Err(Error::new(ErrorCode::ValidationFailed, message)
+                .of_kind(ErrorKind::TransferRunning)
+                .with("field", "data"));
+        }
+        Some(mut data) if !is_replacement => {
+            data.held.extend(changed_services(spec, previous.spec()));
+            return Ok(Some(data));
+        }
+        // The previous revision never started, so the data is still that of its base.
+        Some(data) if !data.is_restore => previous.revisions.get(&data.base),
+        _ => None,
+    };
+    let base = base.unwrap_or(previous.revision());
+
+    let has_new_step = hooks
+        .iter()
+        .any(|run| run.kind == HookKind::PreStart && run.number > previous.last_one_off);
+    let is_midway = !is_replacement && !previous.update().has_passed();
+    let mut pending = saved_volumes(state, spec);
+    pending.retain(|volume| !awaits_first_container(state, previous, volume));
+    let is_risky = has_new_step
+        || !deployment.is_rollback_on_newer_data() && may_convert_data(spec, &base.spec);
+    if pending.is_empty() || is_midway || !is_risky {
+        return Ok(None);
+    }
+
+    Ok(Some(DataStage {
+        base: base.number,
+        held: changed_services(spec, &base.spec),
+        ..request(state, deployment, pending)
+    }))
+}
+
+/// Returns the data stage of a first revision whose volumes have outlived a deletion.
+pub(crate) fn begin_after_deletion(
+    state: &mut ClusterState,
+    deployment: &Deployment,
+    hooks: &[HookRun],
+) -> Option<DataStage> {
+    let spec = deployment.spec();
+    let base = deployment
+        .previous()
+        .filter(|_| deployment.has_ever_served());
+
+    let mut pending = saved_volumes(state, spec);
+    pending.retain(|volume| {
+        let record = state.volume_copies.record(&spec.name, volume);
+
+        (base.is_some() || record.is_some_and(|record| record.backup.is_some()))
+            && record.is_none_or(|record| record.lost_with.is_none())
+            && state.volume_copies.transfer(&spec.name, volume).is_none()
+    });
+    let is_risky = hooks.iter().any(|run| run.kind == HookKind::PreStart)
+        || base.is_none_or(|base| may_convert_data(spec, &deployment.revisions[&base].spec));
+
+    (is_risky && deployment.revision().is_update() && !pending.is_empty()).then(|| DataStage {
+        base: base.unwrap_or_default(),
+        held: spec.services.keys().cloned().collect(),
+        ..request(state, deployment, pending)
+    })
+}
+
+fn request(
+    state: &mut ClusterState,
+    deployment: &Deployment,
+    pending: BTreeSet<String>,
+) -> DataStage {
+    let index = state.index;
+    for volume in &pending {
+        change(state, &deployment.name, volume, |record| {
+            record.requested = Some(index);
+            record.failures.remove(&CopyKind::Backup);
+        });
+    }
+
+    DataStage {
+        revision: deployment.current,
+        index,
+        pending,
+        ..DataStage::default()
+    }
+}
+
+pub(crate) fn changed_services(
+    new: &DeploymentSpec,
+    old: &DeploymentSpec,
+) -> BTreeSet<ServiceName> {
+    let services = new.services.keys();
+
+    services
+        .filter(|name| new.changes_service(old, name))
+        .cloned()
+        .collect()
+}
+
+/// Returns true if a job runs again, or a service with data gets another image.
+fn may_convert_data(new: &DeploymentSpec, old: &DeploymentSpec) -> bool {
+    new.services.iter().any(|(name, service)| {
+        let old_image = old.services.get(name).map(|old| old.container.reference());
+
+        match service.kind {
+            ServiceKind::Job => service.replicas > 0 && new.changes_service(old, name),
+            ServiceKind::Service => {
+                service.backup_on_update && old_image != Some(service.container.reference())
+            }
+        }
+    })
+}
+
+/// Returns the Docker names of the existing volumes that `on_update` covers.
+pub(crate) fn saved_volumes(state: &ClusterState, spec: &DeploymentSpec) -> BTreeSet<String> {
+    spec.services
+        .values()
+        .filter(|service| service.backup_on_update)
+        .flat_map(ServiceSpec::volume_keys)
+        .filter(|key| {
+            spec.policies
+                .get(*key)
+                .is_some_and(|policy| policy.backup.is_some())
+        })
+        .filter_map(|key| Some(spec.volumes.get(key)?.engine_name.clone()))
+        .filter(|volume| state.holders(&spec.name, volume).next().is_some())
+        .collect()
+}
+
+/// Returns true for a volume that has a node, but may not exist: no container has had it, as after
+/// a mistyped image. Its snapshot would fail, and block the correction.
+fn awaits_first_container(state: &ClusterState, deployment: &Deployment, volume: &str) -> bool {
+    let healthy = deployment
+        .ran_whole
+        .and_then(|number| deployment.revisions.get(&number));
+    let mut used_before = healthy
+        .iter()
+        .flat_map(|revision| revision.spec.volumes.values());
+    let record = state.volume_copies.record(&deployment.name, volume);
+    let mut users = deployment
+        .replicas
+        .values()
+        .filter(|replica| mounts_volume(deployment, replica, volume))
+        .peekable();
+
+    used_before.all(|used| used.engine_name != volume)
+        && record.is_none_or(|record| record.backup.is_none())
+        && users.peek().is_some()
+        && users.all(|user| user.observed.container_id.is_none())
+}
+
+/// Records a backup that began at `index`, if the current revision waits for it.
+pub(super) fn after_backup(
+    state: &mut ClusterState,
+    name: &DeploymentName,
+    snapshots: &BTreeMap<String, VolumeSnapshot>,
+    index: u64,
+) {
+    advance(state, name, |data| {
+        for (volume, snapshot) in snapshots {
+            if !data.is_restore && index >= data.index && data.pending.remove(volume) {
+                data.snapshots.insert(volume.clone(), snapshot.clone());
+            }
+        }
+    });
+}
+
+pub(super) fn after_failed_backup(
+    state: &mut ClusterState,
+    name: &DeploymentName,
+    volumes: &BTreeSet<String>,
+    reason: &str,
+) {
+    advance(state, name, |data| {
+        let awaited = Vec::from_iter(data.pending.intersection(volumes).cloned());
+        if !data.is_restore && !awaited.is_empty() {
+            data.failure = Some(format!("{}: {reason:.1000}", awaited.join(", ")));
+        }
+    });
+}
+
+/// Records that a transfer has written to its volumes, or can no longer be kept from it.
+fn record_overwrite(state: &mut ClusterState, transfer: &Transfer) {
+    let Some(restore) = restore_of(state, transfer) else {
+        return;
+    };
+
+    advance(state, &transfer.deployment, |data| {
+        data.overwritten.extend(transfer.names().map(str::to_owned));
+    });
+    if let Some(deployment) = state.deployments.get_mut(&transfer.deployment) {
+        forget_later_versions(Arc::make_mut(deployment), restore.base);
+    }
+}
+
+/// Records that a transfer has completed.
+pub(super) fn after_transfer(state: &mut ClusterState, transfer: &Transfer) {
+    if restore_of(state, transfer).is_none() {
+        return;
+    }
+
+    record_overwrite(state, transfer);
+    advance(state, &transfer.deployment, |data| {
+        data.pending
+            .retain(|volume| transfer.names().all(|name| name != volume));
+    });
+}
+
+/// Records that a transfer was abandoned. Returns the other transfers of its rollback that must be
+/// abandoned too, since the newer version may now return.
+pub(super) fn after_failed_transfer(
+    state: &mut ClusterState,
+    failed: &Transfer,
+    reason: &str,
+) -> Vec<u64> {
+    if restore_of(state, failed).is_none() {
+        return Vec::new();
+    }
+
+    let (others, writing): (Vec<_>, Vec<_>) = state
+        .volume_copies
+        .transfers
+        .clone()
+        .into_iter()
+        .filter(|(_, other)| {
+            other.deployment == failed.deployment && restore_of(state, other).is_some()
+        })
+        .partition(|(_, other)| other.stage < TransferStage::Finishing);
+    for (_, other) in &writing {
+        record_overwrite(state, other);
+    }
+
+    advance(state, &failed.deployment, |data| {
+        let mut failure = reason.to_owned();
+        if !data.overwritten.is_empty() {
+            let replaced = Vec::from_iter(data.overwritten.clone()).join(", ");
+            failure += &format!("; only {replaced} went back");
+        }
+        data.failure = Some(failure);
+    });
+    others.into_iter().map(|(id, _)| id).collect()
+}
+
+/// Keeps the versions after `base` from starting on its data without their migrations.
+fn forget_later_versions(deployment: &mut Deployment, base: u64) {
+    deployment.ran_whole = None;
+    for rollout in deployment.rollouts.values_mut() {
+        rollout.from = 0;
+    }
+
+    let restored = deployment.release_of(base);
+    let later = deployment.revisions.range(base + 1..);
+    for number in Vec::from_iter(later.map(|(number, _)| *number)) {
+        let is_later = deployment.release_of(number).release > restored.release;
+        deployment.change_release(number, |record| {
+            record.lacks_jobs = is_later;
+            record.overtaken.clone_from(&restored.overtaken);
+        });
+        if !is_later {
+            continue;
+        }
+
+        deployment.change_update(number, |record| {
+            for run in &mut record.hooks {
+                run.outcome = Some(Err("`jaco rollback --data` has undone it".to_owned()));
+            }
+        });
+    }
+}
+
+/// Returns the replicas of the version that a transfer undoes. They must not see the old data.
+pub(super) fn undone_replicas(state: &ClusterState, transfer: &Transfer) -> Vec<Arc<Replica>> {
+    if restore_of(state, transfer).is_none() {
+        return Vec::new();
+    }
+
+    let deployment = &state.deployments[&transfer.deployment];
+    let replicas = deployment.replicas.values();
+    replicas
+        .filter(|replica| !deployment.is_up_to_date(replica))
+        .cloned()
+        .collect()
+}
+
+/// Returns the stage that a transfer is part of.
+pub(super) fn restore_of(state: &ClusterState, transfer: &Transfer) -> Option<DataStage> {
+    let data = state
+        .deployments
+        .get(&transfer.deployment)?
+        .update()
+        .data
+        .clone()?;
+    let is_awaited = transfer.names().any(|name| data.pending.contains(name));
+
+    (data.is_restore && data.is_running() && is_awaited).then_some(data)
+}
+
+/// Changes the data stage of the current revision, if it is running.
+fn advance(state: &mut ClusterState, name: &DeploymentName, change: impl FnOnce(&mut DataStage)) {
+    let Some(deployment) = state.deployments.get_mut(name) else {
+        return;
+    };
+    let Some(mut data) = deployment
+        .update()
+        .data
+        .clone()
+        .filter(DataStage::is_running)
+    else {
+        return;
+    };
+    change(&mut data);
+
+    let deployment = Arc::make_mut(deployment);
+    deployment.ground = state.index;
+    deployment.change_update(deployment.current, |record| {
+        let ids = &mut record.snapshot_ids;
+        // Without a revision to belong to, a snapshot counts as a scheduled one.
+        for snapshot in data.snapshots.values().filter(|_| data.base > 0) {
+            let id = format!("{:.12}", snapshot.id);
+            if !ids.contains(&id) {
+                ids.push(id);
+            }
+        }
+        ids.drain(..ids.len().saturating_sub(KNOWN_SNAPSHOTS));
+
+        record.data = Some(data);
+        record.passed_at = state.clock;
+    });
+}

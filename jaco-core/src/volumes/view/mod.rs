@@ -1,0 +1,6 @@
+//! The reports about volumes, their copies and migrations that users see.
+
+pub mod backup;
+pub mod recovery;
+pub mod volume;
+pub mod volume_copies;

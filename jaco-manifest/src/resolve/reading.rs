@@ -1,0 +1,429 @@
+//! Reads the contents of secrets, configs and binds from the project into the bundle.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use super::binds::BindOverrides;
+use super::variables::FileVariables;
+use crate::bind_facts::{OwnersByBind, is_placeholder};
+use crate::blob_source::{BindKind, CarriedFile, ContentError, ContentSource};
+use crate::bounds::MAX_CONTENTS;
+use crate::bundle::{BoundAs, Bundle};
+use crate::paths;
+use crate::project_files::{FileError, ListedFile, ProjectFiles};
+use crate::spec::Content;
+use crate::storage::{is_inside, overlaps};
+use crate::values::hash::sha256_hex;
+
+/// Maximum size of one source, in bytes.
+const MAX_BYTES: u64 = 1024 * 1024;
+/// Maximum number of files in one source, since empty files do not count toward the size limit.
+const MAX_FILES: usize = 4096;
+
+/// The endings of files that are not text, and that no program changes in place.
+const ASSETS: &str =
+    ".avif .ds_store .eot .gif .ico .jpeg .jpg .otf .pdf .png .sql.gz .ttf .webp .woff .woff2";
+
+const ADVICE: &str =
+    "data: a volume, filled by `jaco volume import`; config: a fresh copy at each restart";
+
+type Listing = Result<Rc<[ListedFile]>, FileError>;
+
+/// A content source that reads each project file once, through `ProjectFiles`.
+pub(super) struct ProjectReader<'a> {
+    files: &'a dyn ProjectFiles,
+    base: &'a str,
+    has_base: bool,
+    variables: &'a FileVariables,
+    choices: &'a BindOverrides,
+    /// Binds whose kind could not be inferred, each with a suggested kind.
+    binds_without_kind: RefCell<BTreeMap<String, &'static str>>,
+    taken: RefCell<Bundle>,
+    /// Cached read errors, so that a second use does not retry.
+    failed: RefCell<BTreeMap<String, ContentError>>,
+    listings: RefCell<BTreeMap<String, Listing>>,
+    /// The bind kinds determined so far, by path and `read_only`.
+    inferred: RefCell<BTreeMap<(String, bool), BindKind>>,
+    read_bytes: Cell<usize>,
+}
+
+impl<'a> ProjectReader<'a> {
+    pub(super) fn new(
+        files: &'a dyn ProjectFiles,
+        compose: &'a str,
+        has_base: bool,
+        variables: &'a FileVariables,
+        choices: &'a BindOverrides,
+    ) -> Self {
+        Self {
+            files,
+            base: paths::parent(compose),
+            has_base,
+            variables,
+            choices,
+            binds_without_kind: RefCell::default(),
+            taken: RefCell::default(),
+            failed: RefCell::default(),
+            listings: RefCell::default(),
+            inferred: RefCell::default(),
+            read_bytes: Cell::default(),
+        }
+    }
+
+    /// Returns the bundle of both documents and everything that was read.
+    pub(super) fn into_bundle(
+        self,
+        jaco: String,
+        compose: String,
+        inactive: BTreeSet<String>,
+    ) -> Bundle {
+        let owners = self.owners();
+        let mut bundle = Bundle {
+            jaco,
+            compose,
+            inactive,
+            ..self.taken.into_inner()
+        };
+
+        bundle.facts.bind_owners = owners;
+        bundle
+    }
+
+    fn owners(&self) -> OwnersByBind {
+        let taken = self.taken.borrow();
+        let real_paths: BTreeMap<&str, String> = taken
+            .binds
+            .keys()
+            .filter_map(|path| {
+                let real = self.files.real_path(&self.locate(path).ok()?)?;
+                Some((path.as_str(), real))
+            })
+            .collect();
+
+        taken
+            .binds
+            .iter()
+            .filter_map(|(path, bound)| {
+                // An inferred bind is small, and one of the kind `data` has only folders.
+                let mut owners = self
+                    .files
+                    .owners(&self.locate(path).ok()?, !bound.is_chosen)?;
+                owners.leads_into = leads_into(path, &real_paths);
+                Some((path.clone(), owners))
+            })
+            .collect()
+    }
+
+    fn list(&self, located: &str) -> Listing {
+        let mut listings = self.listings.borrow_mut();
+        let listing = listings.entry(located.to_owned());
+        listing
+            .or_insert_with(|| self.files.list(located).map(Rc::from))
+            .clone()
+    }
+
+    /// Checks the total size before reading. The margin allows for duplicates, which are stored
+    /// once.
+    fn count(&self, bytes: u64) -> Result<(), ContentError> {
+        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+        self.read_bytes
+            .set(self.read_bytes.get().saturating_add(bytes));
+        if self.read_bytes.get() > 2 * MAX_CONTENTS {
+            let limit = MAX_CONTENTS >> 20;
+            return Err(ContentError::DeploymentTooLarge { limit });
+        }
+        Ok(())
+    }
+
+    /// Infers the kind of a bind that `jaco.yaml` does not set. Anything that may be data is never
+    /// treated as disposable config.
+    fn infer_kind(&self, path: &str, read_only: bool) -> Result<BindKind, ContentError> {
+        let listed = match self.list(&self.locate(path)?) {
+            Err(FileError::NotFound) => return Ok(BindKind::Data),
+            listed => listed?,
+        };
+        if listed.iter().all(|file| is_placeholder(&file.path)) {
+            return Ok(BindKind::Data);
+        }
+        if paths::is_in_home(path) {
+            return Err(ContentError::InHome);
+        }
+
+        // A single file cannot be a volume, so a database in one is a copy whose writes last.
+        if self.is_file(path) {
+            self.tree(path, MAX_CONTENTS as u64)?;
+            return Ok(BindKind::Config);
+        }
+
+        let files = self.tree(path, MAX_BYTES)?;
+        let contents = &self.taken.borrow().contents;
+        let is_text = |file: &CarriedFile| {
+            let bytes = contents.get(&file.content).and_then(Content::bytes);
+            let text = std::str::from_utf8(bytes.unwrap_or_default());
+            text.is_ok_and(|text| !text.contains('\0'))
+        };
+
+        // Pictures next to text are a website. On their own, they are more likely to be uploads.
+        let has_text = files
+            .iter()
+            .any(|file| is_text(file) && !is_placeholder(&file.path));
+        let is_source = |file: &CarriedFile| is_text(file) || has_text && is_asset(&file.path);
+        if read_only || files.iter().all(is_source) {
+            Ok(BindKind::Config)
+        } else {
+            Err(ContentError::NotText)
+        }
+    }
+
+    /// Returns the error for a bind of unknown kind, with the setting to add to `jaco.yaml`.
+    fn unknown_kind_error(
+        &self,
+        bind: String,
+        read_only: bool,
+        reason: ContentError,
+    ) -> ContentError {
+        let is_file = self.is_file(&bind);
+        let fits_a_copy = match &reason {
+            ContentError::TooLarge { bytes, .. } => *bytes <= MAX_CONTENTS as u64,
+            ContentError::TooManyFiles { .. } | ContentError::List(_) => false,
+            _ => true,
+        };
+        let word = if read_only && fits_a_copy || is_file {
+            "config"
+        } else {
+            "data"
+        };
+        let setting = format!("set `binds: {{{bind}: {word}}}` for this service in jaco.yaml");
+        let advice = if is_file && !fits_a_copy {
+            "mount its folder instead, or use an absolute path".to_owned()
+        } else if is_file && !read_only {
+            format!(
+                "mount its folder instead, or {setting}: each container then writes its \
+                 own copy"
+            )
+        } else {
+            format!("{setting} ({ADVICE})")
+        };
+
+        // `jaco init` must never opt in to dropping writes, or to sending the home directory.
+        let mut suggested = self.binds_without_kind.borrow_mut();
+        if word == "data" {
+            suggested.insert(bind, word);
+        } else if !is_file && !paths::is_in_home(&bind) {
+            suggested.entry(bind).or_insert(word);
+        }
+        ContentError::UndecidedBind {
+            reason: Box::new(reason),
+            advice,
+        }
+    }
+
+    /// Returns the kind that `jaco init` writes for a bind. A copy of a folder that overlaps with
+    /// data would never show that data's changes.
+    pub(super) fn suggested_kind(&self, bind: &str) -> Option<&'static str> {
+        let suggested = self.binds_without_kind.borrow();
+        let own = *suggested.get(bind)?;
+
+        let has_data = suggested
+            .iter()
+            .any(|(other, word)| *word == "data" && overlaps(bind, other))
+            || self
+                .taken
+                .borrow()
+                .binds
+                .iter()
+                .any(|(other, bound)| bound.kind == BindKind::Data && overlaps(bind, other));
+        Some(if has_data { "data" } else { own })
+    }
+
+    pub(super) fn is_file(&self, path: &str) -> bool {
+        let located = self.locate(path).unwrap_or_default();
+        let listed = self.list(&located).unwrap_or_default();
+        matches!(&*listed, [file] if file.path.is_empty())
+    }
+
+    fn tree(&self, path: &str, limit: u64) -> Result<Vec<CarriedFile>, ContentError> {
+        if let Some(files) = self.taken.borrow().files.get(path) {
+            return Ok(files.clone());
+        }
+        if let Some(reason) = self.failed.borrow().get(path) {
+            return Err(reason.clone());
+        }
+        let read = self.read_tree(path, limit);
+        match &read {
+            Ok(files) => {
+                let mut taken = self.taken.borrow_mut();
+                taken.files.insert(path.to_owned(), files.clone());
+            }
+            Err(reason) => {
+                let mut failed = self.failed.borrow_mut();
+                failed.insert(path.to_owned(), reason.clone());
+            }
+        }
+        read
+    }
+
+    fn keep(&self, bytes: Vec<u8>) -> String {
+        let hash = sha256_hex(&bytes);
+        self.taken
+            .borrow_mut()
+            .contents
+            .insert(hash.clone(), Content::of(bytes));
+        hash
+    }
+
+    /// Resolves a path from the compose file against its directory.
+    fn locate(&self, path: &str) -> Result<String, ContentError> {
+        if self.has_base {
+            Ok(paths::join(self.base, path))
+        } else {
+            Err(ContentError::NoBaseDirectory)
+        }
+    }
+
+    fn read_tree(&self, path: &str, limit: u64) -> Result<Vec<CarriedFile>, ContentError> {
+        let located = self.locate(path)?;
+        let listed = self.list(&located)?;
+        let bytes = listed.iter().map(|file| file.size).sum();
+        check_size(bytes, limit, listed.len())?;
+        self.count(bytes)?;
+        let mut carried = Vec::with_capacity(listed.len());
+        let mut total = 0;
+        for ListedFile { path, mode, .. } in listed.iter().cloned() {
+            let file = if path.is_empty() {
+                located.clone()
+            } else {
+                paths::join(&located, &path)
+            };
+            let bytes = self.files.read(&file).map_err(|error| ContentError::Read {
+                path: path.clone(),
+                error,
+            })?;
+            // A file may have grown since it was listed.
+            total += bytes.len() as u64;
+            check_size(total, limit, carried.len())?;
+            let content = self.keep(bytes);
+            carried.push(CarriedFile {
+                path,
+                mode,
+                content,
+            });
+        }
+        Ok(carried)
+    }
+}
+
+impl ContentSource for ProjectReader<'_> {
+    fn file(&self, path: &str) -> Result<String, ContentError> {
+        match self.tree(path, MAX_BYTES)?.as_slice() {
+            [file] if file.path.is_empty() => Ok(file.content.clone()),
+            _ => Err(ContentError::IsDirectory {
+                path: path.to_owned(),
+            }),
+        }
+    }
+
+    /// Reads the variable from the `environment:` file, or else from the process environment.
+    fn variable(&self, name: &str) -> Result<String, ContentError> {
+        let value = self.variables.get(name).map(str::to_owned);
+        if value.is_some() {
+            self.variables.compare_with_unread(name, None);
+        }
+
+        let value = value.or_else(|| self.files.variable(name));
+        // If the file was unreadable, do not also report each of its variables as missing.
+        let value = value.or_else(|| (!self.variables.are_known()).then(String::new));
+        let value = value.ok_or_else(|| {
+            let hint = self.variables.hint(name);
+            ContentError::VariableNotSet {
+                name: name.to_owned(),
+                hint,
+            }
+        })?;
+        check_size(value.len() as u64, MAX_BYTES, 1)?;
+        self.count(value.len() as u64)?;
+        let hash = self.keep(value.into_bytes());
+        self.taken
+            .borrow_mut()
+            .variables
+            .insert(name.to_owned(), hash.clone());
+        Ok(hash)
+    }
+
+    fn inline(&self, text: &str) -> String {
+        self.keep(text.as_bytes().to_vec())
+    }
+
+    fn bind(&self, path: &str, read_only: bool) -> Result<Option<Vec<CarriedFile>>, ContentError> {
+        self.locate(path)?;
+        let bind = paths::join_explicit("", path);
+        let chosen = self.choices.of(&bind);
+        let key = (bind.clone(), read_only);
+        let inferred = self.inferred.borrow().get(&key).copied();
+        let kind = match chosen.or(inferred) {
+            Some(kind) => kind,
+            None => {
+                let inferred = self.infer_kind(path, read_only);
+                inferred
+                    .map_err(|reason| self.unknown_kind_error(bind.clone(), read_only, reason))?
+            }
+        };
+        self.inferred.borrow_mut().insert(key, kind);
+        let files = match kind {
+            BindKind::Config if chosen.is_some() => Some(self.tree(path, MAX_CONTENTS as u64)?),
+            BindKind::Config => Some(self.tree(path, MAX_BYTES)?),
+            BindKind::Data if self.is_file(path) => {
+                return Err(ContentError::FileAsData);
+            }
+            BindKind::Data => None,
+        };
+        let is_chosen = chosen.is_some();
+        let bound = BoundAs { kind, is_chosen };
+        self.taken.borrow_mut().binds.insert(bind, bound);
+        Ok(files)
+    }
+
+    fn replaces_host_path(&self, path: &str) -> bool {
+        self.choices.of(&paths::join("", path)).is_some()
+    }
+
+    fn taken(&self) -> BTreeMap<String, Content> {
+        self.taken.borrow().contents.clone()
+    }
+}
+
+/// Returns the binds that contain `path` only once links are resolved. Those of the entire project
+/// and its parents contain almost everything, and are left out.
+fn leads_into(path: &str, real_paths: &BTreeMap<&str, String>) -> BTreeSet<String> {
+    let Some(own) = real_paths.get(path) else {
+        return BTreeSet::new();
+    };
+
+    real_paths
+        .iter()
+        .filter(|(other, real)| is_inside(own, real) && !is_inside(path, other))
+        .filter(|(other, _)| !other.ends_with('.'))
+        .map(|(other, _)| (*other).to_owned())
+        .collect()
+}
+
+fn is_asset(path: &str) -> bool {
+    let path = path.to_ascii_lowercase();
+
+    ASSETS.split(' ').any(|ending| path.ends_with(ending))
+}
+
+fn check_size(bytes: u64, limit: u64, files: usize) -> Result<(), ContentError> {
+    if bytes > limit {
+        let limit = limit >> 20;
+        return Err(ContentError::TooLarge { bytes, limit });
+    }
+    if files > MAX_FILES {
+        return Err(ContentError::TooManyFiles {
+            files,
+            limit: MAX_FILES,
+        });
+    }
+    Ok(())
+}

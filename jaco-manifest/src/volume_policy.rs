@@ -1,0 +1,54 @@
+//! Backups and standby copies of volumes (`backup` and `volumes` in `jaco.yaml`).
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::schedule::Schedule;
+use crate::values::id::ServiceName;
+
+/// Maximum run time of a command of the user's.
+pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
+
+/// The default for the longest pause of a volume's containers during a copy.
+pub const DEFAULT_PAUSE: Duration = Duration::from_secs(60);
+/// Maximum number of volumes in a deployment whose volumes are copied.
+pub const MAX_COPIED_VOLUMES: usize = 256;
+
+/// The protection of one volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumePolicy {
+    pub backup: Option<BackupPolicy>,
+    /// The interval at which a copy on a second node is updated.
+    pub standby: Option<Duration>,
+    /// The time after the loss of the volume's node at which the standby copy is promoted.
+    pub promote_after: Option<Duration>,
+    /// The longest pause of the volume's containers, or `None` to copy while they run.
+    pub pause: Option<Duration>,
+}
+
+/// The scheduled backups of one volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupPolicy {
+    pub schedule: Schedule,
+    /// Number of backups to keep.
+    pub keep: u32,
+    /// Minimum time between two backups that get a test restore.
+    pub test_every: Duration,
+    /// Maximum upload rate in bytes per second.
+    pub rate_limit: Option<u64>,
+    /// The service in which the commands run, or `None` for the one that mounts the volume.
+    pub service: Option<ServiceName>,
+    /// A command to run before the copy, or empty for none.
+    pub before: Vec<String>,
+    /// A command to run after the copy, even a failed one.
+    pub after: Vec<String>,
+    /// A command that must succeed on the volume of a test restore.
+    pub check: Vec<String>,
+}
+
+impl BackupPolicy {
+    pub(super) fn has_commands(&self) -> bool {
+        !(self.before.is_empty() && self.after.is_empty() && self.check.is_empty())
+    }
+}
