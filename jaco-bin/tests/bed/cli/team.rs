@@ -50,11 +50,6 @@ fn exposed_domain_serves_the_api_and_the_console() {
 }
 
 #[test]
-fn reserved_names_have_no_effect_at_any_entrance() {
-    Team::form(bed("reserved", 1)).run("reserved_names", "main");
-}
-
-#[test]
 fn commands_wait_for_routes_jobs_hooks_and_secrets() {
     Team::form(bed("waiting", 1)).run("waiting", "main");
 }

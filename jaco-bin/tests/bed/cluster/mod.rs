@@ -10,3 +10,4 @@ mod recover;
 mod released;
 mod security;
 mod slow_links;
+mod switch;

@@ -8,7 +8,6 @@ use jaco_testkit::project::Project;
 use serde_json::Value;
 
 use crate::support::recordings::assert_contains;
-use crate::support::releases::INSTALLED;
 use crate::support::{
     apply, binaries, builder, containers, deploy_web, is_first_release, released_binaries, replicas,
 };
@@ -80,50 +79,6 @@ fn released_data_directory_opens() {
         replicas(first, "web", "running") == 2
     })
     .unwrap();
-}
-
-#[test]
-#[ignore = "needs the binaries of a release: make test-compat"]
-fn released_member_blocks_only_settings_that_it_lacks() {
-    let released = released_binaries();
-    let bed = builder("mixed", 2).binaries(&released).build().unwrap();
-    bed.form_cluster().unwrap();
-
-    let project = Project::new("mixed").unwrap();
-    deploy_web(&bed, &project, 1);
-    let settings = "deployment: web\nservices: [{name: web, group: members}]\n";
-    project.write("jaco.yaml", settings).unwrap();
-
-    for host in bed.hosts() {
-        host.stop_daemon().unwrap();
-        let jacod = binaries().join("jacod");
-        host.daemon().replace_program(Some(&jacod));
-        host.start_daemon().unwrap();
-
-        poll_ok(SOON, "the node reports its new version", || {
-            let mut jaco = Command::new(binaries().join("jaco"));
-            let listed = host.run(jaco.args(["node", "list", "--consistent", "-o", "json"]))?;
-            let list: Value = serde_json::from_slice(&listed.stdout)?;
-            ensure!(list["nodes"][host.index() - 1]["version"] == INSTALLED);
-            Ok(())
-        })
-        .unwrap();
-
-        let mut jaco = Command::new(binaries().join("jaco"));
-        let output = host.run(jaco.args(["apply", &project.path("jaco.yaml")]));
-        let output = output.unwrap();
-        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-
-        // The refusal names the version that the setting needs.
-        let is_refused = is_first_release() && host.index() == 1;
-        let expected = if is_refused {
-            "0.2.0"
-        } else {
-            "Applied revision"
-        };
-        assert!(printed.contains(expected), "{printed}");
-        assert_eq!(output.status.success(), !is_refused, "{printed}");
-    }
 }
 
 #[test]
