@@ -408,6 +408,7 @@ fn failed_rollout_and_exhausted_replica_are_notified() {
         restarts: false,
         is_rollback: status == RolloutStatus::RolledBack,
         silent_ports: BTreeSet::new(),
+        was_running: false,
         cause: Some(Cause {
             code: None,
             message: "it exits".to_owned(),

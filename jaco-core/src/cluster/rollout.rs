@@ -23,6 +23,10 @@ pub struct Rollout {
     /// Ports that already had no listener before the rollout. They do not block any step.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub silent_ports: BTreeSet<u16>,
+    /// True if the service was running when its update began. A new replica that exits has then
+    /// failed, even with code 0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_running: bool,
     /// The reason why the rollout is paused, or why the previous one was rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,

@@ -13,7 +13,8 @@ use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::update::OpenStage;
 use crate::id::ServiceName;
 use crate::manifest::spec::{
-    FailureAction, Healthcheck, NetworkMode, ServiceKind, ServiceSpec, UpdateConfig,
+    FailureAction, Healthcheck, NetworkMode, RestartCondition, ServiceKind, ServiceSpec,
+    UpdateConfig,
 };
 use crate::time::Timestamp;
 
@@ -371,6 +372,14 @@ impl<'a> Update<'a> {
         let late = match replica.state() {
             ReplicaState::Failed | ReplicaState::Degraded => false,
             ReplicaState::Completed if self.deployment.is_routed(self.name) => false,
+            ReplicaState::Completed if self.must_keep_running(rollout) => {
+                let message = format!(
+                    "{} exited with code 0, but the previous version was running; write \
+                     `restart: \"no\"` if it is meant to end",
+                    replica.id
+                );
+                return Some(Cause::plain(message).blaming(&replica.service));
+            }
             ReplicaState::Completed | ReplicaState::Pulling => return None,
             ReplicaState::Running if !self.has_silent_ports(replica) => return None,
             _ if self.deadline(replica).is_none_or(|at| self.now < at) => return None,
@@ -387,6 +396,14 @@ impl<'a> Update<'a> {
         let words = if late { " did not start in time" } else { "" };
         cause.message = format!("{}{words}: {}", replica.id, cause.message);
         Some(cause.blaming(&replica.service))
+    }
+
+    /// Returns true for the update of a worker, as opposed to a service that does its work once.
+    fn must_keep_running(&self, rollout: &Rollout) -> bool {
+        rollout.was_running
+            && rollout.is_update()
+            && self.spec.kind == ServiceKind::Service
+            && self.spec.restart.condition != RestartCondition::Never
     }
 
     /// Returns the reason why the rollout has failed: too many failed replicas, or a failed

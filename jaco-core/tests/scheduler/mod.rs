@@ -25,3 +25,4 @@ mod schedules;
 mod stale_plan_props;
 mod start_failure_props;
 mod volume_switches;
+mod worker_exits;

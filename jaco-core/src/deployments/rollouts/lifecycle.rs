@@ -22,6 +22,7 @@ pub(crate) fn begin(deployment: &mut Deployment, now: Timestamp) -> Vec<(Service
     let rollout = new(deployment.ran_whole.unwrap_or_default(), now);
     let rollout = |name| Rollout {
         silent_ports: silent_ports(deployment, name),
+        was_running: was_running(deployment, name),
         ..rollout.clone()
     };
     let begun: Vec<_> = services.map(|name| (name.clone(), rollout(name))).collect();
@@ -29,6 +30,16 @@ pub(crate) fn begin(deployment: &mut Deployment, now: Timestamp) -> Vec<(Service
     deployment.rollouts = superseded.iter().cloned().collect();
     deployment.rollouts.extend(begun);
     superseded
+}
+
+/// Returns true if a replica of the service runs, or did before an update that is still open.
+fn was_running(deployment: &Deployment, name: &ServiceName) -> bool {
+    let earlier = deployment.rollouts.get(name);
+
+    earlier.is_some_and(|rollout| rollout.is_open() && rollout.was_running)
+        || deployment
+            .replicas_of(name)
+            .any(|replica| replica.is_serving())
 }
 
 /// Creates the rollout of an update that replaces revision `from`.
@@ -40,6 +51,7 @@ pub(super) fn new(from: u64, now: Timestamp) -> Rollout {
         restarts: false,
         is_rollback: false,
         silent_ports: BTreeSet::new(),
+        was_running: false,
         cause: None,
     }
 }
@@ -163,6 +175,7 @@ pub(crate) fn restart(deployment: &mut Deployment, services: &[ServiceName], now
             restarts: true,
             is_rollback: false,
             silent_ports: silent_ports(deployment, service),
+            was_running: false,
             cause: None,
         };
         deployment.rollouts.insert(service.clone(), rollout);
