@@ -17,7 +17,7 @@ use crate::values::path_spellings::has_dot_segments;
 use crate::values::web_url::WebUrl;
 
 /// Maximum number of entries in `allow` and in `deny`.
-const MAX_BLOCKS: usize = 1_000;
+const MAX_BLOCKS: usize = 50_000;
 /// Maximum number of headers, error pages or aliases under one key.
 pub(super) const MAX_ENTRIES: usize = 50;
 /// Maximum length of a URL or a header value, in bytes.

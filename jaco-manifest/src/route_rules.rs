@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::values::cidr::{Block, covers_all};
+use crate::values::cidr::{Block, covers_all, within, without_covered};
 use crate::values::id::{DeploymentName, ServiceName};
 
 /// What the ingress does with a request besides forwarding it. The default is a plain route.
@@ -210,10 +210,6 @@ impl RouteRules {
     /// Also rejects the clients that `old` rejects. A login or an `allow` that replaces the old one
     /// entirely applies alone, since no client could pass both.
     pub fn keep_protection_of(&mut self, old: &Self) {
-        let within = |inner: &[Block], outer: &[Block]| -> Vec<Block> {
-            let is_within = |block: &Block| outer.iter().any(|other| other.covers(block));
-            inner.iter().copied().filter(is_within).collect()
-        };
         let common = [
             within(&self.allow, &old.allow),
             within(&old.allow, &self.allow),
@@ -223,10 +219,9 @@ impl RouteRules {
         if self.allow.is_empty() {
             self.allow.clone_from(&old.allow);
         } else if !common.is_empty() {
-            self.allow = crate::values::cidr::without_covered(common);
+            self.allow = without_covered(common);
         }
-        self.deny =
-            crate::values::cidr::without_covered(self.deny.iter().chain(&old.deny).copied());
+        self.deny = without_covered(self.deny.iter().chain(&old.deny).copied());
 
         if !self.has_login() {
             self.take_login_of(old);

@@ -12,6 +12,7 @@ use std::time::Duration;
 use super::previews::PreviewLogin;
 use super::upstreams::Upstream;
 use super::versions::RouteVersions;
+use crate::cidr;
 use crate::cluster::deployment::Maintenance;
 use crate::id::{ReplicaId, ServiceName};
 use crate::manifest::route_rules::{Cors, ForwardAuth, RouteRules};
@@ -139,7 +140,11 @@ pub struct UpstreamChoice<'a> {
 
 impl RoutePolicy {
     /// Creates the policy of the route `name` (its domain and path), without replicas or blobs.
-    pub fn new(name: &str, rules: RouteRules) -> Self {
+    pub fn new(name: &str, mut rules: RouteRules) -> Self {
+        // `admits` searches these lists, which may have all ranges of a country.
+        rules.allow = cidr::without_covered(rules.allow);
+        rules.deny = cidr::without_covered(rules.deny);
+
         let auth_path = rules.forward_auth.as_ref().map(|auth| auth.path.clone());
         Self {
             id: stable_hash(name),
@@ -176,8 +181,9 @@ impl RoutePolicy {
         let Some(client) = client else {
             return allow.is_empty() && deny.is_empty();
         };
-        (allow.is_empty() || allow.iter().any(|block| block.contains(client)))
-            && !deny.iter().any(|block| block.contains(client))
+
+        let client = client.into();
+        (allow.is_empty() || cidr::has_cover(allow, &client)) && !cidr::has_cover(deny, &client)
     }
 
     /// Chooses between the route's own replicas and the canary's. `cookies` are the lines of the

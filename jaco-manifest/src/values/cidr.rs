@@ -73,9 +73,27 @@ impl Block {
 
 /// Returns true if each block of `inner` lies within one of `outer`.
 pub(crate) fn covers_all(outer: &[Block], inner: &[Block]) -> bool {
-    let is_covered = |block: &Block| outer.iter().any(|wider| wider.covers(block));
+    outer == inner || within(inner, outer).len() == inner.len()
+}
 
-    outer == inner || inner.iter().all(is_covered)
+/// Returns the blocks of `inner` that lie within one of `outer`.
+pub(crate) fn within(inner: &[Block], outer: &[Block]) -> Vec<Block> {
+    let outer = without_covered(outer.iter().copied());
+
+    inner
+        .iter()
+        .copied()
+        .filter(|block| has_cover(&outer, block))
+        .collect()
+}
+
+/// Returns true if `block` lies within one of `sorted`, which must come from [`without_covered`].
+pub fn has_cover(sorted: &[Block], block: &Block) -> bool {
+    let before = sorted.partition_point(|other| other.base <= block.base);
+
+    sorted[..before]
+        .last()
+        .is_some_and(|nearest| nearest.covers(block))
 }
 
 impl fmt::Display for Block {

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::access::{Rights, Role};
+use jaco_core::cidr::Block;
 use jaco_core::deployments::rules::check_revision;
 use jaco_core::id::{NodeName, ReplicaId};
 use jaco_core::ingress::compression::{Coding, negotiate};
 use jaco_core::ingress::rate_limit::{MAX_CLIENTS, RateLimiter, SHARE_INTERVAL};
 use jaco_core::ingress::redirect::{RedirectedRequest, location};
-use jaco_core::ingress::route_rules::sticky_cookie;
+use jaco_core::ingress::route_rules::{RoutePolicy, sticky_cookie};
 use jaco_core::ingress::{RouteTable, Upstream, matched_path, table};
-use jaco_core::manifest::route_rules::RateLimit;
+use jaco_core::manifest::route_rules::{RateLimit, RouteRules};
 use jaco_core::manifest::spec::{DeploymentSpec, RouteSpec};
 use jaco_testkit::builders::Cluster;
 use jaco_testkit::routes::policy;
@@ -269,6 +270,16 @@ fn limits() -> impl Strategy<Value = RateLimit> {
     })
 }
 
+#[test]
+fn deny_takes_the_ranges_of_a_country() {
+    let ranges =
+        (0..50_000_u32).map(|number| format!("{}/24", Ipv4Addr::from((100 << 24) + (number << 9))));
+    let policy = policy(&format!("deny: [{}]", Vec::from_iter(ranges).join(",")));
+
+    assert!(!policy.admits(Some([100, 200, 2, 7].into())));
+    assert!(policy.admits(Some([100, 200, 3, 7].into())));
+}
+
 proptest! {
     #[test]
     fn redirect_never_leaves_its_host(path in "[/@.a*\\\\]{0,8}", prefix in "(/a)?") {
@@ -278,6 +289,20 @@ proptest! {
             let request = RedirectedRequest { origin, path, prefix, query: None };
             prop_assert!(location(&redirect, request).starts_with("https://a.test/"));
         }
+    }
+
+    #[test]
+    fn search_of_a_list_agrees_with_a_scan(
+        blocks in proptest::collection::vec((0..4_096_u32, 20..=32_u8), 1..40),
+        client in 0..4_096_u32,
+    ) {
+        let read = |(base, length)| Block::read(&format!("{}/{length}", Ipv4Addr::from(base)));
+        let deny: Vec<Block> = blocks.into_iter().filter_map(read).collect();
+        let client = IpAddr::from(Ipv4Addr::from(client));
+        let is_listed = deny.iter().any(|block| block.contains(client));
+
+        let policy = RoutePolicy::new("a.test", RouteRules { deny, ..RouteRules::default() });
+        prop_assert_eq!(policy.admits(Some(client)), !is_listed);
     }
 
     #[test]
