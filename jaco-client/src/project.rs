@@ -401,7 +401,7 @@ impl Manifests {
         service_builds(&self.request(profiles, false), &self.files())
     }
 
-    /// Generates an initial `jaco.yaml`. See [`starter`].
+    /// Generates an initial `jaco.yaml`. See [`starter()`].
     pub fn starter(&self, profiles: &[String], domain: Option<&str>) -> Result<Starter, Report> {
         starter(&self.request(profiles, false), domain, &self.files())
     }

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::fs;
 use std::path::PathBuf;
 
-use jaco_core::error::ErrorCode;
+use jaco_core::error::{ErrorCode, ErrorKind};
 use jaco_testkit::docs::assert_page_ends_with;
 
 fn pages() -> PathBuf {
@@ -50,4 +50,15 @@ fn index_lists_every_code_with_its_hint() {
         let _ = writeln!(index, "| [`{code}`]({code}.md) | {} |", code.hint());
     }
     assert_page_ends_with("errors/index.md", &index);
+}
+
+#[test]
+fn page_of_kinds_lists_every_kind() {
+    let page = fs::read_to_string(pages().join("../reference/error-kinds.md")).unwrap();
+    let rows = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("| `")?.split('`').next());
+    let schema = schemars::schema_for!(ErrorKind);
+
+    assert_eq!(schema.get("enum"), Some(&Vec::from_iter(rows).into()));
 }

@@ -133,7 +133,7 @@ pub(super) fn declared_files(document: &YamlNode) -> impl Iterator<Item = &str> 
         .filter_map(file_of)
 }
 
-/// Works like [`apply_file_access`] on the document of a bundle.
+/// Works like `apply_file_access` on the document of a bundle.
 pub fn set_file_access(bundle: &mut Bundle, files: &BTreeMap<String, FileAccess>) {
     let Some(mut document) = document(bundle) else {
         return;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::container_spec::Hook;
 use super::route_rules::BasicAuth;
 use super::schedule::Schedule;
-use super::spec::Hook;
 use crate::values::id::ServiceName;
 use crate::values::image_reference::Digest;
 

@@ -17,7 +17,7 @@ const MAX_NESTING: usize = 32;
 /// result. One that is empty, or set to its default, has no entry.
 pub(crate) type OverriddenDefaults = BTreeMap<String, bool>;
 
-/// Returns the key in [`OverriddenDefaults`] of a variable that a service reads from an env file.
+/// Returns the key in `OverriddenDefaults` of a variable that a service reads from an env file.
 pub fn env_file_entry(service: &str, variable: &str) -> String {
     format!("{service}/{variable}")
 }

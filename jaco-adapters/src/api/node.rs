@@ -414,13 +414,7 @@ impl NodeApi for RemoteNode {
 
     async fn image_layers(&self, prefix: &str) -> Result<Option<Vec<LayeredImage>>, NodeError> {
         let prefix = frame(&prefix).map_err(|status| from_status(&status))?;
-        let call = async {
-            match self.log_client().layers(prefix.into_inner()).await {
-                // The member runs version 0.1.
-                Err(status) if status.code() == Code::Unimplemented => frame(&None::<()>),
-                answer => answer,
-            }
-        };
+        let call = async { self.log_client().layers(prefix.into_inner()).await };
         parse(&within(LAYERS_TIMEOUT, call).await?)
     }
 

@@ -427,7 +427,7 @@ pub(super) async fn restore(
         name.trim_end_matches('/')
     );
 
-    // The restore itself reports any error, and an older node has no preview.
+    // The restore itself reports any error.
     if is_asking(yes)
         && let Ok(preview) = client.preview_restore(request.clone()).await
     {

@@ -9,8 +9,8 @@ use crate::cluster::token::OperatorToken;
 use crate::cluster::volume_copies::CopyStep;
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, Identity, NodeName};
-use crate::images::reference::built_for;
 use crate::manifest::host_access::Granted;
+use crate::manifest::values::image_reference::built_for;
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
 

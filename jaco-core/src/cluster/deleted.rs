@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::deployment::Deployment;
-use crate::images::reference::Digest;
+use crate::manifest::values::image_reference::Digest;
 use crate::time::Timestamp;
 
 const KEPT_FOR: Duration = Duration::from_secs(7 * 86_400);

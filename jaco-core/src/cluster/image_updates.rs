@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ServiceName, SpecHash};
-use crate::images::reference::Digest;
 use crate::manifest::used_tags::UsedTag;
+use crate::manifest::values::image_reference::Digest;
 use crate::time::Timestamp;
 
 /// The record of one deployment. Each revision inherits it.

@@ -19,7 +19,6 @@ use crate::manifest::bundle::Bundle;
 use crate::manifest::spec::{DeploymentSpec, MountSource, Placement, ServiceSpec, VolumeSpec};
 use crate::manifest::{BindKind, is_same_path};
 use crate::notice::Notice;
-use crate::release::Version;
 use crate::shell;
 use crate::status::overview::DeployedParts;
 use crate::volumes::bind_layout::below;
@@ -91,14 +90,6 @@ impl MoveIn {
         }
         steps
     }
-}
-
-/// Returns true if all nodes can receive the stream of `ports::volume_worker::tree_stream`.
-pub fn supports_streams(inventory: &NodeList) -> bool {
-    inventory.nodes.iter().all(|row| {
-        let version: Option<Version> = row.version.as_ref().and_then(|text| text.parse().ok());
-        version >= Some(Version::new(0, 3, 0))
-    })
 }
 
 /// Returns true if the files have a service or a volume that the deployment lacks.

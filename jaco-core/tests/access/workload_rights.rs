@@ -8,9 +8,9 @@ use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::one_off::OneOffRequest;
 use jaco_core::cluster::{Command, Proposal};
-use jaco_core::deployments::rules;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, Identity, NodeName, ServiceName};
+use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::manifest::{Bundle, parse};
 use jaco_core::time::Timestamp;
@@ -169,15 +169,14 @@ fn bind_needs_host_if_a_container_could_replace_its_path() {
     for text in ["/srv/a:/x:ro", "//srv/./a:/x", "/srv/nested:/x", "/mnt:/x"] {
         assert!(!is_accepted(&cluster, text), "{text}");
     }
+
+    // An earlier version accepted such a path without the right.
     write(&mut cluster, "all", bind("/srv/old:/x")).unwrap();
-    let check = |text| match bind(text) {
-        Command::Apply { spec, .. } => {
-            rules::check_revision(&cluster.state, &spec, &Rights::default())
-        }
-        _ => unreachable!(),
-    };
-    assert!(check("/srv:/x").is_err());
-    assert_eq!(check("/srv:/x:ro"), Ok(()));
+    let shop = Arc::make_mut(&mut cluster.state.deployments["shop"]);
+    Arc::make_mut(&mut shop.revisions[&1]).granted = Granted::NONE;
+
+    assert!(!is_accepted(&cluster, "/srv:/x"));
+    assert!(is_accepted(&cluster, "/srv:/x:ro"));
 }
 
 #[test]

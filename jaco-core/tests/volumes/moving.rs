@@ -492,8 +492,10 @@ fn earlier_copy_is_no_import_for_a_stack_that_returned() {
 fn setup_container_may_exit_after_the_move() {
     let compose =
         "services: {app: {image: app, volumes: [/d], ports: ['81:80']}, setup: {image: setup}}";
-    let mut setup = ComposeContainer::default();
-    setup.service = "setup".to_owned();
+    let setup = ComposeContainer {
+        service: "setup".to_owned(),
+        ..ComposeContainer::default()
+    };
     let first = plan(compose, &stack([container("app", "unnamed"), setup])).unwrap();
 
     let mut cluster = Cluster::of(3);

@@ -140,6 +140,7 @@ fn data_from_before_a_new_secret_is_verified() {
     };
 
     let mut cluster = Cluster::of(3);
+    set_store(&mut cluster);
     shop::set_secret(&mut cluster, "old");
     update(&mut cluster, &settings, &compose, 1);
     pass_hooks(&mut cluster);

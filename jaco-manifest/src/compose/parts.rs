@@ -187,7 +187,7 @@ pub(super) fn architecture(text: &str) -> String {
     .to_owned()
 }
 
-/// Returns the architecture of a platform that [`platform`] has accepted.
+/// Returns the architecture of a platform that `platform` has accepted.
 pub fn platform_architecture(platform: &str) -> String {
     architecture(platform.split('/').nth(1).unwrap_or_default())
 }

@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
-use jaco_client::messages::ReadRequest;
 use jaco_client::project::{self, JACO};
 use jaco_core::error::Error;
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Builds, is_same_path};
-use jaco_core::moving::inbound::{check_import, supports_streams};
+use jaco_core::moving::inbound::check_import;
 use jaco_core::notice::Notice;
 use jaco_core::ports::container_runtime::Archive;
 
@@ -15,7 +14,6 @@ use super::{compose, sender};
 use crate::args::VolumeName;
 use crate::commands::target::find_deployment;
 use crate::commands::waiting;
-use crate::connection::{client, with_retries};
 use crate::{Context, Failure, archive, exit};
 
 pub(in crate::commands) async fn archive(
@@ -45,11 +43,7 @@ pub(in crate::commands) async fn archive(
         return Err(Error::invalid("directory", message).into());
     }
 
-    let client = client(&context.global)?;
-    let nodes = with_retries(|| client.nodes(ReadRequest { consistent: false })).await;
-    if let Some(program) = context.ports.folder_sender()
-        && nodes.is_ok_and(|nodes| supports_streams(&nodes))
-    {
+    if let Some(program) = context.ports.folder_sender() {
         return sender::still(&program, folder);
     }
 

@@ -138,8 +138,7 @@ impl<'a> StackMove<'a> {
         if this.plan.has_work() {
             check_accepted(&bundle.accepted, &this.plan.losses)?;
             context.printer.notices(&this.plan.notices);
-            let is_supported =
-                inbound::supports_streams(&nodes) && context.ports.folder_sender().is_some();
+            let is_supported = context.ports.folder_sender().is_some();
             this.confirm_move(args, is_supported)?;
         }
         this.journal.lock()?;
@@ -185,8 +184,7 @@ impl<'a> StackMove<'a> {
         let is_requested = args.move_in;
 
         let advice = if !is_supported {
-            "that needs Linux here and version 0.3 on all nodes, so stop the stack and use `jaco \
-             volume import`"
+            "that needs Linux here, so stop the stack and use `jaco volume import`"
         } else if !is_requested && (!is_asking(false) || args.flags.waiting.is_declined()) {
             "pass --move-in to do that"
         } else {

@@ -11,7 +11,7 @@ use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::error::ErrorCode;
 use crate::id::{DeploymentName, Identity};
-use crate::images::reference::built_for;
+use crate::manifest::values::image_reference::built_for;
 
 /// Window in which repeated connections to a forwarded port share one audit event.
 const REPEATED_WITHIN: Duration = Duration::from_secs(600);

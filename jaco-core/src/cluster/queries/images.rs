@@ -8,8 +8,8 @@ use crate::cluster::deployment::{Deployment, ReplicaState};
 use crate::cluster::node_findings::LackingImages;
 use crate::cluster::state::ClusterState;
 use crate::id::{NodeName, ServiceName};
-use crate::images::reference::Digest;
 use crate::manifest::spec::{PullPolicy, ServiceSpec};
+use crate::manifest::values::image_reference::Digest;
 
 /// A pinned image, which any node or the store can supply.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -1,7 +1,4 @@
 //! The decisions of `jaco stop` and `jaco start`, which scale services to zero and back.
-//!
-//! A daemon of version 0.2 does not record the count to return to. It is then taken from the
-//! revision that precedes the scale to zero.
 
 use std::collections::BTreeSet;
 

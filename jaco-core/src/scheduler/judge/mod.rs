@@ -165,7 +165,6 @@ impl ResponseJudge {
                 .iter_mut()
                 .filter(|step| step.deployment() == Some(name))
             {
-                // An older version would show the summary as the reason of a rollback.
                 if let Step::EndRollout {
                     service,
                     status: RolloutStatus::Completed,
