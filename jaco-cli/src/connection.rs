@@ -1,6 +1,6 @@
 //! Chooses the daemon that a command talks to, and connects to it.
 
-use std::io::ErrorKind;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use jaco_client::files::read_ca;
 use jaco_client::platform::{self, LocalSocket};
 use jaco_client::{CallError, Client, Contexts, Trust, messages, retries};
 use jaco_core::context::{self, Named, Remote, Target};
-use jaco_core::error::{Error, ErrorCode};
+use jaco_core::error::{Error, ErrorCode, ErrorKind};
 use jaco_core::health::view::cluster::ClusterStatus;
 
 use crate::args::Global;
@@ -191,7 +191,7 @@ fn open_socket(socket: &Path) -> Result<LocalSocket, Failure> {
     let at = socket.display();
     platform::connect(socket).map_err(|error| {
         Failure::Unreachable(match error.kind() {
-            ErrorKind::PermissionDenied => format!(
+            io::ErrorKind::PermissionDenied => format!(
                 "no permission to open {at}: run this as root or as a member of the group \"jaco\""
             ),
             _ => format!("no local daemon at {at}: {REMOTE_HINT}"),
@@ -210,6 +210,9 @@ where
 pub(crate) fn print_retry(error: &CallError) {
     match error {
         CallError::RetryOnOtherNode(error) => eprintln!("{error}; retrying with another node"),
+        CallError::Refused(error) if error.kind == Some(ErrorKind::UpgradeInProgress) => {
+            eprintln!("the cluster is being upgraded, retrying");
+        }
         _ => eprintln!("no leader, retrying"),
     }
 }

@@ -161,7 +161,7 @@ fn explain(error: &Error) {
     for (key, value) in &error.details {
         eprintln!("  {key}: {}", plain(value).replace('\n', "\n    "));
     }
-    eprintln!("hint: {}", error.code.hint());
+    eprintln!("hint: {}", error.hint());
 }
 
 /// Writes text to standard output, like [`out_bytes`].

@@ -74,7 +74,10 @@ async fn lead(shared: &RaftShared) {
     if !old.is_empty() {
         // Only a leader of the previous version schedules replicas and accepts deploys.
         let mut status = shared.status();
-        status.followers.retain(|member, _| old.contains(member));
+        // At the start of a term, a dead member has not been silent for long, but it lags.
+        status
+            .followers
+            .retain(|member, follower| old.contains(member) && follower.lag == 0);
         if let Some(successor) = status.successor().filter(|_| !old.contains(&shared.me)) {
             let _ = shared.raft.trigger().transfer_leader(successor).await;
         }

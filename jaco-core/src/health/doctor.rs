@@ -381,7 +381,9 @@ fn versions(state: &ClusterState) -> Option<Problem> {
     (listed.len() > 1).then(|| {
         let problem = format!("nodes run different versions: {}", listed.join(", "));
         let topic = Topic::of(ProblemKind::MixedVersions, "");
-        Problem::new(topic, problem, "upgrade the older ones")
+        let advice = "upgrade the older ones, and remove any that is gone for good; until then, \
+                      upgraded nodes refuse most changes, and their backups and copies wait";
+        Problem::new(topic, problem, advice)
     })
 }
 

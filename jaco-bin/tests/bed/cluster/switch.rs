@@ -95,6 +95,40 @@ fn released_cluster_switches_despite_kills() {
     .unwrap();
 }
 
+#[test]
+#[ignore = "needs the binaries of a release: make test-compat"]
+fn released_node_that_is_gone_can_be_removed() {
+    let (bed, _) = released_cluster("lastgone");
+    let host = bed.host(2);
+    install(host, &binaries(), INSTALLED);
+    install(bed.host(3), &binaries(), INSTALLED);
+    bed.host(1).kill_daemon().unwrap();
+
+    // The new leader must not keep handing over to the dead node.
+    let term = || {
+        let status = jaco(host, &["cluster", "status"]);
+        let is_new = status["leader"].is_string() && status["leader"] != bed.host(1).name();
+        status["raft_term"].as_u64().filter(|_| is_new)
+    };
+    poll_until(SOON, "one leader stays", || {
+        let before = term();
+        thread::sleep(Duration::from_secs(5));
+        before.is_some() && term() == before
+    })
+    .unwrap();
+
+    let removed = jaco(host, &["node", "remove", &bed.host(1).name(), "--force"]);
+    assert!(
+        removed.is_object() && removed["code"].is_null(),
+        "{removed}"
+    );
+    await_switch(host);
+    poll_until(SOON, "its replica is replaced", || {
+        replicas(host, "web", "running") == 3
+    })
+    .unwrap();
+}
+
 fn released_cluster(name: &str) -> (Bed, Project) {
     let bed = builder(name, 3)
         .binaries(&released_binaries())

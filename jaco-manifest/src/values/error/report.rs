@@ -66,11 +66,19 @@ impl Error {
         self
     }
 
+    /// Returns the next thing to try.
+    pub fn hint(&self) -> &'static str {
+        if self.kind == Some(ErrorKind::UpgradeInProgress) {
+            return "finish the upgrade, or use a node that still has the previous version";
+        }
+        self.code.hint()
+    }
+
     /// Returns the error as JSON, including the hint for its code.
     pub fn document(&self) -> serde_json::Value {
         let mut document = serde_json::json!({
             "code": self.code, "message": self.message,
-            "details": self.details, "hint": self.code.hint(),
+            "details": self.details, "hint": self.hint(),
         });
 
         if let Some(kind) = self.kind {
