@@ -45,8 +45,20 @@ async fn describe(project: &Path, id: String) -> SourceCommit {
         Err(ProgramFailure::Empty | ProgramFailure::Io(_) | ProgramFailure::Status(_))
     );
     let remote = git(project, &["config", "--get", "remote.origin.url"]).await;
+    let arguments = [
+        "log",
+        "-1",
+        "--no-show-signature",
+        "--format=%ct",
+        &id,
+        "--",
+    ];
+    let date = git(project, &arguments).await;
 
-    SourceCommit::new(id, is_dirty, remote.ok().as_deref())
+    SourceCommit {
+        committed_at: date.ok().and_then(|seconds| seconds.parse().ok()),
+        ..SourceCommit::new(id, is_dirty, remote.ok().as_deref())
+    }
 }
 
 /// Returns true if the history of the commit `id` has the commit `ancestor`.
@@ -62,11 +74,14 @@ pub(crate) async fn contains(project: &Path, id: &str, ancestor: &str) -> bool {
 /// Returns true if the repository has the commit `id` and a complete history, but not the commit
 /// `other`. A shallow clone lacks older commits too, so it proves nothing.
 pub(crate) async fn lacks(project: &Path, id: &str, other: &str) -> bool {
-    let shallow = git(project, &["rev-parse", "--is-shallow-repository"]).await;
+    !is_shallow(project).await && exists(project, id).await && !exists(project, other).await
+}
 
-    shallow.is_ok_and(|answer| answer == "false")
-        && exists(project, id).await
-        && !exists(project, other).await
+/// Returns true for a clone that lacks the older part of its history.
+pub(crate) async fn is_shallow(project: &Path) -> bool {
+    let answer = git(project, &["rev-parse", "--is-shallow-repository"]).await;
+
+    answer.is_ok_and(|answer| answer == "true")
 }
 
 async fn exists(project: &Path, id: &str) -> bool {

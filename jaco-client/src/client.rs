@@ -11,6 +11,7 @@ use jaco_core::hash::sha256_hex;
 use jaco_core::health::view::cluster::ClusterStatus;
 use jaco_core::images::push::{PushedImage, is_kept};
 use jaco_core::images::view::image::ImagePush;
+use jaco_core::manifest::bounds::MAX_CONTENTS;
 use jaco_core::ports::container_exec::ExecInputs;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::{Admission, AdmissionRequest};
@@ -414,14 +415,20 @@ impl Client {
         let missing = client.missing(self.signed(list)).await;
         let missing = daemon.message(missing)?;
 
-        let bytes = missing.hashes.iter().filter_map(|hash| contents.get(hash));
-        let chunks: Vec<proto::ContentPiece> = bytes.flat_map(|bytes| chunks(bytes)).collect();
-        if chunks.is_empty() {
-            return Ok(());
-        }
+        let blobs = Vec::from_iter(missing.hashes.iter().filter_map(|hash| contents.get(hash)));
+        let mut blobs = blobs.into_iter().peekable();
+        while let Some(first) = blobs.next() {
+            let mut pieces = Vec::from_iter(chunks(first));
+            let mut bytes = first.len();
+            while let Some(blob) = blobs.next_if(|blob| bytes + blob.len() <= MAX_CONTENTS) {
+                bytes += blob.len();
+                pieces.extend(chunks(blob));
+            }
 
-        let sent = client.send(self.signed(futures::stream::iter(chunks)));
-        daemon.message(sent.await).map(drop)
+            let sent = client.send(self.signed(futures::stream::iter(pieces)));
+            daemon.message(sent.await)?;
+        }
+        Ok(())
     }
 
     /// Pushes an image to the nodes, from an archive written by `docker save`. Sends only the parts

@@ -18,24 +18,13 @@ use crate::transport::proto::v1::ImagePiece;
 
 #[doc(hidden)]
 impl Client {
-    /// Returns the layers that each node lacks, or `None` if the daemon accepts only archives.
+    /// Returns the layers that each node lacks.
     ///
     /// # Errors
     ///
     /// Fails if the daemon is unreachable or rejects the call.
-    pub async fn offer_image(&self, offer: &ImageOffer) -> Result<Option<PushPlan>, CallError> {
-        match self.plan_push(first_piece(offer)?).await {
-            // A daemon refuses the path of a call that it lacks.
-            Err(CallError::Refused(error))
-                if error
-                    .details
-                    .get("field")
-                    .is_some_and(|field| field == "path") =>
-            {
-                Ok(None)
-            }
-            planned => planned.map(Some),
-        }
+    pub async fn offer_image(&self, offer: &ImageOffer) -> Result<PushPlan, CallError> {
+        self.plan_push(first_piece(offer)?).await
     }
 
     /// Sends layers to the nodes. Chunks whose hash is in `cached` are only named.

@@ -6,7 +6,7 @@ use std::path::{Component, MAIN_SEPARATOR, Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use jaco_core::manifest::bind_facts::{BindOwners, FileAccess, is_placeholder};
-use jaco_core::manifest::bounds::MAX_CONTENTS;
+use jaco_core::manifest::bounds::MAX_PACKED_FILES;
 use jaco_core::manifest::inputs::ProjectInputs;
 use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
 
@@ -30,7 +30,7 @@ pub(crate) fn read_file(path: &Path, max_bytes: usize) -> std::io::Result<Vec<u8
         return Err(too_large());
     }
 
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(metadata.len() as usize);
     // Files in `/proc` report a size of 0, so limit the read too.
     file.take(max_bytes + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > max_bytes {
@@ -84,8 +84,8 @@ impl LocalFiles<'_> {
 }
 
 impl ProjectFiles for LocalFiles<'_> {
-    fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
-        read_file(&expand_home(path), MAX_CONTENTS).map_err(|error| reason(&error))
+    fn read_up_to(&self, path: &str, max_bytes: usize) -> Result<Vec<u8>, FileError> {
+        read_file(&expand_home(path), max_bytes).map_err(|error| reason(&error))
     }
 
     fn list(&self, path: &str) -> Result<Vec<ListedFile>, FileError> {
@@ -157,7 +157,7 @@ fn modified(file: &std::fs::Metadata) -> Option<u64> {
 fn newest_files(top: &Path) -> BTreeMap<String, u64> {
     let mut folders = VecDeque::from([PathBuf::new()]);
     let mut files = Vec::new();
-    let mut room = MAX_FILES;
+    let mut room = SAMPLED_FILES;
 
     while let Some(folder) = folders.pop_front() {
         for entry in std::fs::read_dir(top.join(&folder))
@@ -194,7 +194,9 @@ pub fn expand_home(path: &str) -> PathBuf {
 /// Maximum directory depth. A deeper tree is assumed to be a symlink loop.
 const MAX_DEPTH: usize = 64;
 /// Maximum number of entries in a tree. Larger trees cannot be sent, so the walk stops there.
-const MAX_FILES: usize = 10_000;
+const MAX_FILES: usize = 2 * MAX_PACKED_FILES;
+/// Number of entries of a data folder among which the newest files are looked for.
+const SAMPLED_FILES: usize = 10_000;
 /// Number of files of a data folder that a notice about edits can name.
 const NEWEST_FILES: usize = 5;
 const MAX_TREE_BYTES: u64 = 1 << 30;
@@ -366,10 +368,12 @@ mod tests {
     #[test]
     fn directory_with_too_many_files_is_rejected() {
         let dir = scratch("flat");
-        for number in 0..=MAX_FILES {
-            std::fs::File::create(dir.join(number.to_string())).unwrap();
-        }
-        let listed = LocalFiles::in_directory_of("").list(dir.to_str().unwrap());
+        std::fs::File::create(dir.join("file")).unwrap();
+        let mut walk = Walk {
+            seen: MAX_FILES - 1,
+            ..Walk::default()
+        };
+        let listed = walk.visit(&dir, String::new());
         std::fs::remove_dir_all(&dir).unwrap();
         assert!(matches!(listed, Err(FileError::Other(_))));
     }
@@ -384,7 +388,7 @@ mod tests {
         std::fs::remove_dir_all(&dir).unwrap();
         assert_eq!(within.unwrap(), b"abc");
         assert!(beyond.is_err());
-        assert!(read_file(Path::new("/dev/zero"), MAX_CONTENTS).is_err());
-        assert!(read_file(Path::new("/"), MAX_CONTENTS).is_err());
+        assert!(read_file(Path::new("/dev/zero"), 1024).is_err());
+        assert!(read_file(Path::new("/"), 1024).is_err());
     }
 }

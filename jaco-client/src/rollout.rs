@@ -7,6 +7,7 @@ use futures::StreamExt;
 use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::Bundle;
+use jaco_core::manifest::bounds::MAX_REQUEST;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::status::overview::{Status, StatusReport};
 use jaco_core::status::waiting::{RevisionOutcome, RevisionWait};
@@ -16,8 +17,6 @@ use crate::client::messages::{ApplyRequest, StatusRequest};
 use crate::client::{CallError, Client};
 use crate::retries::with_retries;
 
-/// Size of the largest request that a daemon decodes. The files of a bundle are sent separately.
-const MAX_REQUEST: usize = 4 << 20;
 const RECONNECT_AFTER: Duration = Duration::from_millis(200);
 /// Time without a new status after which the node must show that its state is current.
 const CONFIRM_AFTER: Duration = Duration::from_secs(5);

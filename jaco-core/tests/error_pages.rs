@@ -60,5 +60,8 @@ fn page_of_kinds_lists_every_kind() {
         .filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     let schema = schemars::schema_for!(ErrorKind);
 
-    assert_eq!(schema.get("enum"), Some(&Vec::from_iter(rows).into()));
+    assert_eq!(
+        schema.pointer("/oneOf/0/enum"),
+        Some(&Vec::from_iter(rows).into())
+    );
 }

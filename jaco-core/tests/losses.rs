@@ -515,3 +515,20 @@ fn port_that_bypasses_a_route_is_accepted_once() {
         assert_eq!(lost(&files("", port), &files(allow, port)), "");
     }
 }
+
+#[test]
+fn env_file_that_was_ignored_needs_a_decision() {
+    let compose = COMPOSE.replace("secret", "'${KEY:-default}'");
+    let mut old = bundle(&Project::default(), "", &compose);
+    let project = Project::default().file(".env", "KEY=other");
+    assert_eq!(lost(&old, &bundle(&project, "", &compose)), "");
+
+    old.facts.skips_unlisted_env_file = true;
+    for (settings, expected) in [
+        ("", "the last deploy ignored .env, which sets KEY"),
+        ("environment: []", ""),
+        ("environment: .env", ""),
+    ] {
+        assert_eq!(lost(&old, &bundle(&project, settings, &compose)), expected);
+    }
+}

@@ -31,6 +31,8 @@ pub const CONTENTS_DIR: &str = "contents";
 pub const CONTAINER_LOGS_DIR: &str = "logs";
 /// Directory of the image parts that operators have uploaded.
 pub const UPLOADS_DIR: &str = "uploads";
+/// The directory with the large binds that containers mount.
+pub const LARGE_FILES_DIR: &str = "binds";
 /// Directory of the standby copies that this node keeps.
 pub const STANDBY_DIR: &str = "standby";
 

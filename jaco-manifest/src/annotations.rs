@@ -36,6 +36,8 @@ pub struct BundleFacts {
     /// The stored variables for which a service gets another value from `.env`.
     pub hidden_variables: BTreeSet<String>,
     pub defaults: OverriddenDefaults,
+    /// True if `.env` was read only where `jaco.yaml` lists it.
+    pub skips_unlisted_env_file: bool,
     pub bind_owners: OwnersByBind,
     pub lasting_binds: LastingBinds,
     /// What a new deployment takes over from docker compose.
@@ -67,6 +69,9 @@ pub struct SourceCommit {
     pub subject: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub author: Option<String>,
+    /// The committer's date in seconds since 1970, if a client has applied the commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub committed_at: Option<u64>,
 }
 
 impl SourceCommit {
@@ -78,6 +83,7 @@ impl SourceCommit {
             repository: remote.map(without_credentials),
             subject: None,
             author: None,
+            committed_at: None,
         }
     }
 

@@ -4,6 +4,7 @@
 //! (ADR 0015). The replicated log holds only their sizes.
 
 use std::fmt;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -14,8 +15,8 @@ use crate::values::hash::{hex, unhex};
 #[serde(from = "ContentJson", into = "ContentJson")]
 pub struct Content {
     size: u64,
-    /// `None` if the bytes are stored separately.
-    bytes: Option<Vec<u8>>,
+    /// `None` if the bytes are stored separately. Clones share them.
+    bytes: Option<Arc<Vec<u8>>>,
 }
 
 impl Content {
@@ -23,7 +24,7 @@ impl Content {
     pub fn of(bytes: Vec<u8>) -> Self {
         Self {
             size: bytes.len() as u64,
-            bytes: Some(bytes),
+            bytes: Some(Arc::new(bytes)),
         }
     }
 
@@ -39,12 +40,12 @@ impl Content {
 
     /// Returns the bytes, unless they are stored separately.
     pub fn bytes(&self) -> Option<&[u8]> {
-        self.bytes.as_deref()
+        self.bytes.as_deref().map(Vec::as_slice)
     }
 
     /// Moves the bytes out, leaving only the size.
     pub fn take(&mut self) -> Option<Vec<u8>> {
-        self.bytes.take()
+        self.bytes.take().map(Arc::unwrap_or_clone)
     }
 }
 
@@ -62,7 +63,7 @@ impl fmt::Debug for Content {
     }
 }
 
-/// The JSON form. Versions that stored blobs in the log wrote the bytes as hex, without a size.
+/// The JSON form. The bytes are in hex, and need no size.
 #[derive(Serialize, Deserialize)]
 struct ContentJson {
     #[serde(default)]
@@ -88,7 +89,7 @@ impl From<Content> for ContentJson {
     fn from(content: Content) -> Self {
         Self {
             size: content.size,
-            bytes: content.bytes.as_deref().map(hex),
+            bytes: content.bytes().map(hex),
         }
     }
 }
@@ -98,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn legacy_inline_blob_round_trips() {
+    fn inline_blob_round_trips() {
         let old: Content = serde_json::from_str(r#"{"bytes": "6869"}"#).unwrap();
         assert_eq!((old.size(), old.bytes()), (2, Some(&b"hi"[..])));
         let again: Content = serde_json::from_str(&serde_json::to_string(&old).unwrap()).unwrap();

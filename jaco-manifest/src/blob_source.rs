@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::spec::Content;
+use super::spec::{Content, FileEntry, PackedTree};
 use crate::project_files::FileError;
 
 /// Supplies blobs while a compose document is decoded. The caller prefixes errors with the path of
@@ -40,10 +40,14 @@ pub(crate) enum ContentError {
     BlobNotBundled,
     #[error("{path:?} escapes its directory")]
     Escapes { path: String },
+    #[error("{path:?} is not packed as this version expects")]
+    BadlyPacked { path: String },
     #[error("expected a single file")]
     NotOneFile,
     #[error("the files of the deployment exceed the limit of {limit} MiB")]
     DeploymentTooLarge { limit: usize },
+    #[error("the large binds of the deployment exceed the limit of {limit} MiB together")]
+    BindsTooLarge { limit: u64 },
     #[error("it contains {bytes} bytes, over the limit of {limit} MiB")]
     TooLarge { bytes: u64, limit: u64 },
     #[error("it contains {files} files, over the limit of {limit}")]
@@ -87,4 +91,22 @@ pub struct CarriedFile {
     pub mode: u32,
     /// The hex SHA-256 of the file's blob.
     pub content: String,
+    /// Set if this entry stands for an entire bind. `content` then identifies it, but is no blob.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub packed: Option<PackedTree>,
+}
+
+/// The files of a bind belong to root.
+impl From<CarriedFile> for FileEntry {
+    fn from(file: CarriedFile) -> Self {
+        Self {
+            shared: None,
+            path: file.path,
+            content: file.content,
+            mode: file.mode,
+            uid: 0,
+            gid: 0,
+            packed: file.packed,
+        }
+    }
 }

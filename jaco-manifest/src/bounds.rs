@@ -17,8 +17,14 @@ pub const MAX_ITEMS: usize = 500_000;
 pub const MAX_PORTS: usize = 5_000;
 /// Maximum number of violations reported before parsing stops.
 pub const MAX_VIOLATIONS: usize = 200;
-/// Maximum total size of a deployment's secrets, configs and bundled files, in bytes.
+/// Maximum size of one blob, and of a deployment's secrets, configs and small binds together.
 pub const MAX_CONTENTS: usize = 16 << 20;
+/// Maximum total size of a deployment's large binds, in bytes.
+pub const MAX_PACKED_BYTES: u64 = 256 << 20;
+/// Maximum number of files in a large bind.
+pub const MAX_PACKED_FILES: usize = 50_000;
+/// Maximum size of a request with a bundle, in bytes.
+pub const MAX_REQUEST: usize = MAX_EXPANDED + (1 << 20);
 /// Maximum number of cluster secrets and configs.
 pub const MAX_CLUSTER_FILES: usize = 1_000;
 /// Maximum total size of cluster secrets and configs, in bytes.
@@ -90,7 +96,19 @@ pub fn check(spec: &DeploymentSpec) -> Result<(), Error> {
         );
         return refuse(format!("services.{name}.replicas"), message);
     }
-    let bytes: u64 = spec.contents.values().map(Content::size).sum();
+
+    let trees = spec.packed_trees().into_iter();
+    let packed: u64 = trees.map(|tree| tree.bytes).sum();
+    if packed > MAX_PACKED_BYTES {
+        let message =
+            format!("large binds total {packed} bytes; at most {MAX_PACKED_BYTES} are allowed");
+        return refuse("contents".to_owned(), message);
+    }
+
+    // Besides their files, packs have only the paths, which count like any other blob.
+    let packs = spec.packs().into_iter();
+    let in_packs = total_size(packs.filter_map(|hash| spec.contents.get(hash)));
+    let bytes = total_size(spec.contents.values()) - packed.min(in_packs);
     if bytes > MAX_CONTENTS as u64 {
         let message = format!(
             "secrets, configs and files total {bytes} bytes; at most {MAX_CONTENTS} are allowed"
@@ -98,6 +116,10 @@ pub fn check(spec: &DeploymentSpec) -> Result<(), Error> {
         return refuse("contents".to_owned(), message);
     }
     Ok(())
+}
+
+fn total_size<'a>(blobs: impl Iterator<Item = &'a Content>) -> u64 {
+    blobs.map(Content::size).fold(0, u64::saturating_add)
 }
 
 /// Returns the total number of replicas of a deployment on a cluster with `nodes` nodes.

@@ -62,6 +62,16 @@ impl Bundle {
             && (&self.files, &self.variables) == (&other.files, &other.variables)
     }
 
+    /// Returns the size of the JSON that a client sends. Blobs travel separately.
+    pub(crate) fn sent_bytes(&self) -> usize {
+        let mut sent = self.clone();
+        for content in sent.contents.values_mut() {
+            *content = Content::detached(content.size());
+        }
+
+        serde_json::to_vec(&sent).map_or(0, |json| json.len())
+    }
+
     /// Reduces a stored bundle to what a client could send, so that it can be applied again.
     pub fn prepare_reuse(&mut self) {
         self.facts.edit = None;
@@ -172,7 +182,19 @@ impl<'a> BundleFiles<'a> {
         let files = files.ok_or_else(|| ContentError::FileNotBundled {
             path: path.to_owned(),
         })?;
-        if let Some(escaping) = files.iter().find(|file| !stays_inside(&file.path)) {
+        if let Some(packed) = files.iter().find_map(|file| file.packed.as_ref()) {
+            if files.len() > 1 || !packed.is_within_limits() {
+                return Err(ContentError::BadlyPacked {
+                    path: path.to_owned(),
+                });
+            }
+            for hash in &packed.packs {
+                self.take(hash)?;
+            }
+            return Ok(files.clone());
+        }
+
+        if let Some(escaping) = files.iter().find(|file| !paths::stays_inside(&file.path)) {
             return Err(ContentError::Escapes {
                 path: escaping.path.clone(),
             });
@@ -238,9 +260,4 @@ impl ContentSource for BundleFiles<'_> {
     fn taken(&self) -> BTreeMap<String, Content> {
         self.taken.borrow().clone()
     }
-}
-
-/// Returns true if `path` cannot escape its directory. Bundles are untrusted input.
-fn stays_inside(path: &str) -> bool {
-    path.is_empty() || path.split('/').all(|name| !matches!(name, "" | "." | ".."))
 }

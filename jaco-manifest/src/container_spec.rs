@@ -7,12 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::extras::PreStartStep;
-use super::host_access::{
-    Allowed, Class, HostAccessDemand, RESERVED_PATHS, of_container, of_volume,
-};
 use super::labels::without_reserved;
-use super::spec::VolumeSpec;
 use super::tuning::Tuning;
 use crate::values::image_reference::{Digest, PinnedImage};
 
@@ -96,31 +91,6 @@ impl ContainerSpec {
                 .as_ref()
                 .map(|digest| digest.as_str().to_owned()),
         }
-    }
-
-    /// Returns the compose key with which this container requests privileges, if any.
-    pub fn privileged_key(
-        &self,
-        steps: &[PreStartStep],
-        volumes: &BTreeMap<String, VolumeSpec>,
-    ) -> Option<String> {
-        if steps.iter().any(|step| step.process.privileged) {
-            return Some("pre_start".to_owned());
-        }
-
-        let mut demands = of_container(self, &Allowed::default(), &RESERVED_PATHS);
-        for mount in &self.mounts {
-            if let MountSource::Volume { key, .. } = &mount.source
-                && let Some(volume) = volumes.get(key)
-            {
-                demands.extend(of_volume(key, volume, &RESERVED_PATHS));
-            }
-        }
-        let privileged = |demand: &HostAccessDemand| demand.class == Class::Privileged;
-        demands
-            .into_iter()
-            .find(privileged)
-            .map(|demand| demand.key)
     }
 }
 
@@ -219,6 +189,22 @@ impl FileTree {
     pub fn is_file(&self) -> bool {
         matches!(&*self.files, [file] if file.path.is_empty())
     }
+
+    /// Returns the packs of a large bind, which has one entry for all its files.
+    pub fn packed(&self) -> Option<&PackedTree> {
+        self.files.first()?.packed.as_ref()
+    }
+}
+
+/// The files of a large bind. See [`crate::packed_tree`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PackedTree {
+    /// The number of files.
+    pub files: usize,
+    /// Their total size.
+    pub bytes: u64,
+    /// The hashes of the packs, in order.
+    pub packs: Vec<String>,
 }
 
 /// The kind of a file tree, which determines how it is displayed and stored.
@@ -247,6 +233,9 @@ pub struct FileEntry {
     pub mode: u32,
     pub uid: u32,
     pub gid: u32,
+    /// Set if this entry stands for an entire bind. `content` then identifies it, but is no blob.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub packed: Option<PackedTree>,
 }
 
 /// A health check that Docker runs.

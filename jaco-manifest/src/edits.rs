@@ -394,6 +394,24 @@ impl Bundle {
             .collect()
     }
 
+    /// Returns the services for which the compose file sets no restart policy.
+    pub fn services_without_restart(&self) -> BTreeSet<ServiceName> {
+        let document = self.document();
+        let sets_policy = |service: &YamlNode| {
+            let policy = service
+                .get("deploy")
+                .and_then(|deploy| deploy.get("restart_policy"));
+            policy.or(service.get("restart")).is_some()
+        };
+
+        document
+            .iter()
+            .flat_map(|document| document.section("services"))
+            .filter(|entry| !sets_policy(&entry.value))
+            .map(|entry| ServiceName::new(&entry.key))
+            .collect()
+    }
+
     /// Returns the services that leave the pace of their rollouts to JACO. A spec cannot show this,
     /// since it has the defaults filled in.
     pub fn unpaced_services(&self) -> BTreeSet<ServiceName> {

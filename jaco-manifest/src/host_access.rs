@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::extras::PreStartStep;
 use super::spec::{
     ContainerSpec, DeploymentSpec, Hook, MountSource, NetworkMode, ServiceSpec, VolumeSpec,
 };
@@ -531,5 +532,32 @@ impl Default for Granted {
             host: true,
             privileged: true,
         }
+    }
+}
+
+impl ContainerSpec {
+    /// Returns the compose key with which this container requests privileges, if any.
+    pub fn privileged_key(
+        &self,
+        steps: &[PreStartStep],
+        volumes: &BTreeMap<String, VolumeSpec>,
+    ) -> Option<String> {
+        if steps.iter().any(|step| step.process.privileged) {
+            return Some("pre_start".to_owned());
+        }
+
+        let mut demands = of_container(self, &Allowed::default(), &RESERVED_PATHS);
+        for mount in &self.mounts {
+            if let MountSource::Volume { key, .. } = &mount.source
+                && let Some(volume) = volumes.get(key)
+            {
+                demands.extend(of_volume(key, volume, &RESERVED_PATHS));
+            }
+        }
+        let privileged = |demand: &HostAccessDemand| demand.class == Class::Privileged;
+        demands
+            .into_iter()
+            .find(privileged)
+            .map(|demand| demand.key)
     }
 }

@@ -51,6 +51,7 @@ pub mod migrations;
 pub mod nested_keys;
 pub mod openings;
 pub mod output;
+pub mod packed_tree;
 pub mod paths;
 pub mod placeholders;
 mod position;

@@ -83,6 +83,11 @@ pub fn clean(path: &str) -> String {
     }
 }
 
+/// Returns true if `path` cannot escape its directory. Bundles are untrusted input.
+pub(crate) fn stays_inside(path: &str) -> bool {
+    path.is_empty() || path.split('/').all(|name| !matches!(name, "" | "." | ".."))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,7 @@
 //! The project files that the client reads while it resolves a manifest.
 
 use super::bind_facts::BindOwners;
+use super::bounds::MAX_CONTENTS;
 use super::inputs::ProjectInputs;
 
 /// Compose file names to look for next to `jaco.yaml`, in order of preference.
@@ -28,8 +29,13 @@ pub const OVERRIDE_NAMES: [&str; 4] = [
 /// repeated call returns the same result or an error. The methods block, since the client has no
 /// concurrent work.
 pub trait ProjectFiles {
-    /// Reads a file, following symlinks.
-    fn read(&self, path: &str) -> Result<Vec<u8>, FileError>;
+    /// Reads a file, following symlinks. Fails before it reads more than `max_bytes`.
+    fn read_up_to(&self, path: &str, max_bytes: usize) -> Result<Vec<u8>, FileError>;
+
+    /// Reads a file that is not part of a large bind.
+    fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
+        self.read_up_to(path, MAX_CONTENTS)
+    }
 
     /// Lists the regular files under a directory recursively in path order, or the file itself.
     /// Follows symlinks, and fails on anything that is neither a file nor a directory.

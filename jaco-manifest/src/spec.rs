@@ -50,6 +50,25 @@ impl DeploymentSpec {
         (self.services.iter()).filter(move |(_, it)| it.volume_keys().any(|it| it == key))
     }
 
+    /// Returns the large binds, each of them once.
+    pub fn packed_trees(&self) -> BTreeSet<&PackedTree> {
+        self.services
+            .values()
+            .flat_map(|service| &service.container.mounts)
+            .filter_map(|mount| match &mount.source {
+                MountSource::Files(tree) => tree.packed(),
+                _ => None,
+            })
+            .collect()
+    }
+
+    /// Returns the hashes of the blobs that are packs.
+    pub fn packs(&self) -> BTreeSet<&String> {
+        let trees = self.packed_trees().into_iter();
+
+        trees.flat_map(|tree| &tree.packs).collect()
+    }
+
     /// Returns the services that require a token with `allow_privileged`, sorted by name.
     pub fn privileged_services(&self) -> Vec<ServiceName> {
         let services = self.services.iter();

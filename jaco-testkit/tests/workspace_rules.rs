@@ -14,6 +14,7 @@ const CORE_CLOSURE: &[&str] = &[
     "archery",
     "arraydeque",
     "async-trait",
+    "base64",
     "block-buffer",
     "bytemuck",
     "bytes",
@@ -29,6 +30,7 @@ const CORE_CLOSURE: &[&str] = &[
     "dyn-clone",
     "encoding_rs",
     "equivalent",
+    "flate2",
     "generic-array",
     "granit-parser",
     "hashbrown",
@@ -83,6 +85,7 @@ const CORE_CLOSURE: &[&str] = &[
     "wide",
     "zeroize",
     "zmij",
+    "zlib-rs",
 ];
 
 /// The allowed dependencies between workspace crates. Any crate may have the test kit as a

@@ -15,6 +15,7 @@ fn old_condition_becomes_a_fact() {
     let read = read_bundle(&sent).unwrap();
 
     assert_eq!(read.facts.expected_revision, Some(7));
+    assert!(read.facts.skips_unlisted_env_file);
     assert_eq!(Vec::from_iter(read.variables.keys()), ["KEY"]);
 }
 

@@ -3,6 +3,7 @@
 use jaco_core::cluster::node::{HostProblem, NodeReport};
 use jaco_core::cluster::{Command, Proposal};
 use jaco_core::error::ErrorCode;
+use jaco_core::hash::sha256_hex;
 use jaco_core::log::{Entry, EntryEffect};
 use jaco_upgrade::{Machine, RecordEffect, UpgradeError, bridge};
 use serde_json::{Value, json};
@@ -15,7 +16,18 @@ fn former() -> Machine {
     let log = recording.split("\n\n").next().unwrap();
     let mut state: Value = serde_json::from_str(log.lines().last().unwrap()).unwrap();
 
-    state["audit"] = json!(vec![state["audit"][0].clone(); 5_000]);
+    // Hashes do not compress.
+    let events = (0..5_000_u16).map(|number| {
+        let [high, low] = number.to_be_bytes();
+        let mut event = state["audit"][0].clone();
+        event["identity"] = json!(
+            [1, 2, 3]
+                .map(|salt| sha256_hex(&[high, low, salt]))
+                .concat()
+        );
+        event
+    });
+    state["audit"] = events.collect();
     Machine::from_snapshot(state.to_string().as_bytes()).unwrap()
 }
 

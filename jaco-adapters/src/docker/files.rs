@@ -3,7 +3,8 @@
 //!
 //! Each replica has a directory, readable only by the daemon, on a tmpfs that the caller provides.
 //! The engine mounts the files as root, so containers can read them even though other users cannot
-//! open the directory.
+//! open the directory. Large binds would fill that tmpfs, so they are in a second directory on the
+//! disk.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, Permissions};
@@ -12,6 +13,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Component, Path, PathBuf};
 
 use jaco_core::discovery::resolv_conf;
+use jaco_core::manifest::packed_tree::is_large;
 use jaco_core::manifest::spec::{Content, FileEntry, FileTree, Hook, MountSource};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest};
@@ -34,11 +36,30 @@ pub(super) struct HostFiles {
 #[derive(Clone, Debug)]
 pub(super) struct FileStore {
     root: PathBuf,
+    /// The directory for large binds.
+    disk: PathBuf,
 }
 
 impl FileStore {
     pub(super) fn new(root: PathBuf) -> Self {
-        Self { root }
+        Self {
+            disk: root.join(".large"),
+            root,
+        }
+    }
+
+    /// Moves large binds to `disk`, and removes those that have outlived the tmpfs in a reboot.
+    pub(super) fn use_disk(&mut self, disk: PathBuf) -> io::Result<()> {
+        make_folder(&disk, 0o700)?;
+        for entry in fs::read_dir(&disk)? {
+            let entry = entry?;
+            if !self.root.join(entry.file_name()).exists() {
+                remove_folder(&entry.path())?;
+            }
+        }
+
+        self.disk = disk;
+        Ok(())
     }
 
     /// Creates a temporary folder that only the daemon can read.
@@ -57,22 +78,30 @@ impl FileStore {
         &self,
         request: &ContainerRequest,
     ) -> Result<HostFiles, RuntimeError> {
-        let folder = self.folder(request.name.as_str())?;
+        self.remove(request.name.as_str()).await?;
+
         let trees = trees(request);
         let resolv_conf = resolv_conf(request);
         if trees.is_empty() && request.spec.pre_stop.is_empty() && resolv_conf.is_none() {
-            remove_folder(&folder).map_err(|error| failed(&folder, &error))?;
             return Ok(HostFiles::default());
         }
+
+        let folder = self.folder(request.name.as_str())?;
+        let on_disk = self.disk.join(request.name.as_str());
         let contents = request.contents.clone();
         let hooks = request.spec.pre_stop.clone();
         blocking(move || {
-            remove_folder(&folder).map_err(|error| failed(&folder, &error))?;
             make_folder(&folder, 0o700).map_err(|error| failed(&folder, &error))?;
             write_hooks(&folder, &hooks)?;
             let mut host_files = HostFiles::default();
             for (index, tree) in trees {
-                let path = folder.join(index.to_string());
+                let parent = if is_large_bind(&tree, &contents) {
+                    make_folder(&on_disk, 0o700).map_err(|error| failed(&on_disk, &error))?;
+                    &on_disk
+                } else {
+                    &folder
+                };
+                let path = parent.join(index.to_string());
                 write_tree(&path, &tree, &contents)?;
                 host_files.trees.insert(index, path);
             }
@@ -101,8 +130,14 @@ impl FileStore {
 
     /// Removes all files of a replica.
     pub(super) async fn remove(&self, replica: &str) -> Result<(), RuntimeError> {
-        let folder = self.folder(replica)?;
-        blocking(move || remove_folder(&folder).map_err(|error| failed(&folder, &error))).await
+        let folders = [self.folder(replica)?, self.disk.join(replica)];
+
+        blocking(move || {
+            folders.iter().try_for_each(|folder| {
+                remove_folder(folder).map_err(|error| failed(folder, &error))
+            })
+        })
+        .await
     }
 
     fn folder(&self, replica: &str) -> Result<PathBuf, RuntimeError> {
@@ -124,6 +159,15 @@ fn trees(request: &ContainerRequest) -> Vec<(usize, FileTree)> {
             _ => None,
         })
         .collect()
+}
+
+fn is_large_bind(tree: &FileTree, contents: &BTreeMap<String, Content>) -> bool {
+    let blobs = tree
+        .files
+        .iter()
+        .filter_map(|file| contents.get(&file.content));
+
+    is_large(tree.files.len(), blobs.map(Content::size).sum())
 }
 
 /// Returns the text of the container's `/etc/resolv.conf`, if JACO provides it.

@@ -114,6 +114,16 @@ impl DockerRuntime {
         }
     }
 
+    /// Writes large binds under `directory`, which is on a disk, and not under `files_dir`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the directory cannot be created or cleaned up.
+    pub fn with_large_files_in(mut self, directory: PathBuf) -> std::io::Result<Self> {
+        self.lifecycle.files.use_disk(directory)?;
+        Ok(self)
+    }
+
     /// Empties the cache. A failed `post_start` kills its container, and the next observation may
     /// precede that event, and report the container as running.
     fn forget_inspections(&self) {

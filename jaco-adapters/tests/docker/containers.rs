@@ -404,6 +404,7 @@ fn files(target: &str, kind: FileKind, files: &[FileEntry]) -> Mount {
 
 fn file(path: &str, content: &str, mode: u32, owner: u32) -> FileEntry {
     FileEntry {
+        packed: None,
         shared: None,
         path: path.to_owned(),
         content: content.to_owned(),

@@ -315,8 +315,6 @@ fn deploy_shop(machine: &Machine, image: &str) {
             "migrate": {"image": image, "command": "true", "restart": "no"},
             "worker": {
                 "image": image,
-                // The upgrade step for the default of version 0.4.
-                "restart": "always",
                 "volumes": ["data:/data"],
                 "deploy": {"replicas": 2},
                 "depends_on": {

@@ -126,3 +126,34 @@ END
         sh -c 'test -d /folder/new && stat -c %a /mode/file && stat -c %u /owner/file'
     omits unchanged jaco volume list access
 }
+
+# Checks that each replica has the files of the project.
+has_site() {
+    local sum='find . -type f | sort | xargs cat | md5sum' replica
+    for replica in $(jaco ps -o json | grep -o 'shop-web-[0-9]*' | sort -u); do
+        prints "$(cd site && LC_ALL=C eval "$sum")" jaco exec "$replica" -- sh -c "cd /site && $sum"
+    done
+    prints "$(md5sum <geo.db)" jaco exec shop/web -- sh -c 'md5sum </geo.db'
+}
+
+large() {
+    mkdir -p site/{0..9}
+    for number in {1..3500}; do echo "$number" >"site/$((number % 10))/$number"; done
+    head --bytes 17M /dev/urandom >geo.db
+    write_shop
+    echo 'services: [{name: web, binds: {./site: config}}]' >>jaco.yaml
+    sed -i 's|volumes: \["data:/data"|&, ./site:/site:ro, ./geo.db:/geo.db:ro|' compose.yaml
+    deploy_with_backup
+    has_site
+
+    # They would fill the memory of a small node.
+    omits ' /site tmpfs' jaco exec shop/web -- cat /proc/mounts
+
+    echo edited >site/1/1
+    apply
+    has_site
+
+    echo 1 >site/1/1
+    jaco backup restore shop --yes
+    has_site
+}

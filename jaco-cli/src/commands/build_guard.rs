@@ -160,6 +160,13 @@ async fn staleness(
         Some("which is newer than this checkout")
     } else if git::lacks(directory, &own.id, &running.id).await {
         Some("which this checkout has not fetched")
+    } else if own
+        .committed_at
+        .is_some_and(|own| Some(own) < running.committed_at)
+        && git::is_shallow(directory).await
+        && !git::contains(directory, &own.id, &running.id).await
+    {
+        Some("which was committed after this one")
     } else {
         None
     }
@@ -225,6 +232,16 @@ mod tests {
         run_git(directory, "clone --no-local --depth=1 . shallow");
         let shallow = directory.join("shallow");
         assert_eq!(staleness(&shallow, &new, &old).await, None);
+
+        let own = git::commit(&shallow).await.unwrap().unwrap();
+        for (offset, is_stale) in [(-1, false), (0, false), (1, true)] {
+            let running = SourceCommit {
+                committed_at: own.committed_at.unwrap().checked_add_signed(offset),
+                ..unfetched.clone()
+            };
+            let reason = staleness(&shallow, &own, &running).await;
+            assert_eq!(reason.is_some(), is_stale, "{offset}");
+        }
     }
 
     #[tokio::test]

@@ -63,7 +63,8 @@ struct ImageSender<'a> {
 impl ImageSender<'_> {
     async fn send(&self, offer: &ImageOffer) -> Result<(PushPlan, ImagePush), Failure> {
         let is_tag = self.builder.is_some() || offer.image.has_tag(&offer.name);
-        if is_tag && let Some(plan) = with_retries(|| self.client.offer_image(offer)).await? {
+        if is_tag {
+            let plan = with_retries(|| self.client.offer_image(offer)).await?;
             let mut clean_up = JoinSet::new();
             let pushed = self.send_layers(offer, &plan, &mut clean_up).await;
             clean_up.join_all().await;
@@ -121,7 +122,7 @@ impl ImageSender<'_> {
         Ok(outcome)
     }
 
-    /// Sends the complete archive, to a daemon of version 0.1 or for an image without a tag.
+    /// Sends the complete archive, for an image without a tag.
     async fn send_archive(&self, offer: &ImageOffer) -> Result<ImagePush, Failure> {
         let image = PushedImage {
             name: offer.name.clone(),

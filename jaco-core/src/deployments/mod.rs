@@ -5,6 +5,7 @@
 //! | modules | subject |
 //! |---|---|
 //! | `rules` | the refusals that come before a change: rights, conflicts and limits |
+//! | `inheritance` | the settings that new files take over from what runs |
 //! | `losses` | the changes that need consent, because they drop data or open access |
 //! | `decide` | applies, scales, deletions, secrets, variables, jobs and the scheduler's steps |
 //! | `rollouts` | the stages of an update, and the ways back |
@@ -26,6 +27,7 @@
 //! - A deletion removes no volume.
 
 pub mod decide;
+pub mod inheritance;
 pub mod losses;
 pub mod previews;
 pub mod rebuilt;

@@ -14,6 +14,7 @@
 //! so every member ignores the second, and the leader decides its commands again.
 
 mod completed_writes;
+mod compression;
 pub(crate) mod decide;
 
 use std::sync::Arc;
@@ -41,7 +42,8 @@ pub struct Entry {
     /// The position of this entry in its batch, from 0.
     pub part: usize,
     pub is_last: bool,
-    /// A part of the JSON of the changes. One row can be larger than an entry.
+    /// A part of the JSON of the changes, which may be compressed. One row can be larger than an
+    /// entry.
     changes: String,
 }
 
@@ -97,7 +99,8 @@ pub fn entries(before: &ClusterState, after: &ClusterState, at: Timestamp) -> Ve
     }
 
     let json = serde_json::to_string(&changes.found).expect("changes are JSON already");
-    let mut rest = json.as_str();
+    let text = compression::compress(json);
+    let mut rest = text.as_str();
     let mut entries = Vec::new();
     while !rest.is_empty() {
         let (part, later) = rest.split_at(rest.floor_char_boundary(PART_BYTES));
@@ -157,7 +160,9 @@ impl LogFollower {
             return Ok(EntryEffect::Pending);
         }
 
-        let json = std::mem::take(&mut self.parts).concat();
+        let text = std::mem::take(&mut self.parts).concat();
+        let json = compression::expand(text)
+            .map_err(|error| unreadable("a batch", &serde_json::Error::io(error)))?;
         let changes: Vec<RowChange> =
             serde_json::from_str(&json).map_err(|error| unreadable("a batch", &error))?;
 

@@ -22,6 +22,7 @@ use crate::cluster::deployment::Maintenance;
 use crate::cluster::update_action::UpdateAction;
 use crate::cluster::{ClusterState, Command, Outcome};
 use crate::deployments::decide::deploy::admits;
+use crate::deployments::inheritance;
 use crate::deployments::rollouts::report;
 use crate::deployments::view::changes::AppliedRevision;
 use crate::deployments::view::deployment::{self, DeploymentDetail};
@@ -37,7 +38,6 @@ use crate::manifest::{Bundle, parse, placeholders};
 use crate::notice::Notice;
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
 use crate::status::image_updates::{self, TagList};
-use crate::volumes::bind_layout;
 use revisions::commit_revision;
 
 pub use offload::{Offload, SameThread};
@@ -335,7 +335,7 @@ fn check_bundle(
     let may_apply = caller.rights.has(Role::Deploy, Some(&spec.name));
     let checked = if may_apply { state } else { &visible };
 
-    bind_layout::arrange(checked, &mut bundle, &mut spec)?;
+    inheritance::arrange(checked, &mut bundle, &mut spec)?;
     admits(checked, &spec, &caller.rights)?;
     rules::check_revision(checked, &spec, &caller.rights)?;
     Ok((bundle, spec))

@@ -43,8 +43,7 @@ fn error_names_each_exceeded_limit() {
         };
         check(case.sample.resolve().report, case.by_client);
         if let Some(expected) = case.by_daemon
-// The API rejects a larger request before it parses anything.
-&& case.sample.bytes() < 4 << 20
+            && case.sample.bytes() < bounds::MAX_REQUEST
         {
             check(
                 parse(&case.sample.unchecked_bundle()).unwrap_err(),

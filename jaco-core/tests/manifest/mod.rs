@@ -11,6 +11,8 @@ mod examples_are_valid;
 mod host_access;
 mod jobs;
 mod keys;
+mod large_binds;
+mod largest;
 mod manifest_props;
 mod merge;
 mod pages;

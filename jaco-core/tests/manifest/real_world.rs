@@ -295,7 +295,7 @@ fn flatten(path: &str, value: &Value, lines: &mut BTreeMap<String, String>) {
 struct Folder<'a>(&'a Path);
 
 impl ProjectFiles for Folder<'_> {
-    fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
+    fn read_up_to(&self, path: &str, _: usize) -> Result<Vec<u8>, FileError> {
         fs::read(self.0.join(path)).map_err(|_| FileError::NotFound)
     }
 

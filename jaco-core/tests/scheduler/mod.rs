@@ -5,6 +5,7 @@ mod canaries;
 mod engine_features;
 mod forecast_props;
 mod hooks;
+mod job_reruns;
 mod jobs_props;
 mod judge;
 mod minimum_replicas_props;

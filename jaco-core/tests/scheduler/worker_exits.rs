@@ -1,10 +1,12 @@
 //! Tests the update of a service without clients whose new version exits with code 0.
 
 use jaco_core::cluster::deployment::ReplicaState;
+use jaco_core::deployments::inheritance;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop::{apply, observe, only, replicas};
 use crate::support::updates::{deployed, run, run_nodes};
+use crate::support::{JACO, Project};
 
 fn compose(keys: &str) -> String {
     format!("services: {{worker: {{image: 'app:TAG', {keys}}}}}")
@@ -61,4 +63,23 @@ fn seed_that_had_completed_may_complete_again() {
     exit(&mut cluster);
 
     assert_eq!(update_and_exit(&mut cluster, &compose("")), "app:2");
+}
+
+#[test]
+fn service_keeps_the_default_with_which_it_runs() {
+    let server = "ports: ['81:81']";
+
+    for (before, after, keeps_restarting) in [
+        (server, "", true),
+        (server, "restart: on-failure", false),
+        ("restart: always", "", false),
+    ] {
+        let cluster = deployed("", &compose(before));
+        let resolved = Project::default().resolve(JACO, &compose(after));
+        let (mut bundle, mut spec) = (resolved.bundle.unwrap(), resolved.spec.unwrap());
+
+        inheritance::arrange(&cluster.state, &mut bundle, &mut spec).unwrap();
+        let condition = spec.services["worker"].restart.condition;
+        assert_eq!(condition.is_always(), keeps_restarting, "{before} {after}");
+    }
 }

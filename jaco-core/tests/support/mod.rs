@@ -118,7 +118,7 @@ impl Project {
 }
 
 impl ProjectFiles for Project {
-    fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
+    fn read_up_to(&self, path: &str, _: usize) -> Result<Vec<u8>, FileError> {
         let (_, bytes) = self.files.get(path).ok_or(FileError::NotFound)?;
         Ok(bytes.clone())
     }

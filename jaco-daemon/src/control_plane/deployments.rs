@@ -9,6 +9,7 @@ use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::files::bind;
 use jaco_core::cluster::sources::GitSource;
 use jaco_core::cluster::{ClusterState, Command, Outcome, Proposal};
+use jaco_core::deployments::inheritance;
 use jaco_core::deployments::view::changes::{AppliedRevision, changes};
 use jaco_core::deployments::view::source_commits::CommitPlan;
 use jaco_core::deployments::{losses, previews, rules};
@@ -34,7 +35,6 @@ use jaco_core::scheduler::update_notices;
 use jaco_core::secret::Secret;
 use jaco_core::time::Timestamp;
 use jaco_core::use_cases::{Offload, sources};
-use jaco_core::volumes::bind_layout;
 
 use super::LocalControlPlane;
 
@@ -124,7 +124,7 @@ impl DeploymentCalls for LocalControlPlane {
         let seen = Arc::clone(&state);
         let is_stored = options.is_stored;
         let arrange = move || {
-            let notices = bind_layout::arrange(&seen, &mut bundle, &mut spec)?;
+            let notices = inheritance::arrange(&seen, &mut bundle, &mut spec)?;
             if is_stored {
                 rules::keep_open_routes(&seen, &bundle, &mut spec);
             }

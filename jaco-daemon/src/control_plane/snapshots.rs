@@ -232,6 +232,8 @@ impl LocalControlPlane {
             return Err(Error::new(ErrorCode::BackupInvalid, message));
         }
 
+        self.recover_packs(caller, &spec).await?;
+
         let state = self.state(true).await?;
         let mut bundle = releases::with_running_variables(&state, name, bundle)?;
         let (values, mut notices) = saved.shared_values(&state, name);
@@ -281,6 +283,36 @@ impl LocalControlPlane {
             .await
             .map_err(Error::after_change)?;
         Ok(notices)
+    }
+
+    /// Uploads the large binds of a saved deployment for the caller. A backup only names them, so
+    /// they come from the members or from a saved state.
+    async fn recover_packs(&self, caller: &Caller, spec: &DeploymentSpec) -> Result<(), Error> {
+        let packs = spec.packs();
+        if packs.is_empty() {
+            return Ok(());
+        }
+
+        let membership = self.require_member()?;
+        let states = membership.store.states()?;
+        let paths = states.blob_paths().await?;
+
+        for hash in packs {
+            let bytes = match (membership.blobs.get(hash).await, paths.get(hash)) {
+                (Ok(bytes), _) => bytes,
+                (Err(_), Some(path)) => states.read(path).await?,
+                (Err(_), None) => {
+                    let message = format!(
+                        "the store no longer has the large binds of this release; deploy {0} \
+                         from its files, then run `jaco backup restore {0}/<volume>`",
+                        spec.name
+                    );
+                    return Err(Error::new(ErrorCode::BackupInvalid, message));
+                }
+            };
+            membership.blobs.send(&caller.identity, bytes).await?;
+        }
+        Ok(())
     }
 }
 

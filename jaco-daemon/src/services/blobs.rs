@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -19,19 +19,23 @@ use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, Identity};
 use jaco_core::manifest::SecretValues;
 use jaco_core::manifest::bundle::take_bytes;
-use jaco_core::manifest::spec::{Content, DeploymentSpec};
+use jaco_core::manifest::packed_tree::{DamagedPack, UnpackedTree, Unpacker};
+use jaco_core::manifest::spec::{Content, DeploymentSpec, MountSource, PackedTree};
+use jaco_core::ports::container_runtime::ContainerRequest;
 use jaco_core::ports::node_api::Dial;
 use jaco_core::ports::{BlobStore, ConsensusError, DataDisk, NodeError, NodeStorage, RuntimeError};
 use jaco_core::time::Timestamp;
 use parking_lot::Mutex;
 
 use crate::member::LocalMember;
-use crate::supervisor::report_progress;
+use crate::supervisor::{report_progress, without_deadline};
 
 /// Time for which an apply can refer to an uploaded blob.
 const UPLOAD_LIFETIME: Duration = Duration::from_secs(3600);
 /// Disk space that blobs must leave free for the raft log.
 const MIN_FREE_BYTES: u64 = 64 << 20;
+/// Number of blobs that a member fetches in one call, which has a timeout.
+const BLOBS_PER_CALL: usize = 16;
 
 /// The reason why a blob is not available on this node.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +49,8 @@ pub(crate) enum BlobError {
     #[error("the blob was deleted")]
     Deleted,
     #[error(transparent)]
+    Damaged(#[from] DamagedPack),
+    #[error(transparent)]
     Disk(#[from] io::Error),
 }
 
@@ -56,6 +62,8 @@ pub(crate) struct BlobService {
     dial: Dial<dyn NodeStorage>,
     /// Recent uploads by sender. Knowing a hash must not give access to another caller's secret.
     sent: Mutex<BTreeMap<Identity, RecentUploads>>,
+    /// The large binds of the containers that are being created, which share one copy in memory.
+    unpacked: tokio::sync::Mutex<BTreeMap<PackedTree, Weak<UnpackedTree>>>,
 }
 
 /// The blobs that one identity has uploaded within [`UPLOAD_LIFETIME`].
@@ -79,6 +87,7 @@ impl BlobService {
             disk,
             dial,
             sent: Mutex::default(),
+            unpacked: tokio::sync::Mutex::default(),
         }
     }
 
@@ -278,9 +287,10 @@ impl BlobService {
         let mut copies = FuturesUnordered::new();
         for node in others {
             copies.push(async move {
-                (self.dial)(&node.cluster_address)?
-                    .fetch_blobs(hashes.clone(), from)
-                    .await?;
+                let storage = (self.dial)(&node.cluster_address)?;
+                for batch in hashes.chunks(BLOBS_PER_CALL) {
+                    storage.fetch_blobs(batch.to_vec(), from).await?;
+                }
                 Ok::<_, NodeError>(node.member)
             });
         }
@@ -359,7 +369,46 @@ impl BlobService {
         self.store.get(hash).await?.ok_or(BlobError::Deleted)
     }
 
-    /// Loads the bytes of the files that a container needs.
+    /// Loads the files that a container needs, and lists those of its large binds. Other containers
+    /// reuse the returned trees while they are held.
+    pub(crate) async fn load_files(
+        &self,
+        request: &mut ContainerRequest,
+    ) -> Result<Vec<Arc<UnpackedTree>>, BlobError> {
+        self.fill(&mut request.contents).await?;
+
+        let mut held = Vec::new();
+        for mount in &mut request.spec.mounts {
+            if let MountSource::Files(tree) = &mut mount.source
+                && let Some(packed) = tree.packed()
+            {
+                let unpacked = self.unpack(packed).await?;
+                tree.files.clone_from(&unpacked.files);
+                request.contents.extend(unpacked.contents.clone());
+                held.push(unpacked);
+            }
+        }
+        Ok(held)
+    }
+
+    async fn unpack(&self, tree: &PackedTree) -> Result<Arc<UnpackedTree>, BlobError> {
+        let mut shared = without_deadline(self.unpacked.lock()).await;
+        shared.retain(|_, unpacked| unpacked.strong_count() > 0);
+        if let Some(unpacked) = shared.get(tree).and_then(Weak::upgrade) {
+            return Ok(unpacked);
+        }
+
+        let mut unpacker = Unpacker::new(tree);
+        for hash in &tree.packs {
+            unpacker.add(&self.get(hash).await?)?;
+        }
+
+        let unpacked = Arc::new(unpacker.finish()?);
+        shared.insert(tree.clone(), Arc::downgrade(&unpacked));
+        Ok(unpacked)
+    }
+
+    /// Loads the bytes of blobs.
     pub(crate) async fn fill(
         &self,
         contents: &mut BTreeMap<String, Content>,

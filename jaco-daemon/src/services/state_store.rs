@@ -9,7 +9,7 @@
 //! Every file is compressed, and encrypted under its path with a key from the store's password.
 //! Only the leader of an epoch writes its states, each after all its chunks.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 
@@ -182,6 +182,20 @@ impl StateStore {
                 .map(|hash| self.chunk_path(&saved.epoch, hash))
                 .collect()
         }))
+    }
+
+    /// Returns the path of each blob that a saved state has, by its hash.
+    pub(crate) async fn blob_paths(&self) -> Result<BTreeMap<String, String>, CopyError> {
+        let (mut states, _) = self.list_all().await?;
+        states.sort_by_key(|saved| saved.meta.taken_at);
+
+        let mut paths = BTreeMap::new();
+        for saved in &states {
+            for hash in &saved.blobs {
+                paths.insert(hash.clone(), self.chunk_path(&saved.epoch, hash));
+            }
+        }
+        Ok(paths)
     }
 
     pub(super) async fn read_image(&self, paths: &[String]) -> Result<ExportedImage, CopyError> {

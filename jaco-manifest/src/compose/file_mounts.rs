@@ -67,6 +67,7 @@ impl FileMounts<'_> {
             mode: wanted.mode,
             uid: wanted.uid,
             gid: wanted.gid,
+            packed: None,
         };
         let target = match wanted.target {
             None => place(&wanted.source),

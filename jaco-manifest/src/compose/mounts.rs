@@ -4,7 +4,6 @@ use super::Declared;
 use super::file_mounts::FileMounts;
 use super::mount_request::{MountRequest, request};
 use super::tmpfs::{tmpfs_list, tmpfs_options};
-use crate::blob_source::CarriedFile;
 use crate::findings::listed;
 use crate::position::Positioned;
 use crate::read::{Fields, View, boolean, choice, list, non_empty, string};
@@ -225,7 +224,7 @@ impl MountContext<'_> {
         };
         let tree = FileTree {
             kind: FileKind::Bind,
-            files: files.into_iter().map(root_owned).collect(),
+            files: files.into_iter().map(FileEntry::from).collect(),
         };
         // Docker cannot copy files into a read-only container.
         if !*read_only && self.is_read_only && tree.is_file() {
@@ -319,15 +318,4 @@ fn path_in_volume(view: View<'_>) -> Option<String> {
         ));
     }
     Some(path)
-}
-
-fn root_owned(file: CarriedFile) -> FileEntry {
-    FileEntry {
-        shared: None,
-        path: file.path,
-        content: file.content,
-        mode: file.mode,
-        uid: 0,
-        gid: 0,
-    }
 }

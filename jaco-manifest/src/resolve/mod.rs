@@ -619,10 +619,6 @@ fn resolve_parts(
     project_name::set(&mut compose, documents.chosen_name);
     let mut text = String::with_capacity(request.compose.text.len() * 2);
     yaml::write_json(&compose, &mut text);
-    if text.len() > MAX_EXPANDED {
-        let message = format!("the files expand to more than {MAX_EXPANDED} bytes");
-        findings.invalid_file(documents.file, message);
-    }
 
     let jaco = match inputs.filter(|inputs| inputs.overlay.is_some() || inputs.preview.is_some()) {
         Some(_) => overlay::to_text(documents.jaco.as_ref()?),
@@ -655,6 +651,10 @@ fn resolve_parts(
         bundle.facts.variable_uses = variables.uses_in(&compose, &mounted, values);
     }
 
+    if bundle.sent_bytes() > MAX_EXPANDED {
+        let message = format!("the files expand to more than {MAX_EXPANDED} bytes");
+        findings.invalid_file(documents.file, message);
+    }
     Some((spec, Some((bundle, Document::new(compose, documents.off)))))
 }
 

@@ -64,8 +64,12 @@ pub(super) fn check_copies(
 
     for (source, files) in &bundle.files {
         let located = paths::join(directory, source);
-        for file in files {
-            let path = paths::join(&located, &file.path);
+        let copied = files.iter().flat_map(|file| match &file.packed {
+            Some(packed) => packed.paths(&bundle.contents),
+            None => [file.path.clone()].into(),
+        });
+        for below in copied {
+            let path = paths::join(&located, &below);
             if !base.owns_env_file(&path) || is_secret(source) {
                 continue;
             }

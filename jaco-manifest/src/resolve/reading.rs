@@ -8,18 +8,40 @@ use super::binds::BindOverrides;
 use super::variables::FileVariables;
 use crate::bind_facts::{OwnersByBind, is_placeholder};
 use crate::blob_source::{BindKind, CarriedFile, ContentError, ContentSource};
-use crate::bounds::MAX_CONTENTS;
+use crate::bounds::{MAX_CONTENTS, MAX_PACKED_BYTES, MAX_PACKED_FILES};
 use crate::bundle::{BoundAs, Bundle};
+use crate::packed_tree::{Packer, is_large};
 use crate::paths;
 use crate::project_files::{FileError, ListedFile, ProjectFiles};
 use crate::spec::Content;
 use crate::storage::{is_inside, overlaps};
 use crate::values::hash::sha256_hex;
 
-/// Maximum size of one source, in bytes.
-const MAX_BYTES: u64 = 1024 * 1024;
-/// Maximum number of files in one source, since empty files do not count toward the size limit.
-const MAX_FILES: usize = 4096;
+/// The most that one source may have.
+#[derive(Clone, Copy)]
+struct SourceLimit {
+    bytes: u64,
+    files: usize,
+    /// False if the caller needs each file's own entry.
+    may_pack: bool,
+}
+
+/// The limit of a secret, a config, or a folder whose kind is inferred from its files.
+const SMALL: SourceLimit = SourceLimit {
+    bytes: 1 << 20,
+    files: 4096,
+    may_pack: false,
+};
+/// The limit of a file whose copy can become data. A node reads it to find the first write.
+const WATCHED: SourceLimit = SourceLimit {
+    bytes: MAX_CONTENTS as u64,
+    ..SMALL
+};
+const LARGE: SourceLimit = SourceLimit {
+    bytes: MAX_PACKED_BYTES,
+    files: MAX_PACKED_FILES,
+    may_pack: true,
+};
 
 /// The endings of files that are not text, and that no program changes in place.
 const ASSETS: &str =
@@ -46,6 +68,7 @@ pub(super) struct ProjectReader<'a> {
     /// The bind kinds determined so far, by path and `read_only`.
     inferred: RefCell<BTreeMap<(String, bool), BindKind>>,
     read_bytes: Cell<usize>,
+    packed_bytes: Cell<u64>,
 }
 
 impl<'a> ProjectReader<'a> {
@@ -68,6 +91,7 @@ impl<'a> ProjectReader<'a> {
             listings: RefCell::default(),
             inferred: RefCell::default(),
             read_bytes: Cell::default(),
+            packed_bytes: Cell::default(),
         }
     }
 
@@ -152,11 +176,12 @@ impl<'a> ProjectReader<'a> {
 
         // A single file cannot be a volume, so a database in one is a copy whose writes last.
         if self.is_file(path) {
-            self.tree(path, MAX_CONTENTS as u64)?;
+            let is_plain = read_only && listed[0].mode & 0o004 != 0;
+            self.tree(path, if is_plain { LARGE } else { WATCHED })?;
             return Ok(BindKind::Config);
         }
 
-        let files = self.tree(path, MAX_BYTES)?;
+        let files = self.tree(path, SMALL)?;
         let contents = &self.taken.borrow().contents;
         let is_text = |file: &CarriedFile| {
             let bytes = contents.get(&file.content).and_then(Content::bytes);
@@ -195,8 +220,12 @@ impl<'a> ProjectReader<'a> {
             "data"
         };
         let setting = format!("set `binds: {{{bind}: {word}}}` for this service in jaco.yaml");
-        let advice = if is_file && !fits_a_copy {
+        let is_too_large =
+            matches!(reason, ContentError::TooLarge { bytes, .. } if bytes > LARGE.bytes);
+        let advice = if is_file && is_too_large {
             "mount its folder instead, or use an absolute path".to_owned()
+        } else if is_file && !fits_a_copy {
+            format!("add `:ro` and let everyone read the file, mount its folder, or {setting}")
         } else if is_file && !read_only {
             format!(
                 "mount its folder instead, or {setting}: each container then writes its \
@@ -243,8 +272,12 @@ impl<'a> ProjectReader<'a> {
         matches!(&*listed, [file] if file.path.is_empty())
     }
 
-    fn tree(&self, path: &str, limit: u64) -> Result<Vec<CarriedFile>, ContentError> {
+    fn tree(&self, path: &str, limit: SourceLimit) -> Result<Vec<CarriedFile>, ContentError> {
         if let Some(files) = self.taken.borrow().files.get(path) {
+            // Another mount of the path may have had a higher limit.
+            if let Some(packed) = files.first().and_then(|file| file.packed.as_ref()) {
+                limit.check(packed.bytes, packed.files)?;
+            }
             return Ok(files.clone());
         }
         if let Some(reason) = self.failed.borrow().get(path) {
@@ -282,41 +315,72 @@ impl<'a> ProjectReader<'a> {
         }
     }
 
-    fn read_tree(&self, path: &str, limit: u64) -> Result<Vec<CarriedFile>, ContentError> {
+    fn read_tree(&self, path: &str, limit: SourceLimit) -> Result<Vec<CarriedFile>, ContentError> {
         let located = self.locate(path)?;
         let listed = self.list(&located)?;
         let bytes = listed.iter().map(|file| file.size).sum();
-        check_size(bytes, limit, listed.len())?;
+        limit.check(bytes, listed.len())?;
+
+        if limit.may_pack && is_large(listed.len(), bytes) {
+            self.packed_bytes.set(self.packed_bytes.get() + bytes);
+            if self.packed_bytes.get() > MAX_PACKED_BYTES {
+                let limit = MAX_PACKED_BYTES >> 20;
+                return Err(ContentError::BindsTooLarge { limit });
+            }
+
+            let mut packer = Packer::new(|pack| self.keep(pack));
+            self.read_files(&located, &listed, limit, |file, bytes| {
+                packer.add(&file.path, file.mode, &bytes);
+            })?;
+            return Ok(vec![packer.finish()]);
+        }
+
         self.count(bytes)?;
         let mut carried = Vec::with_capacity(listed.len());
+        self.read_files(&located, &listed, limit, |file, bytes| {
+            carried.push(CarriedFile {
+                path: file.path.clone(),
+                mode: file.mode,
+                content: self.keep(bytes),
+                packed: None,
+            });
+        })?;
+        Ok(carried)
+    }
+
+    fn read_files(
+        &self,
+        located: &str,
+        listed: &[ListedFile],
+        limit: SourceLimit,
+        mut take: impl FnMut(&ListedFile, Vec<u8>),
+    ) -> Result<(), ContentError> {
         let mut total = 0;
-        for ListedFile { path, mode, .. } in listed.iter().cloned() {
-            let file = if path.is_empty() {
-                located.clone()
+
+        for file in listed {
+            let place = if file.path.is_empty() {
+                located.to_owned()
             } else {
-                paths::join(&located, &path)
+                paths::join(located, &file.path)
             };
-            let bytes = self.files.read(&file).map_err(|error| ContentError::Read {
-                path: path.clone(),
+            let read = self.files.read_up_to(&place, limit.bytes as usize);
+            let bytes = read.map_err(|error| ContentError::Read {
+                path: file.path.clone(),
                 error,
             })?;
+
             // A file may have grown since it was listed.
             total += bytes.len() as u64;
-            check_size(total, limit, carried.len())?;
-            let content = self.keep(bytes);
-            carried.push(CarriedFile {
-                path,
-                mode,
-                content,
-            });
+            limit.check(total, listed.len())?;
+            take(file, bytes);
         }
-        Ok(carried)
+        Ok(())
     }
 }
 
 impl ContentSource for ProjectReader<'_> {
     fn file(&self, path: &str) -> Result<String, ContentError> {
-        match self.tree(path, MAX_BYTES)?.as_slice() {
+        match self.tree(path, SMALL)?.as_slice() {
             [file] if file.path.is_empty() => Ok(file.content.clone()),
             _ => Err(ContentError::IsDirectory {
                 path: path.to_owned(),
@@ -341,7 +405,7 @@ impl ContentSource for ProjectReader<'_> {
                 hint,
             }
         })?;
-        check_size(value.len() as u64, MAX_BYTES, 1)?;
+        SMALL.check(value.len() as u64, 1)?;
         self.count(value.len() as u64)?;
         let hash = self.keep(value.into_bytes());
         self.taken
@@ -371,8 +435,8 @@ impl ContentSource for ProjectReader<'_> {
         };
         self.inferred.borrow_mut().insert(key, kind);
         let files = match kind {
-            BindKind::Config if chosen.is_some() => Some(self.tree(path, MAX_CONTENTS as u64)?),
-            BindKind::Config => Some(self.tree(path, MAX_BYTES)?),
+            // If the kind is inferred, the files have already been read within a lower limit.
+            BindKind::Config => Some(self.tree(path, LARGE)?),
             BindKind::Data if self.is_file(path) => {
                 return Err(ContentError::FileAsData);
             }
@@ -414,16 +478,16 @@ fn is_asset(path: &str) -> bool {
     ASSETS.split(' ').any(|ending| path.ends_with(ending))
 }
 
-fn check_size(bytes: u64, limit: u64, files: usize) -> Result<(), ContentError> {
-    if bytes > limit {
-        let limit = limit >> 20;
-        return Err(ContentError::TooLarge { bytes, limit });
+impl SourceLimit {
+    fn check(self, bytes: u64, files: usize) -> Result<(), ContentError> {
+        if bytes > self.bytes {
+            let limit = self.bytes >> 20;
+            return Err(ContentError::TooLarge { bytes, limit });
+        }
+        if files > self.files {
+            let limit = self.files;
+            return Err(ContentError::TooManyFiles { files, limit });
+        }
+        Ok(())
     }
-    if files > MAX_FILES {
-        return Err(ContentError::TooManyFiles {
-            files,
-            limit: MAX_FILES,
-        });
-    }
-    Ok(())
 }

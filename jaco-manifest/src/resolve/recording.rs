@@ -107,9 +107,9 @@ fn is_in(path: &str, directory: &str) -> bool {
 }
 
 impl ProjectFiles for RecordingFiles<'_> {
-    fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
+    fn read_up_to(&self, path: &str, max_bytes: usize) -> Result<Vec<u8>, FileError> {
         // An optional file that does not exist is not an error, wherever it would be.
-        let bytes = self.files.read(path)?;
+        let bytes = self.files.read_up_to(path, max_bytes)?;
         if self.is_strict
             && let Some(outside) = self.describe_outside(path)
         {

@@ -151,7 +151,7 @@ impl fmt::Debug for Sample {
 }
 
 impl ProjectFiles for Sample {
-    fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
+    fn read_up_to(&self, path: &str, _: usize) -> Result<Vec<u8>, FileError> {
         let text = self.files.get(path).ok_or(FileError::NotFound)?;
         Ok(text.clone().into_bytes())
     }

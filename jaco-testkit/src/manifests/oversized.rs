@@ -223,7 +223,7 @@ fn large() -> Vec<(Sample, &'static str)> {
         ),
         (
             services("long document", "", 1, &text(16 << 20)),
-            "the limit is",
+            "at most 16777216",
         ),
     ]
 }

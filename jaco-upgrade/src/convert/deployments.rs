@@ -57,11 +57,14 @@ pub(super) fn convert(old: &Deployment) -> Result<Value, UpgradeError> {
 /// Moves the reserved entries of a bundle's `variables` to its facts. An unknown one makes the
 /// bundle undecodable, so that no condition is ignored.
 pub(super) fn convert_bundle(bundle: &mut Value) -> Result<(), Error> {
+    let mut facts = Map::new();
+    if bundle.get("facts").is_none() {
+        facts.insert("skips_unlisted_env_file".to_owned(), true.into());
+    }
+
     let Some(variables) = bundle.get_mut("variables").and_then(Value::as_object_mut) else {
         return Ok(());
     };
-
-    let mut facts = Map::new();
     for (key, text) in std::mem::take(variables) {
         let fact = match key.strip_prefix("jaco=") {
             None => {

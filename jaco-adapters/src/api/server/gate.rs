@@ -13,7 +13,7 @@ use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::Command;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
-use jaco_core::node::health::backlog::carries_manifests;
+use jaco_core::node::health::backlog::MANIFEST_CALLS;
 use jaco_core::ports::{Clock, ControlPlane};
 use jaco_core::secret::Secret;
 use jaco_core::time::Timestamp;
@@ -207,7 +207,9 @@ impl gate::Gate for ApiGate {
         match self.caller(&head).await.map_err(|it| to_status(&it))? {
             Some(mut caller) => {
                 caller.write_id = write_id(&head);
-                if rpc::of_path(head.uri.path()).is_some_and(|rpc| carries_manifests(rpc.path)) {
+                if rpc::of_path(head.uri.path())
+                    .is_some_and(|rpc| MANIFEST_CALLS.contains(&rpc.path))
+                {
                     let counted =
                         self.backlog
                             .enter(&caller.identity.origin(), &mut head.extensions, body);

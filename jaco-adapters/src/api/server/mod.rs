@@ -32,6 +32,8 @@ use jaco_core::access::{Author, Caller, Role};
 use jaco_core::cluster::{ClusterState, Command, Outcome};
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
+use jaco_core::manifest::bounds::MAX_REQUEST;
+use jaco_core::node::health::backlog::MANIFEST_CALLS;
 use jaco_core::ports::{Clock, ControlPlane};
 use tokio::sync::{Semaphore, mpsc};
 use tonic::service::Routes;
@@ -118,9 +120,18 @@ pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
         .add_service(HostDataServer::new(api.clone()))
         .add_service(CommitsServer::new(api.clone()))
         .add_service(SourceServer::new(api.clone()))
-        .add_service(LogsServer::new(api));
+        .add_service(LogsServer::new(api.clone()));
 
-    refusals::audited(services)
+    // Only the calls that the backlog counts may be larger than tonic's default of 4 MiB.
+    let large = Routes::new(DeployServer::new(api.clone()).max_decoding_message_size(MAX_REQUEST))
+        .add_service(PreviewServer::new(api).max_decoding_message_size(MAX_REQUEST))
+        .prepare();
+    let mut router = services.into_axum_router();
+    for call in MANIFEST_CALLS {
+        router = router.route_service(&format!("/jaco.v1.{call}"), large.clone());
+    }
+
+    refusals::audited(router.into())
 }
 
 impl Api {

@@ -371,6 +371,7 @@ fn mount_uses_api_form_that_supports_its_options() {
     let files = FileTree {
         kind: FileKind::Secret,
         files: vec![FileEntry {
+            packed: None,
             shared: None,
             path: String::new(),
             content: "00".to_owned(),

@@ -59,10 +59,11 @@ impl NodeAdapters for DockerNode {
         jaco_adapters::system::require_memory(memory)
             .with_context(|| format!("use runtime_dir {}", memory.display()))?;
 
-        let docker = Arc::new(DockerRuntime::connect(
-            &config.docker_host,
-            memory.join("files"),
-        ));
+        let large_files = config.data_dir.join(identity::LARGE_FILES_DIR);
+        let docker = DockerRuntime::connect(&config.docker_host, memory.join("files"))
+            .with_large_files_in(large_files.clone())
+            .with_context(|| format!("use {}", large_files.display()))?;
+        let docker = Arc::new(docker);
         let helpers = Arc::new(helpers(config, &docker)?);
         let containers = ContainerPorts::new(
             Arc::clone(&docker) as _,

@@ -65,6 +65,11 @@ fn writes_to_binds_last_and_edits_arrive() {
 }
 
 #[test]
+fn large_binds_are_deployed_edited_and_restored() {
+    Team::form(bed("largebinds", 2)).run("binds", "large");
+}
+
+#[test]
 fn replicas_keep_their_writes_owners_and_volumes() {
     Team::form(bed("replicas", 2)).run("replicas", "main");
 }

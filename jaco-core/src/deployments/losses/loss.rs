@@ -85,6 +85,8 @@ pub enum Loss {
     UnreadVariable { name: String },
     /// The deployment has stored variables, and its services would get other values.
     IgnoredStore { deployment: DeploymentName },
+    /// The running release ignores `.env`, which would now set these variables.
+    EnvFileRead { names: String },
 }
 
 /// The place of the data that a service loses.
@@ -105,6 +107,7 @@ impl Loss {
         match self {
             Self::Project { deployment, .. } => deployment.to_string(),
             Self::IgnoredStore { .. } => "cluster".to_owned(),
+            Self::EnvFileRead { .. } => ".env".to_owned(),
             Self::Settings { .. } => "jaco.yaml".to_owned(),
             Self::Data { service, .. }
             | Self::ProjectFile { service, .. }
@@ -168,6 +171,9 @@ impl Loss {
             }
             Self::IgnoredStore { .. } => "write `environment: [cluster]` in jaco.yaml, after \
                 `.env` if there is one; a list without `cluster` ignores them"
+                .into(),
+            Self::EnvFileRead { .. } => "write `environment: []` in jaco.yaml to keep the \
+                running values, or `environment: .env` to use the file"
                 .into(),
             Self::UnmountedFiles { .. } => "save them with `docker cp` and mount them, or list \
                 them under the service's `disposable` in jaco.yaml"
@@ -262,6 +268,9 @@ impl fmt::Display for Loss {
             }
             Self::IgnoredStore { deployment } => {
                 write!(f, "the stored variables of {deployment} are not read")
+            }
+            Self::EnvFileRead { names } => {
+                write!(f, "the last deploy ignored .env, which sets {names:.200}")
             }
             Self::UnmountedFiles { service, paths } => write!(
                 f,

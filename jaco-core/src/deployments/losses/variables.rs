@@ -29,6 +29,7 @@ pub(super) fn find(
             unread = without_stand_in(running, bundle, spec);
         }
         unset = without_value(running, bundle, spec);
+        losses.extend(newly_read(old, bundle));
         losses.extend(emptied_secrets(old, bundle));
         losses.extend(emptied_secret_files(old, bundle));
     }
@@ -53,6 +54,22 @@ pub(super) fn ignored_store(
     (uses_variables && !bundle.lists_variable_sources()).then(|| Loss::IgnoredStore {
         deployment: spec.name.clone(),
     })
+}
+
+/// Finds a `.env` that replaces defaults with which the services run, such as a database's user.
+fn newly_read(old: &Bundle, new: &Bundle) -> Option<Loss> {
+    let begins = old.facts.skips_unlisted_env_file
+        && !new.facts.skips_unlisted_env_file
+        && old.compose != new.compose
+        && !old.lists_variable_sources()
+        && !new.lists_variable_sources();
+
+    // An entry of a service's env file has the name of that service in front.
+    let set = new.facts.defaults.iter();
+    let set = set.filter(|(name, is_set)| **is_set && !name.contains('/'));
+    let names = Vec::from_iter(set.map(|(name, _)| name.as_str())).join(", ");
+
+    (begins && !names.is_empty()).then_some(Loss::EnvFileRead { names })
 }
 
 /// Returns the variables that had a value from a file, a command or the shell, and now have none.

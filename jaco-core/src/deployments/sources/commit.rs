@@ -8,7 +8,6 @@ use crate::error::{Error, Span, Violation};
 use crate::hash::sha256_hex;
 use crate::images::Reference;
 use crate::manifest::bind_facts::is_placeholder;
-use crate::manifest::bounds::MAX_CONTENTS;
 use crate::manifest::inputs::ProjectInputs;
 use crate::manifest::project_files::{
     COMPOSE_NAMES, FileError, ListedFile, OVERRIDE_NAMES, ProjectFiles,
@@ -324,15 +323,13 @@ impl CommitProject<'_> {
 }
 
 impl ProjectFiles for CommitProject<'_> {
-    fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
+    fn read_up_to(&self, path: &str, max_bytes: usize) -> Result<Vec<u8>, FileError> {
         let first = self.list(path)?.swap_remove(0);
         if !first.path.is_empty() {
             return Err(FileError::Other("not a regular file".to_owned()));
         }
-        if first.size > MAX_CONTENTS as u64 {
-            return Err(FileError::Other(format!(
-                "larger than {MAX_CONTENTS} bytes"
-            )));
+        if first.size > max_bytes as u64 {
+            return Err(FileError::Other(format!("larger than {max_bytes} bytes")));
         }
 
         let bytes = self.commit.read(&paths::join("", path))?;

@@ -184,7 +184,7 @@ fn hashes_by_path(bundle: &Bundle) -> BTreeMap<String, &str> {
     let files = bundle.files.iter().flat_map(|(root, files)| {
         files.iter().map(move |file| {
             let path = match file.path.as_str() {
-                "" => root.clone(),
+                "" | "." => root.clone(),
                 below => format!("{root}/{below}"),
             };
             (path, file.content.as_str())

@@ -51,8 +51,7 @@ pub struct DomainRoute {
     pub port: u16,
     pub tls: bool,
     pub strip_path: bool,
-    /// The timeout for a replica to start its response. Absent for published ports and in responses
-    /// from older versions.
+    /// The timeout for a replica to start its response. Absent for published ports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response_timeout_seconds: Option<u64>,
     pub ready_replicas: usize,

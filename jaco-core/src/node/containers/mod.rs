@@ -269,7 +269,7 @@ pub fn request(
                     owned(cluster, &wanted.deployment.name, key, volume),
                 );
             }
-            MountSource::Files(tree) => {
+            MountSource::Files(tree) if tree.packed().is_none() => {
                 for file in &tree.files {
                     let content = revision.spec.contents.get(&file.content)?;
                     contents.insert(file.content.clone(), content.clone());

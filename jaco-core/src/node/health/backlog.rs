@@ -14,15 +14,13 @@ pub const MAX_ACTIVE: usize = 12;
 pub const MAX_ACTIVE_PER_IDENTITY: usize = 4;
 /// Maximum total size of pending requests per listener, in bytes.
 pub const MAX_BYTES: usize = 64 << 20;
-/// Maximum total size of pending requests per identity, in bytes.
-pub const MAX_BYTES_PER_IDENTITY: usize = 16 << 20;
+/// Maximum total size of pending requests per identity, in bytes. The largest request fits.
+pub const MAX_BYTES_PER_IDENTITY: usize = 20 << 20;
 /// Bytes charged for each request in addition to its body.
 pub const REQUEST_OVERHEAD: usize = 32 << 10;
 
-/// Returns true if the limits apply to a call such as `Deploy/Plan`.
-pub fn carries_manifests(path: &str) -> bool {
-    matches!(path, "Deploy/Apply" | "Deploy/Plan" | "Preview/Rehearse")
-}
+/// The calls to which the limits apply.
+pub const MANIFEST_CALLS: [&str; 3] = ["Deploy/Apply", "Deploy/Plan", "Preview/Rehearse"];
 
 /// Checks the pending bytes of all identities (`all`) and of the caller (`own`).
 ///

@@ -12,6 +12,7 @@ use crate::cluster::files::bind;
 use crate::cluster::queries::bind_kinds::check_bind_kinds;
 use crate::cluster::sources::SourceFailure;
 use crate::cluster::{ClusterState, Command};
+use crate::deployments::inheritance;
 use crate::deployments::losses::{self, accept};
 use crate::deployments::rules;
 use crate::deployments::sources::builds::{BuildSite, CommitBuild};
@@ -326,7 +327,7 @@ impl<'a, E: Offload> CommitAttempt<'a, E> {
         let mut spec = resolved.spec.clone();
         let mut notices = resolved.notices.clone();
 
-        notices.extend(bind_layout::arrange(
+        notices.extend(inheritance::arrange(
             state,
             &mut resolved.bundle.clone(),
             &mut spec,

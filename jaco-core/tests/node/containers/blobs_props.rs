@@ -36,7 +36,7 @@ fn each_identity_keeps_a_share_of_the_upload_space() {
     let mut held = BTreeMap::new();
     let accepted = ["a", "b", "c"].map(|identity| {
         let mut sent = BTreeSet::new();
-        for hash in (0..20).map(|number| format!("{identity}{number}")) {
+        for hash in (0..30).map(|number| format!("{identity}{number}")) {
             if may_upload(&state, &held, &sent, &hash, size) {
                 held.insert(hash.clone(), StoredContent { size, since });
                 sent.insert(hash);
@@ -44,7 +44,7 @@ fn each_identity_keeps_a_share_of_the_upload_space() {
         }
         sent.len()
     });
-    assert_eq!(accepted, [8, 8, 2]);
+    assert_eq!(accepted, [24, 24, 2]);
 }
 
 proptest! {

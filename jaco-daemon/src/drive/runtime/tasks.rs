@@ -206,8 +206,8 @@ impl ReplicaTasks {
         request.spec.image = image.unwrap_or(request.spec.image);
         self.check_host_access(&request)?;
 
-        let filled = self.blobs.fill(&mut request.contents).await;
-        filled.map_err(|reason| {
+        let loaded = self.blobs.load_files(&mut request).await;
+        let _trees = loaded.map_err(|reason| {
             RuntimeError::Refused(format!("cannot fetch a file of the service: {reason}"))
         })?;
 

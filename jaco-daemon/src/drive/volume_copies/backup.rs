@@ -160,7 +160,10 @@ impl Copier {
         let revision = revision_of_data(state.deployment(name)?);
         let unread = |error| CopyError::Failed(format!("a file of {name}: {error}"));
 
+        // Large binds are in the store once, with the saved states.
+        let packs = revision.spec.packs();
         let mut contents = revision.spec.contents.clone();
+        contents.retain(|hash, _| !packs.contains(hash));
         self.blobs.fill(&mut contents).await.map_err(unread)?;
         let mut saved = SavedDeployment::of_revision(revision, &contents);
 

@@ -12,7 +12,7 @@ const EMPTY_DATABASE: &[u8] = b"{}";
 pub(crate) struct AppFolder(pub(crate) ProjectInputs);
 
 impl ProjectFiles for AppFolder {
-    fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
+    fn read_up_to(&self, path: &str, _: usize) -> Result<Vec<u8>, FileError> {
         is_same_path(path, &format!("{PROJECT_PATH}/{VOLUME_FILE}"))
             .then(|| EMPTY_DATABASE.to_vec())
             .ok_or(FileError::NotFound)
