@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::spec::{Content, FileEntry, PackedTree};
+use super::spec::{Content, FileEntry, PackedTree, TreeShape};
 use crate::project_files::FileError;
 
 /// Supplies blobs while a compose document is decoded. The caller prefixes errors with the path of
@@ -22,6 +22,9 @@ pub(crate) trait ContentSource {
     fn inline(&self, text: &str) -> String;
     /// Returns the files of a relative bind, or `None` if it is a volume.
     fn bind(&self, path: &str, read_only: bool) -> Result<Option<Vec<CarriedFile>>, ContentError>;
+    /// Returns the empty folders and the links of a bind after [`Self::bind`]. A copy that can
+    /// become data has none, since it takes them from the bundle's facts, with their owners.
+    fn shape(&self, path: &str, read_only: bool) -> TreeShape;
     /// Returns true if `binds` in `jaco.yaml` overrides this absolute bind, which is then treated
     /// as a relative one.
     fn replaces_host_path(&self, path: &str) -> bool;

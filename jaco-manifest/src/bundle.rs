@@ -14,7 +14,7 @@ use super::assemble::assemble;
 use super::blob_source::{BindKind, CarriedFile, ContentError, ContentSource};
 use super::bounds::MAX_MANIFEST;
 use super::findings::Findings;
-use super::spec::{Content, DeploymentSpec};
+use super::spec::{Content, DeploymentSpec, TreeShape};
 use super::{paths, yaml};
 use crate::values::error::Report;
 use crate::values::hash::sha256_hex;
@@ -32,6 +32,9 @@ pub struct Bundle {
     /// The files at the paths of secrets, configs and relative binds.
     #[serde(default)]
     pub files: BTreeMap<String, Vec<CarriedFile>>,
+    /// The empty folders and the links of those binds that have any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub shapes: BTreeMap<String, TreeShape>,
     /// The kind of each relative bind, by path.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub binds: BTreeMap<String, BoundAs>,
@@ -60,6 +63,16 @@ impl Bundle {
     pub fn has_same_files(&self, other: &Self) -> bool {
         (&self.jaco, &self.compose) == (&other.jaco, &other.compose)
             && (&self.files, &self.variables) == (&other.files, &other.variables)
+            && self.shapes == other.shapes
+    }
+
+    /// Returns the shape for a mount. See [`ContentSource::shape`].
+    pub(crate) fn shape(&self, path: &str, read_only: bool) -> TreeShape {
+        let bound = self.binds.get(&paths::join_explicit("", path));
+        let is_fixed = read_only || bound.is_some_and(|bound| bound.is_chosen);
+
+        let shape = self.shapes.get(path).filter(|_| is_fixed);
+        shape.cloned().unwrap_or_default()
     }
 
     /// Returns the size of the JSON that a client sends. Blobs travel separately.
@@ -182,6 +195,14 @@ impl<'a> BundleFiles<'a> {
         let files = files.ok_or_else(|| ContentError::FileNotBundled {
             path: path.to_owned(),
         })?;
+        let shape = self.bundle.shapes.get(path).into_iter();
+        let mut others = shape.flat_map(|shape| shape.folders.iter().chain(shape.links.keys()));
+        if let Some(escaping) = others.find(|path| path.is_empty() || !paths::stays_inside(path)) {
+            return Err(ContentError::Escapes {
+                path: escaping.clone(),
+            });
+        }
+
         if let Some(packed) = files.iter().find_map(|file| file.packed.as_ref()) {
             if files.len() > 1 || !packed.is_within_limits() {
                 return Err(ContentError::BadlyPacked {
@@ -251,6 +272,10 @@ impl ContentSource for BundleFiles<'_> {
             Some(BindKind::Data) => Ok(None),
             _ => self.tree(path).map(Some),
         }
+    }
+
+    fn shape(&self, path: &str, read_only: bool) -> TreeShape {
+        self.bundle.shape(path, read_only)
     }
 
     fn replaces_host_path(&self, path: &str) -> bool {

@@ -1,6 +1,6 @@
 //! The spec of a container. Every field affects the container, so all of them are hashed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::labels::without_reserved;
+use super::paths::parents;
 use super::tuning::Tuning;
 use crate::values::image_reference::{Digest, PinnedImage};
 
@@ -182,6 +183,28 @@ impl BindSource {
 pub struct FileTree {
     pub kind: FileKind,
     pub files: Vec<FileEntry>,
+    #[serde(default, skip_serializing_if = "TreeShape::is_empty")]
+    pub shape: TreeShape,
+}
+
+/// The parts of a bound folder that are not files. Paths are relative to that folder.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct TreeShape {
+    /// The folders without a file, such as the mount point of a volume.
+    pub folders: BTreeSet<String>,
+    /// The target of each symbolic link that stays in the bind.
+    pub links: BTreeMap<String, String>,
+}
+
+impl TreeShape {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.folders.is_empty() && self.links.is_empty()
+    }
+
+    /// Returns true for a link or a path below one. The tree has copies of the files there.
+    pub fn is_linked(&self, path: &str) -> bool {
+        self.links.contains_key(path) || parents(path).any(|parent| self.links.contains_key(parent))
+    }
 }
 
 impl FileTree {

@@ -83,6 +83,11 @@ pub fn clean(path: &str) -> String {
     }
 }
 
+/// Returns the folders above a relative path, from the top.
+pub fn parents(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').map(|(slash, _)| &path[..slash])
+}
+
 /// Returns true if `path` cannot escape its directory. Bundles are untrusted input.
 pub(crate) fn stays_inside(path: &str) -> bool {
     path.is_empty() || path.split('/').all(|name| !matches!(name, "" | "." | ".."))

@@ -9,12 +9,12 @@
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, fchown, symlink};
 use std::path::{Component, Path, PathBuf};
 
 use jaco_core::discovery::resolv_conf;
 use jaco_core::manifest::packed_tree::is_large;
-use jaco_core::manifest::spec::{Content, FileEntry, FileTree, Hook, MountSource};
+use jaco_core::manifest::spec::{Content, FileEntry, FileTree, Hook, MountSource, TreeShape};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest};
 
@@ -191,11 +191,32 @@ fn write_tree(
         return write(path, bytes(contents, file)?, file).map_err(|error| failed(path, &error));
     }
     make_folder(path, 0o755).map_err(|error| failed(path, &error))?;
-    for file in &tree.files {
+    for file in tree
+        .files
+        .iter()
+        .filter(|file| !tree.shape.is_linked(&file.path))
+    {
         let (place, bytes) = (join_inside(path, &file.path)?, bytes(contents, file)?);
         make_parents(path, &place)
             .and_then(|()| write(&place, bytes, file))
             .map_err(|error| failed(&place, &error))?;
+    }
+    write_shape(path, &tree.shape)
+}
+
+/// Creates the links after everything else, so that nothing is ever written through one.
+fn write_shape(root: &Path, shape: &TreeShape) -> Result<(), RuntimeError> {
+    for path in shape.folders.iter().chain(shape.links.keys()) {
+        let place = join_inside(root, path)?;
+        make_parents(root, &place).map_err(|error| failed(&place, &error))?;
+    }
+    for path in &shape.folders {
+        let place = root.join(path);
+        make_folder(&place, 0o755).map_err(|error| failed(&place, &error))?;
+    }
+    for (path, target) in &shape.links {
+        let place = root.join(path);
+        symlink(target, &place).map_err(|error| failed(&place, &error))?;
     }
     Ok(())
 }

@@ -4,11 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use bollard::query_parameters::{
     DownloadFromContainerOptionsBuilder, InspectContainerOptions, UploadToContainerOptionsBuilder,
 };
 use futures::TryStreamExt;
+use jaco_core::manifest::paths::parents;
 use jaco_core::manifest::spec::{Content, FileTree, Mount, MountSource};
 use jaco_core::node::containers::container_user;
 use jaco_core::ports::RuntimeError;
@@ -132,31 +134,46 @@ fn archive(
 ) -> Result<Vec<u8>, RuntimeError> {
     let failed = |error| cannot_pack(mount, &error);
     let mut archive = Builder::new(Vec::new());
-    let mut folders = BTreeSet::new();
-    for file in &tree.files {
+    let shape = &tree.shape;
+    let files = || {
+        tree.files
+            .iter()
+            .filter(|file| !shape.is_linked(&file.path))
+    };
+
+    let paths = files().map(|file| &file.path);
+    let mut folders = BTreeSet::from_iter(shape.folders.iter().map(String::as_str));
+    folders.extend(
+        paths
+            .chain(shape.links.keys())
+            .flat_map(|path| parents(path)),
+    );
+    for folder in folders {
+        let mut header = header(EntryType::Directory, 0o755, 0, owner.unwrap_or_default());
+        let path = join_inside(Path::new(""), folder)?;
+        let added = archive.append_data(&mut header, path, std::io::empty());
+        added.map_err(failed)?;
+    }
+
+    for file in files() {
         let path = if tree.is_file() {
             PathBuf::from(mount.target.trim_start_matches('/'))
         } else {
             join_inside(Path::new(""), &file.path)?
         };
-        let parents = path
-            .ancestors()
-            .skip(1)
-            .filter(|it| !it.as_os_str().is_empty());
-        let parents: Vec<_> = parents.filter(|_| !tree.is_file()).collect();
-        for folder in parents.into_iter().rev() {
-            if folders.insert(folder.to_owned()) {
-                let mut header = header(EntryType::Directory, 0o755, 0, owner.unwrap_or_default());
-                let added = archive.append_data(&mut header, folder, std::io::empty());
-                added.map_err(failed)?;
-            }
-        }
         let data = bytes(contents, file)?;
         let owner = owner.unwrap_or((file.uid, file.gid));
         let mut header = header(EntryType::Regular, file.mode, data.len() as u64, owner);
         archive
             .append_data(&mut header, &path, data)
             .map_err(failed)?;
+    }
+
+    for (path, target) in &shape.links {
+        let mut header = header(EntryType::Symlink, 0o777, 0, owner.unwrap_or_default());
+        let path = join_inside(Path::new(""), path)?;
+        let added = archive.append_link(&mut header, path, target);
+        added.map_err(failed)?;
     }
     archive.into_inner().map_err(failed)
 }
@@ -183,6 +200,8 @@ pub(super) fn header(kind: EntryType, mode: u32, size: u64, (uid, gid): (u32, u3
     header.set_entry_type(kind);
     header.set_mode(mode & 0o7777);
     header.set_size(size);
+    // Web servers derive their `ETag` from the time of a file.
+    header.set_mtime(UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_secs()));
     header.set_uid(uid.into());
     header.set_gid(gid.into());
     header

@@ -4,6 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use jaco_core::manifest::labels::CLUSTER_LABEL;
+use jaco_core::manifest::spec::TreeShape;
 use jaco_core::manifest::spec::{
     BindSource, ContainerSpec, Content, FileEntry, FileKind, FileTree, Healthcheck, Limits, Mount,
     MountSource, Ulimit, VolumeSpec,
@@ -393,6 +394,7 @@ fn mount(target: &str, source: MountSource) -> Mount {
 
 fn files(target: &str, kind: FileKind, files: &[FileEntry]) -> Mount {
     let tree = FileTree {
+        shape: TreeShape::default(),
         kind,
         files: files.to_vec(),
     };

@@ -157,3 +157,27 @@ large() {
     jaco backup restore shop --yes
     has_site
 }
+
+shapes() {
+    mkdir -p site/{public,uploads,cache/views}
+    echo page >site/public/index.html
+    ln -s ../uploads site/public/storage
+    ln -s index.html site/public/home.html
+    cp -a site fresh
+    printf 'deployment: shop\nservices: [{name: app, binds: {./fresh: config}}]\n' >jaco.yaml
+    cat >compose.yaml <<END
+volumes: {uploads: {}}
+services:
+  app:
+    image: $REGISTRY/sleep:1
+    stop_signal: SIGKILL
+    volumes: ['./site:/site:ro', 'uploads:/site/uploads', './fresh:/fresh']
+END
+    apply
+
+    for root in /site /fresh; do
+        inside "test -d $root/cache/views && echo picture >$root/uploads/new"
+        prints '^picture.page$' inside "cat $root/public/storage/new $root/public/home.html"
+        inside "test \$(stat -c %Y $root/public/index.html) -gt 1000000000"
+    done
+}

@@ -46,7 +46,7 @@ use crate::deployments::decide::{
     crashes, deleted, deploy, failed_runs, files, image_updates, maintenance, one_offs, previews,
     releases, schedule, settings, sources, usage, variables,
 };
-use crate::deployments::rollouts::{lifecycle, rollbacks, update_actions, updates};
+use crate::deployments::rollouts::{job_reruns, lifecycle, rollbacks, update_actions, updates};
 use crate::deployments::rules;
 use crate::error::{Error, ErrorCode};
 use crate::health::decide::incidents;
@@ -485,6 +485,7 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
             .insert(seen.deployment.clone(), deployment);
         volumes::record_unnamed(state, &replica);
         host_data::after_observation(state, &before, &replica);
+        job_reruns::after_observation(state, &before.observed, &replica);
         if seen.is_crash {
             crashes::record(state, &replica);
         }

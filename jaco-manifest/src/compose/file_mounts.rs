@@ -5,6 +5,7 @@ use super::mount_request::{MountRequest, request};
 use super::{Declared, parts};
 use crate::findings::listed;
 use crate::read::{View, mode, non_empty};
+use crate::spec::TreeShape;
 use crate::spec::{FileEntry, FileKind, FileTree, MountSource};
 use crate::yaml::Value;
 
@@ -78,7 +79,11 @@ impl FileMounts<'_> {
         request(
             view,
             &target,
-            MountSource::Files(FileTree { kind, files }),
+            MountSource::Files(FileTree {
+                kind,
+                files,
+                shape: TreeShape::default(),
+            }),
             true,
         )
     }

@@ -31,6 +31,9 @@ pub(super) fn request(
             let bytes = file.path.len() + file.shared.as_ref().map_or(0, String::len);
             size = size + Size::items(ITEMS) + Size::bytes(bytes);
         }
+        for path in tree.shape.folders.iter().chain(tree.shape.links.values()) {
+            size = size + Size::items(1) + Size::bytes(path.len());
+        }
         size = size + Size::items(tree.packed().map_or(0, |packed| packed.files));
     }
     view.findings.charge_budget(size, view.at())?;

@@ -225,6 +225,7 @@ impl MountContext<'_> {
         let tree = FileTree {
             kind: FileKind::Bind,
             files: files.into_iter().map(FileEntry::from).collect(),
+            shape: self.declared.contents.shape(path, *read_only),
         };
         // Docker cannot copy files into a read-only container.
         if !*read_only && self.is_read_only && tree.is_file() {

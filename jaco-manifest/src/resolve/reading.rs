@@ -6,14 +6,14 @@ use std::rc::Rc;
 
 use super::binds::BindOverrides;
 use super::variables::FileVariables;
-use crate::bind_facts::{OwnersByBind, is_placeholder};
+use crate::bind_facts::{BindOwners, OwnersByBind, is_placeholder};
 use crate::blob_source::{BindKind, CarriedFile, ContentError, ContentSource};
 use crate::bounds::{MAX_CONTENTS, MAX_PACKED_BYTES, MAX_PACKED_FILES};
 use crate::bundle::{BoundAs, Bundle};
 use crate::packed_tree::{Packer, is_large};
-use crate::paths;
+use crate::paths::{self, parents};
 use crate::project_files::{FileError, ListedFile, ProjectFiles};
-use crate::spec::Content;
+use crate::spec::{Content, TreeShape};
 use crate::storage::{is_inside, overlaps};
 use crate::values::hash::sha256_hex;
 
@@ -321,6 +321,15 @@ impl<'a> ProjectReader<'a> {
         let bytes = listed.iter().map(|file| file.size).sum();
         limit.check(bytes, listed.len())?;
 
+        let shape = self.files.owners(&located, true);
+        let shape = shape.map(|owners| shape_of(owners, &listed));
+        if let Some(shape) = shape.filter(|shape| !shape.is_empty()) {
+            self.taken
+                .borrow_mut()
+                .shapes
+                .insert(path.to_owned(), shape);
+        }
+
         if limit.may_pack && is_large(listed.len(), bytes) {
             self.packed_bytes.set(self.packed_bytes.get() + bytes);
             if self.packed_bytes.get() > MAX_PACKED_BYTES {
@@ -448,6 +457,10 @@ impl ContentSource for ProjectReader<'_> {
         Ok(files)
     }
 
+    fn shape(&self, path: &str, read_only: bool) -> TreeShape {
+        self.taken.borrow().shape(path, read_only)
+    }
+
     fn replaces_host_path(&self, path: &str) -> bool {
         self.choices.of(&paths::join("", path)).is_some()
     }
@@ -470,6 +483,26 @@ fn leads_into(path: &str, real_paths: &BTreeMap<&str, String>) -> BTreeSet<Strin
         .filter(|(other, _)| !other.ends_with('.'))
         .map(|(other, _)| (*other).to_owned())
         .collect()
+}
+
+fn shape_of(owners: BindOwners, listed: &[ListedFile]) -> TreeShape {
+    let filled: BTreeSet<&str> = listed.iter().flat_map(|file| parents(&file.path)).collect();
+    let mut shape = TreeShape {
+        folders: BTreeSet::new(),
+        links: owners.links,
+    };
+
+    // The listing follows links, and so finds their folders and links a second time.
+    let links = shape.links.clone().into_iter();
+    shape.links = links
+        .filter(|(path, _)| !parents(path).any(|parent| shape.links.contains_key(parent)))
+        .collect();
+    shape.folders = owners
+        .folders
+        .into_keys()
+        .filter(|path| !filled.contains(path.as_str()) && !shape.is_linked(path))
+        .collect();
+    shape
 }
 
 fn is_asset(path: &str) -> bool {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use jaco_core::id::ReplicaId;
+use jaco_core::manifest::spec::TreeShape;
 use jaco_core::manifest::spec::{
     BindSource, FileEntry, FileKind, FileTree, Hook, Mount, MountSource, VolumeSpec,
 };
@@ -369,6 +370,7 @@ fn volume(subpath: Option<&str>) -> MountSource {
 #[test]
 fn mount_uses_api_form_that_supports_its_options() {
     let files = FileTree {
+        shape: TreeShape::default(),
         kind: FileKind::Secret,
         files: vec![FileEntry {
             packed: None,

@@ -70,6 +70,11 @@ fn large_binds_are_deployed_edited_and_restored() {
 }
 
 #[test]
+fn copies_have_empty_folders_links_and_times() {
+    Team::form(bed("bindshapes", 1)).run("binds", "shapes");
+}
+
+#[test]
 fn replicas_keep_their_writes_owners_and_volumes() {
     Team::form(bed("replicas", 2)).run("replicas", "main");
 }

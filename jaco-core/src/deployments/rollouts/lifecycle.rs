@@ -3,17 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::job_reruns;
 use crate::access::decide::events::record;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::{Cause, Deployment, Observation, Phase, Replica, ReplicaState};
-use crate::cluster::queries::kept_data::keeps_data;
 use crate::cluster::queries::succession::{successor, takes_path, takes_traffic};
 use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, Identity, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, Placement, ServiceKind};
 use crate::time::Timestamp;
-use crate::volumes::decide::retries;
 
 /// Starts a rollout for each service whose replicas differ from the current revision, and drops
 /// finished rollouts. Returns the in-progress rollouts that the new revision supersedes.
@@ -327,9 +326,7 @@ pub(crate) fn end(
         rollout.cause = cause.cloned();
     }
     if matches!(status, RolloutStatus::Completed | RolloutStatus::RolledBack) {
-        for job in undone_jobs(state, name, service) {
-            retries::rerun_job(state, name, &job);
-        }
+        job_reruns::after_rollout(state, name, service);
     }
 
     if let Some(deployment) = state.deployments.get_mut(name) {
@@ -340,42 +337,6 @@ pub(crate) fn end(
         _ => EventType::RolloutAborted,
     };
     audit(state, event, name, service, cause);
-}
-
-/// Returns the jobs whose work has ended with the containers of `replaced`, such as one that
-/// creates the topics of a broker without a volume. A job that can reach data may be a migration,
-/// and is not repeated.
-fn undone_jobs(
-    state: &ClusterState,
-    name: &DeploymentName,
-    replaced: &ServiceName,
-) -> Vec<ServiceName> {
-    let deployment = &state.deployments[name];
-    let spec = deployment.spec();
-    let oldest = deployment
-        .replicas_of(replaced)
-        .filter(|replica| replica.phase == Phase::Active)
-        .map(|replica| replica.placed_at)
-        .min();
-
-    let reaches_data = |job: &ServiceName| {
-        let mut used = spec.needed_by(job).into_iter().chain([job]);
-        used.any(|other| {
-            let service = spec.services.get(other);
-            service.is_some_and(|service| keeps_data(state, name, other, service))
-        })
-    };
-    let ran_before = |job: &ServiceName| {
-        let mut replicas = deployment.replicas_of(job);
-        replicas.any(|replica| Some(replica.placed_at) < oldest)
-    };
-
-    spec.services
-        .iter()
-        .filter(|(_, job)| job.kind == ServiceKind::Job && job.depends_on.contains_key(replaced))
-        .filter(|(job, _)| ran_before(job) && !deployment.skips_job(job) && !reaches_data(job))
-        .map(|(job, _)| job.clone())
-        .collect()
 }
 
 /// Continues a rollout beyond its canary.

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `updates` | the stages of a new revision: snapshot, `pre_start`, canary and `verify` |
 //! | `lifecycle` | the start and the end of a rollout |
+//! | `job_reruns` | the jobs that run again for a replaced dependency |
 //! | `update_actions` | `jaco rollout promote`, `jaco rollout abort` and `jaco rollback --data` |
 //! | `reverts`, `rollbacks` | automatic and requested rollbacks |
 //! | `report`, `rollback_plan` | `jaco rollout status`, and the plan of a rollback |
@@ -26,6 +27,7 @@
 //! - Only a report of success passes a stage (`tests/scheduler/hooks.rs`).
 //! - A rollback returns only to a release that has served (`tests/cluster/releases.rs`).
 
+pub(crate) mod job_reruns;
 pub(crate) mod lifecycle;
 pub mod report;
 pub(crate) mod reverts;

@@ -9,6 +9,7 @@ use crate::cluster::written_binds;
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::bind_facts::{BindOwners, FileAccess, FileOwners};
+use crate::manifest::paths::parents;
 use crate::manifest::spec::{Content, FileTree, Mount, MountSource, VolumeSpec};
 use crate::volumes::OwnedVolume;
 use crate::volumes::bind_layout::below;
@@ -288,10 +289,6 @@ fn restore_links(entries: &mut Vec<VolumeEntry>, links: &BTreeMap<String, String
             entry.body = EntryBody::Link(target.clone());
         }
     }
-}
-
-fn parents(path: &str) -> impl Iterator<Item = &str> {
-    path.match_indices('/').map(|(slash, _)| &path[..slash])
 }
 
 fn mount_points(outer: &Mount, request: &ContainerRequest) -> BTreeMap<String, bool> {
