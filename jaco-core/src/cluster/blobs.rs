@@ -18,8 +18,8 @@ const UNREFERENCED_TTL: Duration = Duration::from_secs(3600);
 const MAX_UNREFERENCED_BYTES: u64 = 768 << 20;
 /// Maximum bytes of one identity's unreferenced uploads. The largest deployment fits.
 const MAX_SHARE: u64 = MAX_UNREFERENCED_BYTES / 2;
-/// Bytes that an identity can upload even if others have used up the space: two applies without large
-/// binds.
+/// Bytes that an identity can upload even if others have used up the space: two applies without
+/// large binds.
 pub const GUARANTEED_SHARE: u64 = 32 << 20;
 
 /// A blob stored on this node.

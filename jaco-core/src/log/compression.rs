@@ -16,8 +16,9 @@ pub(super) fn compress(json: String) -> String {
         return json;
     }
 
+    // The default level misses most of the long repetitions.
     let mut deflated = Vec::new();
-    DeflateEncoder::new(json.as_bytes(), Compression::default())
+    DeflateEncoder::new(json.as_bytes(), Compression::best())
         .read_to_end(&mut deflated)
         .expect("reading from memory cannot fail");
     BASE64_STANDARD.encode(deflated)
