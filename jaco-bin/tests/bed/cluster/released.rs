@@ -133,9 +133,10 @@ fn released_copies_restore_and_promote() {
         host.start_daemon().unwrap();
     }
 
-    let host = survivors[0];
-    let promote = || host.jaco_text(&["volume", "promote", "shop/db"]);
-    poll_ok(SOON, "the promotion", promote).unwrap();
+    // The lost node holds up the conversion. Its removal promotes the standby copy.
+    let (host, lost) = (survivors[0], row["node"].as_str().unwrap());
+    let remove = || host.jaco_text(&["node", "remove", lost, "--force"]);
+    poll_ok(SOON, "the removal", remove).unwrap();
     assert_eq!(inside(host, "wc -l </db/rows"), "500001");
 
     host.jaco_text(&["backup", "restore", "shop/db"]).unwrap();
