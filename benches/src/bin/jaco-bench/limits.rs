@@ -53,8 +53,11 @@ pub(crate) fn main() -> Result<()> {
         row(&case.sample, case.by_client, case.by_daemon)?;
         all.extend(case.by_daemon.and(Some(case.sample)));
     }
-    for (count, by_daemon) in [(150, "planned"), (600, "planned"), (5_000, "at most")] {
-        for sample in oversized::growing(count) {
+    // A plan has a lower limit for replicas than a deployment.
+    let planned = ["planned"; 3];
+    let largest = ["at most", "planned", "planned"];
+    for (count, answers) in [(150, planned), (600, planned), (5_000, largest)] {
+        for (sample, by_daemon) in oversized::growing(count).into_iter().zip(answers) {
             row(&sample, "valid: ", Some(by_daemon))?;
             all.push(sample);
         }
