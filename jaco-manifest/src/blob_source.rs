@@ -94,7 +94,7 @@ pub struct CarriedFile {
     pub mode: u32,
     /// The hex SHA-256 of the file's blob.
     pub content: String,
-    /// Set if this entry stands for an entire bind. `content` then identifies it, but is no blob.
+    /// Set if this entry stands for an entire bind. `content` is then its ID, and not a blob.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub packed: Option<PackedTree>,
 }

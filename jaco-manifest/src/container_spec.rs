@@ -224,7 +224,7 @@ impl FileTree {
 pub struct PackedTree {
     /// The number of files.
     pub files: usize,
-    /// Their total size.
+    /// The size of all files in bytes.
     pub bytes: u64,
     /// The hashes of the packs, in order.
     pub packs: Vec<String>,
@@ -256,7 +256,7 @@ pub struct FileEntry {
     pub mode: u32,
     pub uid: u32,
     pub gid: u32,
-    /// Set if this entry stands for an entire bind. `content` then identifies it, but is no blob.
+    /// Set if this entry stands for an entire bind. `content` is then its ID, and not a blob.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub packed: Option<PackedTree>,
 }

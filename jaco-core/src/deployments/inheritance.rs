@@ -22,7 +22,7 @@ pub fn arrange(
 }
 
 /// Keeps restarting a service after every exit if it has done so by default. A worker that exits
-/// with 0 after a thousand tasks would otherwise stop, although nobody has edited its policy.
+/// with 0 after a thousand tasks would otherwise stop, although its policy was never edited.
 fn keep_restarting(state: &ClusterState, bundle: &Bundle, spec: &mut DeploymentSpec) {
     let Some(running) = state.lasting_deployment(&spec.name) else {
         return;
