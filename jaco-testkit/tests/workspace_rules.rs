@@ -30,7 +30,6 @@ const CORE_CLOSURE: &[&str] = &[
     "dyn-clone",
     "encoding_rs",
     "equivalent",
-    "flate2",
     "generic-array",
     "granit-parser",
     "hashbrown",
@@ -85,7 +84,9 @@ const CORE_CLOSURE: &[&str] = &[
     "wide",
     "zeroize",
     "zmij",
-    "zlib-rs",
+    "zstd",
+    "zstd-safe",
+    "zstd-sys",
 ];
 
 /// The allowed dependencies between workspace crates. Any crate may have the test kit as a

@@ -1,27 +1,23 @@
 //! Compresses large batches. A revision repeats a shared env file for each service, in its files
 //! and again in its spec. Compressed, the log has that text about once.
 
-use std::io::{self, Read};
+use std::io;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use flate2::Compression;
-use flate2::bufread::{DeflateDecoder, DeflateEncoder};
 
 /// Size in bytes below which a batch stays as it is. Reports of nodes are smaller.
 const MIN_BYTES: usize = 32 << 10;
 
-/// Returns a JSON array as it is, or deflated and in Base64.
+/// Returns a JSON array as it is, or compressed and in Base64.
 pub(super) fn compress(json: String) -> String {
     if json.len() < MIN_BYTES {
         return json;
     }
 
-    // The default level misses most of the long repetitions.
-    let mut deflated = Vec::new();
-    DeflateEncoder::new(json.as_bytes(), Compression::best())
-        .read_to_end(&mut deflated)
-        .expect("reading from memory cannot fail");
-    BASE64_STANDARD.encode(deflated)
+    // zstd finds a repetition up to 2 MiB back, and deflate only 32 KiB.
+    let compressed = zstd::bulk::compress(json.as_bytes(), zstd::DEFAULT_COMPRESSION_LEVEL)
+        .expect("the level is valid, and the buffer fits any result");
+    BASE64_STANDARD.encode(compressed)
 }
 
 /// Reverses [`compress`]. Base64 has no brackets, so the first byte shows the form.
@@ -30,6 +26,6 @@ pub(super) fn expand(text: String) -> io::Result<String> {
         return Ok(text);
     }
 
-    let deflated = BASE64_STANDARD.decode(text).map_err(io::Error::other)?;
-    io::read_to_string(DeflateDecoder::new(deflated.as_slice()))
+    let compressed = BASE64_STANDARD.decode(text).map_err(io::Error::other)?;
+    io::read_to_string(zstd::Decoder::with_buffer(compressed.as_slice())?)
 }

@@ -77,12 +77,15 @@ fn env_file_of_the_largest_size_can_be_shared() {
 
 #[test]
 fn log_does_not_repeat_a_shared_env_file() {
-    let hash = |number: u8| jaco_core::hash::sha256_hex(&[number]);
-    let text: String = (0..200)
-        .map(|n| format!("NAME_{n}={}\n", hash(n)))
-        .collect();
-    let project = Project::default().file("app.env", &text);
+    let hash = |number: u16| jaco_core::hash::sha256_hex(&number.to_le_bytes());
 
-    let bytes = logged_bytes(&project, "", &services(55, "env_file: app.env"));
-    assert!(bytes < 5 * text.len(), "{bytes} for {}", text.len());
+    for variables in [200, 1_000] {
+        let text: String = (0..variables)
+            .map(|n| format!("NAME_{n}={}\n", hash(n)))
+            .collect();
+        let project = Project::default().file("app.env", &text);
+
+        let bytes = logged_bytes(&project, "", &services(55, "env_file: app.env"));
+        assert!(bytes < 5 * text.len(), "{bytes} for {}", text.len());
+    }
 }
