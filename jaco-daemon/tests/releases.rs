@@ -8,7 +8,7 @@ use jaco_core::cluster::deployment::Maintenance;
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::variables::VariableChange;
 use jaco_core::deployments::rollouts::rollback_plan::{RollbackScope, plan};
-use jaco_core::error::Error;
+use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::DeploymentName;
 use jaco_core::notice::Notice;
 use jaco_core::ports::control_plane::DeployOptions;
@@ -76,8 +76,13 @@ impl Incident {
     }
 
     async fn apply(&self, settings: &str, compose: &str) {
+        self.apply_files(&format!("{JACO}{settings}"), compose)
+            .await;
+    }
+
+    async fn apply_files(&self, jaco: &str, compose: &str) {
         let resolved = Sample::new("shop", compose)
-            .with("jaco.yaml", format!("{JACO}{settings}"))
+            .with("jaco.yaml", jaco.to_owned())
             .with(".env", "KEY=0")
             .with_stored(BTreeMap::new())
             .resolve();
@@ -431,4 +436,32 @@ async fn rollback_that_cannot_keep_a_variable_is_refused() {
             .message
             .contains("current value of KEY")
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn rollback_opens_a_route_only_if_that_is_accepted() {
+    let incident = Incident::after_update("", WEB).await;
+    let jaco = JACO.replace("tls: off", "tls: off, allow: [192.0.2.1]");
+    incident.apply_files(&jaco, &WEB.replace("TAG", "2")).await;
+
+    let api = incident.daemon.control_plane();
+    let allowed = || {
+        let state = incident.shop.machine.state();
+        state.deployments["shop"].spec().routes[0].rules.allow.len()
+    };
+    for (scope, to) in [
+        (RollbackScope::Release, None),
+        (RollbackScope::Revision, Some(2)),
+    ] {
+        let order = RollbackOrder::new(incident.name.clone(), scope, to);
+        let refused = releases::roll_back(&*api, &incident.root, &order).await;
+        assert_eq!(refused.unwrap_err().code, ErrorCode::LossNotAccepted);
+        assert_eq!(allowed(), 1);
+    }
+
+    let mut order = RollbackOrder::new(incident.name.clone(), RollbackScope::Release, None);
+    order.accepted.subjects.insert("shop.test".to_owned());
+    let applied = releases::roll_back(&*api, &incident.root, &order).await;
+    applied.unwrap();
+    assert_eq!(allowed(), 0);
 }

@@ -62,9 +62,9 @@ impl DeploymentSpec {
         self.routes == other.routes && self.all_ports().eq(other.all_ports())
     }
 
-    /// Returns a route that keeps out some clients that `old` admits.
-    pub fn restricted_since(&self, old: &Self) -> Option<&RouteSpec> {
-        self.routes.iter().find(|route| {
+    /// Returns the routes that keep out some clients that `old` admits.
+    pub fn restricted_since<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = &'a RouteSpec> {
+        self.routes.iter().filter(|route| {
             old.route_for(route.domain.as_str(), &route.path)
                 .filter(|before| before.rules.redirect.is_none())
                 .is_some_and(|before| !route.rules.admits_clients_of(&before.rules))
@@ -85,6 +85,7 @@ impl DeploymentSpec {
         };
 
         self.restricted_since(old)
+            .next()
             .or_else(removed)
             .map(Opening::Route)
             .or_else(port)

@@ -81,3 +81,33 @@ main() {
     omits shop-worker docker ps
     fails exists jaco undelete shop
 }
+
+protection() {
+    local values='echo $PASSWORD $(cat /run/secrets/token /run/secrets/key)'
+    write_shop
+    cat >>compose.yaml <<'END'
+    environment: {PASSWORD: '${PASSWORD}'}
+    secrets: [token, key]
+secrets: {token: {file: token}, key: {external: true}}
+END
+    echo PASSWORD=old >.env
+    echo old >token
+    echo old | jaco secret set key
+    deploy_with_backup
+
+    sed -i 's/port: 80/&, allow: [192.0.2.1]/' jaco.yaml
+    sed -i s/old/new/ .env token
+    echo new | jaco secret set key
+    jaco apply jaco.yaml
+
+    fails 'accept-loss shop.example.com,token' jaco rollback --yes
+    fails 'accept-loss token' jaco rollback --accept-loss shop.example.com
+    fails 'accept-loss PASSWORD,key,shop.example.com,token' jaco backup restore shop --yes
+    prints '^new new new' inside "$values"
+    prints 192.0.2.1 jaco get deployment shop
+
+    jaco rollback --accept-loss shop.example.com,token
+    prints '^old old new' inside "$values"
+    jaco backup restore shop --accept-loss key
+    prints '^old old old' inside "$values"
+}

@@ -90,6 +90,9 @@ pub(crate) struct RestoreBackupArgs {
     pub(crate) node: Option<String>,
     #[command(flatten)]
     pub(crate) risks: RestoreRisks,
+    /// Let this route open, or this secret or variable go back; the error lists the names
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    pub(crate) accept_loss: Vec<String>,
     /// Do not ask for confirmation on a terminal
     #[arg(short, long)]
     pub(crate) yes: bool,

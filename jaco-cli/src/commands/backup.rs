@@ -117,6 +117,7 @@ async fn restore_data(context: &Context, args: args::RestoreBackupArgs) -> Resul
         at: volume_copies::time_argument(args.at.as_deref())?,
         no_save: args.risks.no_save,
         overwrite: args.risks.overwrite,
+        accept_loss: args.accept_loss,
     };
     volume_copies::restore(context, request, args.yes, args.waiting).await
 }

@@ -6,7 +6,7 @@ use jaco_core::deployments::rollouts::rollback_plan::RollbackPlan;
 use jaco_core::notice::Notice;
 
 use super::change_line::describe;
-use super::confirm::{confirm, require_consent};
+use super::confirm::confirm;
 use super::preview::named;
 use super::revisions::revision;
 use super::target::deployment_or_local;
@@ -26,6 +26,7 @@ pub(crate) async fn run(context: &Context, mut args: RollbackArgs) -> Result<(),
         to: args.to,
         release: args.to.is_none() && !args.data,
         data: args.data,
+        accept_loss: args.accept_loss.clone(),
         ..messages::RollbackRequest::default()
     };
 
@@ -46,11 +47,6 @@ pub(crate) async fn run(context: &Context, mut args: RollbackArgs) -> Result<(),
     }
     for line in lines(&plan) {
         context.printer.note(&line);
-    }
-
-    if let Some(route) = &plan.weakened_route {
-        let consequence = format!("This opens {route} to more clients; a deploy keeps its rules.");
-        require_consent(context, &consequence, args.yes)?;
     }
 
     args.to = Some(plan.to);
@@ -134,6 +130,7 @@ async fn with_data(
         to: saved.map(|saved| saved.revision).or(args.to),
         no_save: args.risks.no_save,
         overwrite: args.risks.overwrite,
+        accept_loss: args.accept_loss.clone(),
         ..messages::RollbackRequest::default()
     };
     let mut applied = with_retries(|| client.rollback(request.clone())).await?;

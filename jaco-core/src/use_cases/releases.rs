@@ -15,19 +15,19 @@ use crate::cluster::update_action::UpdateAction;
 use crate::cluster::variables::VariableChange;
 use crate::cluster::{ClusterState, Command};
 use crate::deployments::rollouts::report::unstoppable_steps;
-use crate::deployments::rollouts::rollbacks::previous_release;
+use crate::deployments::rollouts::rollback_plan::{check_protection, choose_target};
 use crate::deployments::view::changes::{AppliedRevision, changes};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::images::Digest;
 use crate::manifest::annotations::ReleaseEdit;
+use crate::manifest::bundle::AcceptedLosses;
 use crate::manifest::managed_volumes::of_service;
 use crate::manifest::{Bundle, parse};
 use crate::notice::Notice;
 use crate::ports::ControlPlane;
 use crate::ports::control_plane::{DeployOptions, DeploymentCalls, StateCalls};
 use crate::status::variables::outdated_notice;
-use crate::volumes::undo;
 
 /// An operator's request to go back.
 #[derive(Clone, Debug)]
@@ -41,6 +41,8 @@ pub struct RollbackOrder {
     pub if_revision: Option<u64>,
     /// The safeguards to do without, for [`RollbackScope::Data`].
     pub risks: RestoreOptions,
+    /// The routes that may open, and the secrets that may go back.
+    pub accepted: AcceptedLosses,
 }
 
 impl RollbackOrder {
@@ -52,6 +54,7 @@ impl RollbackOrder {
             scope,
             if_revision: None,
             risks: RestoreOptions::default(),
+            accepted: AcceptedLosses::default(),
         }
     }
 
@@ -72,7 +75,8 @@ impl RollbackOrder {
 ///
 /// # Errors
 ///
-/// `no_previous_revision`, or `validation_failed` if the order's condition does not hold.
+/// `no_previous_revision`, `loss_not_accepted`, or `validation_failed` if the order's condition
+/// does not hold.
 pub async fn roll_back(
     plane: &(impl StateCalls + DeploymentCalls + ?Sized),
     caller: &Caller,
@@ -88,23 +92,27 @@ pub async fn roll_back(
     let running = state.deployment(name)?;
     let from = order.if_revision.unwrap_or(running.current);
     let renewed = |target| renewed_rollback(&state, name, from, target);
-    let command = match (order.scope, order.to) {
-        (RollbackScope::Data, to) => {
-            let to = to.map_or_else(|| undo::target(running, None).map(|point| point.base), Ok)?;
+    let (scope, to) = choose_target(&state, running, order.scope, order.to)?;
+    let command = match scope {
+        RollbackScope::Data => {
             renewed(RollbackTarget::Data(to, order.risks))?.unwrap_or_else(|| {
                 Command::SteerUpdate(name.clone(), UpdateAction::RollBackData(to, order.risks))
             })
         }
-        (RollbackScope::Revision, Some(to)) => renewed(RollbackTarget::Revision(to))?
-            .unwrap_or_else(|| Command::Rollback {
+        RollbackScope::Revision => {
+            renewed(RollbackTarget::Revision(to))?.unwrap_or_else(|| Command::Rollback {
                 deployment: name.clone(),
                 to: Some(to),
-            }),
-        (_, to) => {
-            let to = to.map_or_else(|| previous_release(&state, name), Ok)?;
-            release_rollback(&state, name, from, to)?
+            })
         }
+        RollbackScope::Release => release_rollback(&state, name, from, to)?,
     };
+
+    // A preview or a rehearsal has none of production's protection to lose. A retry that is
+    // committed already would be judged by a later target.
+    if name.is_ordinary() && !variables::is_committed(&state, caller) {
+        check_protection(&state, running, to, scope, &order.accepted)?;
+    }
 
     let mut applied = commit_revision(plane, caller, name, command).await?;
     if order.scope == RollbackScope::Data {

@@ -13,6 +13,7 @@ use crate::cluster::queries::unprotected::DataPlace;
 use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSnapshot};
 use crate::cluster::volumes::unnamed_key;
 use crate::error::Error;
+use crate::manifest::bundle::AcceptedLosses;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
 use crate::notice::Notice;
 use crate::placement::volume_group::VolumeGroup;
@@ -27,6 +28,8 @@ pub struct RestoreRequest {
     pub wanted: Wanted,
     pub choice: SnapshotChoice,
     pub options: RestoreOptions,
+    /// For a deployment: the routes that may open, and the secrets and variables that may go back.
+    pub accepted: AcceptedLosses,
     /// If true, nothing is changed, and only the notices are returned.
     pub is_preview: bool,
     /// True if the volume's node no longer has it, which the state may not show yet.
@@ -40,6 +43,7 @@ impl RestoreRequest {
             wanted,
             choice,
             options: RestoreOptions::default(),
+            accepted: AcceptedLosses::default(),
             is_preview: false,
             has_vanished: false,
         }

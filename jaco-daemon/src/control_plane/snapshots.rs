@@ -237,7 +237,7 @@ impl LocalControlPlane {
         let state = self.state(true).await?;
         let mut bundle = releases::with_running_variables(&state, name, bundle)?;
         let (values, mut notices) = saved.shared_values(&state, name);
-        let losses = losses::accept_all(&state, &mut bundle)?;
+        let losses = losses::check_restore(&state, &mut bundle, &values, &request.accepted)?;
         notices.extend(losses.iter().map(Notice::from));
         notices.extend(transfers::without_snapshot(&spec, &chosen.snapshots));
         let plan = restores::plan(&state, &spec, chosen, request)?;

@@ -8,6 +8,7 @@ use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::health::notify::subscribe_to_deploys;
 use jaco_core::health::view::receiver::{self, ReceiverList};
 use jaco_core::id::DeploymentName;
+use jaco_core::manifest::bundle::AcceptedLosses;
 use jaco_core::use_cases::releases::{self, RollbackOrder};
 use jaco_core::volumes::restores::RestoreOptions;
 use tonic::{Request, async_trait};
@@ -110,6 +111,10 @@ pub(super) fn rollback_order(request: &proto::RollbackRequest) -> RollbackOrder 
         risks: RestoreOptions {
             skips_save: request.no_save,
             overwrites: request.overwrite,
+        },
+        accepted: AcceptedLosses {
+            subjects: request.accept_loss.iter().cloned().collect(),
+            data: false,
         },
     }
 }

@@ -64,6 +64,7 @@ fn restore_request(request: proto::SnapshotRequest) -> Result<RestoreRequest, Er
     let mut restore = RestoreRequest::new(wanted, choice);
     restore.options.skips_save = request.no_save;
     restore.options.overwrites = request.overwrite;
+    restore.accepted.subjects.extend(request.accept_loss);
     Ok(restore)
 }
 

@@ -97,3 +97,8 @@ fn drain_leaves_no_site_down() {
 fn release_changes_and_returns_without_its_files() {
     Team::form(bed("releases", 1)).run("undo", "main");
 }
+
+#[test]
+fn going_back_keeps_protection_unless_accepted() {
+    Team::form(bed("protection", 1)).run("undo", "protection");
+}

@@ -1,17 +1,16 @@
 //! The secrets that a project takes from its own files and variables, across a rollback.
 //!
-//! They are part of a release, so `jaco rollback` takes them back, with a warning. An automatic
-//! rollback keeps the new values, because the old ones may have leaked.
+//! They are part of a release, so `jaco rollback` takes them back if a person accepts that. An
+//! automatic rollback keeps the new values, because the old ones may have leaked.
 
 use std::collections::BTreeMap;
 
 use crate::cluster::deployment::Revision;
 use crate::cluster::files::file_trees;
 use crate::hash::sha256_hex;
-use crate::id::SpecHash;
+use crate::id::{ServiceName, SpecHash};
 use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, FileKind, MountSource, ServiceSpec};
-use crate::notice::Notice;
 
 /// A secret whose value differs between two versions of a service.
 struct ChangedSecret {
@@ -21,20 +20,16 @@ struct ChangedSecret {
     new_hash: String,
 }
 
-/// Returns a warning for each secret that `restored` takes back.
-pub(crate) fn reverted_secrets(running: &DeploymentSpec, restored: &DeploymentSpec) -> Vec<Notice> {
-    let mut warnings = Vec::new();
-
-    for (name, old) in &restored.services {
-        let new = running.services.get(name);
-        for ChangedSecret { target, .. } in new.into_iter().flat_map(|new| changes(old, new)) {
-            warnings.push(Notice::SecretReverts {
-                target: target.to_string(),
-                name: name.clone(),
-            });
-        }
-    }
-    warnings
+/// Returns the service and the mount's path for each secret that `restored` takes back.
+pub(crate) fn reverted_secrets<'a>(
+    running: &'a DeploymentSpec,
+    restored: &'a DeploymentSpec,
+) -> impl Iterator<Item = (&'a ServiceName, String)> {
+    restored.services.iter().flat_map(|(name, old)| {
+        let new = running.services.get(name).into_iter();
+        new.flat_map(move |new| changes(old, new))
+            .map(move |secret| (name, secret.target))
+    })
 }
 
 /// Gives an older release the secrets of `newer`, and returns true if any differed. The cluster's

@@ -1,5 +1,6 @@
 //! The target and the effects of a rollback, which are shown before it begins.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use schemars::JsonSchema;
@@ -12,12 +13,14 @@ use crate::cluster::files::bind;
 use crate::cluster::kept_variables::renew;
 use crate::cluster::queries::kept_data::keeps_data;
 use crate::cluster::queries::project_secrets::reverted_secrets;
+use crate::deployments::losses::{check_accepted, protection};
 use crate::deployments::previews::parent_notices;
 use crate::deployments::view::changes::{Change, changes};
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 use crate::images::PinnedImage;
 use crate::manifest::annotations::SourceCommit;
+use crate::manifest::bundle::AcceptedLosses;
 use crate::manifest::openings::Opening;
 use crate::manifest::spec::DeploymentSpec;
 use crate::notice::Notice;
@@ -68,32 +71,22 @@ pub fn plan(
     scope: RollbackScope,
 ) -> Result<RollbackPlan, Error> {
     let deployment = state.deployment(name)?;
-    let scope = match (scope, to) {
-        (RollbackScope::Revision, None) => RollbackScope::Release,
-        _ => scope,
-    };
-    let to = match (scope, to) {
-        (RollbackScope::Data, _) => undo::target(deployment, to)?.base,
-        (_, Some(to)) => to,
-        (_, None) => previous_release(state, name)?,
-    };
-
-    let mut restored = Arc::clone(earlier_revision(deployment, to)?);
-    let mut notices = Vec::from_iter(choice_notice(deployment, &restored, scope));
-    if let Some((files, kept)) = renew(deployment, &restored, scope)? {
-        files.put_into(Arc::make_mut(&mut restored));
-        let names = Vec::from_iter(kept).join(", ");
-        notices.push(Notice::VariablesKept {
-            names: names.to_string(),
-        });
+    let (scope, to) = choose_target(state, deployment, scope, to)?;
+    if scope == RollbackScope::Data {
+        undo::target(deployment, Some(to))?;
     }
 
-    let target = &restored;
-    let spec = scope.resize(deployment, target).spec;
-    let spec = bind(&state.files, &spec).unwrap_or(spec);
+    let (target, kept) = &renewed_revision(deployment, to, scope)?;
+    let spec = restored_spec(state, deployment, target, scope);
+
+    let mut notices = Vec::from_iter(choice_notice(deployment, target, scope));
+    if !kept.is_empty() {
+        let names = Vec::from_iter(kept.iter().map(String::as_str)).join(", ");
+        notices.push(Notice::VariablesKept { names });
+    }
 
     let to_release = deployment.release_of(to).release;
-    let weakened = deployment.spec().restricted_since(&spec);
+    let weakened = deployment.spec().restricted_since(&spec).next();
     let mut plan = RollbackPlan {
         deployment: name.clone(),
         from: deployment.current,
@@ -145,6 +138,63 @@ pub fn plan(
     Ok(plan)
 }
 
+/// Returns the scope and the revision of a rollback, also if the operator has named no revision.
+pub(crate) fn choose_target(
+    state: &ClusterState,
+    deployment: &Deployment,
+    scope: RollbackScope,
+    to: Option<u64>,
+) -> Result<(RollbackScope, u64), Error> {
+    Ok(match (scope, to) {
+        (_, Some(to)) => (scope, to),
+        (RollbackScope::Data, None) => (scope, undo::target(deployment, None)?.base),
+        (_, None) => (
+            RollbackScope::Release,
+            previous_release(state, &deployment.name)?,
+        ),
+    })
+}
+
+/// Checks that a rollback to revision `to` takes back only the protection that is `accepted`.
+pub(crate) fn check_protection(
+    state: &ClusterState,
+    deployment: &Deployment,
+    to: u64,
+    scope: RollbackScope,
+    accepted: &AcceptedLosses,
+) -> Result<(), Error> {
+    let (target, _) = renewed_revision(deployment, to, scope)?;
+    let spec = restored_spec(state, deployment, &target, scope);
+
+    let losses = Vec::from_iter(protection::find(deployment.spec(), &spec));
+    check_accepted(accepted, &losses)
+}
+
+/// Returns revision `to` with the current stored variables, and the names of those that differed.
+fn renewed_revision(
+    deployment: &Deployment,
+    to: u64,
+    scope: RollbackScope,
+) -> Result<(Arc<Revision>, BTreeSet<String>), Error> {
+    let mut revision = Arc::clone(earlier_revision(deployment, to)?);
+    let Some((files, kept)) = renew(deployment, &revision, scope)? else {
+        return Ok((revision, BTreeSet::new()));
+    };
+
+    files.put_into(Arc::make_mut(&mut revision));
+    Ok((revision, kept))
+}
+
+fn restored_spec(
+    state: &ClusterState,
+    deployment: &Deployment,
+    target: &Revision,
+    scope: RollbackScope,
+) -> Arc<DeploymentSpec> {
+    let spec = scope.resize(deployment, target).spec;
+    bind(&state.files, &spec).unwrap_or(spec)
+}
+
 /// Returns a warning if the target is not the release that served before the current one.
 fn choice_notice(
     deployment: &Deployment,
@@ -186,7 +236,12 @@ fn newer_secrets(saved: &DeploymentSpec, restored: &DeploymentSpec) -> Option<No
 
 /// Returns a warning for each secret of the project that goes back, and each backup that ends.
 fn losses(running: &DeploymentSpec, restored: &DeploymentSpec) -> Vec<Notice> {
-    let mut notices = reverted_secrets(running, restored);
+    let mut notices: Vec<Notice> = reverted_secrets(running, restored)
+        .map(|(name, target)| Notice::SecretReverts {
+            target,
+            name: name.clone(),
+        })
+        .collect();
 
     let has_backups = |spec: &DeploymentSpec, key: &str| {
         spec.policies
