@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 packaging/install-deps.sh shellcheck mypy pyflakes3
-command -v npx >/dev/null || packaging/install-deps.sh npm
+command -v npx >/dev/null || { echo "lint.sh: install Node.js $(<.node-version) first" >&2; exit 1; }
 
 # Lists tracked and new files. The projects in real_world are inputs of the parser, not programs.
 files() {
@@ -14,4 +14,4 @@ files() {
 files '*.sh' .ci/run | xargs shellcheck --severity=warning
 files '*.py' | xargs pyflakes3
 files '*.py' ':!*/tests/*' | xargs mypy --strict --cache-dir target/mypy
-files '*.js' | xargs npx --yes oxlint@1.14.0 --deny-warnings
+files '*.js' | xargs npx --yes oxlint@1.101.0 --deny-warnings

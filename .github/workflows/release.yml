@@ -12,14 +12,14 @@ permissions:
 env:
   JACO_RELEASE_KEY: ${{ vars.JACO_RELEASE_KEY }}
   JACO_RELEASE_URL: ${{ github.server_url }}/${{ github.repository }}/releases/download/${{ github.ref_name }}
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
 
 jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       # Test clusters create namespaces and run Docker Engines, whose storage cannot be an overlay.
       options: --privileged --init --cgroupns host --volume /var/lib/jaco-bed
     steps:
@@ -32,6 +32,9 @@ jobs:
         run: |
           test "v$(make -s version)" = "$GITHUB_REF_NAME"
           test -n "$JACO_RELEASE_KEY"
+      - uses: actions/setup-node@v6
+        with:
+          node-version-file: .node-version
       - run: rustup component add clippy rustfmt && cargo install --locked cargo-nextest
       - run: env -u JACO_RELEASE_KEY -u JACO_RELEASE_URL CARGO_INCREMENTAL=0 make test-clusters
       - run: env -u JACO_RELEASE_KEY -u JACO_RELEASE_URL make test-compat
@@ -39,7 +42,7 @@ jobs:
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     steps:
       - uses: actions/checkout@v6
       - run: cargo install --locked cargo-deny
@@ -49,7 +52,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # Its C library decides on which distributions the programs run.
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     strategy:
       matrix:
         include:

@@ -203,7 +203,7 @@ fn layout(
     header: &[&str],
     rows: impl IntoIterator<Item = Vec<String>>,
 ) -> String {
-    table.load_preset(presets::NOTHING);
+    table.load_style(presets::NOTHING);
     // A serial console reports a width of 0.
     if table.width() != Some(0) {
         table.set_content_arrangement(ContentArrangement::Dynamic);

@@ -3,6 +3,8 @@
 //! The file is written last when creating or joining a cluster, so an interrupted daemon starts
 //! again as a non-member.
 
+#![allow(clippy::redundant_field_names)] // in the code that `derive(new)` generates
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::PathBuf;

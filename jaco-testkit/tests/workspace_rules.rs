@@ -12,7 +12,6 @@ use serde_json::Value;
 /// entropy; `imbl` includes a caller-seeded generator that is unused here.
 const CORE_CLOSURE: &[&str] = &[
     "archery",
-    "arraydeque",
     "async-trait",
     "base64",
     "block-buffer",
@@ -30,11 +29,11 @@ const CORE_CLOSURE: &[&str] = &[
     "dyn-clone",
     "encoding_rs",
     "equivalent",
-    "generic-array",
     "granit-parser",
     "hashbrown",
     "hex",
     "http",
+    "hybrid-array",
     "imbl",
     "imbl-sized-chunks",
     "indexmap",
@@ -80,7 +79,6 @@ const CORE_CLOSURE: &[&str] = &[
     "unicode-ident",
     "unicode-segmentation",
     "unicode-xid",
-    "version_check",
     "wide",
     "zeroize",
     "zmij",

@@ -197,10 +197,10 @@ fn look_inside(host: &Host, id: &str, facts: &mut Facts) -> Result<()> {
         facts.insert(format!("Inside.{target}"), options.join(","));
     }
     let files = host.docker_text(&["exec", "--user", "0", id, "sh", "-c", FILES])?;
-    for line in files.lines().collect::<Vec<_>>().chunks_exact(2) {
-        let (path, owner) = line[0].split_once(' ').unwrap_or((line[0], ""));
+    for &[head, content] in files.lines().collect::<Vec<_>>().as_chunks().0 {
+        let (path, owner) = head.split_once(' ').unwrap_or((head, ""));
         facts.insert(format!("Inside.{path}.mode"), owner.to_owned());
-        facts.insert(format!("Inside.{path}.content"), line[1].to_owned());
+        facts.insert(format!("Inside.{path}.content"), content.to_owned());
     }
     Ok(())
 }

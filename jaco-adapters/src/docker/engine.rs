@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bollard::errors::Error;
-use bollard::{API_DEFAULT_VERSION, BollardRequest, Docker};
-use http::Uri;
-use http::uri::PathAndQuery;
+use bollard::{ClientVersion, Docker};
 use jaco_core::cluster::node::Engine as EngineFacts;
 use parking_lot::Mutex;
 
@@ -24,19 +22,15 @@ const UNLIMITED_SECONDS: u64 = 366 * 24 * 3600;
 
 /// A version of the engine's API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ApiVersion(pub(super) u32, pub(super) u32);
+pub(super) struct ApiVersion(pub(super) usize, pub(super) usize);
 
 /// The newest API version that this adapter supports.
-const NEWEST: ApiVersion = ApiVersion(1, 53);
+const NEWEST: ClientVersion = ClientVersion {
+    major_version: 1,
+    minor_version: 53,
+};
 /// The oldest API version that this adapter supports.
 const OLDEST: ApiVersion = ApiVersion(1, 41);
-
-impl ApiVersion {
-    fn parse(text: &str) -> Option<Self> {
-        let (major, minor) = text.split_once('.')?;
-        Some(Self(major.parse().ok()?, minor.parse().ok()?))
-    }
-}
 
 impl std::fmt::Display for ApiVersion {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -109,21 +103,16 @@ impl DockerEngine {
     }
 
     async fn negotiate(&self) -> Result<EngineClient, DockerFailure> {
-        let docker = self.connect()?;
-        let answer = docker.version().await?;
-        let supported = answer.api_version.unwrap_or_default();
-        let supported = ApiVersion::parse(&supported)
-            .ok_or_else(|| DockerFailure::Unreadable(format!("API version {supported:?}")))?;
-        if supported < OLDEST {
-            let reason =
-                format!("Docker API {supported} is too old; {OLDEST} or later is required");
+        let docker = self.connect()?.negotiate_version().await?;
+        let agreed = docker.client_version();
+        let version = ApiVersion(agreed.major_version, agreed.minor_version);
+        if version < OLDEST {
+            let reason = format!("Docker API {version} is too old; {OLDEST} or later is required");
             return Err(DockerFailure::Refused {
                 status: 400,
                 reason,
             });
         }
-        let version = supported.min(NEWEST);
-        let docker = docker.with_request_modifier(move |request| pinned(request, version));
         let client = EngineClient {
             docker,
             version,
@@ -145,26 +134,11 @@ impl DockerEngine {
 
     fn connect(&self) -> Result<Docker, DockerFailure> {
         let path = self.socket()?;
-        let docker = Docker::connect_with_unix(path, UNLIMITED_SECONDS, API_DEFAULT_VERSION)?;
+        let docker = Docker::connect_with_unix(path, UNLIMITED_SECONDS, &NEWEST)?;
         Ok(docker)
     }
 }
 
 pub(super) fn no_answer(deadline: Duration) -> DockerFailure {
     DockerFailure::Unreachable(format!("no response within {} s", deadline.as_secs()))
-}
-
-/// Prefixes a request's path with the API version. bollard sends none, so the engine would respond
-/// in its newest version, which bollard might not be able to parse.
-fn pinned(mut request: BollardRequest, version: ApiVersion) -> BollardRequest {
-    let mut parts = request.uri().clone().into_parts();
-    let path = parts
-        .path_and_query
-        .as_ref()
-        .map_or("/", |path| path.as_str());
-    parts.path_and_query = PathAndQuery::try_from(format!("/v{version}{path}")).ok();
-    if let Ok(uri) = Uri::from_parts(parts) {
-        *request.uri_mut() = uri;
-    }
-    request
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use bollard::models::ImageSummary;
 use bollard::query_parameters::{
-    ImportImageOptionsBuilder, ListContainersOptionsBuilder, ListImagesOptions, RemoveImageOptions,
+    ImportImageOptionsBuilder, InspectImageOptions, ListContainersOptionsBuilder,
+    ListImagesOptions, RemoveImageOptions,
 };
 use futures::TryStreamExt;
 use jaco_core::images::LocalImage;
@@ -20,7 +21,10 @@ pub(super) async fn has(engine: &DockerEngine, image: &str) -> Result<bool, Runt
     check_reference(image)?;
     let docker = engine.client().await?.docker;
     match engine
-        .within(SHORT_TIMEOUT, docker.inspect_image(image))
+        .within(
+            SHORT_TIMEOUT,
+            docker.inspect_image(image, None::<InspectImageOptions>),
+        )
         .await
     {
         // An unparsable response still shows that the image exists.
@@ -38,7 +42,10 @@ pub(super) async fn volumes(
     check_reference(image)?;
     let docker = engine.client().await?.docker;
     let image = engine
-        .within(SHORT_TIMEOUT, docker.inspect_image(image))
+        .within(
+            SHORT_TIMEOUT,
+            docker.inspect_image(image, None::<InspectImageOptions>),
+        )
         .await?;
     let config = image.config.unwrap_or_default();
     Ok(config.volumes.unwrap_or_default())

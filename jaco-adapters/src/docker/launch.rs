@@ -147,7 +147,8 @@ impl HelperLauncher {
         let created = docker.create_container(Some(options), body);
         engine.within(LONG_TIMEOUT, created).await?;
         let started = docker.start_container(name, None::<StartContainerOptions>);
-        engine.within(LONG_TIMEOUT, started).await
+        engine.within(LONG_TIMEOUT, started).await?;
+        Ok(())
     }
 
     /// Starts a container that does not outlive the daemon's next start.

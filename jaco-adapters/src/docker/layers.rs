@@ -4,7 +4,7 @@ use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
-use bollard::query_parameters::ListImagesOptions;
+use bollard::query_parameters::{ExportImageOptions, InspectImageOptions, ListImagesOptions};
 use futures::{StreamExt, TryStreamExt, stream};
 use jaco_client::saved_image::{SavedImage, temporary_file};
 use jaco_core::images::layers::{LayeredImage, has_prefix};
@@ -52,7 +52,10 @@ pub(super) async fn inspect(
 ) -> Result<LayeredImage, DockerFailure> {
     let docker = engine.client().await?.docker;
     let image = engine
-        .within(SHORT_TIMEOUT, docker.inspect_image(name))
+        .within(
+            SHORT_TIMEOUT,
+            docker.inspect_image(name, None::<InspectImageOptions>),
+        )
         .await?;
 
     Ok(LayeredImage {
@@ -78,7 +81,7 @@ pub(super) async fn export(
 
     let docker = engine.client().await?.docker;
     let mut file = tokio::fs::File::from_std(temporary_file().map_err(failed)?);
-    let mut chunks = pin!(docker.export_image(name));
+    let mut chunks = pin!(docker.export_image(name, None::<ExportImageOptions>));
     while let Some(chunk) = engine.within(EXPORT_TIMEOUT, chunks.try_next()).await? {
         file.write_all(&chunk).await.map_err(failed)?;
     }

@@ -341,7 +341,7 @@ fn status(state: &ContainerState) -> ContainerStatus {
         Some(Engine::PAUSED) => ContainerStatus::Paused,
         Some(Engine::RESTARTING) => ContainerStatus::Restarting,
         Some(Engine::REMOVING) => ContainerStatus::Removing,
-        Some(Engine::EXITED) => ContainerStatus::Exited,
+        Some(Engine::EXITED | Engine::STOPPED) => ContainerStatus::Exited,
         Some(Engine::DEAD) => ContainerStatus::Dead,
         None | Some(Engine::EMPTY) if state.running == Some(true) => ContainerStatus::Running,
         None | Some(Engine::EMPTY) => ContainerStatus::Exited,

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use async_trait::async_trait;
+use bollard::query_parameters::InspectImageOptions;
 use jaco_core::manifest::bind_facts::FileAccess;
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::VolumeSpec;
@@ -93,7 +94,10 @@ impl VolumeEntries for DockerRuntime {
         let docker = engine.client().await?.docker;
 
         let config = engine
-            .within(SHORT_TIMEOUT, docker.inspect_image(image))
+            .within(
+                SHORT_TIMEOUT,
+                docker.inspect_image(image, None::<InspectImageOptions>),
+            )
             .await?
             .config;
         let user = request.spec.user.clone().or_else(|| config?.user);

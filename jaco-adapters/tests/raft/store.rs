@@ -14,7 +14,7 @@ use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::vote::RaftLeaderId;
 use proptest::prelude::*;
-use redb::{Database, StorageBackend};
+use redb::{BackendError, Database, StorageBackend};
 use tempfile::TempDir;
 
 fn sealer() -> Arc<dyn Sealer> {
@@ -93,17 +93,17 @@ impl Disk {
 }
 
 impl StorageBackend for Disk {
-    fn len(&self) -> std::io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.lock().unwrap().seen.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> std::io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let offset = usize::try_from(offset).unwrap();
         out.copy_from_slice(&self.0.lock().unwrap().seen[offset..offset + out.len()]);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> std::io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let len = usize::try_from(len).unwrap();
         let mut platters = self.change()?;
         platters.seen.resize(len, 0);
@@ -111,14 +111,14 @@ impl StorageBackend for Disk {
         Ok(())
     }
 
-    fn sync_data(&self) -> std::io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut platters = self.change()?;
         platters.synced = platters.seen.clone();
         platters.unsynced.clear();
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> std::io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let offset = usize::try_from(offset).unwrap();
         let mut platters = self.change()?;
         platters.seen[offset..offset + data.len()].copy_from_slice(data);

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use super::browser::Browser;
 
-const AXE_PACKAGE: &str = "axe-core@4.14.1";
+const AXE_PACKAGE: &str = "axe-core@4.14.2";
 const SERIOUS_FINDINGS: &str = "axe.run().then(({violations}) => violations
     .filter(({impact}) => ['serious', 'critical'].includes(impact))
     .flatMap(({id, nodes}) => nodes.map((node) => [id, node.html, node.failureSummary])))";

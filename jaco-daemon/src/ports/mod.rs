@@ -8,6 +8,8 @@
 //!
 //! Each stage opens the next. Most of the traits are those of [`jaco_core::ports`].
 
+#![allow(clippy::redundant_field_names)] // in the code that `derive(new)` generates
+
 mod backups;
 mod cryptography;
 pub(crate) mod executor;

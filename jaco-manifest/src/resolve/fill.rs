@@ -71,7 +71,7 @@ impl Filler<'_> {
             }
             Value::Mapping(mapping) => {
                 for YamlEntry { key, value, .. } in &mut mapping.entries {
-                    let name = Some(&*key).filter(|_| value.is_null() && is_environment(path));
+                    let name = (value.is_null() && is_environment(path)).then_some(&*key);
                     match name.and_then(|name| self.value(name, value.at)) {
                         Some(own) => *value = YamlNode::text(own, value.at),
                         None => self.node(value, &Path::Key(path, key)),

@@ -119,10 +119,16 @@ impl TreeBuilder<'_> {
     fn accept(&mut self, event: Event<'_>, span: &granit_parser::Span) -> Option<()> {
         let at = self.at(&span.start, &span.end);
         match event {
-            Event::Scalar(text, style, anchor, tag) => {
+            Event::Scalar {
+                value: text,
+                style,
+                anchor_id,
+                tag,
+                ..
+            } => {
                 let merge = self.merge_tag(tag.as_deref(), at);
                 let is_text = tag.is_some_and(|tag| tag.is_yaml_core_schema_tag("str"));
-                let quoted = style != ScalarStyle::Plain || is_text;
+                let quoted = !matches!(style, ScalarStyle::Plain { .. }) || is_text;
                 if text.len() > MAX_VALUE {
                     let message = format!("the value is longer than {MAX_VALUE} bytes");
                     self.findings.stop(at, self.path(), message);
@@ -131,29 +137,32 @@ impl TreeBuilder<'_> {
                 let text = self.scalar_text(&text, style, at).to_owned();
                 let mut node = YamlNode::new(Value::Scalar(Scalar { text, quoted }), at);
                 node.merge = merge;
-                self.close(node, anchor, 1)
+                self.close(node, anchor_id, 1)
             }
-            Event::SequenceStart(_, anchor, tag) => {
-                self.start(OpenKind::Sequence(Vec::new()), anchor, tag.as_deref(), at)
-            }
-            Event::MappingStart(_, anchor, tag) => {
+            Event::SequenceStart { anchor_id, tag, .. } => self.start(
+                OpenKind::Sequence(Vec::new()),
+                anchor_id,
+                tag.as_deref(),
+                at,
+            ),
+            Event::MappingStart { anchor_id, tag, .. } => {
                 let kind = OpenKind::Mapping {
                     entries: Vec::new(),
                     key: None,
                     merges: Vec::new(),
                 };
-                self.start(kind, anchor, tag.as_deref(), at)
+                self.start(kind, anchor_id, tag.as_deref(), at)
             }
-            Event::SequenceEnd | Event::MappingEnd => self.finish(),
-            Event::Alias(anchor) => self.alias(anchor, at),
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => self.finish(),
+            Event::Alias { anchor_id, .. } => self.alias(anchor_id, at),
             // The name is left out, because it may be a password that starts with `*`.
-            Event::UnresolvedAlias(_) => {
+            Event::UnresolvedAlias { .. } => {
                 let message = "this alias has no anchor before it; quote it if it is text";
                 self.findings.invalid(at, self.path(), message);
                 self.findings.charge_budget(Size::items(1), at)?;
                 self.close(YamlNode::new(Value::Unknown, at), 0, 1)
             }
-            Event::DocumentStart(..) if self.root.is_some() => {
+            Event::DocumentStart { .. } if self.root.is_some() => {
                 let message = "the file contains more than one YAML document; keep one";
                 self.findings.invalid(at, "", message);
                 None
@@ -164,7 +173,10 @@ impl TreeBuilder<'_> {
 
     /// Removes the line break that the parser adds to a block scalar at the very end of a file.
     fn scalar_text<'t>(&self, text: &'t str, style: ScalarStyle, at: At) -> &'t str {
-        let is_block = matches!(style, ScalarStyle::Literal | ScalarStyle::Folded);
+        let is_block = matches!(
+            style,
+            ScalarStyle::Literal { .. } | ScalarStyle::Folded { .. }
+        );
         let has_no_break = is_block
             && usize::try_from(at.span.end) == Ok(self.text.len())
             && !self.text.trim_end_matches(' ').ends_with(['\n', '\r']);

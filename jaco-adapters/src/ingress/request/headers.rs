@@ -373,7 +373,7 @@ pub(super) fn request_id(high: u64, low: u64) -> HeaderValue {
     // Every request needs an ID, and `format_args!` is slow.
     let mut digits = [0; 32];
     let bytes = high.to_be_bytes().into_iter().chain(low.to_be_bytes());
-    for (pair, byte) in digits.chunks_exact_mut(2).zip(bytes) {
+    for (pair, byte) in digits.as_chunks_mut::<2>().0.iter_mut().zip(bytes) {
         pair[0] = HEX_DIGITS[usize::from(byte >> 4)];
         pair[1] = HEX_DIGITS[usize::from(byte & 0xf)];
     }

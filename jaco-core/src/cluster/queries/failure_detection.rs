@@ -42,7 +42,7 @@ pub fn elect_after(
     let others = voters.iter().filter(|voter| **voter != leader);
     let (_, turn) = others.zip(0..).find(|(voter, _)| **voter == me)?;
     let silence = LEADER_LEASE + LEASE_MARGIN + ELECTION_STAGGER * turn;
-    Some(silence).filter(|_| probe != MemberProbe::Accepted && silence < EARLY_ELECTIONS_UNTIL)
+    (probe != MemberProbe::Accepted && silence < EARLY_ELECTIONS_UNTIL).then_some(silence)
 }
 
 /// Returns the nodes that the leader probes. An operator who has raised `unreachable_after` wants
