@@ -142,14 +142,16 @@ async fn s3_store_publishes_only_complete_objects() {
         .await
         .unwrap_err()
         .to_string();
-    assert_eq!(refused, "server returned 403 (SignatureDoesNotMatch)");
+    let expected = "server returned 403 (SignatureDoesNotMatch: The request signature ";
+    assert!(refused.starts_with(expected), "{refused}");
     let nowhere = Bucket {
         name: "another".to_owned(),
         ..bucket(address, "")
     };
     let nowhere = ObjectStore::new(&nowhere, USER.1, scratch.path()).unwrap();
     let refused = nowhere.names().await.unwrap_err().to_string();
-    assert_eq!(refused, "server returned 404 (NoSuchBucket)");
+    let expected = "server returned 404 (NoSuchBucket: The specified bucket does not exist";
+    assert!(refused.starts_with(expected), "{refused}");
 }
 
 #[tokio::test]

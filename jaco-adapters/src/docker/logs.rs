@@ -132,6 +132,8 @@ struct LineSplitter {
     since: Option<Timestamp>,
     stdout: Partial,
     stderr: Partial,
+    /// TTY output since the start of its last part.
+    terminal: Vec<u8>,
     ready: VecDeque<LogLine>,
 }
 
@@ -157,16 +159,27 @@ impl LineSplitter {
         }
     }
 
-    /// Adds a line of TTY output, in which each 16 KiB part has its own timestamp.
-    fn console(&mut self, mut line: &[u8]) {
-        while line.len() > TIMESTAMP_LENGTH + MAX_MESSAGE_BYTES
-            && stamp(&line[TIMESTAMP_LENGTH + MAX_MESSAGE_BYTES..]).is_some()
-        {
-            let (part, rest) = line.split_at(TIMESTAMP_LENGTH + MAX_MESSAGE_BYTES);
-            self.part(part, false);
-            line = rest;
+    /// Adds TTY output, which arrives in chunks of any size. Each 16 KiB part of a line has its own
+    /// timestamp.
+    fn console(&mut self, chunk: &[u8]) {
+        const FULL_PART: usize = TIMESTAMP_LENGTH + MAX_MESSAGE_BYTES;
+
+        for piece in chunk.split_inclusive(|byte| *byte == b'\n') {
+            self.terminal.extend_from_slice(piece);
+            while self.terminal.get(FULL_PART..).and_then(stamp).is_some() {
+                let part: Vec<u8> = self.terminal.drain(..FULL_PART).collect();
+                self.part(&part, false);
+            }
+
+            if piece.ends_with(b"\n") || self.terminal.len() >= MAX_LINE_BYTES {
+                self.end_console();
+            }
         }
-        self.part(line.strip_suffix(b"\r\n").unwrap_or(line), false);
+    }
+
+    fn end_console(&mut self) {
+        let rest = std::mem::take(&mut self.terminal);
+        self.part(rest.strip_suffix(b"\r\n").unwrap_or(&rest), false);
         self.end(false);
     }
 
@@ -197,7 +210,7 @@ impl LineSplitter {
     }
 
     fn flush(&mut self) {
-        self.end(false);
+        self.end_console();
         self.end(true);
     }
 
@@ -266,12 +279,20 @@ mod tests {
     #[test]
     fn long_tty_line_drops_inner_timestamps_and_cr() {
         let long = "x".repeat(MAX_MESSAGE_BYTES);
-        let mut lines = LineSplitter::default();
-        lines.console(format!("{AT} {long}{LATER} rest\r\n").as_bytes());
-        lines.console(format!("{AT} \r\n").as_bytes());
-        let expected = format!("{long}rest");
-        assert_eq!(texts(&lines), [(false, expected.as_str()), (false, "")]);
-        assert_eq!(lines.ready[0].at, Timestamp::parse(AT));
+        let output = format!("{AT} {long}{LATER} rest\r\n{AT} \r\n{LATER} no end");
+        let joined = format!("{long}rest");
+
+        for chunk_size in [1, 7, 8192, output.len()] {
+            let mut lines = LineSplitter::default();
+            for chunk in output.as_bytes().chunks(chunk_size) {
+                lines.console(chunk);
+            }
+            lines.flush();
+
+            let expected = [(false, joined.as_str()), (false, ""), (false, "no end")];
+            assert_eq!(texts(&lines), expected, "chunks of {chunk_size}");
+            assert_eq!(lines.ready[0].at, Timestamp::parse(AT));
+        }
     }
 
     #[test]
