@@ -59,7 +59,7 @@ pub(crate) fn script(shell: Shell) -> Result<String, Failure> {
         .write_registration(COMPLETION, "jaco", "jaco", "jaco", &mut script)
         .map_err(Error::internal)?;
 
-    let mut script = String::from_utf8_lossy(&script).into_owned();
+    let mut script = String::from_utf8_lossy_owned(script);
     if name == "zsh" {
         // Zsh loads the script on the first Tab press, so the script must also complete that press.
         script += "[ \"${funcstack[1]}\" != _jaco ] || _clap_dynamic_completer_jaco \"$@\"\n";

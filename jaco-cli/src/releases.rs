@@ -35,7 +35,7 @@ impl SignedRelease {
         verified.map_err(|error| unverified(format!("{SIGNATURE}: {error}")))?;
         Ok(Self {
             url: url.to_owned(),
-            sums: String::from_utf8_lossy(&sums).into_owned(),
+            sums: String::from_utf8_lossy_owned(sums),
         })
     }
 

@@ -149,7 +149,7 @@ mod tests {
             let id = tokio::spawn(write(client)).await.unwrap();
             let mut ids = ids.lock();
             ids.push(id);
-            (ids.len() == 2).then_some(()).ok_or(refused(NoLeader))
+            (ids.len() == 2).ok_or(refused(NoLeader))
         });
         operation.await.unwrap();
 

@@ -121,7 +121,7 @@ fn access(line: &str) -> Option<Access> {
     if check(body) != checksum {
         return None;
     }
-    let (credential, addresses) = body.strip_prefix(API)?.strip_suffix('/')?.split_once('@')?;
+    let (credential, addresses) = body.strip_circumfix(API, '/')?.split_once('@')?;
     let credential = JoinCredential::parse(credential)?;
     let addresses: Vec<String> = addresses.split(',').map(str::to_owned).collect();
     addresses.iter().all(|it| is_address(it)).then(|| Access {
@@ -148,7 +148,7 @@ fn is_port(text: &str) -> bool {
 
 /// Returns true for a host that a shell or an option parser cannot misinterpret.
 fn is_host(text: &str) -> bool {
-    let inside = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    let inside = text.strip_circumfix('[', ']');
     match inside {
         Some(address) => address.parse::<Ipv6Addr>().is_ok(),
         None => is_word(text),

@@ -444,7 +444,7 @@ fn every_test_file_is_compiled() {
             .trim_end_matches("main.rs")
             .trim_end_matches("mod.rs");
         let names = sources.iter().filter_map(|(path, _)| {
-            let name = path.strip_prefix(folder)?.strip_suffix(".rs")?;
+            let name = path.strip_circumfix(folder, ".rs")?;
             Some(name.strip_suffix("/mod").unwrap_or(name))
         });
         for name in names.filter(|name| !["main", "mod"].contains(name) && !name.contains('/')) {

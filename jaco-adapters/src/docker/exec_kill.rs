@@ -101,7 +101,7 @@ pub fn run_kill(container: &str, leader: i32) -> io::Result<()> {
 fn relatives(container: &str, pid: i32) -> Option<[i32; 3]> {
     let read = |file: &str| {
         let bytes = fs::read(format!("/proc/{pid}/{file}")).ok()?;
-        Some(String::from_utf8_lossy(&bytes).into_owned())
+        Some(String::from_utf8_lossy_owned(bytes))
     };
     if !read("cgroup")?.contains(container) {
         return None;

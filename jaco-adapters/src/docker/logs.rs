@@ -205,7 +205,7 @@ impl LineSplitter {
         if at < self.since && at.is_some() {
             return;
         }
-        let text = String::from_utf8_lossy(&bytes).into_owned();
+        let text = String::from_utf8_lossy_owned(bytes);
         self.ready.push_back(LogLine { at, stderr, text });
     }
 

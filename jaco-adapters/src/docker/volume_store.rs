@@ -72,7 +72,7 @@ impl Mounted {
         loop {
             let next = async { archive.next().await.transpose() };
             let Some(chunk) = self.engine.within(LONG_TIMEOUT, next).await? else {
-                return end.is_complete().then_some(()).ok_or_else(incomplete_read);
+                return end.is_complete().ok_or_else(incomplete_read);
             };
             end.follow(&chunk);
             if !chunk.is_empty() && chunks.send(Ok(chunk.to_vec())).await.is_err() {

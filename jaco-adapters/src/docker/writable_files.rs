@@ -123,7 +123,7 @@ async fn read_text(engine: &DockerEngine, id: &str, path: &str) -> Result<String
         // A file that exceeds the limit ends early.
         let _ = file.read_to_end(&mut text);
     }
-    Ok(String::from_utf8_lossy(&text).into_owned())
+    Ok(String::from_utf8_lossy_owned(text))
 }
 
 fn archive(

@@ -192,7 +192,7 @@ async fn read_at_most(pipe: Option<impl AsyncRead + Unpin>, limit: u64) -> io::R
             "git printed more than {limit} bytes"
         )));
     }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(String::from_utf8_lossy_owned(bytes))
 }
 
 pub(super) fn failure(reason: impl Display) -> SourceFailure {

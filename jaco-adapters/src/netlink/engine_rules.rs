@@ -273,7 +273,7 @@ async fn run(program: &str, arguments: &[&str], input: &str) -> Result<String, H
     let output = output.await;
     let output = output.map_err(|error| HostError::Unavailable(format!("{program}: {error}")))?;
     if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+        return Ok(String::from_utf8_lossy_owned(output.stdout));
     }
     let stderr = String::from_utf8_lossy(&output.stderr);
     let line = stderr.lines().next().unwrap_or("no reason given");

@@ -159,7 +159,7 @@ async fn check_version(daemon: &Path, version: Version) -> Result<(), WrongVersi
         Ok(Err(error)) => error.to_string(),
         // Include stderr, which has the error if the C library is too old.
         Ok(Ok(Output { stdout, stderr, .. })) => {
-            String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned()
+            String::from_utf8_lossy_owned([stdout, stderr].concat())
         }
     };
 

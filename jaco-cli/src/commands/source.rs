@@ -229,7 +229,7 @@ async fn host_keys(url: &str, known_hosts: Option<&Path>) -> Result<String, Fail
 
     let output = command.output().await;
     let output = output.map_err(|error| exit::file("run", Path::new("ssh-keygen"), &error))?;
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }
 
 /// Waits for the next poll, and for the rollout of its revision. A `known` revision that has been

@@ -280,7 +280,7 @@ impl Capture {
     /// containers were really paused.
     fn require_unchanged(&self) -> JobResult<()> {
         let is_unchanged = self.files.matches(&self.entries)?;
-        is_unchanged.then_some(()).ok_or_else(changed_while_still)
+        is_unchanged.ok_or_else(changed_while_still)
     }
 }
 

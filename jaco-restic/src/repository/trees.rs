@@ -155,7 +155,7 @@ pub(crate) fn load_deployment(reader: BlobReader<'_>, root: Id) -> JobResult<Opt
     for id in node.content.iter().flatten() {
         text.extend(reader.read(BlobKind::Data, *id)?);
     }
-    Ok(Some(String::from_utf8_lossy(&text).into_owned()))
+    Ok(Some(String::from_utf8_lossy_owned(text)))
 }
 
 /// Stores the trees of a volume and the description of its deployment. Returns the root tree.

@@ -234,7 +234,7 @@ impl VolumePlace {
 
     fn require_writable(&self) -> JobResult<()> {
         let read_only = || JobFailure::other("the volume is mounted read-only");
-        self.home.is_dir().then_some(()).ok_or_else(read_only)
+        self.home.is_dir().ok_or_else(read_only)
     }
 
     /// Returns the names in the volume's root, except that of a stage.

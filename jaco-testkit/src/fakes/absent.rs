@@ -64,11 +64,11 @@ impl VolumeGuard for Absent {
         &self,
         deadlines: BTreeMap<OwnedVolume, Duration>,
     ) -> Result<(), RuntimeError> {
-        deadlines.is_empty().then_some(()).ok_or_else(refused)
+        deadlines.is_empty().ok_or_else(refused)
     }
 
     async fn limit_pauses(&self, replicas: &[ReplicaId], _: Duration) -> Result<(), RuntimeError> {
-        replicas.is_empty().then_some(()).ok_or_else(refused)
+        replicas.is_empty().ok_or_else(refused)
     }
 
     fn extend_pauses(&self, _: Duration) -> bool {

@@ -53,7 +53,7 @@ impl SnapshotFolder<'_> {
 
     pub(super) async fn require(&self) -> Result<(), JobFailure> {
         let missing = || JobFailure::new(JobFailureKind::NoRepository, "no repository");
-        self.exists().await?.then_some(()).ok_or_else(missing)
+        self.exists().await?.ok_or_else(missing)
     }
 
     pub(super) async fn create(&self) -> Result<(), JobFailure> {

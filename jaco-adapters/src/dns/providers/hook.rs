@@ -40,7 +40,7 @@ impl DnsHook {
             .map_err(|_| DnsProviderError(format!("{program} did not exit within {seconds} s")))?
             .map_err(|error| DnsProviderError(format!("cannot run {program}: {error}")))?;
         if output.status.success() {
-            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+            return Ok(String::from_utf8_lossy_owned(output.stdout));
         }
         let stderr = String::from_utf8_lossy(&output.stderr);
         let last_line = stderr.trim_end().lines().last().unwrap_or_default();

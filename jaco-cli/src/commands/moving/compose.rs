@@ -301,7 +301,7 @@ pub(super) async fn control(
 pub(super) async fn docker(arguments: &[impl AsRef<OsStr>]) -> Result<String, Failure> {
     let reason = match Command::new("docker").args(arguments).output().await {
         Ok(output) if output.status.success() => {
-            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+            return Ok(String::from_utf8_lossy_owned(output.stdout));
         }
         Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
         Err(error) => error.to_string(),

@@ -210,7 +210,7 @@ pub(super) fn segment(key: &str) -> &str {
 fn header(key: &'static str, line: &str) -> Option<ProxySetting> {
     let (name, value) = line.split_once(' ').unwrap_or((line, ""));
     let value = value.trim();
-    let quoted = value.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
+    let quoted = value.strip_circumfix('"', '"');
     let value = quoted.or(Some(value).filter(|value| !value.contains(' ')))?;
     let removed = name.strip_prefix('-');
     let is_exact = removed.is_some() == value.is_empty()

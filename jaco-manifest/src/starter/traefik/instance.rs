@@ -227,7 +227,7 @@ impl<'a> TraefikInstance<'a> {
         let entries = self
             .options
             .keys()
-            .filter_map(|key| key.strip_prefix("entrypoints.")?.strip_suffix(".address"));
+            .filter_map(|key| key.strip_circumfix("entrypoints.", ".address"));
         entries
             .filter(|entry| !entry.contains('.'))
             .map(str::to_owned)
