@@ -1,5 +1,6 @@
 //! Tests of downloads from well-behaved and misbehaving servers.
 
+use std::assert_matches;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::thread;
@@ -38,18 +39,15 @@ async fn download_is_complete_and_bounded_or_fails() {
     let get = async |path: &str, max_bytes| fetch(&format!("{url}/{path}"), max_bytes).await;
     assert_eq!(get("file", 5).await.unwrap(), b"hello");
     assert_eq!(get("moved", 5).await.unwrap(), b"hello");
-    assert!(matches!(
+    assert_matches!(
         get("file", 4).await,
         Err(FetchError::TooLarge { max_bytes: 4 })
-    ));
-    assert!(matches!(
-        get("circle", 5).await,
-        Err(FetchError::TooManyRedirects)
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(get("circle", 5).await, Err(FetchError::TooManyRedirects));
+    assert_matches!(
         get("absent", 5).await,
         Err(FetchError::Status(http::StatusCode::NOT_FOUND))
-    ));
+    );
     get("cut", 9).await.unwrap_err();
     fetch("no url", 5).await.unwrap_err();
 }

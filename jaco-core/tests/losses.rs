@@ -1,5 +1,6 @@
 //! The changes that are refused until a person accepts their losses.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use jaco_core::cluster::Command;
@@ -444,7 +445,7 @@ fn new_proxy_settings_are_a_loss_behind_a_password() {
     });
 
     let found = losses::find(&cluster.state, &new, &parse(&new).unwrap());
-    assert!(matches!(found[..], [losses::Loss::ProxySettings { .. }]));
+    assert_matches!(found[..], [losses::Loss::ProxySettings { .. }]);
     // The name of the service would also accept the loss of its data.
     assert_eq!(found[0].subject(), "shop.test");
 }

@@ -1,5 +1,6 @@
 //! Tests of a route while two versions serve.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use jaco_core::cluster::command::Step;
@@ -74,5 +75,5 @@ fn retries_do_not_hide_a_version_that_drops_requests() {
     }
 
     let steps = judge.review(&cluster.state, Vec::new(), cluster.now);
-    assert!(matches!(steps[..], [Step::RollBack { .. }]), "{steps:?}");
+    assert_matches!(steps[..], [Step::RollBack { .. }]);
 }

@@ -1,5 +1,6 @@
 //! Tests of the spans and metrics that a collector receives.
 
+use std::assert_matches;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
@@ -102,5 +103,5 @@ async fn collector_receives_prometheus_metrics() {
         Some(&1),
         "beyond the last bound"
     );
-    assert!(matches!(data("jaco_dns_queries_total"), Data::Sum(_)));
+    assert_matches!(data("jaco_dns_queries_total"), Data::Sum(_));
 }

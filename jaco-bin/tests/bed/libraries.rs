@@ -1,5 +1,6 @@
 //! The client and the daemon as libraries, with the real adapters.
 
+use std::assert_matches;
 use std::net::TcpListener;
 
 use jaco_bin::daemon::{config, environment, ports};
@@ -93,10 +94,7 @@ fn client_repeats_writes_and_leaves_an_isolated_node() {
         let delete = async |client: Client| client.delete(named("shop")).await;
         remote.retry(delete).await.unwrap();
         let ended = follow().await.unwrap();
-        assert!(
-            matches!(ended, Err(RolloutError::Superseded(_))),
-            "{ended:?}"
-        );
+        assert_matches!(ended, Err(RolloutError::Superseded(_)));
     });
 }
 

@@ -1,5 +1,6 @@
 //! Rules for DNS-01: which domains use it, and when their orders advance.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use jaco_core::cluster::Command;
@@ -91,13 +92,13 @@ fn wildcard_without_provider_fails_without_the_ca() {
 fn order_waits_for_propagation_but_not_for_nodes() {
     let (mut cluster, zones) = (shop(), [zone("shop.test", true)]);
     let order = next(&cluster, &zones).unwrap();
-    assert!(matches!(
+    assert_matches!(
         order,
         CertAction::Order {
             preflight: false,
             ..
         }
-    ));
+    );
     execute(&mut cluster, &order);
     let (node, ready) = (NodeName::new("n1"), cluster.state.clock + MINUTE);
     assert_eq!(awaited_index(&cluster.state, &node), None);
@@ -106,10 +107,7 @@ fn order_waits_for_propagation_but_not_for_nodes() {
     assert_eq!(next(&cluster, &zones), None);
     assert_eq!(dns::wake(&cluster.state, &zones, cluster.now), Some(ready));
     cluster.now = ready;
-    assert!(matches!(
-        next(&cluster, &zones),
-        Some(CertAction::Complete { .. })
-    ));
+    assert_matches!(next(&cluster, &zones), Some(CertAction::Complete { .. }));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Certificate issuance: staging first, a single promotion, and back-off across leader changes.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -144,10 +145,7 @@ fn regression_validation_waits_for_all_live_nodes() {
         assert_eq!(awaited_index(&cluster.state, &node), None);
     }
     let planned = planned(&cluster, &settings());
-    assert!(
-        matches!(planned[..], [CertAction::Complete { .. }]),
-        "{planned:?}"
-    );
+    assert_matches!(planned[..], [CertAction::Complete { .. }]);
 }
 
 #[test]

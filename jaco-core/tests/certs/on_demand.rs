@@ -1,5 +1,7 @@
 //! Certificates on demand: which hosts get one, the limit, failures and renewals.
 
+use std::assert_matches;
+
 use jaco_core::access::{Rights, Role};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::certs::Environment;
@@ -99,7 +101,7 @@ fn approved_host_is_issued_without_staging_and_served() {
 
     let name = Domain::new("a.test");
     cluster.must(Command::CertificateRemove { name });
-    assert!(matches!(next(&cluster, "a.test"), DemandStep::Ask(_)));
+    assert_matches!(next(&cluster, "a.test"), DemandStep::Ask(_));
 }
 
 #[test]

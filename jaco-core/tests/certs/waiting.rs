@@ -1,5 +1,6 @@
 //! A route without its first certificate answers 503, so no command reports it as a success.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use jaco_core::cluster::certs::{CertStep, Environment, Stage};
@@ -56,16 +57,10 @@ fn domain_that_keeps_failing_its_preflight_is_down() {
         step(&mut cluster, steps, failed);
 
         let after = cert::one(&cluster.state, &domain()).unwrap();
-        assert!(matches!(
-            after.renewal_since(&before),
-            RenewalOutcome::Failed(_)
-        ));
+        assert_matches!(after.renewal_since(&before), RenewalOutcome::Failed(_));
     }
 
-    assert!(matches!(
-        outcome(&cluster),
-        Some(RevisionOutcome::Blocked(_))
-    ));
+    assert_matches!(outcome(&cluster), Some(RevisionOutcome::Blocked(_)));
     let deployment = cluster.state.deployments.values().next().unwrap();
     assert_eq!(verdict(&cluster.state, deployment).headline, Headline::Down);
 }

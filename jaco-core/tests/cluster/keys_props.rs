@@ -1,5 +1,6 @@
 //! Rotation of the CA and the state key, with arbitrary outages and leader changes.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -359,5 +360,5 @@ fn leader_replaces_a_next_key_that_no_member_has() {
         has_stale: false,
     };
 
-    assert!(matches!(tasks(&state, &own)[..], [Task::MakeStateKey]));
+    assert_matches!(tasks(&state, &own)[..], [Task::MakeStateKey]);
 }

@@ -1,5 +1,6 @@
 //! The store keeps a thinning series of states, and a restore never guesses between two clusters.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use jaco_core::cluster::backup::catalog::{SavedState, choose, fingerprint, retain};
@@ -83,7 +84,7 @@ fn cluster_that_went_backwards_saves_into_a_new_epoch() {
     wait(&mut cluster, 60);
     cluster.must(scale("db", 0));
     let conflict = conflicts::find(&cluster.state, &newest, cluster.now);
-    assert!(matches!(conflict, Some(StoreConflict::Ahead { .. })));
+    assert_matches!(conflict, Some(StoreConflict::Ahead { .. }));
 
     cluster.must(Command::ReportOfNode(
         node.clone(),
@@ -107,10 +108,7 @@ fn copy_supersedes_a_cluster_only_while_it_runs() {
     let all = [saved(&copy, HOUR), saved(&cluster.state, 3 * HOUR)];
     let conflict_at = |at| conflicts::find(&cluster.state, &all, Timestamp(at));
 
-    assert!(matches!(
-        conflict_at(2 * HOUR),
-        Some(StoreConflict::Superseded(_))
-    ));
+    assert_matches!(conflict_at(2 * HOUR), Some(StoreConflict::Superseded(_)));
     assert_eq!(conflict_at(3 * HOUR), None);
     assert!(choose(&all, "", None).is_err());
 }

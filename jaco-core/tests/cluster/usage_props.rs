@@ -1,5 +1,6 @@
 //! Tests the parsing of CPU and memory usage from kernel files.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -155,9 +156,7 @@ fn report_lists_the_busiest_active_routes() {
         [&later, &sample(9_000, &|it| 7 + it)],
         interval,
     );
-    assert!(
-        matches!(reported, Some(Command::NodeUsage { traffic, .. }) if traffic.routes.is_empty())
-    );
+    assert_matches!(reported, Some(Command::NodeUsage { traffic, .. }) if traffic.routes.is_empty());
 }
 
 proptest! {

@@ -1,5 +1,7 @@
 //! The layers that a push may leave out, and the rights for pushes and builds.
 
+use std::assert_matches;
+
 use jaco_core::access::{Caller, Rights, Role};
 use jaco_core::cluster::Command;
 use jaco_core::error::ErrorCode;
@@ -60,7 +62,7 @@ fn layers_of_other_images_count_only_for_admins() {
 
         let claimed = plan(&shop(), name, &["a"]).without_base(1);
         assert!(claimed.reused.is_empty());
-        assert!(matches!(claimed.settled["n1"], PushOutcome::Failed(_)));
+        assert_matches!(claimed.settled["n1"], PushOutcome::Failed(_));
     }
 }
 

@@ -1,5 +1,7 @@
 //! Idioms of published compose files, each with the result that its author expects.
 
+use std::assert_matches;
+
 use jaco_core::manifest::host_access::{Allowed, demands};
 use jaco_core::manifest::spec::{DeploymentSpec, MountSource, NetworkMode, ServiceSpec};
 use jaco_core::manifest::{TextError, decode_text};
@@ -218,8 +220,8 @@ fn home_and_absolute_binds_follow_jaco_yaml() {
                 .remove(0)
                 .source
         };
-        assert!(matches!(source("data"), MountSource::Volume { .. }));
-        assert!(matches!(source("config"), MountSource::Files(_)));
+        assert_matches!(source("data"), MountSource::Volume { .. });
+        assert_matches!(source("config"), MountSource::Files(_));
         let notices = project.resolve(&jaco("config"), &compose(path)).notices;
         assert!(
             notices[0].message.contains("outside the project"),

@@ -1,5 +1,6 @@
 //! The drain barrier: a draining replica runs until clients stop using it or its grace period ends.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -150,7 +151,7 @@ fn node_reports_again_when_replica_is_released() {
         barrier::report(&cluster.state, &node, awaited, &in_use)
     };
     let both = report(&cluster, &[&ids[0], &ids[1]]).unwrap();
-    assert!(matches!(both, Command::Published { index: at, .. } if at == index));
+    assert_matches!(both, Command::Published { index: at, .. } if at == index);
     cluster.must(both);
     assert_eq!(report(&cluster, &[&ids[0], &ids[1]]), None);
     let one = report(&cluster, &[&ids[0]]).unwrap();

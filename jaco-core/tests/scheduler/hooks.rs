@@ -1,5 +1,6 @@
 //! The order, retries and failures of `pre_start` and `verify`.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
@@ -131,7 +132,7 @@ fn apply_retries_from_the_failed_step() {
     update(&mut cluster, "", SHOP, 1);
     end_hook(&mut cluster, Completed);
     end_hook(&mut cluster, Failed);
-    assert!(matches!(outcome(&cluster), WaitOutcome::Stuck(_)));
+    assert_matches!(outcome(&cluster), WaitOutcome::Stuck(_));
     assert!(serving(&cluster, "web").is_empty());
 
     update(&mut cluster, "", SHOP, 1);
@@ -171,7 +172,7 @@ fn step_on_a_lost_node_does_not_run_again() {
     assert_eq!(hooks(&cluster), [step]);
     assert!(details(&cluster).contains("is unknown while"));
     let warnings = unstoppable_steps(&cluster.state, &cluster.state.deployments["shop"]);
-    assert!(matches!(warnings[0], Notice::StepMayRun { .. }));
+    assert_matches!(warnings[0], Notice::StepMayRun { .. });
 
     act(&mut cluster, UpdateAction::Abort).unwrap();
     assert!(hooks(&cluster).is_empty());

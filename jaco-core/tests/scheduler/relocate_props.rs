@@ -1,5 +1,6 @@
 //! Tests that a replica that fails only on its node is relocated once.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use jaco_core::cluster::Command;
@@ -93,7 +94,7 @@ fn replica_failing_everywhere_is_not_moved() {
     web(&mut cluster, service(3, "a"));
     run(&mut cluster, &bad(&[1, 2, 3]));
     assert_eq!(moves(&cluster), 0);
-    assert!(matches!(outcome(&cluster), WaitOutcome::Stuck(_)));
+    assert_matches!(outcome(&cluster), WaitOutcome::Stuck(_));
 }
 
 #[test]

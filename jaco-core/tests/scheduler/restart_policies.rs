@@ -1,5 +1,6 @@
 //! Containers are restarted as often as their compose file asks for.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use jaco_core::cluster::Outcome;
@@ -110,7 +111,7 @@ fn same_files_retry_what_gave_up() {
         let (mut cluster, runs) = failing(&compose, name);
 
         let outcome = apply(&mut cluster, "", &compose).unwrap();
-        assert!(matches!(outcome, Outcome::Revision { changed: true, .. }));
+        assert_matches!(outcome, Outcome::Revision { changed: true, .. });
         assert_eq!(fail(&mut cluster, name), runs, "{compose}");
     }
 }

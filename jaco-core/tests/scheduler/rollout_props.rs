@@ -1,5 +1,6 @@
 //! Tests start-first rollouts, the drain barrier, automatic rollbacks and node drains.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
@@ -216,7 +217,7 @@ fn step_timeout_fails_the_rollout() {
     assert_eq!(plan(&cluster.state, cluster.now), Vec::new());
     cluster.now.0 += 1_000;
     let steps = plan(&cluster.state, cluster.now);
-    assert!(matches!(&steps[..], [Step::RollBack { .. }]), "{steps:?}");
+    assert_matches!(&steps[..], [Step::RollBack { .. }]);
 }
 
 #[test]
@@ -244,7 +245,7 @@ fn new_replica_must_survive_the_monitor_period() {
     assert_eq!(plan(&cluster.state, cluster.now), Vec::new());
     cluster.now.0 += 1_000;
     let steps = plan(&cluster.state, cluster.now);
-    assert!(matches!(&steps[..], [Step::Drain { .. }]), "{steps:?}");
+    assert_matches!(&steps[..], [Step::Drain { .. }]);
 }
 
 #[test]

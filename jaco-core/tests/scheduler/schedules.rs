@@ -1,5 +1,6 @@
 //! Tests scheduled services: each due run starts once, despite leader changes and clock jumps.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use jaco_core::cluster::deployment::{Deployment, ReplicaState};
@@ -230,7 +231,7 @@ fn run_can_be_started_manually() {
         service: ServiceName::new(service),
     };
     let outcome = cluster.apply(now("backup")).unwrap();
-    assert!(matches!(outcome, Outcome::OneOff { .. }), "{outcome:?}");
+    assert_matches!(outcome, Outcome::OneOff { .. });
     for service in ["backup", "web"] {
         let refused = cluster.apply(now(service)).unwrap_err();
         assert_eq!(refused.code, ErrorCode::ValidationFailed);

@@ -1,5 +1,6 @@
 //! The status of a failing deployment includes the reason of the first replica that failed.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use jaco_core::cluster::Command;
@@ -57,7 +58,7 @@ fn stale_pull_failure_does_not_end_the_wait() {
     });
     let (node, observations) = (replica.node.clone(), vec![failed]);
     cluster.must(Command::Observe { node, observations });
-    assert!(matches!(outcome(&cluster), WaitOutcome::Stuck(_)));
+    assert_matches!(outcome(&cluster), WaitOutcome::Stuck(_));
 
     let services = [("web", service(1, "a")), ("worker", service(1, "b"))];
     cluster.deploy(deployment("d", services)).unwrap();

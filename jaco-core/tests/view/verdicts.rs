@@ -1,5 +1,6 @@
 //! The verdict on a deployment, and its agreement with doctor, notifications and waiting clients.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -252,10 +253,10 @@ fn wait_outlasts_a_scale_but_not_a_stop() {
     run(&mut cluster);
     assert_eq!(verdict(&cluster).headline, Headline::Stopped);
     for revision in [1, 2] {
-        assert!(matches!(
+        assert_matches!(
             outcome(&cluster, revision),
             Some(RevisionOutcome::Superseded(_))
-        ));
+        );
     }
 }
 

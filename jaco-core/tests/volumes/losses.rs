@@ -1,5 +1,6 @@
 //! An empty volume never replaces data, and a node that cannot use its volume is failed over.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
@@ -319,7 +320,7 @@ fn damaged_standby_copy_is_reported_and_sent_again() {
 
     wait(&mut cluster, 5);
     let work = due(&cluster.state, &node, cluster.now).remove(0).work;
-    assert!(matches!(work, CopyWork::Replicate { .. }), "{work:?}");
+    assert_matches!(work, CopyWork::Replicate { .. });
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! A stack moves in with the data that its containers have, or not at all.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -588,8 +589,5 @@ fn move_reports_replicas_that_the_files_lack() {
     let stack = stack([container("app", "my-db"), container("app", "my-db")]);
 
     let notices = plan(NAMED, &stack).unwrap().notices;
-    assert!(matches!(
-        notices[0],
-        Notice::FewerContainers { count: 2, .. }
-    ));
+    assert_matches!(notices[0], Notice::FewerContainers { count: 2, .. });
 }

@@ -1,5 +1,6 @@
 //! A volume belongs to its deployment, whatever its `name`.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -115,7 +116,7 @@ volumes: {db: {}}";
 
     wait(&mut cluster, 60);
     let work = |cluster: &Cluster| due(&cluster.state, &node, cluster.now).remove(0).work;
-    assert!(matches!(work(&cluster), CopyWork::Backup(_)));
+    assert_matches!(work(&cluster), CopyWork::Backup(_));
 
     revoke_grants(&mut cluster);
     let CopyWork::Report(CopyEvent::Failed { reason, .. }) = work(&cluster) else {

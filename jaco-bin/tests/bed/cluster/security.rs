@@ -1,6 +1,7 @@
 //! Misuse of a running cluster by a token holder, an unauthenticated client and a removed node.
 //! Each attempt must fail while the cluster keeps working.
 
+use std::assert_matches;
 use std::io::Read;
 use std::net::TcpStream;
 use std::process::Command;
@@ -358,7 +359,7 @@ fn unauthenticated_load_does_not_exhaust_the_daemon() {
     silent[0]
         .set_read_timeout(Some(Duration::from_secs(10)))
         .unwrap();
-    assert!(matches!(silent[0].read(&mut [0; 1]), Ok(0) | Err(_)));
+    assert_matches!(silent[0].read(&mut [0; 1]), Ok(0) | Err(_));
     drop(silent);
     // Repeated failed logins produce one audit event.
     for _ in 0..40 {
