@@ -156,7 +156,10 @@ fn report_lists_the_busiest_active_routes() {
         [&later, &sample(9_000, &|it| 7 + it)],
         interval,
     );
-    assert_matches!(reported, Some(Command::NodeUsage { traffic, .. }) if traffic.routes.is_empty());
+    assert_matches!(
+        reported,
+        Some(Command::NodeUsage { traffic, .. }) if traffic.routes.is_empty()
+    );
 }
 
 proptest! {
