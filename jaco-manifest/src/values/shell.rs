@@ -8,7 +8,7 @@ use std::fmt;
 /// names. So only literals are taken as they are, and every other word is quoted.
 ///
 /// ```
-/// use jaco_core::shell::Suggestion;
+/// use jaco_manifest::values::shell::Suggestion;
 ///
 /// let remove = Suggestion::new("jaco volume remove").arg("shop/./my data");
 /// assert_eq!(remove.to_string(), "`jaco volume remove 'shop/./my data'`");
