@@ -23,7 +23,9 @@ fn stop_stands(story: &Transcript, settled: &StepRecord) -> Objection {
 
     AppRole::SERVERS.into_iter().find_map(|role| {
         let stop = story.last(settled.ended, |action| match action {
-            UserAction::Start(target) => target.is_none_or(|target| target == role),
+            UserAction::Start(target) => {
+                target.is_none_or(|target| target == role || target.depends_on(role))
+            }
             UserAction::Scale(scaled, _) => scaled == role,
             UserAction::Undelete => true,
             _ => {

@@ -106,6 +106,11 @@ impl AppRole {
     /// The programs that run until they are stopped.
     pub(crate) const SERVERS: [Self; 5] =
         [Self::Web, Self::Worker, Self::Api, Self::Db, Self::Member];
+
+    /// Returns true if this server names another one in `depends_on`, so that it starts with it.
+    pub(crate) fn depends_on(self, other: Self) -> bool {
+        matches!(self, Self::Web | Self::Worker | Self::Api) && other == Self::Db
+    }
 }
 
 /// The behaviour of a release.
