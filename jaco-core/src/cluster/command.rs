@@ -327,11 +327,13 @@ pub enum Command {
     ForgetHostData(DeploymentName, String),
     /// Promotes, aborts or undoes an update.
     SteerUpdate(DeploymentName, UpdateAction),
-    /// Records which canaries of a revision get more errors than their old version.
+    /// Records which canaries of a revision get more errors than their old version, and which have
+    /// had none of its requests yet.
     DoubtCanaries {
         deployment: DeploymentName,
         revision: u64,
-        services: BTreeSet<ServiceName>,
+        doubted: BTreeSet<ServiceName>,
+        untried: BTreeSet<ServiceName>,
     },
     /// Records the checks of watched tags, or rolls out their new images.
     FollowTags(DeploymentName, TagCommand),

@@ -33,6 +33,9 @@ pub(crate) struct UpdateRecord {
     /// The services whose canary gets more errors than their old version.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) doubted: BTreeSet<ServiceName>,
+    /// The services whose canary has had no request yet, although their old version has.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) untried: BTreeSet<ServiceName>,
     /// The services whose next step may begin while earlier ones are monitored or drain.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) overlapping: BTreeSet<ServiceName>,

@@ -371,8 +371,9 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
         Command::DoubtCanaries {
             deployment,
             revision,
-            services,
-        } => updates::record_doubts(state, deployment, *revision, services.clone()),
+            doubted,
+            untried,
+        } => updates::record_doubts(state, deployment, *revision, doubted, untried),
         Command::FollowTags(name, command) => {
             image_updates::run(state, caller, name, command.clone())
         }

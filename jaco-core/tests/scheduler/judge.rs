@@ -1,5 +1,6 @@
 //! Rollouts that are judged by their responses.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use jaco_core::ingress::response_samples::ResponseSamples;
@@ -20,6 +21,16 @@ const BEHIND_PROXY: &str = "services: {web: {image: nginx}, app: {image: 'app:TA
 /// Rolls out version 2 under 20 requests per second, whose status depends on the second and on
 /// whether the new version answers. Returns the seconds until it completes, if it does.
 fn roll_out(settings: &str, compose: &str, status: impl Fn(u32, bool) -> u16) -> Option<u32> {
+    roll_out_with_late_requests(settings, compose, 0, status)
+}
+
+/// Like [`roll_out`], but the new version gets no request before the second `first`.
+fn roll_out_with_late_requests(
+    settings: &str,
+    compose: &str,
+    first: u32,
+    status: impl Fn(u32, bool) -> u16,
+) -> Option<u32> {
     let settings = format!("{ROUTE}{settings}");
     let mut cluster = deployed(&settings, compose);
     shop::apply(&mut cluster, &settings, &compose.replace("TAG", "2")).unwrap();
@@ -43,6 +54,9 @@ fn roll_out(settings: &str, compose: &str, status: impl Fn(u32, bool) -> u16) ->
                     .unwrap()
                     .number;
                 let is_new = number > 2 || serving(&cluster, "app") == ["app:2"];
+                if is_new && second < first {
+                    continue;
+                }
                 samples.count(versions, draw, Some(status(second, is_new)));
                 samples.count_fallback(versions, draw, "/", status(second, is_new) == 404);
             }
@@ -135,6 +149,15 @@ fn wait_outlasts_the_doubt_about_a_canary() {
 
     assert_eq!(roll_out(settings, ROUTED, broken), None);
     assert!(roll_out(settings, ROUTED, |_, _| 200).is_some());
+}
+
+#[test]
+fn wait_outlasts_a_canary_that_requests_have_missed() {
+    let settings = "services: [{name: web, rollout: {canary: 10}}]";
+    let roll_out = |first| roll_out_with_late_requests(settings, ROUTED, first, broken);
+
+    assert_eq!(roll_out(20), None);
+    assert_matches!(roll_out(u32::MAX), Some(30..50));
 }
 
 #[test]

@@ -179,12 +179,16 @@ pub(crate) fn record_doubts(
     state: &mut ClusterState,
     name: &DeploymentName,
     revision: u64,
-    services: BTreeSet<ServiceName>,
+    doubted: &BTreeSet<ServiceName>,
+    untried: &BTreeSet<ServiceName>,
 ) -> Applied {
     if let Some(deployment) = state.deployments.get_mut(name)
         && deployment.current == revision
     {
-        Arc::make_mut(deployment).change_update(revision, |record| record.doubted = services);
+        Arc::make_mut(deployment).change_update(revision, |record| {
+            record.doubted.clone_from(doubted);
+            record.untried.clone_from(untried);
+        });
     }
 
     Ok(Outcome::Done)

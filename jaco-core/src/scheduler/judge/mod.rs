@@ -121,18 +121,26 @@ impl ResponseJudge {
         let changes = judged(state).filter_map(|deployment| {
             let trial = self.trials.get(&deployment.name)?;
             let record = deployment.update();
-            let services: BTreeSet<ServiceName> = deployment
-                .judged_services()
-                .filter(|name| record.canaries.contains_key(*name))
+            let canaries = || {
+                deployment
+                    .judged_services()
+                    .filter(|name| record.canaries.contains_key(*name))
+                    .cloned()
+            };
+            let doubted: BTreeSet<ServiceName> = canaries()
                 .filter(|name| trial.verdict(name) != ResponseVerdict::Acceptable)
-                .cloned()
+                .collect();
+            let untried: BTreeSet<ServiceName> = canaries()
+                .filter(|name| trial.side_by_side(name).is_some_and(SideBySide::is_untried))
                 .collect();
 
-            let is_changed = trial.revision == deployment.current && services != record.doubted;
+            let is_changed = trial.revision == deployment.current
+                && (doubted != record.doubted || untried != record.untried);
             is_changed.then(|| Command::DoubtCanaries {
                 deployment: deployment.name.clone(),
                 revision: trial.revision,
-                services,
+                doubted,
+                untried,
             })
         });
 

@@ -38,6 +38,10 @@ const ENOUGH_REQUESTS: u64 = 20;
 /// The share of pages that a version must lack to fail. A good one may remove some.
 const MISSING_RATE: f64 = 0.9;
 
+/// The time for which the new version's first request is awaited. It may never come, because a
+/// cookie keeps each browser on one version.
+const FIRST_REQUEST_WAIT: Duration = Duration::from_secs(30);
+
 /// Maximum number of failed clients to remember.
 const MAX_CLIENTS: usize = 4_096;
 
@@ -50,6 +54,9 @@ pub(super) struct SideBySide {
     clients: BTreeSet<u64>,
     recent: RecentResponses,
     new_pages: ErrorCount,
+    /// The time of the first request to either version.
+    began: Option<Timestamp>,
+    lasted: Duration,
 }
 
 impl SideBySide {
@@ -58,6 +65,9 @@ impl SideBySide {
         self.new.add(sample.new);
         self.new_pages.add(sample.new_pages);
         self.recent.add(sample.new, now);
+        if self.has_requests() {
+            self.lasted = now.since(*self.began.get_or_insert(now));
+        }
 
         if self.clients.len() > MAX_CLIENTS {
             self.clients.clear();
@@ -77,6 +87,11 @@ impl SideBySide {
 
     pub(super) fn has_requests(&self) -> bool {
         self.old.requests > 0 || self.new.requests > 0
+    }
+
+    /// Returns true while the new version's first request is still to be expected.
+    pub(super) fn is_untried(&self) -> bool {
+        self.old.requests > 0 && self.new.requests == 0 && self.lasted < FIRST_REQUEST_WAIT
     }
 
     pub(super) fn verdict(&self) -> ResponseVerdict {

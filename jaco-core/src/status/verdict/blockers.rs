@@ -170,6 +170,9 @@ fn canary(deployment: &Deployment, name: &ServiceName, share: u8) -> Description
         )
     } else if let Some(at) = canary::promoted_at(deployment, name) {
         (ConditionKind::CanaryOnTrial, format!("{serves} until {at}"))
+    } else if deployment.update().untried.contains(name) {
+        let message = format!("{serves}, and has had no request yet");
+        (ConditionKind::CanaryOnTrial, message)
     } else {
         (
             ConditionKind::AwaitsPromotion,

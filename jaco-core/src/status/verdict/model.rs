@@ -198,7 +198,7 @@ pub enum ConditionKind {
     AwaitsJob,
     /// A canary waits for an operator.
     AwaitsPromotion,
-    /// A canary is promoted at a set time.
+    /// A canary is promoted at a set time, or awaits its first request.
     CanaryOnTrial,
     /// Replicas are being placed, started, watched or stopped.
     AwaitsReplicas,
